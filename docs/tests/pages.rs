@@ -191,7 +191,7 @@ fn every_link_leads_somewhere() {
             if target.ends_with("explorer.md") && !heading.is_empty() {
                 // The explorer's script reads `#LEVEL:REPAIR/SCHEDULE`.
                 let level = heading.split([':', '/']).next().unwrap_or(heading);
-                let levels = rust_below(&root.join("crates/explorer/src/levels"));
+                let levels = rust_below(&root.join("crates/course/explorer/src/levels"));
                 let exists = levels.contains(&format!("name: \"{level}\""));
                 assert!(exists, "{name} links to {link}, but there is no such level");
             } else if !heading.is_empty() {

@@ -15,7 +15,7 @@
   // The longest part of a malformed link that a message repeats.
   const QUOTED_CHARACTERS = 40;
 
-  // ---- The graphs. crates/book/src/graphs.rs describes their format. ----
+  // ---- The graphs. crates/course/book/src/graphs.rs describes their format. ----
 
   const { texts, levels } = window.explorerGraphs;
   for (const program of levels.flatMap((level) => level.programs)) {

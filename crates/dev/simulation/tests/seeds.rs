@@ -1,0 +1,83 @@
+//! Runs the simulation with a few hundred seeds, and checks the history of each run.
+//!
+//! The crate's documentation says how to choose the seeds.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+
+use simulation::{Reached, run};
+
+/// How many seeds run if `LOCKSET_SEEDS` is not set.
+const USUAL: u64 = 300;
+
+fn number(variable: &str) -> Option<u64> {
+    let text = std::env::var(variable).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{variable} must be a number, not {text:?}")))
+}
+
+/// Runs the seeds below `count`, and returns how often the interesting cases occurred. If any seed
+/// fails, panics with the report of the lowest failing seed.
+fn run_all(count: u64) -> Reached {
+    let (next, sum) = (AtomicU64::new(0), Mutex::new(Reached::default()));
+    let failures = Mutex::new(Vec::new());
+    let work = || {
+        loop {
+            // Relaxed: the numbers only have to be unique.
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= count || !failures.lock().unwrap().is_empty() {
+                break;
+            }
+            let run = run(seed);
+            *sum.lock().unwrap() += run.reached;
+            if let Some(report) = run.report(seed) {
+                failures.lock().unwrap().push((seed, report.to_string()));
+            }
+        }
+    };
+    thread::scope(|scope| {
+        let threads = thread::available_parallelism().map_or(1, usize::from);
+        (0..threads).for_each(|_| drop(scope.spawn(work)));
+    });
+    if let Some((_, report)) = failures.into_inner().unwrap().into_iter().min() {
+        panic!("{report}");
+    }
+    sum.into_inner().unwrap()
+}
+
+#[test]
+fn all_seeds_keep_the_rules() {
+    let count = number("LOCKSET_SEEDS").unwrap_or(USUAL);
+    println!("{count} seeds: {:?}", run_all(count));
+}
+
+/// Some known bugs are so rare that the usual seeds miss them. For each such bug, this test runs a
+/// seed that would find it.
+#[test]
+fn seeds_of_rare_bugs_keep_the_rules() {
+    // This seed would fail if a lease's TTL were counted from the server's answer, instead of from
+    // the request.
+    const RARE: [u64; 1] = [753];
+    for seed in RARE {
+        if let Some(report) = run(seed).report(seed) {
+            panic!("{report}");
+        }
+    }
+}
+
+#[test]
+fn one_seed() {
+    let Some(seed) = number("LOCKSET_SEED") else { return };
+    let run = run(seed);
+    println!("{}{:?}", run.history, run.reached);
+    if let Some(violation) = run.violation {
+        panic!("seed {seed}: {violation}");
+    }
+}
+
+#[test]
+fn the_same_seed_gives_the_same_history() {
+    for seed in 0..60 {
+        assert!(run(seed).history == run(seed).history, "seed {seed} has two histories");
+    }
+}

@@ -1,0 +1,80 @@
+//! `cargo xtask COMMAND` runs the checks, tests, proofs and benchmarks, for contributors and for
+//! CI. It needs only a Rust toolchain. If other tools are missing, it installs or reports them.
+
+mod bench;
+mod check;
+mod models;
+mod mutants;
+mod orderings;
+mod packages;
+mod platforms;
+mod process;
+mod programs;
+mod promises;
+mod prove;
+mod source;
+mod survivors;
+mod test;
+mod tsan;
+
+use std::env;
+use std::error::Error;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+
+/// Errors are only shown to people, so any error with a message will do.
+type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Checks, tests, proves and measures Lockset.
+#[derive(Parser)]
+#[command(name = "cargo xtask", bin_name = "cargo xtask")]
+struct Cli {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Subcommand)]
+enum Verb {
+    /// Checks format, lints, house rules and documentation.
+    Check,
+    /// Checks only the house rules.
+    Tidy,
+    /// Runs the tests, with the servers that they need.
+    Test,
+    /// Runs the longer proofs: models, mutants, sanitizers, long-running fault tests.
+    Prove(prove::Prove),
+    /// Tests the crates for Windows under Wine, and checks their types for macOS. Needs root.
+    Platforms,
+    /// Compares every lock with its rivals.
+    Bench(bench::Bench),
+}
+
+fn main() -> ExitCode {
+    let Cli { verb } = Cli::parse();
+    match env::set_current_dir(root()).map_err(Into::into).and_then(|()| run(&verb)) {
+        Ok(code) => code,
+        Err(error) => {
+            eprintln!("xtask: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(verb: &Verb) -> Result<ExitCode> {
+    match verb {
+        Verb::Check => check::run(),
+        Verb::Tidy => check::tidy(),
+        Verb::Test => test::run(),
+        Verb::Prove(args) => prove::run(args),
+        Verb::Platforms => platforms::run(),
+        Verb::Bench(args) => bench::run(args),
+    }
+}
+
+/// Returns the workspace's root. It becomes the current directory, so all paths are relative to it.
+fn root() -> &'static Path {
+    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    here.ancestors().nth(3).unwrap_or(here)
+}
