@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use lockset_api::Error;
 
+use crate::handle::{Handle, Place};
 use crate::inode::Inode;
-use crate::options::{Handle, Place};
 use crate::state::{Deferred, Held};
 use crate::status::{clear_record, write_record};
 use crate::sys::{Answer, Mode, explain};

@@ -12,10 +12,10 @@ use std::{io, mem};
 
 use lockset_api::Error;
 
-use crate::request::{Fate, Waiter};
 use crate::state::{Deferred, Helper, State};
 use crate::sync::{AtomicBool, AtomicU64, Condvar, Mutex, MutexGuard, kernel, spawn};
 use crate::sys::{self, Answer, Extent, Identity, Mode, PerProcess, Process, explain};
+use crate::waiter::{Fate, Waiter};
 
 /// Opens the file at this path. If there is none, creates it with the permissions `mode`. If this
 /// process already has an [`Inode`] for the same part of the same file, returns that `Inode`.

@@ -63,14 +63,18 @@
 //! For each rule that the lock relies on, a patch in `mutants/` breaks the rule, and a test must
 //! fail.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 // Windows and macOS have calls without a safe form: `sys/windows.rs` and `proc/`.
 #![cfg_attr(not(any(windows, target_os = "macos")), forbid(unsafe_code))]
 #![cfg_attr(any(windows, target_os = "macos"), deny(unsafe_code))]
 
 mod fenced;
 mod guard;
+mod handle;
 mod inode;
 mod lock;
+mod network;
 mod options;
 mod proc;
 mod range;
@@ -80,11 +84,13 @@ mod status;
 #[doc(hidden)]
 pub mod sync;
 mod sys;
+mod waiter;
 
 pub use fenced::{Content, FencedFile};
 pub use guard::{FileGuard, Upgrade};
 pub use lock::{FileLock, TimedOut, WaitError};
-pub use options::{NetworkFs, Options};
+pub use network::NetworkFs;
+pub use options::Options;
 pub use range::{RangeGuard, RangeLock, Region};
 pub use status::{Contender, Scope, Status};
 pub use sys::Mode;

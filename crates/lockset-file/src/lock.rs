@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 use lockset_api::{AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock};
 
 use crate::guard::FileGuard;
-use crate::options::{Handle, Options};
-use crate::request::{Patience, Request, try_now, wait};
+use crate::handle::Handle;
+use crate::options::Options;
+use crate::request::{Request, try_now, wait};
 use crate::status::{self, Status};
-use crate::sys::Mode;
+use crate::sys::{Extent, Mode};
+use crate::waiter::Patience;
 
 /// A lock on a file, which excludes threads, tasks and processes alike.
 ///
@@ -61,6 +63,18 @@ use crate::sys::Mode;
 #[derive(Clone)]
 pub struct FileLock {
     handle: Arc<Handle>,
+}
+
+impl Options {
+    /// Opens a lock on the file at `path`. An empty file is created if there is none.
+    ///
+    /// # Errors
+    ///
+    /// `Unsupported` for an option that the system does not support; `Config` for a
+    /// [`mode`](Self::mode) above `0o777`; otherwise as for [`FileLock::open`].
+    pub fn open(self, path: impl Into<PathBuf>) -> Result<FileLock, Error> {
+        Ok(FileLock::of(Handle::open(self, &path.into(), Extent::Whole)?))
+    }
 }
 
 impl FileLock {

@@ -8,9 +8,12 @@ use std::sync::Arc;
 use lockset_api::{AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock};
 
 use crate::guard::FileGuard;
-use crate::options::{Handle, NetworkFs, Options};
-use crate::request::{Patience, Request, try_now, wait};
+use crate::handle::Handle;
+use crate::network::NetworkFs;
+use crate::options::Options;
+use crate::request::{Request, try_now, wait};
 use crate::sys::{self, Bytes, Extent, Mode, explain};
+use crate::waiter::Patience;
 
 /// Locks ranges of a file's bytes, so that several holders can work on different parts. On
 /// systems other than Linux, [`open`](Self::open) fails with `Unsupported`.
@@ -104,7 +107,7 @@ impl RangeLock {
             Error::new(ErrorKind::Config, detail).with_lock(self.path.display())
         })?;
         let options = Options::new().network(NetworkFs::Allow);
-        let handle = options.open_extent(&self.path, Extent::Bytes(bytes))?;
+        let handle = Handle::open(options, &self.path, Extent::Bytes(bytes))?;
         Ok(Region { handle, bytes })
     }
 

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::inode::{By, Files};
-use crate::request::{Fate, Patience, Waiter, Wake};
 use crate::sync::{few, now};
 use crate::sys::{Answer, Mode};
+use crate::waiter::{Fate, Patience, Waiter, Wake};
 
 /// How often running threads may overtake the first waiter while it wakes up.
 ///

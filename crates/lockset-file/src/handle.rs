@@ -1,0 +1,163 @@
+//! The handle: the path of an opened lock, and the file that is at that path.
+
+use std::path::{self, Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use lockset_api::{Error, ErrorKind};
+
+use crate::inode::{self, Inode};
+use crate::network::admit;
+use crate::options::Options;
+use crate::sys::{self, Extent, PerProcess, explain};
+
+/// The state that is shared by all clones and guards of one [`FileLock`](crate::FileLock), or of
+/// one lock on a byte range.
+#[derive(Debug)]
+pub(crate) struct Handle {
+    pub(crate) path: PathBuf,
+    pub(crate) first: Arc<Inode>,
+    /// The file to use instead of `first`. It is set in a forked child, and after another file has
+    /// replaced `first` at the path.
+    later: PerProcess<Mutex<Option<Arc<Inode>>>>,
+    /// Whether another file has replaced `first` at the path.
+    is_replaced: AtomicBool,
+    opened: Instant,
+    /// The time at which the last check of the path expires, in nanoseconds since `opened`.
+    relies_until: AtomicU64,
+    pub(crate) options: Options,
+}
+
+/// How long a check of the path stays valid. Requests within this time skip the check, which costs
+/// almost as much as locking and unlocking. So a busy lock checks its path only occasionally, and a
+/// rarely used lock checks at every request.
+const CHECK_LASTS: Duration = Duration::from_micros(50);
+
+impl Handle {
+    pub(crate) fn open(options: Options, path: &Path, extent: Extent) -> Result<Arc<Self>, Error> {
+        if options.removes && !sys::DISTINGUISHES_FILES {
+            let detail = "only Unix can remove a lock file that other processes have open; leave \
+                          out `remove_on_release`";
+            return Err(Error::new(ErrorKind::Unsupported, detail).with_lock(path.display()));
+        }
+        if let Some(mode) = options.mode.filter(|&mode| mode > 0o777) {
+            let detail = format!(
+                "{mode} is not a file's mode; write it as an octal number, such as `0o666`"
+            );
+            return Err(Error::new(ErrorKind::Config, detail).with_lock(path.display()));
+        }
+        // An absolute path keeps its meaning if the process changes its directory.
+        let path =
+            path::absolute(path).map_err(|error| explain(path, "resolve the path of", error))?;
+        let first = admitted(&options, &path, extent)?;
+        Ok(Arc::new(Self {
+            path,
+            first,
+            later: PerProcess::new(),
+            is_replaced: AtomicBool::new(false),
+            opened: Instant::now(),
+            relies_until: AtomicU64::new(0),
+            options,
+        }))
+    }
+
+    /// Returns the file to lock; `None` means `first`. The result differs from `first` in only two
+    /// cases: a forked child has opened the file anew, or [`follow`](Self::follow) has found
+    /// another file at the path.
+    #[inline]
+    pub(crate) fn inode(&self) -> Result<Option<Arc<Inode>>, Error> {
+        // Relaxed: a thread that misses the change locks `first`, and then checks the path.
+        if !self.first.is_foreign() && !self.is_replaced.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        self.later_inode().map(Some)
+    }
+
+    #[cold]
+    fn later_inode(&self) -> Result<Arc<Inode>, Error> {
+        let mut later = self.later.get().lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(inode) = &*later {
+            return Ok(Arc::clone(inode));
+        }
+        if !self.first.is_foreign() {
+            return Ok(Arc::clone(&self.first));
+        }
+        let inode = admitted(&self.options, &self.path, self.first.files.extent)?;
+        Ok(Arc::clone(later.insert(inode)))
+    }
+
+    /// Returns whether the path still leads to this file. If the system cannot tell, returns
+    /// `Place::Kept`.
+    pub(crate) fn place_of(&self, inode: &Inode) -> Result<Place, Error> {
+        if !sys::DISTINGUISHES_FILES {
+            return Ok(Place::Kept);
+        }
+        match sys::identity_at(&self.path) {
+            Ok(found) if found.as_ref() == Some(&inode.identity) => Ok(Place::Kept),
+            Ok(_) => Ok(Place::Lost),
+            // Many services drop their privileges after opening their files, and then cannot look
+            // up the path. They keep using the open file.
+            Err(_) if !self.options.removes => Ok(Place::Kept),
+            Err(error) => Err(explain(&self.path, "identify", error)),
+        }
+    }
+
+    /// Returns whether the path still leads to this file. If not, the next request locks the file
+    /// that is at the path by then. If there is no such file, it is created.
+    #[inline]
+    pub(crate) fn follow(&self, inode: &Arc<Inode>) -> Result<Place, Error> {
+        let now = self.opened.elapsed();
+        // Relaxed, here and below: neither value guards other data.
+        let until = Duration::from_nanos(self.relies_until.load(Ordering::Relaxed));
+        // After a replacement, some threads may still lock the old file, and others the new one. So
+        // no thread relies on another thread's check.
+        if now < until && !self.is_replaced.load(Ordering::Relaxed) {
+            return Ok(Place::Kept);
+        }
+        let place = match self.place_of(inode)? {
+            Place::Kept => Place::Kept,
+            Place::Lost => self.renew(inode)?,
+        };
+        // With `remove_on_release`, any holder may remove the file, so each request checks the
+        // path.
+        if place == Place::Kept && !self.options.removes {
+            let until = u64::try_from((now + CHECK_LASTS).as_nanos()).unwrap_or(0);
+            self.relies_until.store(until, Ordering::Relaxed);
+        }
+        Ok(place)
+    }
+
+    #[cold]
+    fn renew(&self, old: &Arc<Inode>) -> Result<Place, Error> {
+        let inode = admitted(&self.options, &self.path, self.first.files.extent)?;
+        // A file system may report different inode numbers for a path and for the open file. The
+        // file then looks replaced at every check. Without this comparison, a request would retry
+        // forever.
+        if Arc::ptr_eq(&inode, old) {
+            return Ok(Place::Kept);
+        }
+        let mut later = self.later.get().lock().unwrap_or_else(PoisonError::into_inner);
+        let before = later.replace(inode);
+        drop(later);
+        drop(before);
+        // Relaxed: see `inode`.
+        self.is_replaced.store(true, Ordering::Relaxed);
+        Ok(Place::Lost)
+    }
+}
+
+/// Whether a path still leads to the same file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    Kept,
+    /// The path leads to another file, or to none.
+    Lost,
+}
+
+/// Opens the file at `path`, unless the options refuse its file system.
+fn admitted(options: &Options, path: &Path, extent: Extent) -> Result<Arc<Inode>, Error> {
+    let inode = inode::open(path, options.mode, extent)?;
+    admit(&inode.files, path, options.network)?;
+    Ok(inode)
+}
