@@ -24,20 +24,16 @@
 //! 6. When a waiter gives up, the driver completes the attempt in the background and then undoes
 //!    the attempt, which also removes the waiter from the queue ([`acquire`]).
 //! 7. A lock that the server cannot provide is refused when the caller creates the lock object, not
-//!    when the caller acquires the lock ([`Locks`]).
+//!    when the caller acquires the lock ([`Locks`](crate::Locks)).
 //! 8. Before a process ends, it finishes the releases that have begun. A forked child has its own
-//!    driver and connections, and does not touch those of its parent ([`process`]).
+//!    driver and connections, and does not touch those of its parent ([`process`](crate::process)).
 //! 9. A caller that blocks may make its exchanges itself, but never overtakes a release, or a
 //!    request for the same lock, that the driver has to make ([`backlog`]).
 
-mod acquire;
+pub(crate) mod acquire;
 mod backlog;
-mod driver;
-mod lease;
-mod lock;
-mod locks;
-mod process;
-mod renewal;
+pub(crate) mod driver;
+pub(crate) mod renewal;
 mod suspension;
 mod telemetry;
 
@@ -45,37 +41,28 @@ use core::mem;
 use core::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 
 use lockset_api::{Error, ErrorKind, Name};
-use tokio::time::{sleep, timeout_at};
+use tokio::time::sleep;
 
-use crate::store::{LeaseStore, Status, StoreError};
+use crate::clock::{limited, now};
+use crate::process::Process;
+use crate::store::{LeaseStore, Status};
 use crate::{Mode, Op, Request};
 use driver::{Answer, Driver, answer};
 use renewal::{Terms, Timer};
 
-pub use acquire::Acquire;
-pub(crate) use driver::now;
-pub use lease::{RemoteLease, Ticket};
-pub use lock::{RemoteLock, RemoteRwLock, RemoteSemaphore};
-pub use locks::{Locks, Observer};
-#[cfg(feature = "redlock")]
-pub(crate) use process::spawn_unfinished;
-pub(crate) use process::{Home, Process};
-pub use renewal::{LossNotice, Renewal};
-
 /// A store, with the driver and the timer that do the work for its locks.
 #[derive(Clone)]
-struct Engine(Arc<Parts>);
+pub(crate) struct Engine(Arc<Parts>);
 
-struct Parts {
-    store: Arc<dyn LeaseStore>,
-    driver: Driver,
+pub(crate) struct Parts {
+    pub(crate) store: Arc<dyn LeaseStore>,
+    pub(crate) driver: Driver,
     /// Renews the leases of this store, and ends the leases that are not renewed.
     timer: Arc<Timer>,
     /// The process that owns these parts. A forked child uses `heir` instead.
-    process: Process,
+    pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
     is_used: AtomicBool,
     heir: OnceLock<Engine>,
@@ -90,7 +77,7 @@ impl Deref for Engine {
 }
 
 impl Engine {
-    fn new(store: Arc<dyn LeaseStore>, driver: Driver) -> Self {
+    pub(crate) fn new(store: Arc<dyn LeaseStore>, driver: Driver) -> Self {
         let (timer, is_used, heir) = Default::default();
         let process = Process::current();
         Self(Arc::new(Parts { store, driver, timer, process, is_used, heir }))
@@ -102,7 +89,7 @@ impl Engine {
     /// # Errors
     ///
     /// If the child cannot use the store: see [`LeaseStore::reopen`].
-    fn here(&self) -> Result<Self, Error> {
+    pub(crate) fn here(&self) -> Result<Self, Error> {
         let mut engine = self;
         while engine.process.is_gone() {
             engine = match engine.heir.get() {
@@ -140,7 +127,7 @@ impl Engine {
     }
 
     /// Returns an error in a forked child, because the leases still belong to the parent.
-    fn own(&self) -> Result<&Self, Error> {
+    pub(crate) fn own(&self) -> Result<&Self, Error> {
         if self.process.is_gone() {
             let why = "the lease belongs to the parent of this forked process; to hand a lease \
                        over, turn it into a ticket before the fork";
@@ -151,7 +138,7 @@ impl Engine {
 
     /// Starts an exchange on the driver at once, and returns a future for its result. The exchange
     /// is completed even if that future is dropped.
-    fn on_driver<T: Send + 'static>(
+    pub(crate) fn on_driver<T: Send + 'static>(
         &self,
         exchange: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> impl Future<Output = Result<T, Error>> + Send + 'static {
@@ -160,7 +147,7 @@ impl Engine {
     }
 
     /// Like [`on_driver`](Self::on_driver), but returns the [`Answer`], which a caller can store.
-    fn start_on_driver<T: Send + 'static>(
+    pub(crate) fn start_on_driver<T: Send + 'static>(
         &self,
         exchange: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Result<Answer<Result<T, Error>>, Error> {
@@ -170,13 +157,18 @@ impl Engine {
     }
 
     /// Returns who holds the lock of this name, and who waits for it. Runs on the driver.
-    async fn inspect(&self, name: &Name) -> Result<Status, Error> {
+    pub(crate) async fn inspect(&self, name: &Name) -> Result<Status, Error> {
         self.ask(name, "inspect the lock", self.store.inspect(name)).await
     }
 
     /// Runs an exchange about the lock of this name, within the usual time limit. `doing` describes
     /// the exchange in an error message.
-    async fn ask<T>(&self, name: &Name, doing: &str, exchange: Op<'_, T>) -> Result<T, Error> {
+    pub(crate) async fn ask<T>(
+        &self,
+        name: &Name,
+        doing: &str,
+        exchange: Op<'_, T>,
+    ) -> Result<T, Error> {
         self.store.check(std::slice::from_ref(name), Mode::Exclusive)?;
         let answer = limited(now() + Terms::default().patience(), exchange).await;
         answer.map_err(|error| error.explain(&*self.store, doing).with_lock(name))
@@ -184,7 +176,7 @@ impl Engine {
 
     /// Releases `request`. If that fails, tries again until twice the TTL has passed. By then, any
     /// lease that the server granted to the request has expired.
-    async fn withdraw(&self, request: &Request, terms: Terms) {
+    pub(crate) async fn withdraw(&self, request: &Request, terms: Terms) {
         let until = now() + terms.ttl * 2;
         // Later calls do not overtake the first try, but may overtake the retries.
         let mut backlog = Some(self.backlog_of_release());
@@ -209,13 +201,5 @@ impl Drop for Parts {
         if self.process.is_gone() {
             mem::forget(Arc::clone(&self.store));
         }
-    }
-}
-
-/// Returns the result of an exchange, or an error if it has not ended by `until`.
-pub(crate) async fn limited<T>(until: Instant, op: Op<'_, T>) -> Result<T, StoreError> {
-    match timeout_at(until.into(), op).await {
-        Ok(answer) => answer,
-        Err(elapsed) => Err(StoreError::interrupted(elapsed)),
     }
 }

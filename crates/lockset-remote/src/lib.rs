@@ -91,61 +91,49 @@
 //! The lock's name is not a label: a recorder keeps separate data for each value of a label, and a
 //! program may use any number of locks.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 #![deny(unsafe_code)]
 // On docs.rs, each item names the feature that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod clock;
 mod engine;
 pub mod fenced;
-pub mod in_memory;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
-mod line;
-#[cfg(any(
-    feature = "etcd",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "redis",
-    feature = "zookeeper"
-))]
-#[allow(dead_code, reason = "no server needs all of it")]
-mod net;
+mod lease;
+mod lock;
+mod locks;
+mod process;
 mod request;
+mod servers;
+#[cfg(any(feature = "sqlx-mysql", feature = "sqlx-postgres"))]
+pub mod sqlx;
 mod store;
-#[cfg(any(
-    feature = "etcd-tls",
-    feature = "mysql-tls",
-    feature = "postgres-tls",
-    feature = "redis-tls",
-    feature = "zookeeper-tls"
-))]
-mod tls;
 pub mod transaction;
 #[doc(hidden)]
 #[allow(dead_code, reason = "no server needs all of it")]
 pub mod url;
 
-#[cfg(feature = "etcd")]
-pub mod etcd;
-#[cfg(feature = "mysql")]
-pub mod mysql;
-#[cfg(feature = "postgres")]
-pub mod postgres;
-#[cfg(feature = "redis")]
-pub mod redis;
-#[cfg(feature = "redlock")]
-pub mod redlock;
-#[cfg(feature = "sqlite")]
-pub mod sqlite;
-#[cfg(any(feature = "sqlx-mysql", feature = "sqlx-postgres"))]
-pub mod sqlx;
-#[cfg(feature = "zookeeper")]
-pub mod zookeeper;
-
-pub use engine::{
-    Acquire, Locks, Observer, RemoteLease, RemoteLock, RemoteRwLock, RemoteSemaphore, Renewal,
-    Ticket,
-};
+pub use engine::acquire::Acquire;
+pub use engine::renewal::Renewal;
+pub use lease::{RemoteLease, Ticket};
+pub use lock::{RemoteLock, RemoteRwLock, RemoteSemaphore};
+pub use locks::{Locks, Observer};
 pub use request::{Mode, Request, RequestId};
+#[cfg(feature = "etcd")]
+pub use servers::etcd;
+pub use servers::in_memory;
+#[cfg(feature = "mysql")]
+pub use servers::mysql;
+#[cfg(feature = "postgres")]
+pub use servers::postgres;
+#[cfg(feature = "redis")]
+pub use servers::redis;
+#[cfg(feature = "redlock")]
+pub use servers::redlock;
+#[cfg(feature = "sqlite")]
+pub use servers::sqlite;
+#[cfg(feature = "zookeeper")]
+pub use servers::zookeeper;
 pub use store::{
     Attempt, Direct, Enrolled, Grant, LeaseStore, LossNotice, Memory, Op, Party, Raised, Renewed,
     SlotState, Status, StoreError, Wake, Withdrawn,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
-use crate::engine::Home;
+use crate::process::Home;
 
 /// A request for a lock, as a [`LeaseStore`](crate::LeaseStore) sees it.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::{Mode, Request, RequestId};
 
-pub use crate::engine::LossNotice;
+pub use crate::engine::renewal::LossNotice;
 
 /// An exchange with a server, in progress.
 ///

@@ -14,10 +14,11 @@ use tokio::time::{sleep, sleep_until};
 
 use super::backlog::Backlog;
 use super::driver::{Caller, Outcome, answer};
-use super::lease::RemoteLease;
-use super::process::Unfinished;
 use super::renewal::{Held, Terms};
-use super::{Engine, limited, now, telemetry};
+use super::{Engine, telemetry};
+use crate::clock::{limited, now};
+use crate::lease::RemoteLease;
+use crate::process::Unfinished;
 use crate::store::{Attempt, StoreError, Wake};
 use crate::{Request, RequestId};
 
@@ -39,7 +40,7 @@ pub struct Acquire {
 
 impl Acquire {
     /// Starts an acquisition.
-    pub(super) fn new(
+    pub(crate) fn new(
         engine: &Engine,
         request: Result<Request, Error>,
         terms: Terms,
@@ -110,7 +111,7 @@ enum State {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Patience {
+pub(crate) enum Patience {
     Try,
     /// The deadline is on the driver's clock.
     Until(Deadline),

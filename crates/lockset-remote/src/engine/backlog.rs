@@ -11,34 +11,23 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use lockset_api::Name;
 use tokio::runtime::Handle;
 
-use super::{Driver, Engine, Home};
+use super::{Driver, Engine};
 use crate::Request;
+use crate::process::{COUNTERS, Home};
 use crate::store::Direct;
 
-/// The counters of one process: one for each server's releases, and one for each lock's requests.
-/// They are found by a hash. If two of them share a counter, that costs only speed.
-pub(super) struct Counters([AtomicU32; COUNTERS]);
-
-const COUNTERS: usize = 256;
-
-impl Default for Counters {
-    fn default() -> Self {
-        Self([const { AtomicU32::new(0) }; COUNTERS])
-    }
-}
-
 /// Counts as work of the driver until it is dropped.
-pub(super) struct Backlog(Vec<&'static AtomicU32>);
+pub(crate) struct Backlog(Vec<&'static AtomicU32>);
 
 impl Engine {
     /// Returns the store's exchanges for blocking callers. Returns `None` if the driver is a runtime
     /// of the caller, because there the awaiting task does the work anyway.
-    pub(super) fn direct(&self) -> Option<&dyn Direct> {
+    pub(crate) fn direct(&self) -> Option<&dyn Direct> {
         self.store.direct().filter(|_| matches!(self.driver, Driver::Process))
     }
 
     /// Returns whether a caller that blocks may talk to the server about `request` itself.
-    pub(super) fn allows_direct(&self, request: &Request) -> bool {
+    pub(crate) fn allows_direct(&self, request: &Request) -> bool {
         // Relaxed: see `count`.
         let is_zero = |name| self.counter(name).load(Ordering::Relaxed) == 0;
         self.direct().is_some()
@@ -50,12 +39,12 @@ impl Engine {
     }
 
     /// Records that the driver has to make `request`.
-    pub(super) fn backlog_of(&self, request: &Request) -> Backlog {
+    pub(crate) fn backlog_of(&self, request: &Request) -> Backlog {
         self.count(request.names.iter().map(Some))
     }
 
     /// Records that the driver has to release a lease, or to undo a request.
-    pub(super) fn backlog_of_release(&self) -> Backlog {
+    pub(crate) fn backlog_of_release(&self) -> Backlog {
         self.count([None].into_iter())
     }
 

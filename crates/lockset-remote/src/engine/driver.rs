@@ -14,11 +14,12 @@ use tokio::sync::oneshot::{self, Receiver};
 use tokio::task::unconstrained;
 
 use super::Engine;
-use super::process::{Home, Process, Unfinished};
 use crate::Request;
+use crate::clock::now;
+use crate::process::{Home, Process, Unfinished};
 
 #[derive(Clone, Debug)]
-pub(super) enum Driver {
+pub(crate) enum Driver {
     /// A thread of this crate. It renews leases even while all threads of the caller's runtime are
     /// stuck, and releases leases even after that runtime was shut down.
     Process,
@@ -31,13 +32,13 @@ pub(super) enum Driver {
 
 impl Driver {
     /// Returns the caller's runtime if its clock is paused, and the thread of this crate otherwise.
-    pub(super) fn for_callers_clock() -> Self {
+    pub(crate) fn for_callers_clock() -> Self {
         Handle::try_current().ok().filter(|_| is_paused()).map_or(Self::Process, Self::Paused)
     }
 
     /// Returns the driver's clock, for code that also runs on the caller's threads. There, [`now`]
     /// would read the clock of the caller's runtime, which may be simulated.
-    pub(super) fn clock(&self) -> fn() -> Instant {
+    pub(crate) fn clock(&self) -> fn() -> Instant {
         match self {
             Self::Process => Instant::now,
             Self::Given(_) | Self::Paused(_) => now,
@@ -48,7 +49,7 @@ impl Driver {
     ///
     /// A paused clock has no fixed relation to the system's clock, on which [`Deadline::after`]
     /// counts. So in paused time, the timeout of such a deadline counts from this call.
-    pub(super) fn ahead(&self, deadline: Deadline) -> Option<Deadline> {
+    pub(crate) fn ahead(&self, deadline: Deadline) -> Option<Deadline> {
         let Some(instant) = deadline.instant() else { return Some(deadline) };
         let (Self::Given(handle) | Self::Paused(handle)) = self else {
             return (!deadline.has_passed()).then_some(deadline);
@@ -61,7 +62,7 @@ impl Driver {
         instant.map_or(Some(Deadline::NEVER), |at| (now() < at).then_some(Deadline::at(at)))
     }
 
-    pub(super) fn handle(&self) -> Result<&Handle, Error> {
+    pub(crate) fn handle(&self) -> Result<&Handle, Error> {
         match self {
             Self::Process => Home::current().driver(),
             Self::Given(handle) | Self::Paused(handle) => Ok(handle),
@@ -71,7 +72,7 @@ impl Driver {
     /// Delays the exit of the process until the returned value is dropped. Returns `None` if the
     /// driver is a runtime of the caller, because that runtime may already have stopped when the
     /// process exits.
-    pub(super) fn unfinished(&self) -> Option<Unfinished> {
+    pub(crate) fn unfinished(&self) -> Option<Unfinished> {
         matches!(self, Self::Process).then(Unfinished::begin)
     }
 
@@ -81,7 +82,7 @@ impl Driver {
     ///
     /// [`ErrorKind::Config`] if this is called inside a single-threaded runtime that has to do the
     /// work itself. Otherwise, any error that `work` returns.
-    pub(super) fn block_on<T>(
+    pub(crate) fn block_on<T>(
         &self,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
@@ -95,14 +96,14 @@ impl Driver {
     }
 
     /// Whether the driver is a single-threaded runtime that runs on this thread.
-    pub(super) fn is_only_this_thread(&self) -> bool {
+    pub(crate) fn is_only_this_thread(&self) -> bool {
         let (Self::Given(driver) | Self::Paused(driver)) = self else { return false };
         driver.runtime_flavor() == RuntimeFlavor::CurrentThread
             && Handle::try_current().is_ok_and(|here| here.id() == driver.id())
     }
 
     /// Starts `work` on the driver, or leaves it to the caller: see [`Work`].
-    pub(super) fn start(&self, work: BoxedWork, caller: Caller) -> Result<Work, Error> {
+    pub(crate) fn start(&self, work: BoxedWork, caller: Caller) -> Result<Work, Error> {
         let handle = self.handle()?;
         match (self, caller) {
             (_, Caller::Blocks) | (Self::Given(_), Caller::Awaits) => Ok(Work::of(handle, work)),
@@ -116,7 +117,7 @@ impl Driver {
 
 /// What the caller does after it has started some work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Caller {
+pub(crate) enum Caller {
     /// The caller may do other things first, so the work has to begin at once.
     GoesOn,
     /// The caller awaits the result, so the work may begin at the first poll.
@@ -127,15 +128,9 @@ pub(super) enum Caller {
 
 impl Caller {
     /// Returns what a caller of a blocking method does for `request`.
-    pub(super) fn blocking(engine: &Engine, request: &Request) -> Self {
+    pub(crate) fn blocking(engine: &Engine, request: &Request) -> Self {
         if engine.allows_direct(request) { Self::Blocks } else { Self::Awaits }
     }
-}
-
-/// Reads the driver's clock. That is the system's monotonic clock, unless the runtime's time is
-/// simulated. Code that may run outside the driver uses [`Driver::clock`] instead.
-pub(crate) fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
 }
 
 /// Returns whether the clock of the current runtime is paused. tokio has no function for this, so
@@ -151,13 +146,13 @@ fn is_paused() -> bool {
 /// Work that is done by the task or thread that waits for its result. This saves two wake-ups: one
 /// to start the driver, and one to return the result. If a `Work` is dropped unfinished, the driver
 /// finishes the work.
-pub(super) struct Work(Option<(Handle, BoxedWork, Process)>);
+pub(crate) struct Work(Option<(Handle, BoxedWork, Process)>);
 
-pub(super) type BoxedWork = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub(crate) type BoxedWork = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Work {
     /// The awaiting task has nothing to do: the work is done, or the driver does it.
-    pub(super) const DONE: Self = Self(None);
+    pub(crate) const DONE: Self = Self(None);
 
     /// Creates work for the awaiting task. The work uses the timers of the runtime `driver`.
     fn of(driver: &Handle, work: BoxedWork) -> Self {
@@ -191,7 +186,7 @@ impl Drop for Work {
 
 /// A future for the result of some work. If the work was not given to the driver, polling this
 /// future runs the work.
-pub(super) struct Outcome<T> {
+pub(crate) struct Outcome<T> {
     /// This field comes first, so that it is dropped before `work`. If the driver then finishes the
     /// work, the work can see that its caller has gone.
     answer: Answer<T>,
@@ -199,7 +194,7 @@ pub(super) struct Outcome<T> {
 }
 
 impl<T> Outcome<T> {
-    pub(super) const fn of(work: Work, answer: Answer<T>) -> Self {
+    pub(crate) const fn of(work: Work, answer: Answer<T>) -> Self {
         Self { answer, work }
     }
 }
@@ -225,7 +220,7 @@ impl<T> Future for Outcome<T> {
     }
 }
 
-pub(super) fn answer<T>() -> (oneshot::Sender<T>, Answer<T>) {
+pub(crate) fn answer<T>() -> (oneshot::Sender<T>, Answer<T>) {
     let (reply, receiver) = oneshot::channel();
     (reply, Answer { receiver, process: Process::current() })
 }
@@ -237,7 +232,7 @@ pub(super) fn answer<T>() -> (oneshot::Sender<T>, Answer<T>) {
 /// But this future may also be polled by a thread that blocks on it, and such a thread has no other
 /// tasks. So this future returns the answer as soon as the answer has arrived.
 #[derive(Debug)]
-pub(super) struct Answer<T> {
+pub(crate) struct Answer<T> {
     receiver: Receiver<T>,
     /// The process whose driver sends the answer.
     process: Process,

@@ -11,8 +11,9 @@ use tokio::sync::Notify;
 use tokio::time::sleep_until;
 
 use super::driver::Caller;
-use super::{Driver, Engine, limited, now, telemetry};
+use super::{Driver, Engine, telemetry};
 use crate::Request;
+use crate::clock::{limited, now};
 use crate::mutex::Mutex;
 use crate::store::{Renewed, StoreError, Withdrawn};
 
@@ -57,11 +58,11 @@ impl fmt::Debug for LossNotice {
 
 /// How long a grant lasts, and for how long it is renewed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Terms {
-    pub(super) ttl: Duration,
-    pub(super) renewal: Renewal,
+pub(crate) struct Terms {
+    pub(crate) ttl: Duration,
+    pub(crate) renewal: Renewal,
     /// A lease counts as lost this long before its end.
-    pub(super) margin: Duration,
+    pub(crate) margin: Duration,
 }
 
 impl Default for Terms {
@@ -71,7 +72,7 @@ impl Default for Terms {
 }
 
 impl Terms {
-    pub(super) fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+    pub(crate) fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
         if !(SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
             return Err(Error::new(
                 ErrorKind::Config,
@@ -81,7 +82,7 @@ impl Terms {
         Self { ttl, ..self }.with_margin(self.margin)
     }
 
-    pub(super) fn with_margin(self, margin: Duration) -> Result<Self, Error> {
+    pub(crate) fn with_margin(self, margin: Duration) -> Result<Self, Error> {
         // The first renewal is due after a third of the TTL. If the margin takes another third, the
         // last third is left for retries.
         let most = self.ttl / 3;
@@ -100,14 +101,14 @@ impl Terms {
     /// The server started to count after `asked`, so the result is early by up to one round trip.
     /// `drift` allows for a server's clock that runs up to 1 % faster than ours, and for the
     /// resolution of that clock.
-    pub(super) fn deadline(&self, asked: Instant) -> Instant {
+    pub(crate) fn deadline(&self, asked: Instant) -> Instant {
         let drift = self.ttl / 100 + Duration::from_millis(2);
         asked + self.ttl.saturating_sub(drift + self.margin)
     }
 
     /// Returns how long after a grant or renewal the next renewal is due: early enough to leave
     /// time for two retries.
-    pub(super) fn renew_after(&self) -> Duration {
+    pub(crate) fn renew_after(&self) -> Duration {
         self.ttl / 3
     }
 
@@ -115,23 +116,23 @@ impl Terms {
     ///
     /// A healthy server answers within milliseconds. A server that has not answered in this time
     /// has probably been stopped or cut off, and the caller should learn of it.
-    pub(super) fn patience(&self) -> Duration {
+    pub(crate) fn patience(&self) -> Duration {
         self.ttl.min(LONGEST_EXCHANGE)
     }
 
     /// Returns the time limit of one renewal. If the first try times out, there is still time for a
     /// second try and part of a third try before the lease expires.
-    pub(super) fn renewal_patience(&self) -> Duration {
+    pub(crate) fn renewal_patience(&self) -> Duration {
         self.ttl / 4
     }
 
     /// Returns the pause before a failed exchange is repeated.
-    pub(super) fn retry_after(&self) -> Duration {
+    pub(crate) fn retry_after(&self) -> Duration {
         (self.ttl / 20).clamp(Duration::from_millis(5), Duration::from_secs(1))
     }
 
     /// Whether a lease granted at `granted` may still be renewed in the background at `due`.
-    pub(super) fn is_renewed_at(&self, due: Instant, granted: Instant) -> bool {
+    pub(crate) fn is_renewed_at(&self, due: Instant, granted: Instant) -> bool {
         match self.renewal {
             Renewal::WhileHeld => true,
             Renewal::UpTo(length) => due.saturating_duration_since(granted) < length,
@@ -154,12 +155,12 @@ const LONGEST_EXCHANGE: Duration = Duration::from_secs(5);
 
 /// The state of one lease, shared by its holder and the driver, which runs renewals in the
 /// background.
-pub(super) struct Held {
-    pub(super) engine: Engine,
-    pub(super) request: Request,
-    pub(super) terms: Terms,
-    pub(super) term: Term,
-    pub(super) fence: Fence,
+pub(crate) struct Held {
+    pub(crate) engine: Engine,
+    pub(crate) request: Request,
+    pub(crate) terms: Terms,
+    pub(crate) term: Term,
+    pub(crate) fence: Fence,
     /// An instant that was certainly before the server started to count the lease's time.
     since: Instant,
     next: Mutex<Next>,
@@ -169,7 +170,7 @@ pub(super) struct Held {
 impl Held {
     /// Starts a lease that was granted to `request` after `since`. `suspended` is the value of
     /// [`Engine::suspended`], read before `since`.
-    pub(super) fn start(
+    pub(crate) fn start(
         engine: Engine,
         request: Request,
         terms: Terms,
@@ -188,7 +189,7 @@ impl Held {
     /// Starts the background renewals, once the lease has been handed to the caller that requested
     /// it. If renewals began earlier, a future that is never polled again would keep the lock
     /// forever.
-    pub(super) fn keep(self: &Arc<Self>) {
+    pub(crate) fn keep(self: &Arc<Self>) {
         self.schedule_at(self.since + self.terms.renew_after());
     }
 
@@ -208,7 +209,7 @@ impl Held {
 
     /// Stops renewing the lease, because it is being released, or turned into a ticket from which
     /// it can be resumed later.
-    pub(super) fn stop_renewal(&self) {
+    pub(crate) fn stop_renewal(&self) {
         let before = core::mem::replace(&mut *self.next.lock(), Next::Stopped);
         if let Next::Due(due) = before {
             self.engine.timer.remove(due);
@@ -216,7 +217,7 @@ impl Held {
     }
 
     /// Renews the lease or lets it expire, at the scheduled time.
-    pub(super) async fn on_due(self: Arc<Self>) {
+    pub(crate) async fn on_due(self: Arc<Self>) {
         // `ended` also checks the deadline, so a lease that has just expired is not renewed.
         if self.is_stopped() || self.term.ended().is_some() {
             return;
@@ -237,7 +238,7 @@ impl Held {
         }
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         matches!(*self.next.lock(), Next::Stopped)
     }
 
@@ -264,7 +265,7 @@ impl Held {
     }
 
     /// Renews the lease at the holder's request.
-    pub(super) async fn renew(&self) -> Result<(), Error> {
+    pub(crate) async fn renew(&self) -> Result<(), Error> {
         match self.renew_once(now() + self.terms.patience()).await {
             Ok(Renewed::Yes) => Ok(()),
             Ok(_) => {
@@ -276,7 +277,7 @@ impl Held {
     }
 
     /// Releases the lock, and reports the outcome to `told` as soon as it is known.
-    pub(super) async fn release(&self, caller: Caller, told: impl FnOnce(Result<Released, Error>)) {
+    pub(crate) async fn release(&self, caller: Caller, told: impl FnOnce(Result<Released, Error>)) {
         let lost_before = self.term.ended();
         let until = now() + self.terms.patience();
         let release = match self.engine.direct() {
@@ -329,7 +330,7 @@ enum Next {
 /// A task and a timer for each lease would be simpler, but would cost more than all the other steps
 /// of acquiring and releasing a lock together.
 #[derive(Default)]
-pub(super) struct Timer {
+pub(crate) struct Timer {
     state: Mutex<Schedule>,
     /// Notified when the timer's task has to wake earlier than planned, because a lease is due.
     woken_earlier: Notify,
@@ -337,7 +338,7 @@ pub(super) struct Timer {
 
 impl Timer {
     /// Schedules the lease's renewal or expiry for `at`.
-    pub(super) fn add(self: &Arc<Self>, held: Arc<Held>, at: Instant) -> Due {
+    pub(crate) fn add(self: &Arc<Self>, held: Arc<Held>, at: Instant) -> Due {
         let mut state = self.state.lock();
         let due = (at, state.next);
         state.next += 1;
@@ -360,7 +361,7 @@ impl Timer {
     }
 
     /// Removes a lease from the schedule, so that this timer stops renewing it.
-    pub(super) fn remove(&self, due: Due) {
+    pub(crate) fn remove(&self, due: Due) {
         // The mutex is unlocked at the end of this statement, before the lease is dropped.
         let held = self.state.lock().due.remove(&due);
         drop(held);
@@ -429,4 +430,4 @@ struct Schedule {
 }
 
 /// The key of a lease in the schedule.
-pub(super) type Due = (Instant, u64);
+pub(crate) type Due = (Instant, u64);

@@ -3,14 +3,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Driver, Engine, now};
+use super::{Driver, Engine};
+use crate::clock::now;
 
 impl Engine {
     /// Returns the clock that measures the time of this store's leases. It shows the time of the
     /// driver (the runtime that does the I/O), plus the duration of all suspensions. If the server
     /// is suspended with this machine, that duration is not added. Timers always run on the
     /// driver's clock.
-    pub(super) fn lease_clock(&self) -> fn() -> Instant {
+    pub(crate) fn lease_clock(&self) -> fn() -> Instant {
         match self.driver {
             _ if self.store.is_suspended_with_client() => self.driver.clock(),
             Driver::Process => || Instant::now() + suspended(),
@@ -22,7 +23,7 @@ impl Engine {
     ///
     /// Call this method before a request is sent. The time of any later suspension is then deducted
     /// from the request's lease.
-    pub(super) fn suspended(&self) -> Duration {
+    pub(crate) fn suspended(&self) -> Duration {
         // The lease clock is read first. So a delay between the two readings makes the result
         // smaller and the lease shorter, which is safe.
         self.lease_clock()().saturating_duration_since(now())
@@ -74,11 +75,11 @@ fn measured() -> Duration {
 mod clocks {
     use rustix::time::{ClockId, clock_gettime};
 
-    pub(super) const AWAKE: ClockId = ClockId::Monotonic;
-    pub(super) const ALWAYS: ClockId = ClockId::Boottime;
+    pub(crate) const AWAKE: ClockId = ClockId::Monotonic;
+    pub(crate) const ALWAYS: ClockId = ClockId::Boottime;
 
     #[inline]
-    pub(super) fn read(clock: ClockId) -> i64 {
+    pub(crate) fn read(clock: ClockId) -> i64 {
         let time = clock_gettime(clock);
         time.tv_sec * 1_000_000_000 + time.tv_nsec
     }
@@ -89,9 +90,9 @@ mod clocks {
 #[cfg(target_vendor = "apple")]
 #[allow(unsafe_code, reason = "rustix does not have these clocks")]
 mod clocks {
-    pub(super) use libc::{CLOCK_MONOTONIC_RAW as ALWAYS, CLOCK_UPTIME_RAW as AWAKE};
+    pub(crate) use libc::{CLOCK_MONOTONIC_RAW as ALWAYS, CLOCK_UPTIME_RAW as AWAKE};
 
-    pub(super) fn read(clock: libc::clockid_t) -> i64 {
+    pub(crate) fn read(clock: libc::clockid_t) -> i64 {
         let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
         // SAFETY: the call writes one time to the given place. It fails only for an unknown clock.
         unsafe { libc::clock_gettime(clock, &raw mut time) };
@@ -121,7 +122,7 @@ mod tests {
 
     thread_local! {
         /// How long the tests of this thread pretend that the machine was suspended.
-        pub(super) static SIMULATED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+        pub(crate) static SIMULATED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     }
 
     fn suspend(time: Duration) {

@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use lockset_api::{End, Fence};
 
-#[cfg(any(feature = "tracing", feature = "metrics"))]
-use super::now;
 use crate::Request;
+#[cfg(any(feature = "tracing", feature = "metrics"))]
+use crate::clock::now;
 use crate::store::{LeaseStore, Renewed, StoreError};
 
 /// A `tracing` span; empty without the feature `tracing`.

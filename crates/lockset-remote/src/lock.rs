@@ -1,0 +1,759 @@
+//! The three kinds of locks on a server, and [`Claim`], the part that they have in common.
+
+use core::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use lockset_api::{
+    AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, Name, Permits,
+    Released, SharedLock,
+};
+
+use crate::engine::acquire::{Acquire, Patience};
+use crate::engine::driver::Caller;
+use crate::engine::renewal::{Renewal, Terms};
+use crate::lease::RemoteLease;
+use crate::locks::{Locks, Observer};
+use crate::request::DisplayNames;
+use crate::{Mode, Request};
+
+/// An exclusive lock on a server, with one or more names. All of its names are locked together.
+///
+/// It is a [`Lock`] and an [`AsyncLock`] whose guard is a [`RemoteLease`]. The lock belongs to the
+/// lease, and not to a thread. So the lock is not re-entrant: a second request waits until the
+/// first lease ends, even in the same thread.
+///
+/// The methods of both traits are also inherent, so only generic code has to import the traits:
+///
+/// ```
+/// # #![deny(unused_must_use)]
+/// let lock = lockset_remote::Locks::in_memory().lock("report")?;
+/// let lease = lock.lock()?;
+/// assert!(lock.try_lock()?.is_none());
+/// println!("working with fence {}", lease.fence());
+/// lease.release()?;
+/// # Ok::<(), lockset_api::Error>(())
+/// ```
+#[derive(Clone)]
+pub struct RemoteLock {
+    pub(crate) claim: Claim,
+}
+
+impl RemoteLock {
+    /// Sets how long a grant lasts if it is not renewed; 10 s by default. If a holder dies, its
+    /// lock stays taken for up to this time.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](ErrorKind::Config) if `ttl` is below 20 ms, above a day, or below three times the
+    /// margin.
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_ttl(ttl)? })
+    }
+
+    /// Sets the margin: how much time a holder needs to stop its work after a loss; zero by
+    /// default. A lease that is not renewed in time counts as lost early: at least this long before
+    /// its TTL ends.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](ErrorKind::Config) if `margin` is more than a third of the TTL.
+    pub fn with_margin(self, margin: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_margin(margin)? })
+    }
+
+    /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
+    #[must_use]
+    pub fn with_renewal(self, renewal: Renewal) -> Self {
+        Self { claim: self.claim.with_renewal(renewal) }
+    }
+
+    /// Adds a note about the lock's purpose, which [`inspect`](crate::Locks::inspect) shows.
+    #[must_use]
+    pub fn with_note(self, note: &str) -> Self {
+        Self { claim: self.claim.with_note(note) }
+    }
+
+    /// Returns the lock's name. If the lock has several names, returns the first.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.claim.names[0]
+    }
+
+    /// Returns all names of this lock.
+    #[must_use]
+    pub fn names(&self) -> &[Name] {
+        &self.claim.names
+    }
+
+    /// Returns the `Locks` value from which this lock was created. Use it, for example, to
+    /// [inspect](Locks::inspect) this lock.
+    #[must_use]
+    pub fn locks(&self) -> &Locks {
+        &self.claim.locks
+    }
+
+    /// Returns an observer that reports who holds the lock. It reports immediately, and again after
+    /// each change. The observer polls the first of the lock's names, and pauses for `every` after
+    /// each poll.
+    pub fn observe(&self, every: Duration) -> Observer {
+        Observer::new(&self.claim.locks.engine, self.name(), every)
+    }
+
+    /// Blocks until the lock is granted.
+    ///
+    /// # Errors
+    ///
+    /// If the server fails or refuses: see [`acquire`](Self::acquire). It is not an error if the
+    /// lock is held.
+    pub fn lock(&self) -> Result<RemoteLease, Error> {
+        self.claim.block(Mode::Exclusive)
+    }
+
+    /// Takes the lock if it is free; returns `Ok(None)` otherwise.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Exclusive, Patience::Try)
+    }
+
+    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
+    /// passed already, makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Exclusive, self.claim.patience(deadline))
+    }
+
+    /// Like [`lock`](Self::lock), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn lock_async(&self) -> Result<RemoteLease, Error> {
+        self.claim.acquire(Mode::Exclusive).await
+    }
+
+    /// Like [`try_lock`](Self::try_lock), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn try_lock_async(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.try_acquire(Mode::Exclusive).await
+    }
+
+    /// Like [`lock_until`](Self::lock_until), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.acquire_until(Mode::Exclusive, deadline).await
+    }
+
+    /// Starts to wait for the lock until `deadline`. If the deadline has passed, makes one attempt.
+    ///
+    /// If the first attempt fails, for example because the server cannot be reached, the wait ends
+    /// with an error at once. If the server fails later, attempts continue for one TTL (5 s at
+    /// most). After that time, the next failure ends the wait with an error. A temporary refusal
+    /// does not end the wait, for example while the server is out of memory.
+    pub fn acquire(&self, deadline: Deadline) -> Acquire {
+        self.claim.start(Mode::Exclusive, deadline)
+    }
+}
+
+impl Lock for RemoteLock {
+    type Guard<'a> = RemoteLease;
+    type Error = Error;
+
+    fn lock(&self) -> Result<RemoteLease, Error> {
+        Self::lock(self)
+    }
+
+    fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+        Self::try_lock(self)
+    }
+
+    fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        Self::lock_until(self, deadline)
+    }
+
+    fn release<'a>(lease: RemoteLease) -> Result<Released, Error>
+    where
+        Self: 'a,
+    {
+        lease.release()
+    }
+}
+
+impl AsyncLock for RemoteLock {
+    type Guard<'a> = RemoteLease;
+    type Error = Error;
+
+    fn lock_async(&self) -> impl Future<Output = Result<RemoteLease, Error>> + Send {
+        Self::lock_async(self)
+    }
+
+    fn try_lock_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::try_lock_async(self)
+    }
+
+    fn lock_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::lock_until_async(self, deadline)
+    }
+}
+
+impl fmt::Debug for RemoteLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.claim.debug(f, "RemoteLock")
+    }
+}
+
+/// A readers-writer lock on a server: readers share it, and a writer has it alone.
+///
+/// Requests are served in the order of their arrival. A waiting writer blocks the readers that come
+/// after it, so neither writers nor readers starve. Every lease has a fence, a number that rises
+/// with each grant. Readers get fences too, but a resource need only check the fences of writers.
+#[derive(Clone)]
+pub struct RemoteRwLock {
+    pub(crate) claim: Claim,
+}
+
+impl RemoteRwLock {
+    /// Sets how long a grant lasts if it is not renewed, like [`RemoteLock::with_ttl`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_ttl`].
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_ttl(ttl)? })
+    }
+
+    /// Sets the margin, like [`RemoteLock::with_margin`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_margin`].
+    pub fn with_margin(self, margin: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_margin(margin)? })
+    }
+
+    /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
+    #[must_use]
+    pub fn with_renewal(self, renewal: Renewal) -> Self {
+        Self { claim: self.claim.with_renewal(renewal) }
+    }
+
+    /// Adds a note about the lock's purpose, which [`inspect`](crate::Locks::inspect) shows.
+    #[must_use]
+    pub fn with_note(self, note: &str) -> Self {
+        Self { claim: self.claim.with_note(note) }
+    }
+
+    /// Returns the lock's name.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.claim.names[0]
+    }
+
+    /// Blocks until the lock is granted exclusively.
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::lock`].
+    pub fn lock(&self) -> Result<RemoteLease, Error> {
+        self.claim.block(Mode::Exclusive)
+    }
+
+    /// Takes the lock exclusively if it is free; returns `Ok(None)` otherwise.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Exclusive, Patience::Try)
+    }
+
+    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
+    /// passed already, makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Exclusive, self.claim.patience(deadline))
+    }
+
+    /// Like [`lock`](Self::lock), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn lock_async(&self) -> Result<RemoteLease, Error> {
+        self.claim.acquire(Mode::Exclusive).await
+    }
+
+    /// Like [`try_lock`](Self::try_lock), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn try_lock_async(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.try_acquire(Mode::Exclusive).await
+    }
+
+    /// Like [`lock_until`](Self::lock_until), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.acquire_until(Mode::Exclusive, deadline).await
+    }
+
+    /// Blocks until the lock can be shared with other readers.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn read(&self) -> Result<RemoteLease, Error> {
+        self.claim.block(Mode::Shared)
+    }
+
+    /// Shares the lock if that is possible at once; returns `Ok(None)` otherwise.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub fn try_read(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Shared, Patience::Try)
+    }
+
+    /// Like [`read`](Self::read), but returns `Ok(None)` once `deadline` has passed. If it has
+    /// passed already, makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub fn read_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Shared, self.claim.patience(deadline))
+    }
+
+    /// Like [`read`](Self::read), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub async fn read_async(&self) -> Result<RemoteLease, Error> {
+        self.claim.acquire(Mode::Shared).await
+    }
+
+    /// Like [`try_read`](Self::try_read), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub async fn try_read_async(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.try_acquire(Mode::Shared).await
+    }
+
+    /// Like [`read_until`](Self::read_until), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub async fn read_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.acquire_until(Mode::Shared, deadline).await
+    }
+
+    /// Starts to wait as a writer until `deadline`. If the deadline has passed, makes one attempt.
+    pub fn acquire(&self, deadline: Deadline) -> Acquire {
+        self.claim.start(Mode::Exclusive, deadline)
+    }
+
+    /// Like [`acquire`](Self::acquire), as a reader.
+    pub fn acquire_shared(&self, deadline: Deadline) -> Acquire {
+        self.claim.start(Mode::Shared, deadline)
+    }
+}
+
+impl Lock for RemoteRwLock {
+    type Guard<'a> = RemoteLease;
+    type Error = Error;
+
+    fn lock(&self) -> Result<RemoteLease, Error> {
+        Self::lock(self)
+    }
+
+    fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+        Self::try_lock(self)
+    }
+
+    fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        Self::lock_until(self, deadline)
+    }
+
+    fn release<'a>(lease: RemoteLease) -> Result<Released, Error>
+    where
+        Self: 'a,
+    {
+        lease.release()
+    }
+}
+
+impl AsyncLock for RemoteRwLock {
+    type Guard<'a> = RemoteLease;
+    type Error = Error;
+
+    fn lock_async(&self) -> impl Future<Output = Result<RemoteLease, Error>> + Send {
+        Self::lock_async(self)
+    }
+
+    fn try_lock_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::try_lock_async(self)
+    }
+
+    fn lock_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::lock_until_async(self, deadline)
+    }
+}
+
+impl SharedLock for RemoteRwLock {
+    type SharedGuard<'a> = RemoteLease;
+
+    fn read(&self) -> Result<RemoteLease, Error> {
+        Self::read(self)
+    }
+
+    fn try_read(&self) -> Result<Option<RemoteLease>, Error> {
+        Self::try_read(self)
+    }
+
+    fn read_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        Self::read_until(self, deadline)
+    }
+}
+
+impl AsyncSharedLock for RemoteRwLock {
+    type SharedGuard<'a> = RemoteLease;
+
+    fn read_async(&self) -> impl Future<Output = Result<RemoteLease, Error>> + Send {
+        Self::read_async(self)
+    }
+
+    fn try_read_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::try_read_async(self)
+    }
+
+    fn read_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::read_until_async(self, deadline)
+    }
+}
+
+impl fmt::Debug for RemoteRwLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.claim.debug(f, "RemoteRwLock")
+    }
+}
+
+/// A counting semaphore that several machines can share. Its permits are leases.
+///
+/// Requests are served in the order of their arrival, even if a later request asks for fewer
+/// permits. The permits of one request are one [`RemoteLease`]: they can be lost, and return to the
+/// semaphore if their holder dies.
+#[derive(Clone)]
+pub struct RemoteSemaphore {
+    pub(crate) claim: Claim,
+    pub(crate) permits: u32,
+}
+
+impl RemoteSemaphore {
+    /// Sets how long a grant lasts if it is not renewed, like [`RemoteLock::with_ttl`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_ttl`].
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_ttl(ttl)?, ..self })
+    }
+
+    /// Sets the margin, like [`RemoteLock::with_margin`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_margin`].
+    pub fn with_margin(self, margin: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_margin(margin)?, ..self })
+    }
+
+    /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
+    #[must_use]
+    pub fn with_renewal(self, renewal: Renewal) -> Self {
+        Self { claim: self.claim.with_renewal(renewal), ..self }
+    }
+
+    /// Adds a note about the semaphore's purpose, which [`inspect`](crate::Locks::inspect) shows.
+    #[must_use]
+    pub fn with_note(self, note: &str) -> Self {
+        Self { claim: self.claim.with_note(note), ..self }
+    }
+
+    /// Returns the semaphore's name.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.claim.names[0]
+    }
+
+    /// Returns how many permits the semaphore has.
+    #[must_use]
+    pub fn permits(&self) -> u32 {
+        self.permits
+    }
+
+    /// Blocks until `n` permits are granted.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_by`](Self::acquire_by) and [`RemoteLock::lock`].
+    pub fn acquire(&self, n: usize) -> Result<RemoteLease, Error> {
+        self.claim.block(self.mode(n)?)
+    }
+
+    /// Takes `n` permits if they are free and no earlier request is waiting; returns `Ok(None)`
+    /// otherwise.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub fn try_acquire(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(self.mode(n)?, Patience::Try)
+    }
+
+    /// Like [`acquire`](Self::acquire), but returns `Ok(None)` once `deadline` has passed. If it
+    /// has passed already, makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub fn acquire_until(
+        &self,
+        n: usize,
+        deadline: Deadline,
+    ) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(self.mode(n)?, self.claim.patience(deadline))
+    }
+
+    /// Like [`acquire`](Self::acquire), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub async fn acquire_async(&self, n: usize) -> Result<RemoteLease, Error> {
+        self.claim.acquire(self.mode(n)?).await
+    }
+
+    /// Like [`try_acquire`](Self::try_acquire), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub async fn try_acquire_async(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+        self.claim.try_acquire(self.mode(n)?).await
+    }
+
+    /// Like [`acquire_until`](Self::acquire_until), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub async fn acquire_until_async(
+        &self,
+        n: usize,
+        deadline: Deadline,
+    ) -> Result<Option<RemoteLease>, Error> {
+        self.claim.acquire_until(self.mode(n)?, deadline).await
+    }
+
+    /// Starts to wait for `n` permits until `deadline`. If the deadline has passed, makes one
+    /// attempt.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](ErrorKind::Config) if `n` is zero, or more than the semaphore's number of
+    /// permits.
+    pub fn acquire_by(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
+        Ok(self.claim.start(self.mode(n)?, deadline))
+    }
+
+    fn mode(&self, n: usize) -> Result<Mode, Error> {
+        match u32::try_from(n) {
+            Ok(n) if (1..=self.permits).contains(&n) => Ok(Mode::Permits { n, of: self.permits }),
+            _ => {
+                let why = format!("{n} permits of {} can never be granted", self.permits);
+                Err(Error::new(ErrorKind::Config, why).with_lock(self.name()))
+            }
+        }
+    }
+}
+
+impl Permits for RemoteSemaphore {
+    type Permit<'a> = RemoteLease;
+    type Error = Error;
+
+    fn acquire(&self, n: usize) -> Result<RemoteLease, Error> {
+        Self::acquire(self, n)
+    }
+
+    fn try_acquire(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+        Self::try_acquire(self, n)
+    }
+
+    fn acquire_until(&self, n: usize, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        Self::acquire_until(self, n, deadline)
+    }
+}
+
+impl AsyncPermits for RemoteSemaphore {
+    type Permit<'a> = RemoteLease;
+    type Error = Error;
+
+    fn acquire_async(&self, n: usize) -> impl Future<Output = Result<RemoteLease, Error>> + Send {
+        Self::acquire_async(self, n)
+    }
+
+    fn acquire_until_async(
+        &self,
+        n: usize,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::acquire_until_async(self, n, deadline)
+    }
+}
+
+impl fmt::Debug for RemoteSemaphore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.claim.debug(f, "RemoteSemaphore")
+    }
+}
+
+/// A lock of any kind with its settings, ready to be requested.
+#[derive(Clone)]
+pub(crate) struct Claim {
+    locks: Locks,
+    /// The names of the lock. The list is never empty.
+    pub(crate) names: Arc<[Name]>,
+    terms: Terms,
+    note: Option<Arc<str>>,
+}
+
+impl Claim {
+    /// Creates a claim to all of `names`. Fails if `names` is empty or contains a name twice, or if
+    /// the store does not support all of `modes`.
+    pub(crate) fn new(locks: &Locks, names: Arc<[Name]>, modes: &[Mode]) -> Result<Self, Error> {
+        if names.is_empty() {
+            return Err(Error::new(ErrorKind::Config, "a lock needs at least one name"));
+        }
+        if let Some(twice) = names.iter().enumerate().find(|(i, name)| names[..*i].contains(name)) {
+            let why = "the name is listed twice";
+            return Err(Error::new(ErrorKind::Config, why).with_lock(twice.1));
+        }
+        for &mode in modes {
+            let refused = locks.engine.store.check(&names, mode);
+            refused.map_err(|error| error.with_lock(DisplayNames(&names)))?;
+        }
+        Ok(Self { locks: locks.clone(), names, terms: Terms::default(), note: None })
+    }
+
+    pub(crate) fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        let terms = self.terms.with_ttl(ttl);
+        let terms = terms.map_err(|error| error.with_lock(DisplayNames(&self.names)))?;
+        Ok(Self { terms, ..self })
+    }
+
+    pub(crate) fn with_margin(self, margin: Duration) -> Result<Self, Error> {
+        let terms = self.terms.with_margin(margin);
+        let terms = terms.map_err(|error| error.with_lock(DisplayNames(&self.names)))?;
+        Ok(Self { terms, ..self })
+    }
+
+    pub(crate) fn with_renewal(mut self, renewal: Renewal) -> Self {
+        self.terms.renewal = renewal;
+        self
+    }
+
+    pub(crate) fn with_note(self, note: &str) -> Self {
+        let note = Some(note.replace(char::is_control, " ").into());
+        Self { note, ..self }
+    }
+
+    /// Waits for the lock without a time limit.
+    pub(crate) async fn acquire(&self, mode: Mode) -> Result<RemoteLease, Error> {
+        self.acquire_until(mode, Deadline::NEVER).await?.ok_or_else(timed_out)
+    }
+
+    pub(crate) fn try_acquire(&self, mode: Mode) -> Acquire {
+        self.request(mode, Patience::Try, Caller::Awaits)
+    }
+
+    /// Waits until `deadline`. If the deadline has passed, makes one attempt. If the driver is a
+    /// runtime of the caller, the wait begins at the future's first poll.
+    pub(crate) fn acquire_until(&self, mode: Mode, deadline: Deadline) -> Acquire {
+        self.request(mode, self.patience(deadline), Caller::Awaits)
+    }
+
+    /// Like [`acquire_until`](Self::acquire_until), but the wait always begins at once.
+    pub(crate) fn start(&self, mode: Mode, deadline: Deadline) -> Acquire {
+        self.request(mode, self.patience(deadline), Caller::GoesOn)
+    }
+
+    fn patience(&self, deadline: Deadline) -> Patience {
+        self.locks.engine.driver.ahead(deadline).map_or(Patience::Try, Patience::Until)
+    }
+
+    fn request(&self, mode: Mode, patience: Patience, caller: Caller) -> Acquire {
+        let request = Request::of(Arc::clone(&self.names), mode, self.terms.ttl);
+        let request = request.map(|request| Request {
+            holder: self.locks.holder.clone().unwrap_or(request.holder),
+            note: self.note.clone(),
+            ..request
+        });
+        Acquire::new(&self.locks.engine, request, self.terms, patience, caller)
+    }
+
+    /// Like [`acquire`](Self::acquire), but blocks the thread.
+    fn block(&self, mode: Mode) -> Result<RemoteLease, Error> {
+        self.block_for(mode, Patience::Until(Deadline::NEVER))?.ok_or_else(timed_out)
+    }
+
+    fn block_for(&self, mode: Mode, patience: Patience) -> Result<Option<RemoteLease>, Error> {
+        // Nothing is requested if `block_on` refuses to block.
+        let acquisition = async { self.request(mode, patience, Caller::Blocks).await };
+        self.locks.engine.driver.block_on(acquisition)
+    }
+
+    /// Formats the claim as the lock of type `what`.
+    pub(crate) fn debug(&self, f: &mut fmt::Formatter<'_>, what: &str) -> fmt::Result {
+        let mut lock = f.debug_struct(what);
+        lock.field("store", &self.locks.engine.store.label());
+        lock.field("name", &DisplayNames(&self.names).to_string());
+        lock.field("ttl", &self.terms.ttl).field("renewal", &self.terms.renewal).finish()
+    }
+}
+
+fn timed_out() -> Error {
+    Error::new(ErrorKind::Other, "a wait without a deadline has timed out")
+}

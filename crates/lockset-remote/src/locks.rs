@@ -1,0 +1,455 @@
+//! Looks up the locks of one server by name, and reports who holds them.
+
+use core::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use lockset_api::{Error, ErrorKind, Fence, Name};
+use tokio::runtime::Handle;
+
+use crate::clock::{limited, now};
+use crate::engine::Engine;
+use crate::engine::driver::{Answer, Driver, answer};
+use crate::engine::renewal::{Held, Terms};
+use crate::in_memory::InMemory;
+use crate::lease::{RemoteLease, Ticket};
+use crate::lock::{Claim, RemoteLock, RemoteRwLock, RemoteSemaphore};
+use crate::store::{LeaseStore, Op, Renewed, SlotState, Status, Withdrawn};
+use crate::{Mode, Request, RequestId};
+
+/// The locks of one server.
+///
+/// Cheap to clone; all clones share the store and its connection.
+///
+/// A forked child can use the locks too: it gets a thread and connections of its own. There are
+/// three exceptions, in which its requests return an error:
+///
+/// - Its parent had the SQLite database open during the fork.
+/// - Its parent had used ZooKeeper before the fork.
+/// - The locks use a [runtime of the caller](Self::on). The child has to create its own runtime.
+#[derive(Clone)]
+pub struct Locks {
+    pub(crate) engine: Engine,
+    /// If set, requests carry this text instead of the default description of this process.
+    pub(crate) holder: Option<Arc<str>>,
+}
+
+impl Locks {
+    /// Creates the locks of `store`. A thread of this crate does the I/O, so leases are renewed and
+    /// released whatever happens to the caller's threads and runtimes.
+    ///
+    /// Leases and deadlines use the system's clock, even if the caller's runtime is paused.
+    #[must_use]
+    pub fn new(store: impl LeaseStore) -> Self {
+        Self::from(Arc::new(store) as Arc<dyn LeaseStore>)
+    }
+
+    /// Creates locks that need no server, for tests and for programs with a single process. Each
+    /// call creates a separate set of locks, so clone the value to share them. [`InMemory`]
+    /// describes the store.
+    ///
+    /// If it is called in a tokio runtime whose clock is paused, leases and deadlines use that
+    /// clock, and that runtime does the work. Only the async methods can be used there, as with
+    /// [`on`](Self::on). Everywhere else, this is [`new`](Self::new) with that store.
+    ///
+    /// ```
+    /// use lockset_remote::Locks;
+    /// use std::time::Duration;
+    ///
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), lockset_api::Error> {
+    /// // In a `#[tokio::test(start_paused = true)]`:
+    /// let lock = Locks::in_memory().lock("report")?;
+    /// let lease = lock.lock_async().await?;
+    /// // The lease is renewed for an hour, which takes no real time.
+    /// lease.run(tokio::time::sleep(Duration::from_secs(3600))).await?;
+    /// assert!(lock.lock_until_async(Duration::from_secs(60).into()).await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn in_memory() -> Self {
+        let engine = Engine::new(Arc::new(InMemory::new()), Driver::for_callers_clock());
+        Self { engine, holder: None }
+    }
+
+    /// Like [`new`](Self::new), but uses the caller's tokio runtime, which needs time and I/O
+    /// enabled. This saves waking a thread for each exchange with the server.
+    ///
+    /// The runtime has to keep running. While it is stuck, no lease is renewed. After the runtime
+    /// has been shut down, dropping a lease does not panic, but the lock stays taken for its TTL.
+    /// Other calls return an error, or panic because tokio's timers are gone. An exiting process
+    /// does not wait for that runtime, so call [`release_async`](RemoteLease::release_async) before
+    /// the process exits.
+    ///
+    /// The blocking methods wait for that runtime. Inside a single-threaded runtime, they therefore
+    /// return an error of kind [`Config`](ErrorKind::Config), even in `spawn_blocking`.
+    ///
+    /// Leases use the runtime's clock, even if its time is simulated. While that clock is paused, a
+    /// deadline that was created from a duration counts from the start of each wait.
+    #[must_use]
+    pub fn on(runtime: &Handle, store: impl LeaseStore) -> Self {
+        Self { engine: Engine::new(Arc::new(store), Driver::Given(runtime.clone())), holder: None }
+    }
+
+    /// Sets the text that [`inspect`](Self::inspect) shows as the [holder](crate::Party::holder) of
+    /// the locks that this value returns. By default, the text is `PROGRAM (pid PID) on MACHINE`.
+    #[must_use]
+    pub fn with_holder(self, holder: &str) -> Self {
+        Self { holder: Some(holder.replace(char::is_control, "?").into()), ..self }
+    }
+
+    /// Returns the server's name for messages: its URL, without secrets.
+    #[must_use]
+    pub fn label(&self) -> &str {
+        self.engine.store.label()
+    }
+
+    /// Returns the lock of this name. Nothing is sent yet.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidName`](ErrorKind::InvalidName) if the name breaks the rules of [`Name`], or the
+    /// server's own rules for names.
+    pub fn lock(&self, name: &str) -> Result<RemoteLock, Error> {
+        self.lock_all(&[name])
+    }
+
+    /// Returns a lock on several names, which are granted together or not at all. A request never
+    /// holds one name while it waits for another name. So two such requests cannot deadlock, in
+    /// whatever order the names are given.
+    ///
+    /// # Errors
+    ///
+    /// [`Unsupported`](ErrorKind::Unsupported) if the server cannot lock several names at once,
+    /// [`Config`](ErrorKind::Config) for an empty list or a duplicate name, and otherwise as
+    /// [`lock`](Self::lock).
+    pub fn lock_all(&self, names: &[&str]) -> Result<RemoteLock, Error> {
+        let names = names.iter().map(|&name| Name::new(name)).collect::<Result<_, _>>()?;
+        Ok(RemoteLock { claim: Claim::new(self, names, &[Mode::Exclusive])? })
+    }
+
+    /// Returns the lock of this name as a readers-writer lock: readers share it, and a writer has
+    /// it alone. A [`lock`](Self::lock) of the same name is the same lock, and acts as a writer.
+    ///
+    /// # Errors
+    ///
+    /// [`Unsupported`](ErrorKind::Unsupported) if the server has no shared locks, and otherwise as
+    /// [`lock`](Self::lock).
+    pub fn rw_lock(&self, name: &str) -> Result<RemoteRwLock, Error> {
+        let names = Arc::new([Name::new(name)?]);
+        Ok(RemoteRwLock { claim: Claim::new(self, names, &[Mode::Exclusive, Mode::Shared])? })
+    }
+
+    /// Returns the semaphore of this name, which has `permits` permits.
+    ///
+    /// A semaphore and a lock of the same name exclude each other, so use each name either for a
+    /// semaphore or for a lock. All users should give the same number of permits. Each request is
+    /// checked only against the number that its own user gave.
+    ///
+    /// # Errors
+    ///
+    /// [`Unsupported`](ErrorKind::Unsupported) if the server has no semaphores,
+    /// [`Config`](ErrorKind::Config) if `permits` is zero or more than [`Mode::MOST`], and
+    /// otherwise as [`lock`](Self::lock).
+    pub fn semaphore(&self, name: &str, permits: u32) -> Result<RemoteSemaphore, Error> {
+        let names = Arc::new([Name::new(name)?]);
+        if !(1..=Mode::MOST).contains(&permits) {
+            let why = format!("a semaphore has from 1 to {} permits, not {permits}", Mode::MOST);
+            return Err(Error::new(ErrorKind::Config, why).with_lock(&names[0]));
+        }
+        let mode = Mode::Permits { n: 1, of: permits };
+        Ok(RemoteSemaphore { claim: Claim::new(self, names, &[mode])?, permits })
+    }
+
+    /// Resumes and renews a lease that another thread or process has [put into a
+    /// ticket](RemoteLease::into_ticket). The lease keeps its TTL. Its renewal and margin are reset
+    /// to the defaults.
+    ///
+    /// PostgreSQL and ZooKeeper tie a lease to a session. With these servers, a ticket can be
+    /// resumed only through the same store, and so only in the same process.
+    ///
+    /// # Errors
+    ///
+    /// [`Lost`](ErrorKind::Lost) if the lease has expired meanwhile, or an error from the server.
+    pub fn resume(&self, ticket: Ticket) -> Result<RemoteLease, Error> {
+        self.engine.driver.block_on(self.resume_async(ticket))
+    }
+
+    /// Like [`resume`](Self::resume), for async code. Cancel-safe: if the future is dropped before
+    /// it returns the resumed lease, the lease is released.
+    ///
+    /// # Errors
+    ///
+    /// As [`resume`](Self::resume).
+    pub fn resume_async(
+        &self,
+        ticket: Ticket,
+    ) -> impl Future<Output = Result<RemoteLease, Error>> + Send + 'static {
+        let engine = self.engine.here();
+        let resumed = self.engine.on_driver(async move {
+            let engine = engine?;
+            let (suspended, asked) = (engine.suspended(), now());
+            let terms = Terms::default().with_ttl(ticket.ttl)?;
+            let Ticket { id, names, mode, fence, .. } = ticket;
+            let request = Request { id, ..Request::of(names, mode, terms.ttl)? };
+            let until = asked + terms.patience();
+            let lock = request.display_names().to_string();
+            match limited(until, engine.store.resume(&request)).await {
+                Ok(Renewed::Yes) => {
+                    let held = Held::start(engine, request, terms, fence, asked, suspended);
+                    Ok(RemoteLease::of(held))
+                }
+                Ok(Renewed::Gone) => Err(ended(&request)),
+                Err(error) => {
+                    Err(error.explain(&*engine.store, "resume the lease").with_lock(lock))
+                }
+            }
+        });
+        async move { resumed.await?.received().map_err(|lost| ended(&lost.request)) }
+    }
+
+    /// Returns who holds the lock of this name, and who waits for it.
+    ///
+    /// # Errors
+    ///
+    /// [`Denied`](ErrorKind::Denied) if the server keeps no record of holders and waiters,
+    /// [`InvalidName`](ErrorKind::InvalidName) as for [`lock`](Self::lock), or an error from the
+    /// server.
+    pub fn inspect(&self, name: &str) -> Result<Status, Error> {
+        self.engine.driver.block_on(self.inspect_async(name))
+    }
+
+    /// Like [`inspect`](Self::inspect), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Self::inspect).
+    pub fn inspect_async(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<Status, Error>> + Send + 'static {
+        let (engine, name) = (self.engine.here(), Name::new(name));
+        self.engine.on_driver(async move { engine?.inspect(&name?).await })
+    }
+
+    /// Ends the lease of a holder that [`inspect`](Self::inspect) has listed, to free a stuck lock.
+    ///
+    /// If the holder still runs, **the lock has two holders** until that holder learns of its loss,
+    /// at its next renewal at the latest. In PostgreSQL and MySQL, this method ends the holder's
+    /// session, so the caller must connect as the same database user as the holder, or have the
+    /// privilege to end the sessions of other users.
+    ///
+    /// ```
+    /// use lockset_remote::Withdrawn;
+    /// # use lockset_remote::{Locks, sqlite::Sqlite};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+    ///
+    /// let stuck = locks.lock("nightly")?.lock()?;
+    /// let holder = locks.inspect("nightly")?.holders[0].id;
+    /// assert_eq!(locks.revoke("nightly", holder)?, Withdrawn::Freed);
+    /// assert!(stuck.renew().is_err());
+    /// # Ok::<(), lockset_api::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidName`](ErrorKind::InvalidName) as for [`lock`](Self::lock), or an error from the
+    /// server.
+    pub fn revoke(&self, name: &str, holder: RequestId) -> Result<Withdrawn, Error> {
+        self.engine.driver.block_on(self.revoke_async(name, holder))
+    }
+
+    /// Like [`revoke`](Self::revoke), for async code. If the future is dropped after its first
+    /// poll, the lease is still revoked.
+    ///
+    /// # Errors
+    ///
+    /// As [`revoke`](Self::revoke).
+    pub async fn revoke_async(&self, name: &str, holder: RequestId) -> Result<Withdrawn, Error> {
+        self.ask(name, "revoke the lease", move |store, name| store.revoke(name, holder)).await
+    }
+
+    /// Records on the server that the job of this name has begun in a time slot. Of all calls with
+    /// the same name and slot, at most one returns [`SlotState::New`], unless the server loses its
+    /// data.
+    ///
+    /// Call this while you hold the lock of that name. Otherwise, concurrent callers may
+    /// split the votes of a quorum, so that none of them gets `New`.
+    ///
+    /// For each name, the server keeps the 1,000 highest slot numbers. Once it has that many, a
+    /// slot that is lower than all of them counts as already recorded.
+    ///
+    /// ```
+    /// use lockset_remote::SlotState;
+    /// # use lockset_remote::{Locks, sqlite::Sqlite};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+    ///
+    /// assert_eq!(locks.record_slot("nightly", 20270328)?, SlotState::New);
+    /// assert_eq!(locks.record_slot("nightly", 20270328)?, SlotState::Old);
+    /// # Ok::<(), lockset_api::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](ErrorKind::Config) for a slot above `i64::MAX`, and otherwise as
+    /// [`revoke`](Self::revoke). If the server's answer is lost, the slot may be recorded although
+    /// no call returns `New`.
+    pub fn record_slot(&self, name: &str, slot: u64) -> Result<SlotState, Error> {
+        self.engine.driver.block_on(self.record_slot_async(name, slot))
+    }
+
+    /// Like [`record_slot`](Self::record_slot), for async code. If the future is dropped after its
+    /// first poll, the slot may be recorded although no call returns `New`.
+    ///
+    /// # Errors
+    ///
+    /// As [`record_slot`](Self::record_slot).
+    pub async fn record_slot_async(&self, name: &str, slot: u64) -> Result<SlotState, Error> {
+        if i64::try_from(slot).is_err() {
+            let why = format!("a slot's number is at most {}, not {slot}", i64::MAX);
+            return Err(Error::new(ErrorKind::Config, why).with_lock(name));
+        }
+        self.ask(name, "record the slot", move |store, name| store.record_slot(name, slot)).await
+    }
+
+    /// Runs an exchange about a lock on the driver, and waits for its result.
+    async fn ask<T: Send + 'static>(
+        &self,
+        name: &str,
+        doing: &'static str,
+        exchange: impl for<'a> FnOnce(&'a dyn LeaseStore, &'a Name) -> Op<'a, T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (engine, name) = (self.engine.here()?, Name::new(name)?);
+        let answer = async move { engine.ask(&name, doing, exchange(&*engine.store, &name)).await };
+        self.engine.on_driver(answer).await
+    }
+}
+
+fn ended(request: &Request) -> Error {
+    let why = "the lease of this ticket has expired or was released";
+    Error::new(ErrorKind::Lost, why).with_lock(request.display_names())
+}
+
+/// Like [`Locks::new`], for a store that was chosen at run time.
+impl From<Arc<dyn LeaseStore>> for Locks {
+    fn from(store: Arc<dyn LeaseStore>) -> Self {
+        Self { engine: Engine::new(store, Driver::Process), holder: None }
+    }
+}
+
+impl fmt::Debug for Locks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Locks").field("store", &self.engine.store.label()).finish()
+    }
+}
+
+/// Polls a lock and reports when its holders have changed.
+///
+/// It polls because not all servers report changes. Each poll is one exchange, and disturbs no
+/// holder or waiter. If a holder comes and goes between two polls, the only trace of that holder is
+/// a higher fence.
+///
+/// ```
+/// use std::time::Duration;
+/// # use lockset_remote::{Locks, sqlite::Sqlite};
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+///
+/// let lock = locks.lock("billing/nightly")?;
+/// let mut observer = lock.observe(Duration::from_millis(10));
+/// assert!(observer.changed()?.holders.is_empty(), "the first call returns at once");
+///
+/// let lease = lock.lock()?;
+/// assert_eq!(observer.changed()?.fence, Some(lease.fence()));
+/// # Ok::<(), lockset_api::Error>(())
+/// ```
+#[must_use = "an observer polls only while `changed` is called"]
+pub struct Observer {
+    engine: Engine,
+    name: Name,
+    every: Duration,
+    /// When to poll next; `None` before the first poll.
+    next: Option<Instant>,
+    /// A poll in progress, or a finished poll whose answer no call has received yet.
+    poll: Option<Answer<Result<Polled, Error>>>,
+    /// The holders and the fence at the last poll.
+    seen: Option<(Vec<RequestId>, Option<Fence>)>,
+}
+
+impl Observer {
+    pub(crate) fn new(engine: &Engine, name: &Name, every: Duration) -> Self {
+        let (engine, name) = (engine.clone(), name.clone());
+        Self { engine, name, every, next: None, poll: None, seen: None }
+    }
+
+    /// Waits until the holders or the fence differ from what the previous call returned. The first
+    /// call returns at once.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`inspect`](Locks::inspect). The next call polls again, after the usual interval.
+    pub fn changed(&mut self) -> Result<Status, Error> {
+        let driver = self.engine.driver.clone();
+        driver.block_on(self.changed_async())
+    }
+
+    /// Like [`changed`](Self::changed), for async code. Cancel-safe: the next call continues a poll
+    /// that is in progress, and reports a change that a cancelled call did not return.
+    ///
+    /// # Errors
+    ///
+    /// As [`changed`](Self::changed).
+    pub async fn changed_async(&mut self) -> Result<Status, Error> {
+        loop {
+            let answer = match &mut self.poll {
+                Some(poll) => poll.await,
+                None => {
+                    // Call `here` before the sleep: a forked child may not have a runtime to sleep
+                    // on.
+                    let (engine, name) = (self.engine.here()?, self.name.clone());
+                    if let Some(at) = self.next {
+                        self.sleep_until(at).await?;
+                    }
+                    let poll = async move { Ok((engine.inspect(&name).await, now())) };
+                    self.poll.insert(self.engine.start_on_driver(poll)?).await
+                }
+            };
+            self.poll = None;
+            let (status, polled_at) = answer.flatten()?;
+            self.next = Some(polled_at + self.every);
+            let status = status?;
+            let mut holders: Vec<_> = status.holders.iter().map(|party| party.id).collect();
+            holders.sort_unstable();
+            let seen = Some((holders, status.fence));
+            if self.seen != seen {
+                self.seen = seen;
+                return Ok(status);
+            }
+        }
+    }
+
+    /// Waits until `at`, by the driver's clock. Dropping the future stops the timer.
+    async fn sleep_until(&self, at: Instant) -> Result<(), Error> {
+        let (mut reply, answer) = answer::<Result<(), Error>>();
+        self.engine.driver.handle()?.spawn(async move {
+            tokio::select! {
+                () = reply.closed() => {}
+                () = tokio::time::sleep_until(at.into()) => drop(reply.send(Ok(()))),
+            }
+        });
+        answer.await.flatten()
+    }
+}
+
+impl fmt::Debug for Observer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut observer = f.debug_struct("Observer");
+        observer.field("name", &self.name.as_str()).field("every", &self.every).finish()
+    }
+}
+
+/// The result of a poll, and when it arrived.
+type Polled = (Result<Status, Error>, Instant);

@@ -1,0 +1,208 @@
+//! The state of one process. It consists of the driver's thread and the work that has to be done
+//! before the process ends. The driver's thread does the I/O for leases.
+//!
+//! A forked child has a copy of its parent's memory, but only one thread. So the child starts a
+//! driver of its own, and does not touch the data of its parent's driver. A mutex in that data may
+//! have been locked during the fork, and no thread of the child would unlock it.
+
+use core::future::pending;
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Condvar, OnceLock};
+use std::thread;
+use std::time::Duration;
+
+use lockset_api::{Error, ErrorKind};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::Semaphore;
+
+use crate::mutex::Mutex;
+
+/// The longest time that an exiting process waits for unfinished work. A working server answers
+/// much faster. If the server does not answer, the locks become free when their leases expire.
+const LONGEST: Duration = Duration::from_millis(500);
+
+/// Remembers a process, so that its forked children can detect that they are children.
+#[derive(Clone, Debug)]
+pub(crate) struct Process(forkguard::Guard);
+
+impl Process {
+    pub(crate) fn current() -> Self {
+        Self(forkguard::new())
+    }
+
+    /// Returns whether the current process is a forked child of the remembered process. This takes
+    /// no system call, because a forked child increments a counter when it starts.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.0.clone().detected_fork()
+    }
+}
+
+/// The state of one process. In a child that was forked from this process, `next` holds the child's
+/// state.
+pub(crate) struct Home {
+    process: Process,
+    /// The runtime of the driver's thread, which starts when it is first needed.
+    driver: OnceLock<Result<Handle, String>>,
+    /// The description of this process in its requests.
+    holder: OnceLock<Arc<str>>,
+    pub(crate) backlog: Counters,
+    /// The number of [`Unfinished`] values.
+    unfinished: Mutex<usize>,
+    /// Notified when the last unfinished work is done. The notification is sent only while the
+    /// process exits.
+    finished: Condvar,
+    /// Has no permits, and is closed when the process ends.
+    ending: Semaphore,
+    /// Whether `finish` has returned. Exit handlers that run after `finish` can use locks as usual.
+    is_over: AtomicBool,
+    next: OnceLock<Box<Self>>,
+}
+
+impl Home {
+    fn new() -> Self {
+        let (process, ending) = (Process::current(), Semaphore::const_new(0));
+        let (driver, holder, backlog, next) = Default::default();
+        let (unfinished, finished, is_over) = Default::default();
+        Self { process, driver, holder, backlog, unfinished, finished, ending, is_over, next }
+    }
+
+    pub(crate) fn current() -> &'static Self {
+        static FIRST: OnceLock<Home> = OnceLock::new();
+        let mut home = FIRST.get_or_init(|| {
+            // One call is enough, because forked children inherit the registered function.
+            finish_at_exit();
+            Self::new()
+        });
+        while home.process.is_gone() {
+            home = home.next.get_or_init(|| Box::new(Self::new()));
+        }
+        home
+    }
+
+    /// Returns the runtime of the driver's thread. The thread runs as long as the process.
+    pub(crate) fn driver(&self) -> Result<&Handle, Error> {
+        self.driver.get_or_init(start).as_ref().map_err(|why| {
+            let why = format!("the thread that renews leases did not start: {why}");
+            Error::new(ErrorKind::Other, why)
+        })
+    }
+
+    /// Returns the description of this process, which `describe` creates at the first call.
+    pub(crate) fn holder(&self, describe: fn() -> Arc<str>) -> Arc<str> {
+        Arc::clone(self.holder.get_or_init(describe))
+    }
+
+    /// Returns whether the process is waiting for unfinished work before it ends.
+    pub(crate) fn is_ending(&self) -> bool {
+        // Relaxed: see `finish`.
+        self.ending.is_closed() && !self.is_over.load(Ordering::Relaxed)
+    }
+
+    /// Waits until all work is finished, but not for longer than [`LONGEST`].
+    fn finish(&self) {
+        self.ending.close();
+        let unfinished = self.unfinished.lock();
+        drop(self.finished.wait_timeout_while(unfinished, LONGEST, |count| *count > 0));
+        // Relaxed: this thread runs its later requests itself, or passes them on through a mutex.
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Counts the driver's backlog: one counter for each server's releases, and one for each lock's
+/// requests. They are found by a hash. If two of them share a counter, that costs only speed.
+pub(crate) struct Counters(pub(crate) [AtomicU32; COUNTERS]);
+
+pub(crate) const COUNTERS: usize = 256;
+
+impl Default for Counters {
+    fn default() -> Self {
+        Self([const { AtomicU32::new(0) }; COUNTERS])
+    }
+}
+
+thread_local! {
+    static IS_DRIVER: Cell<bool> = const { Cell::new(false) };
+}
+
+fn start() -> Result<Handle, String> {
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .thread_name("lockset-driver")
+        .build()
+        .map_err(|error| error.to_string())?;
+    let handle = runtime.handle().clone();
+    let run = move || {
+        IS_DRIVER.set(true);
+        runtime.block_on(pending::<()>());
+    };
+    let thread = thread::Builder::new().name("lockset-driver".into());
+    thread.spawn(run).map_err(|error| error.to_string())?;
+    Ok(handle)
+}
+
+/// Work that has to be done before the process ends. Such work is a release, or a request that may
+/// have to be undone. If the process ended first, the lock could stay taken.
+#[must_use = "the work counts as finished when this is dropped"]
+pub(crate) struct Unfinished(&'static Home);
+
+impl Unfinished {
+    pub(crate) fn begin() -> Self {
+        let home = Home::current();
+        *home.unfinished.lock() += 1;
+        Self(home)
+    }
+
+    pub(crate) async fn process_ends(&self) {
+        // Relaxed: see `Home::finish`.
+        if self.0.is_over.load(Ordering::Relaxed) {
+            pending().await
+        }
+        // The semaphore has no permits, so this waits until `Home::finish` closes it.
+        drop(self.0.ending.acquire().await);
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        let mut unfinished = self.0.unfinished.lock();
+        *unfinished -= 1;
+        // `Home::finish` closes the semaphore before it locks the counter. So if `finish` is
+        // waiting for this work, the check below sees a closed semaphore.
+        if *unfinished == 0 && self.0.ending.is_closed() {
+            self.0.finished.notify_all();
+        }
+    }
+}
+
+/// Starts work on the current runtime. If that runtime is the driver's, the process waits for the
+/// work before it exits.
+#[cfg(feature = "redlock")]
+pub(crate) fn spawn_unfinished(work: impl Future<Output = ()> + Send + 'static) {
+    let unfinished = IS_DRIVER.get().then(Unfinished::begin);
+    tokio::spawn(async move {
+        work.await;
+        drop(unfinished);
+    });
+}
+
+/// Makes the process call [`finish`] when it ends: when `main` returns, or at
+/// [`exit`](std::process::exit). On Windows, `exit` ends all other threads at once, so it does not
+/// wait for unfinished work.
+#[allow(unsafe_code, reason = "neither std nor rustix has `atexit`")]
+fn finish_at_exit() {
+    // SAFETY: `atexit` only stores the function, which the C library calls at most once, on the
+    // thread that ends the process. `finish` may run there: it does not panic, and uses no
+    // thread-local variable that has been destroyed.
+    let failed = unsafe { libc::atexit(finish) };
+    // If `atexit` has no memory to store the function, the process ends without waiting.
+    let _ = failed;
+}
+
+extern "C" fn finish() {
+    // The driver's own thread may call `exit`, for example in the callback for a lost lease. That
+    // thread then does no more work, so waiting for it would be pointless.
+    if !IS_DRIVER.get() {
+        Home::current().finish();
+    }
+}

@@ -1,0 +1,312 @@
+//! Leases in etcd, 3.4 or later: on one server or a cluster.
+//!
+//! A **session** is an etcd lease that this process keeps alive. If the process dies, the session
+//! expires. A **request** for a lock has a key, and the key belongs to a session. When the session
+//! ends, etcd deletes the key. A lock's queue consists of the keys of its requests, in the order in
+//! which they were created. The first key holds the lock. The next keys hold the lock too, as long
+//! as the [`Mode`]s allow that many holders. The recipe is that of etcd's own client for Go
+//! (`concurrency.Session` and `Mutex`), with the additions below.
+//!
+//! | key | value | how many there are |
+//! |---|---|---|
+//! | `lockset/lock/NAME/ID/MODE` | holder, note, time of first attempt | one key for each request |
+//! | `lockset/session/LEASE` | none | one key for each session in which an unanswered attempt was undone |
+//!
+//! NAME has `%2F` for a slash and `%25` for a percent sign, ID is the request's id, and MODE is
+//! `exclusive`, `shared`, or `2-of-5` for permits. LEASE is the session's id. An attempt is a
+//! transaction that creates a request's key. If an attempt was undone, the session's key prevents
+//! that attempt from taking effect later: see `etcd/acquire.rs`. Both kinds of keys belong to a
+//! session, so nothing is left behind. An etcd user needs permission to read and write the keys
+//! that begin with `lockset/`, and no others.
+//!
+//! Each [recorded slot](crate::Locks::record_slot) of a job has the key `lockset/slot/NAME/SLOT`,
+//! which belongs to no session and does not expire.
+//!
+//! # Round trips
+//!
+//! Acquiring a free lock takes one transaction, and so does releasing it. A keep-alive for the
+//! session is sent together with the acquiring transaction, so the two messages share one round
+//! trip. The lease's TTL counts from the moment at which the messages are sent.
+//!
+//! All locks of one [`Etcd`] with the same TTL share a session. Creating the session takes one more
+//! exchange. The session expires about a TTL after its last holder or waiter has gone.
+//!
+//! # Fences
+//!
+//! Each grant of a lock has a *fence*, a number that must be greater than the fences of earlier
+//! grants. The fence is etcd's revision at which the request's key was created. The revision is a
+//! number that rises with each change, also across restarts and elections. It goes back only if a
+//! cluster is restored from a backup. To prevent that, give `etcdutl snapshot restore` (3.5.10 or
+//! later) the options `--bump-revision N --mark-compacted`, where N is greater than the number of
+//! changes since the backup.
+//!
+//! [`while_held`] puts the fence into a transaction of yours. etcd then checks that the lock is
+//! still held and writes the data, both in one step. So no pause of the process can come between
+//! the check and the write.
+//!
+//! # Waiting
+//!
+//! etcd reports to a waiter through a watch, so the waiter does not poll. The waiter needs no
+//! keep-alive of its own either: one keep-alive serves all requests of a session. A waiter for the
+//! exclusive lock watches the two keys before its own. So a release wakes only the next two
+//! waiters: the first gets the lock, and the second reads the queue again. `etcd/wait.rs` explains
+//! why no waiter misses a release.
+//!
+//! # What bounds the safety
+//!
+//! - **The TTL.** It starts anew with each valid keep-alive. A leader that was replaced without
+//!   noticing can still answer a keep-alive, but its answer means nothing. So a keep-alive counts
+//!   as valid only if another exchange shows that the leader had not been replaced.
+//! - **The speed of the server's clock.** The TTL is measured on the leader's machine, by a
+//!   monotonic clock, which cannot be set. A new leader starts the TTL of each lease anew.
+//! - **The session.** If it ends, its locks are lost, and its waiters go to the end of the queue.
+//! - **The key.** If a user deletes a holder's key by hand, the holder loses the lock. A waiter
+//!   without its key gets a new place at the end of the queue.
+//!
+//! etcd reports the deletion of a key, so holders and waiters learn at once that their session or
+//! their key is gone. To keep short requests cheap, the store asks for these reports only when a
+//! key is half a second to a second old. If a key is lost earlier, the store notices the loss only
+//! when it asks for the reports.
+//!
+//! # How long a dead holder keeps the lock
+//!
+//! A dead holder keeps the lock for longer than its TTL. The TTL is rounded up to whole seconds.
+//! etcd also enforces a minimum TTL of one and a half election timeouts, rounded up to whole
+//! seconds. By default, that minimum is 2 s. etcd looks for expired leases twice a second. So a
+//! lease with a TTL of 10 s ends after up to 10.5 s, and a lease with a TTL of 300 ms ends after up
+//! to 2.5 s. If a leader is elected in that time, the new leader starts the TTL anew, and adds an
+//! election timeout (1 s).
+//!
+//! If a process is still running, but has lost a lease or stopped renewing it, the process itself
+//! removes the lease's key after the TTL.
+//!
+//! # Faults
+//!
+//! The store talks to one server at a time. It changes to the next server if the connection breaks,
+//! if the server is silent for a second, or if the server refuses temporarily. A server refuses
+//! temporarily if it has too many requests, or if it is a learner: a server that only copies the
+//! data of the others. If the URL names only one server, that server gets a new connection instead.
+//!
+//! The store can safely repeat an attempt, because the attempt's key contains the request's id. If
+//! an attempt is not answered, the server may carry it out at any later time, even after the store
+//! has undone it. `etcd/acquire.rs` explains why such an attempt cannot take the lock.
+//!
+//! If a login has expired, or if it has become invalid because an administrator has changed a user
+//! or a role, the store logs in again and repeats the request.
+//!
+//! If the database is full (`database space exceeded`), leases are still renewed and released, and
+//! waiters get their turn. New requests fail until an administrator has made room.
+
+mod acquire;
+mod config;
+mod connection;
+mod error;
+mod loss;
+mod requests;
+mod status;
+mod wait;
+
+use core::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcd_client::{Compare, CompareOp};
+use lockset_api::{Error, ErrorKind, Name};
+
+use crate::store::{
+    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
+};
+use crate::{Mode, RemoteLease, Request, RequestId};
+use connection::Cluster;
+use requests::Inner;
+
+pub use etcd_client;
+
+/// A store that keeps leases in etcd, on one server or a cluster.
+pub struct Etcd {
+    label: String,
+    #[cfg(feature = "etcd-tls")]
+    servers: config::Servers,
+    #[cfg(feature = "etcd-tls")]
+    tls: config::Tls,
+    inner: Arc<Inner>,
+}
+
+impl Etcd {
+    /// Creates a store for the server or servers at `url`. Nothing is sent yet.
+    ///
+    /// The URL is `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT`, where only one host is required. In
+    /// user and password, special characters are percent-encoded, such as `%40` for `@`. With
+    /// `etcds`, the connection uses TLS (feature `etcd-tls`). The client trusts the system's root
+    /// certificates, unless `with_root_certificates` sets others. The endpoints of `etcdctl` are
+    /// also accepted, after `etcd+`: `etcd+https://HOST:PORT,https://HOST:PORT`.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] for an invalid URL, [`ErrorKind::Unsupported`] for TLS without the
+    /// feature, and [`ErrorKind::Other`] if the system gives no random numbers.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use lockset_api::Released;
+    /// use lockset_remote::{Locks, etcd::Etcd};
+    ///
+    /// let locks = Locks::new(Etcd::new("etcd://127.0.0.1:2379")?);
+    /// let lease = locks.lock("billing/nightly")?.lock()?;
+    /// assert!(lease.fence().value() > 0);
+    /// assert_eq!(lease.release()?, Released::InTime);
+    /// # Ok::<(), lockset_api::Error>(())
+    /// ```
+    pub fn new(url: &str) -> Result<Self, Error> {
+        let servers = config::parse(url)?;
+        let cluster = Cluster::new(servers.clone(), &config::Tls::default())?;
+        Ok(Self {
+            label: servers.to_string(),
+            inner: Arc::new(Inner::new(cluster)),
+            #[cfg(feature = "etcd-tls")]
+            servers,
+            #[cfg(feature = "etcd-tls")]
+            tls: config::Tls::default(),
+        })
+    }
+
+    /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's.
+    ///
+    /// # Errors
+    ///
+    /// As [`new`](Self::new); also [`ErrorKind::Config`] if the URL does not use TLS, or if `roots`
+    /// does not contain valid certificates.
+    #[cfg(feature = "etcd-tls")]
+    pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
+        crate::servers::tls::roots(roots)?;
+        let tls = config::Tls { roots: Some(roots.to_owned()), ..self.tls.clone() };
+        self.with_tls(tls)
+    }
+
+    /// Sets this client's certificate and its key (both PEM), for servers that require a client
+    /// certificate.
+    ///
+    /// # Errors
+    ///
+    /// As [`new`](Self::new); also [`ErrorKind::Config`] if the URL does not use TLS, or if the
+    /// arguments are not a certificate and its key.
+    #[cfg(feature = "etcd-tls")]
+    pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
+        crate::servers::tls::certificates(certificate)?;
+        let identity = Some((certificate.to_owned(), key.to_owned()));
+        let tls = config::Tls { identity, ..self.tls.clone() };
+        self.with_tls(tls)
+    }
+
+    #[cfg(feature = "etcd-tls")]
+    fn with_tls(self, tls: config::Tls) -> Result<Self, Error> {
+        if !self.servers.is_tls {
+            let why = "certificates need TLS: use a URL with etcds://";
+            return Err(Error::new(ErrorKind::Config, why));
+        }
+        let cluster = Cluster::new(self.servers.clone(), &tls)?;
+        Ok(Self { tls, inner: Arc::new(Inner::new(cluster)), ..self })
+    }
+}
+
+/// Returns a condition that is true while the lock is held, for use in your own transaction.
+///
+/// etcd checks the condition and writes your data in one step. This is the strongest way to use a
+/// lock in etcd, because no pause or delay can come between the check and the write. The data must
+/// be in the same etcd. For a lease that is kept elsewhere, the condition is never true.
+///
+/// # Examples
+///
+/// ```no_run
+/// use etcd_client::{Client, Txn, TxnOp};
+/// use lockset_remote::{Locks, etcd::{Etcd, etcd_client, while_held}};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let locks = Locks::new(Etcd::new("etcd://127.0.0.1:2379")?);
+/// let lease = locks.lock("billing")?.lock_async().await?;
+/// let mut data = Client::connect(["127.0.0.1:2379"], None).await?;
+///
+/// let write = Txn::new().when([while_held(&lease)]).and_then([TxnOp::put("total", "7", None)]);
+/// assert!(data.txn(write.clone()).await?.succeeded());
+///
+/// lease.release_async().await?;
+/// assert!(!data.txn(write).await?.succeeded());
+/// # Ok(())
+/// # }
+/// ```
+#[must_use]
+pub fn while_held(lease: &RemoteLease) -> Compare {
+    let created = lease.fence().value().cast_signed();
+    Compare::create_revision(requests::request_key(lease.request()), CompareOp::Equal, created)
+}
+
+impl fmt::Debug for Etcd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Omit `servers`, because that field contains the password.
+        f.debug_struct("Etcd").field("label", &self.label).finish_non_exhaustive()
+    }
+}
+
+impl LeaseStore for Etcd {
+    fn label(&self) -> &str {
+        &self.label
+    }
+
+    fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {
+        match names {
+            [_] => Ok(()),
+            _ => Err(Error::new(ErrorKind::Unsupported, "a lock in etcd has only one name")),
+        }
+    }
+
+    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+        Box::pin(acquire::attempt(&self.inner, request, patience))
+    }
+
+    fn wait<'a>(&'a self, request: &'a Request, round: u32, _: Duration) -> Op<'a, Wake> {
+        Box::pin(wait::wait(&self.inner, request, round))
+    }
+
+    fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        Box::pin(acquire::renew(&self.inner, request))
+    }
+
+    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        Box::pin(acquire::release(&self.inner, request))
+    }
+
+    fn watch(&self, request: &Request, notice: LossNotice) {
+        let Some(claim) = self.inner.requests.of(request.id) else { return notice.tell() };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = claim.gone.wait() => {}
+                () = claim.session.lost.wait() => {}
+            }
+            notice.tell();
+        });
+    }
+
+    fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
+        Ok(Some(Arc::new(Self {
+            label: self.label.clone(),
+            #[cfg(feature = "etcd-tls")]
+            servers: self.servers.clone(),
+            #[cfg(feature = "etcd-tls")]
+            tls: self.tls.clone(),
+            inner: Arc::new(Inner::new(self.inner.cluster.reopen()?)),
+        })))
+    }
+
+    fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
+        Box::pin(status::revoke(&self.inner, name, holder))
+    }
+
+    fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
+        Box::pin(acquire::record_slot(&self.inner, name, slot))
+    }
+
+    fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
+        Box::pin(status::inspect(&self.inner, name))
+    }
+}

@@ -1,0 +1,448 @@
+//! The requests of this process, their sessions (etcd leases), and the tasks that maintain both.
+//! Each request has a *claim*: this process's record of the request's key on the server.
+
+use core::fmt::Write;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use etcd_client::{Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp};
+use lockset_api::Name;
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::{sleep, sleep_until, timeout};
+
+use super::connection::{Cluster, Flag, Link, Session, term};
+use super::error::failed;
+use super::loss;
+use super::wait::Queue;
+use crate::clock::now;
+use crate::mutex::Mutex;
+use crate::store::{Op, StoreError};
+use crate::{Mode, Request, RequestId};
+
+/// The state of a store, which its methods share with the maintenance tasks.
+pub(super) struct Inner {
+    pub(super) cluster: Cluster,
+    pub(super) requests: Requests,
+    /// The latest session for each TTL.
+    sessions: Mutex<HashMap<Duration, Arc<Session>>>,
+    /// Held while a session is created, so that concurrent requests share one.
+    beginning: AsyncMutex<()>,
+}
+
+impl Inner {
+    pub(super) fn new(cluster: Cluster) -> Self {
+        let (requests, sessions) = (Requests::default(), Mutex::default());
+        Self { cluster, requests, sessions, beginning: AsyncMutex::default() }
+    }
+
+    /// Returns the session for this TTL. Creates a new session if there is none, or if the latest
+    /// session has expired or is lost.
+    pub(super) async fn session(&self, ttl: Duration) -> Result<Arc<Session>, StoreError> {
+        if let Some(session) = self.good_session(ttl) {
+            return Ok(session);
+        }
+        let _alone = self.beginning.lock().await;
+        if let Some(session) = self.good_session(ttl) {
+            return Ok(session);
+        }
+        let before = self.sessions.lock().get(&ttl).cloned();
+        let over = match before {
+            Some(session) if session.give_up() => Some(session),
+            Some(session) if !session.lost.is_set() => return Ok(session),
+            _ => None,
+        };
+        let begin = |link: Arc<Link>| -> Op<'_, _> {
+            // An attempt in the old session may still take effect, and would move a key from the
+            // new session to the old session. So nothing is sent in the new session before the old
+            // one has ended.
+            let end = Session::end(Arc::clone(&link), over.clone());
+            let begin = Session::begin(link, ttl);
+            Box::pin(async move { tokio::try_join!(begin, end).map(|(session, ())| session) })
+        };
+        let session = Arc::new(self.cluster.run(begin).await?.value);
+        self.sessions.lock().insert(ttl, Arc::clone(&session));
+        Ok(session)
+    }
+
+    fn good_session(&self, ttl: Duration) -> Option<Arc<Session>> {
+        self.sessions.lock().get(&ttl).filter(|session| session.is_good()).cloned()
+    }
+
+    /// Registers an attempt before it is sent, and starts its session's maintenance task if needed.
+    /// Returns the request's claim. The claim's `in_doubt` says whether an earlier attempt may
+    /// still take effect.
+    pub(super) fn claim(
+        self: &Arc<Self>,
+        request: &Request,
+        session: &Arc<Session>,
+    ) -> Result<Claim, StoreError> {
+        let (claim, upkeep) = self.requests.attempt(request, session)?;
+        if upkeep == Upkeep::Start {
+            tokio::spawn(Arc::clone(self).maintain(Arc::clone(session)));
+        }
+        Ok(claim)
+    }
+
+    /// Maintains a session until it has no claims left.
+    async fn maintain(self: Arc<Self>, session: Arc<Session>) {
+        tokio::select! {
+            () = self.keep(&session) => {}
+            () = loss::notice(&self, &session) => {}
+        }
+    }
+
+    /// Keeps a session alive while any request needs it, and removes the keys of expired claims.
+    /// Ends when the session has no claims left.
+    async fn keep(&self, session: &Arc<Session>) {
+        // This interval between keep-alives is longer than the interval at which a lock's lease is
+        // renewed, and each renewal also keeps the session alive. So as long as a lease is being
+        // renewed, this task sends no keep-alives.
+        let pace = session.ttl * 2 / 5;
+        let retry = (session.ttl / 20).clamp(Duration::from_millis(5), Duration::from_secs(1));
+        while let Some(due) = self.requests.next_due(session, session.proven() + pace) {
+            sleep_until(due.max(now()).into()).await;
+            for (id, claim) in self.requests.end_expired(session) {
+                let removing = self.remove(id, &claim);
+                drop(timeout(session.ttl / 4, removing).await);
+            }
+            if session.lost.is_set() || !self.requests.is_needed(session) {
+                // All that is left are claims that will expire and keys that could not be removed
+                // yet.
+                sleep(retry).await;
+            } else if session.proven() + pace <= now() {
+                let kept = timeout(session.ttl / 4, self.keep_alive(session)).await;
+                if !matches!(kept, Ok(Ok(()))) {
+                    sleep(retry).await;
+                }
+            }
+        }
+    }
+
+    async fn keep_alive(&self, session: &Arc<Session>) -> Result<(), StoreError> {
+        let recalls = &recalls_key(session.id);
+        let kept = self.cluster.run(|link| {
+            let mut client = link.client.kv_client();
+            session.with_keep_alive(link, async move {
+                let options = GetOptions::new().with_count_only();
+                let answer = client.get(recalls.as_str(), Some(options)).await.map_err(failed)?;
+                Ok(((), term(answer.header())))
+            })
+        });
+        match kept.await {
+            // The session has ended, so there is nothing to keep alive.
+            Err(error) if session.is_lost_after(&error) => Ok(()),
+            kept => kept.map(drop),
+        }
+    }
+
+    /// Removes the key of an expired claim, unless another session has taken the key over.
+    async fn remove(&self, id: RequestId, claim: &Claim) -> Result<(), StoreError> {
+        if claim.session.lost.is_set() {
+            self.requests.forget(id);
+            return Ok(());
+        }
+        let key = claim.key.as_str();
+        let ours = Compare::lease(key, CompareOp::Equal, claim.session.id);
+        let recall: Vec<_> = claim.in_doubt.then(|| recall(&claim.session)).into_iter().collect();
+        let delete = [recall.clone(), vec![TxnOp::delete(key, None)]].concat();
+        let txn = Txn::new().when([ours]).and_then(delete).or_else(recall);
+        let removed = self.cluster.run(|link| {
+            let (mut client, txn) = (link.client.kv_client(), txn.clone());
+            Box::pin(async move { client.txn(txn).await.map_err(failed) })
+        });
+        match removed.await {
+            // The claim stays, so the removal is tried again, even if the server refused it because
+            // it is full or overloaded. The key may never expire by itself, since other requests
+            // may keep its session alive.
+            Err(error) if !claim.session.is_lost_after(&error) => Err(error),
+            _ => {
+                self.requests.forget(id);
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Returns the operation that *recalls* (cancels) a session's unanswered attempts. If the server
+/// handles this operation before an attempt that was sent earlier, the attempt has no effect.
+pub(super) fn recall(session: &Session) -> TxnOp {
+    let of_session = PutOptions::new().with_lease(session.id);
+    TxnOp::put(recalls_key(session.id), "", Some(of_session))
+}
+
+/// The requests that may have a key on the server, by their ids. A request is added before its key
+/// is sent, and stays until the key is known to be gone.
+#[derive(Default)]
+pub(super) struct Requests(Mutex<State>);
+
+impl Requests {
+    /// Registers an attempt that is about to be sent. Returns the claim as [`Inner::claim`] does.
+    fn attempt(
+        &self,
+        request: &Request,
+        session: &Arc<Session>,
+    ) -> Result<(Claim, Upkeep), StoreError> {
+        let state = &mut *self.0.lock();
+        let claim = state.claims.entry(request.id).or_insert_with(|| Claim {
+            session: Arc::clone(session),
+            key: request_key(request),
+            began: SystemTime::now(),
+            revision: None,
+            in_doubt: false,
+            queue: None,
+            life: Life::Waits,
+            gone: Arc::default(),
+        });
+        if claim.life == Life::Ends {
+            let why = "the request has expired, and its key is being removed";
+            return Err(StoreError::unreachable(why));
+        }
+        let is_moved = !Arc::ptr_eq(&claim.session, session);
+        if claim.gone.is_set() || is_moved {
+            // The attempt creates a new key, or moves the key to this session.
+            (claim.gone, claim.revision) = (Arc::default(), None);
+        }
+        // The earlier session has ended on the server, so its attempts cannot take effect.
+        claim.in_doubt &= !is_moved;
+        claim.session = Arc::clone(session);
+        claim.life = Life::Until(now() + request.ttl);
+        let before = claim.clone();
+        claim.in_doubt = true;
+        let is_new = state.maintained.insert(session.id);
+        Ok((before, if is_new { Upkeep::Start } else { Upkeep::Running }))
+    }
+
+    /// Records the answer to an attempt: the revision at which the key was created, and the
+    /// requests ahead of this request in the queue.
+    pub(super) fn answered(
+        &self,
+        id: RequestId,
+        revision: i64,
+        queue: Option<Queue>,
+        in_doubt: bool,
+    ) {
+        if let Some(claim) = self.0.lock().claims.get_mut(&id) {
+            claim.revision = Some(revision);
+            claim.queue = queue;
+            claim.in_doubt = in_doubt;
+        }
+    }
+
+    pub(super) fn renewed(&self, id: RequestId, until: Instant) {
+        if let Some(claim) = self.0.lock().claims.get_mut(&id)
+            && claim.life != Life::Ends
+        {
+            claim.life = Life::Until(until);
+        }
+    }
+
+    pub(super) fn of(&self, id: RequestId) -> Option<Claim> {
+        self.0.lock().claims.get(&id).cloned()
+    }
+
+    /// If the request is queued, marks it as waiting, and returns its claim, queue and revision.
+    pub(super) fn wait(&self, id: RequestId) -> Option<(Claim, Queue, i64, Waiting<'_>)> {
+        let mut state = self.0.lock();
+        let claim = state.claims.get_mut(&id).filter(|claim| claim.life != Life::Ends)?;
+        let (queue, revision) = (claim.queue.take()?, claim.revision?);
+        claim.life = Life::Waits;
+        Some((claim.clone(), queue, revision, Waiting(self, id)))
+    }
+
+    /// Returns the keys of a session's requests, each with the flag to set when the key is gone.
+    pub(super) fn keys(&self, session: &Arc<Session>) -> Vec<(String, Arc<Flag>)> {
+        let state = self.0.lock();
+        let there = state.claims.values().filter(|claim| {
+            claim.is_alive_in(session) && claim.revision.is_some() && !claim.gone.is_set()
+        });
+        there.map(|claim| (claim.key.clone(), Arc::clone(&claim.gone))).collect()
+    }
+
+    /// Records that no attempt is in transit, and that the latest attempt has changed nothing. The
+    /// request keeps the key that it already has.
+    pub(super) fn unchanged(&self, id: RequestId) {
+        if let Some(claim) = self.0.lock().claims.get_mut(&id)
+            && claim.revision.is_some()
+        {
+            claim.in_doubt = false;
+            return;
+        }
+        self.forget(id);
+    }
+
+    /// Removes a request that has nothing left on the server.
+    pub(super) fn forget(&self, id: RequestId) {
+        let claim = self.0.lock().claims.remove(&id);
+        if let Some(claim) = claim {
+            claim.gone.set();
+        }
+    }
+
+    /// Marks a session's expired claims, so that they cannot be renewed any more, and returns them.
+    fn end_expired(&self, session: &Arc<Session>) -> Vec<(RequestId, Claim)> {
+        let now = now();
+        let mut state = self.0.lock();
+        let of_session =
+            state.claims.iter_mut().filter(|(_, claim)| Arc::ptr_eq(&claim.session, session));
+        let due = of_session.filter(|(_, claim)| match claim.life {
+            Life::Until(end) => end <= now,
+            Life::Waits => false,
+            Life::Ends => true,
+        });
+        let ended = due.map(|(id, claim)| {
+            claim.life = Life::Ends;
+            (*id, claim.clone())
+        });
+        ended.collect()
+    }
+
+    /// Whether any request holds or waits for a lock through this session.
+    fn is_needed(&self, session: &Arc<Session>) -> bool {
+        let state = self.0.lock();
+        state.claims.values().any(|claim| claim.is_alive_in(session))
+    }
+
+    /// Returns the time at which a session next needs maintenance. That is the next expiry of a
+    /// claim, but no later than `later`. Returns `None` if no claims are left, which ends the
+    /// maintenance.
+    pub(super) fn next_due(&self, session: &Arc<Session>, later: Instant) -> Option<Instant> {
+        let state = &mut *self.0.lock();
+        if !state.claims.values().any(|claim| claim.is_alive_in(session)) && session.give_up() {
+            // Keys that could not be removed end with the session.
+            state.claims.retain(|_, claim| !Arc::ptr_eq(&claim.session, session));
+        }
+        let of_session = state.claims.values().filter(|claim| Arc::ptr_eq(&claim.session, session));
+        let dues = of_session.map(|claim| match claim.life {
+            Life::Until(end) => end.min(later),
+            Life::Waits | Life::Ends => later,
+        });
+        let next = dues.min();
+        if next.is_none() {
+            state.maintained.remove(&session.id);
+        }
+        next
+    }
+}
+
+#[derive(Default)]
+struct State {
+    claims: HashMap<RequestId, Claim>,
+    /// The sessions that have a maintenance task.
+    maintained: HashSet<i64>,
+}
+
+/// Whether the caller has to start the maintenance task of a session.
+#[derive(PartialEq, Eq)]
+enum Upkeep {
+    Start,
+    Running,
+}
+
+/// The record of a request's key, and of the key's session. The key exists on the server, or an
+/// attempt may still create it.
+#[derive(Clone)]
+pub(super) struct Claim {
+    pub(super) session: Arc<Session>,
+    pub(super) key: String,
+    /// When the request made its first attempt, by the system clock. Only used for display.
+    pub(super) began: SystemTime,
+    /// The revision at which the key was created; `None` until an answer has reported it.
+    pub(super) revision: Option<i64>,
+    /// Whether an attempt may still be in transit, and take effect at any time.
+    pub(super) in_doubt: bool,
+    /// The earlier requests in the queue, while this request waits.
+    queue: Option<Queue>,
+    life: Life,
+    /// Set when the key is gone: the request was released, or a user has deleted the key.
+    pub(super) gone: Arc<Flag>,
+}
+
+impl Claim {
+    /// Whether the request's key exists, as far as this process knows.
+    pub(super) fn has_key(&self) -> bool {
+        self.revision.is_some() && !self.is_over() && !self.gone.is_set()
+    }
+
+    fn is_alive_in(&self, session: &Arc<Session>) -> bool {
+        self.life != Life::Ends && Arc::ptr_eq(&self.session, session)
+    }
+
+    /// Whether the claim has expired, or its session is lost.
+    pub(super) fn is_over(&self) -> bool {
+        self.life == Life::Ends || self.session.lost.is_set()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Life {
+    /// The claim expires at this time, unless it is renewed first.
+    Until(Instant),
+    /// A waiter needs the claim, so the claim does not expire during the wait.
+    Waits,
+    /// The claim has expired, and its key is being removed.
+    Ends,
+}
+
+/// Marks a request as waiting until this value is dropped.
+pub(super) struct Waiting<'a>(&'a Requests, RequestId);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        // The waiter will soon attempt again, renew the lease, or release it.
+        if let Some(claim) = self.0.0.lock().claims.get_mut(&self.1)
+            && claim.life == Life::Waits
+        {
+            claim.life = Life::Until(now() + claim.session.ttl);
+        }
+    }
+}
+
+const ROOT: &str = "lockset/";
+
+/// Returns the key prefix that all requests for this lock share. No other lock has this prefix.
+pub(super) fn queue_prefix(name: &Name) -> String {
+    let mut key = format!("{ROOT}lock/");
+    for char in name.as_str().chars() {
+        match char {
+            // In a key, a slash marks the end of the name, so a slash in the name is escaped.
+            // Otherwise, `billing/nightly` would be in the queue of `billing`.
+            '/' => key.push_str("%2F"),
+            '%' => key.push_str("%25"),
+            char => key.push(char),
+        }
+    }
+    key.push('/');
+    key
+}
+
+pub(super) fn request_key(request: &Request) -> String {
+    let mut key = queue_prefix(&request.names[0]);
+    // Writing to a string cannot fail.
+    let _ = match request.mode {
+        Mode::Exclusive => write!(key, "{}/exclusive", request.id),
+        Mode::Shared => write!(key, "{}/shared", request.id),
+        Mode::Permits { n, of } => write!(key, "{}/{n}-of-{of}", request.id),
+    };
+    key
+}
+
+/// Returns the key that counts how often a session has recalled its attempts.
+pub(super) fn recalls_key(session: i64) -> String {
+    format!("{ROOT}session/{session:016x}")
+}
+
+/// Parses a key of this queue into its request and mode; `None` for a key that is not Lockset's.
+pub(super) fn parse_key(key: &[u8], queue: &str) -> Option<(RequestId, Mode)> {
+    let rest = core::str::from_utf8(key).ok()?.strip_prefix(queue)?;
+    let (id, mode) = rest.split_once('/')?;
+    let mode = match mode {
+        "exclusive" => Mode::Exclusive,
+        "shared" => Mode::Shared,
+        permits => {
+            let (n, of) = permits.split_once("-of-")?;
+            Mode::Permits { n: n.parse().ok()?, of: of.parse().ok()? }
+        }
+    };
+    Some((id.parse().ok()?, mode))
+}

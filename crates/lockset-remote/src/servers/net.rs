@@ -1,0 +1,459 @@
+//! Connection handling that is common to several kinds of servers. A connection is shared or kept
+//! for reuse, and is replaced if the server is silent. An exchange (a request and its answer) is
+//! repeated if the answer was lost.
+
+use core::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::timeout;
+
+use crate::clock::now;
+use crate::mutex::Mutex;
+use crate::store::{StoreError, Withdrawn};
+
+/// A connection to a server, or a session on one.
+pub(crate) trait Connection {
+    /// Whether the connection can be used, as far as this process knows.
+    fn works(&self) -> bool;
+}
+
+impl<C: Connection> Connection for Arc<C> {
+    fn works(&self) -> bool {
+        (**self).works()
+    }
+}
+
+/// One connection for all exchanges with a server. It is opened for the first exchange, and is
+/// replaced if it breaks.
+pub(crate) struct Shared<C> {
+    latest: Mutex<Option<C>>,
+    /// Held while a connection is opened, so that concurrent callers open only one.
+    opening: AsyncMutex<()>,
+}
+
+impl<C> Default for Shared<C> {
+    fn default() -> Self {
+        Self { latest: Mutex::default(), opening: AsyncMutex::default() }
+    }
+}
+
+impl<C: Connection + Clone> Shared<C> {
+    pub(crate) fn working(&self) -> Option<C> {
+        self.latest.lock().as_ref().filter(|connection| connection.works()).cloned()
+    }
+
+    /// Returns the connection. If there is no working connection, calls `open`, and all callers
+    /// share the new connection. Cancel-safe.
+    pub(crate) async fn get_or_open(
+        &self,
+        open: impl Future<Output = Result<C, StoreError>>,
+    ) -> Result<C, StoreError> {
+        if let Some(connection) = self.working() {
+            return Ok(connection);
+        }
+        let _alone = self.opening.lock().await;
+        if let Some(connection) = self.working() {
+            return Ok(connection);
+        }
+        let connection = open.await?;
+        self.set(connection.clone());
+        Ok(connection)
+    }
+
+    /// Opens a connection with `open`, in place of `silent`. `open` must also close `silent`, but
+    /// only after the server has answered on the new connection. Does nothing if a concurrent
+    /// caller has already closed `silent`. Cancel-safe.
+    pub(crate) async fn replace(
+        &self,
+        silent: &C,
+        open: impl Future<Output = Result<C, StoreError>>,
+    ) -> Result<(), StoreError> {
+        let _alone = self.opening.lock().await;
+        if silent.works() {
+            self.set(open.await?);
+        }
+        Ok(())
+    }
+
+    fn set(&self, connection: C) {
+        // The mutex is unlocked at the end of this statement, before the old connection is dropped.
+        let before = self.latest.lock().replace(connection);
+        drop(before);
+    }
+}
+
+/// Sessions that hold no lock, kept for the next exchange.
+pub(crate) struct Idle<C> {
+    /// Each session, with the instant at which it became idle. The most recent one is at the end.
+    sessions: Mutex<Vec<(C, Instant)>>,
+}
+
+impl<C> Default for Idle<C> {
+    fn default() -> Self {
+        Self { sessions: Mutex::default() }
+    }
+}
+
+impl<C: Connection> Idle<C> {
+    /// Takes the most recently used session that still works, if it was used less than `age` ago.
+    /// Closes any broken or older sessions that the search passes.
+    pub(crate) fn take(&self, age: Duration) -> Option<C> {
+        let mut useless = Vec::new();
+        let mut sessions = self.sessions.lock();
+        let found = loop {
+            match sessions.pop() {
+                Some((session, since)) if session.works() && since.elapsed() < age => {
+                    break Some(session);
+                }
+                Some(other) => useless.push(other),
+                None => break None,
+            }
+        };
+        // Unlock before `useless` is dropped, because that closes connections.
+        drop(sessions);
+        found
+    }
+
+    /// Keeps a session for the next exchange, unless enough sessions are idle already.
+    pub(crate) fn keep(&self, session: C) {
+        let mut sessions = self.sessions.lock();
+        // Remove sessions that have ended: `take` might never reach the oldest ones.
+        let ended: Vec<_> = sessions.extract_if(.., |(session, _)| !session.works()).collect();
+        if sessions.len() < MOST_IDLE && session.works() {
+            sessions.push((session, Instant::now()));
+        }
+        drop(sessions);
+        drop(ended);
+    }
+
+    /// Closes all sessions, because their server may have restarted.
+    pub(crate) fn clear(&self) {
+        let sessions = core::mem::take(&mut *self.sessions.lock());
+        drop(sessions);
+    }
+}
+
+/// How many idle sessions are kept at most. The number is enough for the threads of a busy process.
+/// It is kept small, because each session costs the server memory or even a process.
+const MOST_IDLE: usize = 16;
+
+/// Returns how long a reused idle session may take to answer before it counts as broken. A limit is
+/// needed because a router may have forgotten the connection without reporting an error. `patience`
+/// is how long the caller waits in total. At least half of that time is left to repeat the exchange
+/// in a new session.
+pub(crate) fn longest_silence(patience: Duration) -> Duration {
+    (patience / 2).min(Duration::from_secs(2))
+}
+
+/// TCP keep-alive: when the system probes an idle connection, and when it closes the connection.
+///
+/// The probes also prevent routers and load balancers from forgetting the connection. Most of these
+/// devices forget a connection after a minute or more without traffic.
+pub(crate) const KEEPALIVE: Keepalive =
+    Keepalive { idle: Duration::from_secs(20), interval: Duration::from_secs(5), probes: 3 };
+
+pub(crate) struct Keepalive {
+    /// The time without traffic before the first probe.
+    pub(crate) idle: Duration,
+    /// The time between two probes.
+    pub(crate) interval: Duration,
+    /// How many unanswered probes close the connection.
+    pub(crate) probes: u32,
+}
+
+/// How long an exchange may take before another connection is opened for it. This is longer than a
+/// round trip to the other side of the earth.
+const HESITATION: Duration = Duration::from_millis(300);
+
+/// Returns the result of an exchange, or `None` if `replace` has opened another connection before
+/// the server answered. The exchange then has to be repeated on the new connection, and may run
+/// twice.
+///
+/// An answer may be late because a router has silently forgotten the connection, or because the
+/// server is slow. A slow server does not answer on a new connection either. So this function waits
+/// for the answer or the new connection, whichever comes first. If `replace` fails, the function
+/// waits only for the answer.
+pub(crate) async fn unless_silent<T, R: Future<Output = Result<(), StoreError>>>(
+    mut exchange: Pin<&mut impl Future<Output = T>>,
+    replace: impl FnOnce() -> R,
+) -> Option<T> {
+    if let Ok(answer) = timeout(HESITATION, &mut exchange).await {
+        return Some(answer);
+    }
+    // Boxed, because it is rare and would enlarge the future of every exchange.
+    let replaced = Box::pin(replace());
+    tokio::select! {
+        biased;
+        answer = exchange => Some(answer),
+        Ok(()) = replaced => None,
+    }
+}
+
+/// How long a server has left exchanges on a connection unanswered.
+///
+/// This is the total since the last answer, over all exchanges. Timing a single exchange is not
+/// enough: with a short TTL, the exchange is given up before it can show that the server is silent.
+pub(crate) struct Silence(Mutex<Unanswered>);
+
+impl Silence {
+    pub(crate) fn new() -> Self {
+        // This runs on the caller's thread, so it must not read the clock of the caller's runtime.
+        Self(Mutex::new(Unanswered { until: None, lasted: Duration::ZERO }))
+    }
+
+    /// Records the start of an exchange. If the returned value is dropped before the
+    /// [answer](InFlight::answered) arrives, the exchange counts as given up. If the server has
+    /// been silent for too long by then, the drop calls `close`.
+    pub(crate) fn begin<F: FnOnce()>(&self, close: F) -> InFlight<'_, F> {
+        InFlight { silence: self, since: now(), close: Some(close) }
+    }
+}
+
+/// If an exchange is given up after the server has been silent for longer than this, the connection
+/// counts as broken. A working server answers faster. Waiting for an error is not enough: a router
+/// that has forgotten the connection reports no error.
+const LONGEST_SILENCE: Duration = Duration::from_millis(100);
+
+struct Unanswered {
+    /// `lasted` includes the unanswered time up to this instant.
+    until: Option<Instant>,
+    lasted: Duration,
+}
+
+impl Unanswered {
+    fn none() -> Self {
+        Self { until: Some(now()), lasted: Duration::ZERO }
+    }
+
+    /// Adds the time of an exchange that began at `since` and is dropped without an answer. If
+    /// several exchanges overlap, adds the common time only once. Returns the total.
+    fn add(&mut self, since: Instant) -> Duration {
+        let now = now();
+        self.lasted += now.saturating_duration_since(since.max(self.until.unwrap_or(since)));
+        self.until = Some(now);
+        self.lasted
+    }
+}
+
+/// An exchange that has not been answered yet.
+#[must_use = "an exchange that is dropped counts as unanswered"]
+pub(crate) struct InFlight<'a, F: FnOnce()> {
+    silence: &'a Silence,
+    since: Instant,
+    /// `None` once the answer has arrived.
+    close: Option<F>,
+}
+
+impl<F: FnOnce()> InFlight<'_, F> {
+    /// Records that the server has answered, whatever it said.
+    pub(crate) fn answered(mut self) {
+        self.close = None;
+        *self.silence.0.lock() = Unanswered::none();
+    }
+}
+
+impl<F: FnOnce()> Drop for InFlight<'_, F> {
+    fn drop(&mut self) {
+        let Some(close) = self.close.take() else { return };
+        let lasted = self.silence.0.lock().add(self.since);
+        if lasted > LONGEST_SILENCE {
+            close();
+        }
+    }
+}
+
+/// The earlier tries of an exchange that is repeated after a connection broke.
+///
+/// The server may have run a try whose answer was lost, so the exchange may run twice. That changes
+/// what the next answer means: a repeated release may get the answer "not held" because the first
+/// try has released the lock.
+#[derive(Debug, Default)]
+pub(crate) struct Tries {
+    /// The error of the first try that the server may have run.
+    in_doubt: Option<StoreError>,
+}
+
+impl Tries {
+    pub(crate) fn failed(&mut self, error: StoreError) {
+        if error.may_have_acted() {
+            self.in_doubt.get_or_insert(error);
+        }
+    }
+
+    /// Whether the server may have run one of the failed tries.
+    pub(crate) fn may_have_run(&self) -> bool {
+        self.in_doubt.is_some()
+    }
+
+    /// Returns the error of the whole exchange, whose last try failed with `last`. If the server
+    /// may have run an earlier try, returns that try's error, because the outcome is unknown.
+    pub(crate) fn error(self, last: StoreError) -> StoreError {
+        self.in_doubt.unwrap_or(last)
+    }
+}
+
+/// Returns the outcome of a release. If the release was repeated, the first try may have released
+/// the lock, although its answer was lost.
+pub(crate) fn withdrawn(is_freed: bool, is_repeated: bool) -> Result<Withdrawn, StoreError> {
+    match (is_freed, is_repeated) {
+        (true, _) => Ok(Withdrawn::Freed),
+        (false, false) => Ok(Withdrawn::NotHeld),
+        (false, true) => Err(StoreError::interrupted("the connection broke")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::future::pending;
+    use core::pin::pin;
+    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+    use tokio::runtime::Builder;
+    use tokio::time::advance;
+
+    use super::*;
+
+    const SHORT: Duration = Duration::from_millis(60);
+
+    /// A connection with a number, which works until the test breaks it.
+    #[derive(Clone)]
+    struct Numbered(u32, Arc<AtomicBool>);
+
+    impl Numbered {
+        fn new(number: u32) -> Self {
+            Self(number, Arc::default())
+        }
+
+        fn break_off(&self) {
+            // Relaxed: one thread.
+            self.1.store(true, Ordering::Relaxed);
+        }
+    }
+
+    impl Connection for Numbered {
+        fn works(&self) -> bool {
+            // Relaxed: one thread.
+            !self.1.load(Ordering::Relaxed)
+        }
+    }
+
+    async fn never<T>() -> T {
+        panic!("a connection was opened for nothing")
+    }
+
+    fn in_simulated_time<T>(test: impl Future<Output = T>) -> T {
+        let mut runtime = Builder::new_current_thread();
+        runtime.enable_time().start_paused(true).build().unwrap().block_on(test)
+    }
+
+    #[test]
+    fn callers_share_connection_until_it_breaks() {
+        let (shared, opened) = (Shared::default(), AtomicU32::new(0));
+        let open = || async {
+            tokio::task::yield_now().await;
+            // Relaxed: one thread.
+            Ok(Numbered::new(opened.fetch_add(1, Ordering::Relaxed)))
+        };
+        in_simulated_time(async {
+            let (one, other) = tokio::join!(shared.get_or_open(open()), shared.get_or_open(open()));
+            assert_eq!((one.unwrap().0, other.unwrap().0), (0, 0));
+            shared.working().unwrap().break_off();
+            assert!(shared.working().is_none());
+            assert_eq!(shared.get_or_open(open()).await.unwrap().0, 1);
+        });
+    }
+
+    #[test]
+    fn silent_connection_is_replaced_once() {
+        let shared = Shared::default();
+        in_simulated_time(async {
+            let silent = shared.get_or_open(async { Ok(Numbered::new(0)) }).await.unwrap();
+            let replace = || async {
+                let open = async {
+                    tokio::task::yield_now().await;
+                    silent.break_off();
+                    Ok(Numbered::new(1))
+                };
+                shared.replace(&silent, open).await
+            };
+            let (mut one, mut other) = (pin!(pending::<()>()), pin!(pending::<()>()));
+            let both = tokio::join!(
+                unless_silent(one.as_mut(), replace),
+                unless_silent(other.as_mut(), replace),
+            );
+            assert_eq!(both, (None, None));
+            assert_eq!(shared.working().unwrap().0, 1);
+            // A later caller finds that the silent connection has been replaced, and does not open
+            // another connection.
+            shared.replace(&silent, never()).await.unwrap();
+        });
+    }
+
+    #[test]
+    fn slow_answer_counts_unless_new_connection_is_faster() {
+        let slow = || tokio::time::sleep(HESITATION * 3);
+        in_simulated_time(async {
+            let late = || async {
+                slow().await;
+                Ok(())
+            };
+            assert_eq!(unless_silent(pin!(slow()), late).await, Some(()));
+            let down = || async { Err(StoreError::unreachable("refused the connection")) };
+            assert_eq!(unless_silent(pin!(slow()), down).await, Some(()));
+            let prompt = || async { Ok(()) };
+            assert_eq!(unless_silent(pin!(slow()), prompt).await, None);
+            assert_eq!(unless_silent(pin!(async { 7 }), never).await, Some(7));
+        });
+    }
+
+    #[test]
+    fn latest_working_session_is_taken_first() {
+        let idle = Idle::default();
+        let sessions: Vec<_> = (0..20).map(Numbered::new).collect();
+        sessions.iter().cloned().for_each(|session| idle.keep(session));
+        let last = MOST_IDLE - 1;
+        sessions[last].break_off();
+        let taken: Vec<_> = core::iter::from_fn(|| idle.take(Duration::MAX)).collect();
+        let numbers: Vec<_> = taken.iter().map(|session| session.0 as usize).collect();
+        assert_eq!(numbers, (0..last).rev().collect::<Vec<_>>());
+        idle.keep(sessions[0].clone());
+        assert!(idle.take(Duration::ZERO).is_none(), "a session that is too old was taken");
+    }
+
+    #[test]
+    fn silence_adds_up_over_exchanges() {
+        let (silence, closed) = (Silence::new(), AtomicBool::new(false));
+        // Relaxed: one thread.
+        let begin = || silence.begin(|| closed.store(true, Ordering::Relaxed));
+        // Relaxed: one thread.
+        let is_closed = || closed.load(Ordering::Relaxed);
+        in_simulated_time(async {
+            let (one, same_time) = (begin(), begin());
+            advance(SHORT).await;
+            drop((one, same_time));
+            assert!(!is_closed(), "the time of two parallel exchanges was added twice");
+            begin().answered();
+            let next = begin();
+            advance(SHORT).await;
+            drop(next);
+            assert!(!is_closed(), "the answer did not end the silence");
+            let last = begin();
+            advance(SHORT).await;
+            drop(last);
+            assert!(is_closed());
+        });
+    }
+
+    #[test]
+    fn lost_answer_leaves_outcome_unknown() {
+        let mut tries = Tries::default();
+        tries.failed(StoreError::unreachable("refused the connection"));
+        assert!(!tries.may_have_run());
+        tries.failed(StoreError::interrupted("the answer was lost"));
+        assert!(tries.may_have_run());
+        let error = tries.error(StoreError::unreachable("refused the connection"));
+        assert!(error.may_have_acted(), "{error}");
+    }
+}

@@ -1,0 +1,379 @@
+//! Parses Redis URLs into server addresses and connection settings.
+
+use lockset_api::{Error, ErrorKind};
+use redis::io::tcp::socket2::TcpKeepalive;
+use redis::{Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion};
+
+use super::sentinel::Sentinels;
+use crate::servers::net::KEEPALIVE;
+use crate::url::{Url, built_without, decode};
+
+#[derive(Clone)]
+pub(super) struct Config {
+    /// The servers' URL without secrets, for messages.
+    pub(super) label: String,
+    pub(super) servers: Servers,
+    /// Whether to use servers that may evict held locks.
+    pub(super) allows_eviction: bool,
+}
+
+const PORT: u16 = 6379;
+/// The default port of sentinels, the Redis processes that watch a master.
+const SENTINEL: u16 = 26379;
+
+impl Config {
+    fn of(label: String, servers: Servers) -> Self {
+        Self { label, servers, allows_eviction: false }
+    }
+
+    pub(super) fn parse(url: &str) -> Result<Self, Error> {
+        let url = read(url)?;
+        Ok(Self { allows_eviction: allows_eviction(&url), ..Self::of_url(&url)? })
+    }
+
+    fn of_url(url: &Url) -> Result<Self, Error> {
+        let path = decode(url.path.trim_start_matches('/')).map_err(not_a_url)?;
+        match url.scheme.split_once('+') {
+            Some((_, "cluster")) => {
+                Self::of_cluster(infos(url, PORT, url.login(), number(url, &path)?)?)
+            }
+            Some((_, "sentinel")) => {
+                let (name, db) = path.split_once('/').unwrap_or((&path, ""));
+                // The user and the password in front of the hosts are for the master.
+                let parameter = |key| url.parameter(&[key]).map(str::to_owned);
+                let login = (parameter("sentinel_username"), parameter("sentinel_password"));
+                let sentinels = infos(url, SENTINEL, Ok(login), 0)?;
+                Self::of_sentinels(sentinels, master(url, name, db)?)
+            }
+            None if url.scheme != "unix" => {
+                match &infos(url, PORT, url.login(), number(url, &path)?)?[..] {
+                    [server] => Ok(Self::of_server(server.clone())),
+                    _ => Err(refuse(
+                        "the URL has several hosts, so it must say what they are: a cluster \
+                         (redis+cluster://HOST,HOST), sentinels \
+                         (redis+sentinel://HOST,HOST/MASTER) or a quorum \
+                         (redlock:redis://HOST,redis://HOST,redis://HOST)",
+                    )),
+                }
+            }
+            None | Some((_, "unix")) if url.hosts.is_empty() && !path.is_empty() => {
+                let db = url.parameter(DATABASE).unwrap_or_default();
+                let socket = ConnectionAddr::Unix(format!("/{path}").into());
+                Ok(Self::of_server(info(socket, url.login(), number(url, db)?)?))
+            }
+            _ => Err(not_a_url(
+                "the path of a socket follows three slashes, as in redis+unix:///run/redis.sock",
+            )),
+        }
+    }
+
+    pub(super) fn cluster(urls: &[impl AsRef<str>]) -> Result<Self, Error> {
+        let (nodes, allows_eviction) = parse_all(urls)?;
+        Ok(Self { allows_eviction, ..Self::of_cluster(nodes)? })
+    }
+
+    pub(super) fn sentinel(urls: &[impl AsRef<str>], name: &str) -> Result<Self, Error> {
+        let (sentinels, allows_eviction) = parse_all(urls)?;
+        let is_url = name.contains("://");
+        let url = read(&if is_url { name.into() } else { format!("redis://{name}") })?;
+        let name = url.hosts.split(':').next().unwrap_or_default();
+        let master = master(&url, name, url.path.trim_start_matches('/'))?;
+        Ok(Self { allows_eviction, ..Self::of_sentinels(sentinels, master)? })
+    }
+
+    pub(super) fn of_client(client: &Client) -> Self {
+        let server = client.get_connection_info().clone();
+        #[cfg(feature = "redis-tls")]
+        if matches!(server.addr(), ConnectionAddr::TcpTls { .. }) {
+            crate::servers::tls::choose_cryptography();
+        }
+        Self::of_server(for_locks(server))
+    }
+
+    #[cfg(feature = "redis-connection-manager")]
+    pub(super) fn of_manager(manager: redis::aio::ConnectionManager) -> Self {
+        Self::of("the connection manager's Redis".to_owned(), Servers::Managed(manager))
+    }
+
+    fn of_server(server: ConnectionInfo) -> Self {
+        let label = format!("{}://{}", scheme_of(&server), server.addr());
+        Self::of(label, Servers::One(Box::new(Target::Address(server))))
+    }
+
+    fn of_cluster(nodes: Vec<ConnectionInfo>) -> Result<Self, Error> {
+        if nodes.iter().any(|node| node.redis_settings().db() != 0) {
+            return Err(refuse("a cluster of Redis servers has only database 0"));
+        }
+        let label = format!("{}+cluster://{}", scheme_of(&nodes[0]), addresses(&nodes));
+        Ok(Self::of(label, Servers::Cluster(nodes)))
+    }
+
+    fn of_sentinels(sentinels: Vec<ConnectionInfo>, master: ConnectionInfo) -> Result<Self, Error> {
+        let (scheme, name) = (scheme_of(&master), host(&master));
+        if name.is_empty() {
+            return Err(refuse(
+                "the URL of sentinels must name the master: redis+sentinel://HOST,HOST/MASTER",
+            ));
+        }
+        let label = format!("{scheme}+sentinel://{}/{name}", addresses(&sentinels));
+        let master = Target::Master(Sentinels { sentinels, master });
+        Ok(Self::of(label, Servers::One(Box::new(master))))
+    }
+
+    /// Makes every connection trust only these root certificates.
+    #[cfg(feature = "redis-tls")]
+    pub(super) fn trusting(mut self, roots: &[u8]) -> Result<Self, Error> {
+        crate::servers::tls::roots(roots)?;
+        let servers: Vec<_> = match &mut self.servers {
+            Servers::One(target) => match &mut **target {
+                Target::Address(server) => vec![server],
+                Target::Master(Sentinels { sentinels, master }) => {
+                    sentinels.iter_mut().chain([master]).collect()
+                }
+            },
+            Servers::Cluster(nodes) => nodes.iter_mut().collect(),
+            #[cfg(feature = "redis-connection-manager")]
+            Servers::Managed(_) => {
+                return Err(refuse("set the root certificates on the connection manager's client"));
+            }
+        };
+        for server in servers {
+            let certificates =
+                redis::TlsCertificates { client_tls: None, root_cert: Some(roots.to_owned()) };
+            let client = Client::build_with_tls(server.clone(), certificates);
+            let client = client.map_err(|error| {
+                refuse("root certificates can be used only with a rediss: URL").with_source(error)
+            })?;
+            *server = client.get_connection_info().clone();
+        }
+        Ok(self)
+    }
+}
+
+#[derive(Clone)]
+pub(super) enum Servers {
+    One(Box<Target>),
+    /// One or more nodes of a cluster. The client asks these nodes for the addresses of the others.
+    Cluster(Vec<ConnectionInfo>),
+    /// The server behind the user's connection manager.
+    #[cfg(feature = "redis-connection-manager")]
+    Managed(redis::aio::ConnectionManager),
+}
+
+/// A single server.
+#[derive(Clone)]
+pub(super) enum Target {
+    Address(ConnectionInfo),
+    /// The master that these sentinels name. They are asked before each new connection.
+    Master(Sentinels),
+}
+
+fn refuse(why: &str) -> Error {
+    Error::new(ErrorKind::Config, why)
+}
+
+fn not_a_url(why: &str) -> Error {
+    refuse(&format!("not the URL of a Redis server: {why}"))
+}
+
+/// The parameters by which some clients choose the database.
+const DATABASE: &[&str] = &["db", "database"];
+
+fn allows_eviction(url: &Url) -> bool {
+    url.parameter(&["eviction"]) == Some("allow")
+}
+
+/// Parses the URLs of one or more servers. Also returns whether any of the URLs allows eviction.
+fn parse_all(urls: &[impl AsRef<str>]) -> Result<(Vec<ConnectionInfo>, bool), Error> {
+    let (mut all, mut allows) = (Vec::new(), false);
+    for url in urls {
+        let url = read(url.as_ref())?;
+        let db = number(&url, url.path.trim_start_matches('/'))?;
+        all.extend(infos(&url, PORT, url.login(), db)?);
+        allows |= allows_eviction(&url);
+    }
+    if all.is_empty() { Err(refuse("no server was given")) } else { Ok((all, allows)) }
+}
+
+/// Splits a URL into its parts. Ignores most of the URL parameters that other Redis clients define,
+/// because those parameters configure timeouts and connection pools.
+fn read(url: &str) -> Result<Url, Error> {
+    let url = Url::parse(url).map_err(not_a_url)?;
+    let (protocol, _) = url.scheme.split_once('+').unwrap_or((&url.scheme, ""));
+    if !["redis", "rediss", "valkey", "valkeys", "unix"].contains(&protocol) {
+        return Err(not_a_url("it does not begin with redis://"));
+    }
+    let asks_for_tls = |value: &str| ["1", "true", "yes"].contains(&&*value.to_lowercase());
+    if !is_tls(&url) && url.parameter(&["ssl", "tls"]).is_some_and(asks_for_tls) {
+        return Err(refuse("for TLS, the URL of a Redis server begins with rediss://"));
+    }
+    if is_tls(&url) && !cfg!(feature = "redis-tls") {
+        return Err(built_without("redis-tls"));
+    }
+    #[cfg(feature = "redis-tls")]
+    if is_tls(&url) {
+        crate::servers::tls::choose_cryptography();
+    }
+    Ok(url)
+}
+
+fn is_tls(url: &Url) -> bool {
+    url.scheme.starts_with("rediss") || url.scheme.starts_with("valkeys")
+}
+
+/// A user and a password, or why they cannot be read.
+type Login = Result<(Option<String>, Option<String>), &'static str>;
+
+fn infos(url: &Url, port: u16, login: Login, db: i64) -> Result<Vec<ConnectionInfo>, Error> {
+    let hosts = url.addresses(port).map_err(not_a_url)?;
+    hosts.iter().map(|host| info(address(url, host), login.clone(), db)).collect()
+}
+
+/// Returns the settings of the master behind [`Sentinels`].
+fn master(url: &Url, name: &str, db: &str) -> Result<ConnectionInfo, Error> {
+    info(address(url, &format!("{name}:{PORT}")), url.login(), number(url, db)?)
+}
+
+fn address(url: &Url, host: &str) -> ConnectionAddr {
+    let (host, port) = split(host).unwrap_or((host, PORT));
+    let host = host.trim_matches(['[', ']']).to_owned();
+    if is_tls(url) {
+        ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None }
+    } else {
+        ConnectionAddr::Tcp(host, port)
+    }
+}
+
+/// Reads the number of a database. Some clients take the number from a URL parameter, and others
+/// only from the path. Refuses a URL in which the parameter and the path differ, because those
+/// clients would use different databases.
+fn number(url: &Url, db: &str) -> Result<i64, Error> {
+    let read = |db: &str| if db.is_empty() { Ok(0_i64) } else { db.parse() };
+    let number = read(db).map_err(|_| not_a_url("a database is a number, as in redis://HOST/0"))?;
+    match url.parameter(DATABASE).map(read) {
+        Some(other) if other != Ok(number) => {
+            Err(refuse("write the database as the path of the URL, as in redis://HOST/0"))
+        }
+        _ => Ok(number),
+    }
+}
+
+fn info(addr: ConnectionAddr, login: Login, db: i64) -> Result<ConnectionInfo, Error> {
+    let (user, password) = login.map_err(not_a_url)?;
+    let info = addr
+        .into_connection_info()
+        .map_err(|error| not_a_url("its address cannot be used").with_source(error))?;
+    // Sending the library's name (`CLIENT SETINFO`) would need Redis 7.2 and one more permission.
+    let mut settings = info.redis_settings().clone().set_db(db).set_skip_set_lib_name();
+    if let Some(user) = user {
+        settings = settings.set_username(user);
+    }
+    if let Some(password) = password {
+        settings = settings.set_password(password);
+    }
+    Ok(for_locks(info.set_redis_settings(settings)))
+}
+
+/// Adds the settings that a connection for locks needs. Keeps the user's own TCP keep-alive.
+fn for_locks(info: ConnectionInfo) -> ConnectionInfo {
+    // In RESP2, the older version of the protocol, a connection that is subscribed to a channel
+    // cannot run scripts.
+    let settings = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
+    let keepalive = info.tcp_settings().keepalive().cloned().unwrap_or_else(|| {
+        TcpKeepalive::new()
+            .with_time(KEEPALIVE.idle)
+            .with_interval(KEEPALIVE.interval)
+            .with_retries(KEEPALIVE.probes)
+    });
+    // Turns off Nagle's algorithm, which could hold back a small command until the server has
+    // acknowledged the previous one.
+    let tcp = info.tcp_settings().clone().set_nodelay(true).set_keepalive(keepalive);
+    info.set_redis_settings(settings).set_tcp_settings(tcp)
+}
+
+/// Returns a copy of these settings with the address of another server.
+pub(super) fn at(info: &ConnectionInfo, host: &str, port: u16) -> ConnectionInfo {
+    let host = host.to_owned();
+    let addr = match info.addr().clone() {
+        ConnectionAddr::TcpTls { insecure, tls_params, .. } => {
+            ConnectionAddr::TcpTls { host, port, insecure, tls_params }
+        }
+        _ => ConnectionAddr::Tcp(host, port),
+    };
+    info.clone().set_addr(addr)
+}
+
+/// Returns the host of a server, or an empty text for a Unix socket.
+pub(super) fn host(info: &ConnectionInfo) -> &str {
+    match info.addr() {
+        ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => host,
+        _ => "",
+    }
+}
+
+/// Splits a server's `HOST:PORT`; the host may be an IPv6 address without brackets.
+pub(super) fn split(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host, port.parse().ok()?))
+}
+
+fn addresses(infos: &[ConnectionInfo]) -> String {
+    infos.iter().map(|info| info.addr().to_string()).collect::<Vec<_>>().join(",")
+}
+
+fn scheme_of(info: &ConnectionInfo) -> &'static str {
+    match info.addr() {
+        ConnectionAddr::TcpTls { .. } => "rediss",
+        ConnectionAddr::Unix(_) => "redis+unix",
+        _ => "redis",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The settings of the first server that the URL names. They are printed without the password.
+    fn settings(url: &str) -> String {
+        match Config::parse(url).unwrap_or_else(|error| panic!("{url}: {error}")).servers {
+            Servers::Cluster(nodes) => format!("{:?}", nodes[0]),
+            #[cfg(feature = "redis-connection-manager")]
+            Servers::Managed(_) => unreachable!("a URL has no manager"),
+            Servers::One(target) => match *target {
+                Target::Address(server) => format!("{server:?}"),
+                Target::Master(sentinels) => format!("{:?}", sentinels.master),
+            },
+        }
+    }
+
+    /// Compares settings instead of labels: the databases of one server have separate locks, but
+    /// the same label.
+    #[test]
+    fn database_does_not_depend_on_spelling() {
+        let third = settings("redis://h/3");
+        for url in ["valkey://H:6379/3/", "redis://h/%33?db=3", " redis://h/3?database=3&x=1\n"] {
+            assert_eq!(settings(url), third, "{url}");
+        }
+        assert_ne!(settings("redis://h"), third);
+        assert_eq!(settings("redis+sentinel://a,b/h/3"), third);
+        assert_eq!(settings("redis://h/"), settings("redis://h/0?db=0"));
+        assert_eq!(settings("unix:///s?db=3"), settings("redis+unix:/s?database=3"));
+        for url in ["redis://h?db=3", "redis://h/1?db=3", "redis+sentinel://a/m?db=3"] {
+            assert!(Config::parse(url).is_err(), "{url}");
+        }
+    }
+
+    #[test]
+    fn every_url_may_allow_eviction() {
+        let url = "redis://h?eviction=allow&timeout=5";
+        for (config, allows) in [
+            (Config::parse(url), true),
+            (Config::parse("redis+sentinel://a,b/m?eviction=allow"), true),
+            (Config::cluster(&["redis://g", url]), true),
+            (Config::sentinel(&[url], "m"), true),
+            (Config::parse("redis://h?eviction=no"), false),
+        ] {
+            assert_eq!(config.unwrap().allows_eviction, allows);
+        }
+    }
+}

@@ -1,0 +1,339 @@
+//! The shared connections, one for each server. A connection carries commands and their answers. It
+//! also subscribes to a channel of its own, on which the server pushes a message when it grants a
+//! lock to a waiter. Blocking callers may use a second connection: see `direct.rs`.
+
+use core::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use lockset_api::Name;
+use redis::aio::{ConnectionLike, MultiplexedConnection};
+use redis::{
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, PushInfo,
+    PushKind, RedisResult,
+};
+use tokio::time::timeout;
+
+use super::acquire::{Call, Manner};
+use super::cluster::{Cluster, slot};
+use super::config::{Config, Servers, Target};
+use super::direct::Lender;
+use super::error::{
+    failed, from_single_server, is_demoted, not_connected, not_connected_without_tls,
+};
+#[cfg(feature = "redis-connection-manager")]
+use super::manager::Managed;
+use super::wait::{Push, Waiting};
+use crate::RequestId;
+use crate::clock::now;
+use crate::servers::net::{Connection, Shared, Silence, Tries, unless_silent};
+use crate::store::StoreError;
+
+/// The time limit for opening a connection. Subscribing to its channel has the same limit.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) enum Connections {
+    One(Box<Server>),
+    Cluster(Cluster),
+    #[cfg(feature = "redis-connection-manager")]
+    Managed(Managed),
+}
+
+impl Connections {
+    pub(super) fn new(config: &Config, waiting: &Arc<Waiting>) -> Self {
+        let allows_eviction = config.allows_eviction;
+        match &config.servers {
+            Servers::One(target) => {
+                Self::One(Box::new(Server::new((**target).clone(), allows_eviction, waiting)))
+            }
+            Servers::Cluster(nodes) => {
+                Self::Cluster(Cluster::new(nodes.clone(), allows_eviction, waiting))
+            }
+            #[cfg(feature = "redis-connection-manager")]
+            Servers::Managed(manager) => {
+                Self::Managed(Managed::new(manager.clone(), allows_eviction))
+            }
+        }
+    }
+
+    /// Runs a script for the locks with these names, which are on one server. `call` prepares the
+    /// call of the script. Its argument is the channel on which that server can push messages,
+    /// or an empty text if the connection receives none. Only a single server heeds `manner`.
+    pub(super) async fn run<'s, T: FromRedisValue>(
+        &self,
+        names: &[Name],
+        manner: Manner,
+        call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
+    ) -> Result<Answer<T>, StoreError> {
+        match self {
+            Self::One(server) => server.run(manner, &call).await.map_err(from_single_server),
+            // Boxed, so that the cluster's large future does not enlarge the future for a single
+            // server.
+            Self::Cluster(cluster) => Box::pin(cluster.run(slot(&names[0]), &call)).await,
+            #[cfg(feature = "redis-connection-manager")]
+            Self::Managed(managed) => {
+                Box::pin(managed.run(&call)).await.map_err(from_single_server)
+            }
+        }
+    }
+
+    /// Runs a script that reads or changes the server's membership of a quorum (`redlock.rs`). Such
+    /// a script concerns no particular lock. Fails for a cluster, which cannot be a member.
+    pub(super) async fn run_on_single_server<'s, T: FromRedisValue>(
+        &self,
+        call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
+    ) -> Result<Answer<T>, StoreError> {
+        match self {
+            Self::One(server) => server.run(Manner::Plain, &call).await,
+            Self::Cluster(_) => Err(StoreError::refused("a cluster cannot belong to a quorum")),
+            #[cfg(feature = "redis-connection-manager")]
+            Self::Managed(managed) => Box::pin(managed.run(&call)).await,
+        }
+    }
+}
+
+pub(super) struct Server {
+    target: Target,
+    allows_eviction: bool,
+    waiting: Arc<Waiting>,
+    connection: Shared<Link>,
+}
+
+impl Server {
+    pub(super) fn new(target: Target, allows_eviction: bool, waiting: &Arc<Waiting>) -> Self {
+        let waiting = Arc::clone(waiting);
+        Self { target, allows_eviction, waiting, connection: Shared::default() }
+    }
+
+    /// Runs a script.
+    ///
+    /// An idle connection may have broken unnoticed, a router may have forgotten it, or its server
+    /// may not be the master any more. The script is then run again on a new connection, and
+    /// [`Answer::repeated`] says whether it may have run twice.
+    ///
+    /// Rare branches are boxed; otherwise they would enlarge the future of every exchange.
+    pub(super) async fn run<'s, T: FromRedisValue>(
+        &self,
+        manner: Manner,
+        call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
+    ) -> Result<Answer<T>, StoreError> {
+        let (link, had_one) = match self.connection.working() {
+            Some(link) => (link, true),
+            None => (Box::pin(self.connect()).await?, false),
+        };
+        let shared = if manner == Manner::Direct { Manner::Plain } else { manner };
+        // A call that has waited for a connection may run on the driver by now, and must not block.
+        let manner = if had_one { manner } else { shared };
+        let mut tries = Tries::default();
+        let first = {
+            let once = pin!(self.run_once(link.clone(), manner, call));
+            unless_silent(once, || self.replace(&link)).await
+        };
+        match first {
+            Some(Err(error)) if had_one && (error.may_have_acted() || is_demoted(&error)) => {
+                tries.failed(error);
+            }
+            Some(answer) => return answer,
+            None => tries.failed(StoreError::interrupted("the connection was silent")),
+        }
+        let again = async { self.run_once(self.connect().await?, shared, call).await };
+        match Box::pin(again).await {
+            Ok(answer) => Ok(Answer { repeated: tries.may_have_run(), ..answer }),
+            Err(error) => Err(tries.error(error)),
+        }
+    }
+
+    async fn run_once<'s, T: FromRedisValue>(
+        &self,
+        Link { mut client, state, lender }: Link,
+        manner: Manner,
+        call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
+    ) -> Result<Answer<T>, StoreError> {
+        let call = call(&state.channel);
+        let asked = now();
+        let lent = lender.filter(|_| manner == Manner::Direct).and_then(|lender| lender.lend());
+        let value = match lent {
+            // An answer on the second connection does not show that the shared one works.
+            Some(mut lent) => self.checked(&state, call.run(&mut lent, manner).await)?,
+            None => self.exchange(&state, call.run(&mut client, manner)).await?,
+        };
+        Ok(Answer { value, repeated: false, asked })
+    }
+
+    /// Runs a command that changes nothing.
+    pub(super) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, StoreError> {
+        let Link { mut client, state, .. } = self.connect().await?;
+        self.exchange(&state, command.query_async(&mut client)).await
+    }
+
+    /// Runs an exchange. Closes the connection if it has broken, or if its server is silent or has
+    /// become a replica.
+    async fn exchange<T>(
+        &self,
+        state: &State,
+        exchange: impl Future<Output = RedisResult<T>>,
+    ) -> Result<T, StoreError> {
+        let in_flight = state.silence.begin(|| state.close(&self.waiting));
+        let answer = exchange.await;
+        in_flight.answered();
+        self.checked(state, answer)
+    }
+
+    fn checked<T>(&self, state: &State, answer: RedisResult<T>) -> Result<T, StoreError> {
+        answer.map_err(|error| {
+            let is_broken = error.is_unrecoverable_error() || error.kind() == ErrorKind::Parse;
+            let error = failed(error);
+            if is_broken || is_demoted(&error) {
+                state.close(&self.waiting);
+            }
+            error
+        })
+    }
+
+    /// Tells the requests that wait on this connection to repeat their attempts, because their
+    /// locks may have moved to another node of the cluster.
+    pub(super) fn wake_waiters(&self) {
+        if let Some(link) = self.connection.working() {
+            self.waiting.disconnect(&link.state.channel);
+        }
+    }
+
+    async fn connect(&self) -> Result<Link, StoreError> {
+        self.connection.get_or_open(self.open()).await
+    }
+
+    /// Opens a connection in place of `silent`, on which the server does not answer.
+    async fn replace(&self, silent: &Link) -> Result<(), StoreError> {
+        let open = async {
+            let link = self.open().await?;
+            silent.state.close(&self.waiting);
+            Ok(link)
+        };
+        self.connection.replace(silent, open).await
+    }
+
+    async fn open(&self) -> Result<Link, StoreError> {
+        let id = RequestId::random().map_err(StoreError::unreachable)?;
+        let channel: Arc<str> = format!("lockset:push:{id}").into();
+        let (is_broken, silence) = (AtomicBool::new(false), Silence::new());
+        let state = Arc::new(State { channel, is_broken, silence });
+        let push = {
+            let (waiting, state) = (Arc::clone(&self.waiting), Arc::clone(&state));
+            move |info: PushInfo| -> Result<(), core::convert::Infallible> {
+                receive(&waiting, &state, &info);
+                Ok(())
+            }
+        };
+        // The engine (`engine.rs`) limits the time of each exchange. A shorter limit in the `redis`
+        // crate would discard answers that are merely late.
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
+            .set_response_timeout(None)
+            .set_push_sender(push);
+        let server = match &self.target {
+            Target::Address(server) => server.clone(),
+            Target::Master(sentinels) => sentinels.master().await?,
+        };
+        let is_plain = matches!(server.addr(), ConnectionAddr::Tcp(..));
+        let lender = Lender::new(&server, &state.channel);
+        let server = Client::open(server).map_err(StoreError::refused)?;
+        let connecting = server.get_multiplexed_async_connection_with_config(&config);
+        let mut client = connecting.await.map_err(match is_plain {
+            true => not_connected_without_tls,
+            false => not_connected,
+        })?;
+        let checked = check_policy(client.clone(), self.allows_eviction);
+        let subscribed = async { client.subscribe(&*state.channel).await.map_err(not_connected) };
+        // The subscription and the check share one round trip.
+        let both = async { tokio::try_join!(subscribed, checked) };
+        timeout(CONNECT_TIMEOUT, both).await.map_err(StoreError::unreachable)??;
+        Ok(Link { client, state, lender })
+    }
+}
+
+/// Refuses a server that may evict held locks, unless the user allows that.
+///
+/// Every policy except `noeviction` may evict locks, because the keys of locks have an expiry
+/// time. Without a memory limit, the server evicts nothing.
+pub(super) async fn check_policy(
+    mut client: impl ConnectionLike,
+    allows_eviction: bool,
+) -> Result<(), StoreError> {
+    if allows_eviction {
+        return Ok(());
+    }
+    let info: RedisResult<String> = redis::cmd("INFO").arg("memory").query_async(&mut client).await;
+    let info = match info.map_err(not_connected) {
+        // The user lacks the permission for `INFO`. Locks work without that command, so skip
+        // the check.
+        Err(error) if error.is_refusal() => return Ok(()),
+        info => info?,
+    };
+    let value = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
+    match value("maxmemory_policy:") {
+        Some(policy) if policy != "noeviction" && value("maxmemory:") != Some("0") => {
+            Err(StoreError::refused(format!(
+                "its maxmemory-policy {policy} may evict held locks: set it to noeviction, or \
+                 accept that a lock may have two holders, with ?eviction=allow in the URL or with \
+                 Redis::allow_eviction"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An open connection.
+#[derive(Clone)]
+struct Link {
+    client: MultiplexedConnection,
+    state: Arc<State>,
+    /// Has the second connection to the same server, which is closed together with this one.
+    lender: Option<Arc<Lender>>,
+}
+
+impl Connection for Link {
+    fn works(&self) -> bool {
+        // Relaxed: the flag guards no other data.
+        !self.state.is_broken.load(Ordering::Relaxed)
+    }
+}
+
+/// The state that a connection shares with the handler of its pushes.
+struct State {
+    /// The channel to which the connection is subscribed. No other connection uses it.
+    channel: Arc<str>,
+    is_broken: AtomicBool,
+    silence: Silence,
+}
+
+impl State {
+    /// Marks the connection as broken, and tells the requests that wait on it to make a new
+    /// attempt.
+    fn close(&self, waiting: &Waiting) {
+        // Relaxed: see `Link::works`.
+        self.is_broken.store(true, Ordering::Relaxed);
+        waiting.disconnect(&self.channel);
+    }
+}
+
+pub(super) struct Answer<T> {
+    pub(super) value: T,
+    /// Whether the script may have run before, in a try whose answer was lost.
+    pub(super) repeated: bool,
+    /// A point in time before the server ran the script for this answer.
+    pub(super) asked: Instant,
+}
+
+/// Handles a push. This runs in the task that reads the connection, so it must not block.
+fn receive(waiting: &Waiting, state: &State, info: &PushInfo) {
+    match info.kind {
+        PushKind::Message => {
+            if let Some((id, push)) = Push::parse(info) {
+                waiting.hand_over(id, &state.channel, push, now());
+            }
+        }
+        PushKind::Disconnection => state.close(waiting),
+        _ => {}
+    }
+}

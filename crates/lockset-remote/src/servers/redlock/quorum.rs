@@ -1,0 +1,466 @@
+//! The servers (nodes) of a quorum, and the state that all requests to them share. A *vote* is a
+//! lease that one node grants, and a *bid* is one try to win the votes of a majority.
+
+use core::future::poll_fn;
+use core::pin::Pin;
+use core::task::Poll;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use lockset_api::{Error, Fence};
+use tokio::time::sleep;
+
+use super::Surroundings;
+use super::ballot::{Ballot, Bid};
+use crate::clock::{limited, now};
+use crate::mutex::Mutex;
+use crate::process::spawn_unfinished;
+use crate::store::{Enrolled, LeaseStore, Memory, StoreError, Withdrawn};
+use crate::{Op, Request, RequestId};
+
+/// The state that all requests to a quorum share.
+///
+/// # Notes about memory ordering
+///
+/// The atomics are two numbers that may be slightly out of date, and a flag that prevents needless
+/// tasks. They guard no other data, so all orderings here are Relaxed.
+pub(super) struct Quorum {
+    pub(super) nodes: Vec<Arc<Node>>,
+    surroundings: Arc<dyn Surroundings>,
+    /// The greatest fence among all votes that this process has received. A fence is a number that
+    /// must rise with each grant of a lock.
+    seen: AtomicU64,
+    /// About how long a majority takes to answer, in nanoseconds; 0 before the first answer.
+    round_trip: AtomicU64,
+    /// The bids in progress. Each bid has its own id. The map's key is a different id: that of the
+    /// request for which the bid is made.
+    running: Mutex<HashMap<RequestId, Entry>>,
+    /// Whether a task is enrolling strangers: nodes that are not members of the quorum.
+    is_admitting: AtomicBool,
+}
+
+impl Quorum {
+    pub(super) fn new(nodes: Vec<Arc<Node>>, surroundings: Arc<dyn Surroundings>) -> Self {
+        let (seen, round_trip, running, is_admitting) = Default::default();
+        Self { nodes, surroundings, seen, round_trip, running, is_admitting }
+    }
+
+    /// Returns the same quorum for a forked child, as [`LeaseStore::reopen`] does.
+    pub(super) fn reopen(&self) -> Result<Option<Self>, Error> {
+        let mut nodes = Vec::new();
+        for node in &self.nodes {
+            let Some(store) = node.store.reopen()? else { return Ok(None) };
+            nodes.push(Arc::new(Node::new(store)));
+        }
+        Ok(Some(Self::new(nodes, Arc::clone(&self.surroundings))))
+    }
+
+    pub(super) fn majority(&self) -> usize {
+        self.nodes.len() / 2 + 1
+    }
+
+    /// Returns a new id, which no other bid has ever had.
+    pub(super) fn draw(&self) -> Result<RequestId, Error> {
+        self.surroundings.random().map(RequestId::of_bits)
+    }
+
+    /// Returns the lowest allowed value for the next fence. The value comes from the clock, so it
+    /// is usually greater than every earlier fence. In that case, all nodes grant exactly this
+    /// value as the fence.
+    pub(super) fn floor(&self) -> Fence {
+        let clock = u64::try_from(self.surroundings.time_of_day().as_micros()).unwrap_or(0);
+        // Relaxed: see the type.
+        Fence::new(clock.max(self.seen.load(Ordering::Relaxed) + 1))
+    }
+
+    pub(super) fn record_fence(&self, fence: Fence) {
+        // Relaxed: see the type.
+        self.seen.fetch_max(fence.value(), Ordering::Relaxed);
+    }
+
+    pub(super) fn round_trip(&self) -> Duration {
+        // Relaxed: see the type.
+        match self.round_trip.load(Ordering::Relaxed) {
+            0 => FIRST_GUESS,
+            nanos => Duration::from_nanos(nanos),
+        }
+    }
+
+    /// Updates the estimate of a round trip. A single slow answer counts for little, unless it is
+    /// the first.
+    pub(super) fn record_round_trip(&self, took: Duration) {
+        let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+        // Relaxed: see the type.
+        let mean = match self.round_trip.load(Ordering::Relaxed) {
+            0 => took,
+            last => last - last / 8 + took.min(last.saturating_mul(4)) / 8,
+        };
+        // Relaxed: see the type.
+        self.round_trip.store(mean.max(1), Ordering::Relaxed);
+    }
+
+    /// Registers the bid of the request `id`, so that a release finds the bid's votes.
+    pub(super) fn remember(&self, id: RequestId, bid: &Arc<Bid>) {
+        self.running.lock().insert(id, Entry { bid: Arc::clone(bid), ballot: None });
+    }
+
+    /// Stores a ballot, which collects the votes of a bid, until the engine starts to wait for
+    /// those votes.
+    pub(super) fn suspend(&self, id: RequestId, ballot: Ballot) {
+        if let Some(entry) = self.running.lock().get_mut(&id) {
+            entry.ballot = Some(ballot);
+        }
+    }
+
+    pub(super) fn resume(&self, id: RequestId) -> Option<Ballot> {
+        self.running.lock().get_mut(&id)?.ballot.take()
+    }
+
+    pub(super) fn forget(&self, id: RequestId) -> Option<Arc<Bid>> {
+        // The entry must not be dropped while the mutex is locked: the entry may contain unfinished
+        // exchanges with nodes, and dropping such an exchange runs code of the node's store.
+        let entry = self.running.lock().remove(&id);
+        entry.map(|entry| entry.bid)
+    }
+
+    /// Returns the answer of a majority as soon as there is one, or an error if too many nodes have
+    /// failed. The other answers are awaited in the background.
+    pub(super) async fn decide<T: Send + 'static>(
+        &self,
+        mut round: Round<Result<T, StoreError>>,
+        is_yes: impl Fn(&T) -> bool,
+    ) -> Result<Verdict, StoreError> {
+        let (mut yes, mut no, mut errors) = (0, 0, Vec::new());
+        let all = self.nodes.len();
+        let decision = loop {
+            if yes >= self.majority() {
+                break Ok(Verdict::Yes);
+            }
+            if no > all - self.majority() {
+                break Ok(Verdict::No);
+            }
+            // If too many nodes have failed, the other answers cannot decide.
+            let open = all - yes - no - errors.len();
+            if yes + open < self.majority() && no + open <= all - self.majority() {
+                break Err(self.fault(errors));
+            }
+            match round.next().await {
+                Some((_, Ok(answer))) if is_yes(&answer) => yes += 1,
+                Some((_, Ok(_))) => no += 1,
+                Some((_, Err(error))) => errors.push(error),
+                None => break Err(self.fault(errors)),
+            }
+        };
+        round.finish_in_background();
+        decision
+    }
+
+    /// Ends a bid, and releases its votes on the nodes that `is_included` selects. If a node has
+    /// not answered yet, the task that waits for that node's answer releases the vote.
+    pub(super) fn release(
+        &self,
+        bid: &Bid,
+        is_included: impl Fn(usize) -> bool,
+    ) -> Round<Released> {
+        let nodes = self.nodes.iter().zip(bid.end()).enumerate();
+        let giving =
+            nodes.filter(|(number, _)| is_included(*number)).map(|(number, (node, late))| {
+                let given: Exchange<Released> = match late {
+                    None => node.release(&bid.request),
+                    Some(told) => Box::pin(async move {
+                        told.await.unwrap_or_else(|gone| Err(StoreError::interrupted(gone)))
+                    }),
+                };
+                (number, given)
+            });
+        Round(giving.collect())
+    }
+
+    /// Combines the errors of the nodes that failed.
+    pub(super) fn fault(&self, errors: Vec<StoreError>) -> StoreError {
+        let summary = format!("{} of {} servers failed", errors.len(), self.nodes.len());
+        StoreError::of_many(errors, &summary)
+    }
+
+    /// Enrolls strangers in the background, unless a task is doing that already.
+    pub(super) fn admit_in_background(self: &Arc<Self>, ttl: Duration) {
+        // Relaxed: see the type. If two tasks enrolled strangers at once, that would do no harm.
+        if self.is_admitting.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let quorum = Arc::clone(self);
+        tokio::spawn(async move {
+            // If a stranger cannot be enrolled, the next request that finds that stranger starts a
+            // new task.
+            while let Some(left) = quorum.admit(ttl).await.filter(|left| !left.is_zero()) {
+                sleep(left).await;
+            }
+            // Relaxed: as above.
+            quorum.is_admitting.store(false, Ordering::Relaxed);
+        });
+    }
+
+    /// Enrolls strangers (nodes that are not members) if they have abstained from voting for long
+    /// enough. Returns the longest time that a stranger still has to abstain, or `None` if no
+    /// stranger can be enrolled. `ttl` is the TTL of the request that has found a stranger.
+    ///
+    /// # A stranger in an old quorum
+    ///
+    /// The stranger has restarted with an older state, or without data. So the stranger may have
+    /// forgotten a vote, and a holder may rely on that vote until its TTL ends. Therefore the
+    /// stranger first abstains from voting. It abstains for the longest TTL that any node
+    /// remembers, as measured by the stranger's own clock.
+    ///
+    /// The stranger has also forgotten fences. But each fence was granted by a majority, and any
+    /// two majorities have a node in common. So it is enough to ask a majority of the nodes for the
+    /// greatest fence that they remember. The stranger then grants only greater fences. The
+    /// stranger itself does not count towards this majority.
+    ///
+    /// There is one exception: a stranger that still has an older state does count towards this
+    /// majority. Otherwise, while one node is down permanently, a restarted node might never vote
+    /// again. But a majority that includes the stranger may have forgotten the latest fence and the
+    /// longest TTL. In that case, only the clients' clocks keep the fences rising. To cover a
+    /// forgotten TTL, the stranger abstains for at least `ttl`, because most requests for a lock
+    /// have the same TTL.
+    ///
+    /// # A new quorum
+    ///
+    /// If no node remembers anything, the strangers are a new quorum. All of them become members at
+    /// once.
+    pub(super) async fn admit(&self, ttl: Duration) -> Option<Duration> {
+        let answers = self.recall_all(limit(ttl)).await;
+        let answered = answers.iter().flatten().count();
+        let memories = || answers.iter().flatten().flatten();
+        let is_new = memories().next().is_none();
+        let memory = memories().fold(Memory::new(Fence::new(0), Duration::ZERO), |sum, one| {
+            let least = if one.is_outdated { ttl } else { Duration::ZERO };
+            Memory::new(sum.top.max(one.top), sum.longest.max(one.longest).max(least))
+        });
+        // The clocks of the stranger and of a holder may each be wrong by 1 %.
+        let abstinence = memory.longest + memory.longest / 50;
+        let mut enrolling = Round::new();
+        for (number, node) in self.nodes.iter().enumerate() {
+            let witnesses = match answers[number] {
+                Some(None) if !is_new => answered - 1,
+                Some(None) => answered,
+                Some(Some(own)) if own.is_outdated => answered,
+                // The node is a member, or does not answer.
+                _ => continue,
+            };
+            if witnesses >= self.majority() {
+                let (store, until) = (Arc::clone(&node.store), now() + limit(ttl));
+                let enroll = async move { limited(until, store.enroll(abstinence, memory)).await };
+                enrolling.push(number, Box::pin(enroll));
+            }
+        }
+        let mut left = None;
+        while let Some((_, answer)) = enrolling.next().await {
+            left = left.max(match answer {
+                Ok(Enrolled::Yes) => Some(Duration::ZERO),
+                Ok(Enrolled::In(time)) => Some(time),
+                Err(_) => None,
+            });
+        }
+        left
+    }
+
+    /// Returns what each node remembers: `None` if it does not answer, `Some(None)` if it remembers
+    /// nothing. Waits for all nodes: if even one node remembers something, this is not a new
+    /// quorum.
+    async fn recall_all(&self, limit: Duration) -> Vec<Option<Option<Memory>>> {
+        let mut answers = vec![None; self.nodes.len()];
+        let mut asking = Round::new();
+        for (number, node) in self.nodes.iter().enumerate() {
+            let store = Arc::clone(&node.store);
+            let recall = async move { limited(now() + limit, store.recall()).await };
+            asking.push(number, Box::pin(recall));
+        }
+        while let Some((number, answer)) = asking.next().await {
+            answers[number] = answer.ok();
+        }
+        answers
+    }
+}
+
+/// A bid in progress. Its ballot is stored here while no call uses the ballot.
+struct Entry {
+    bid: Arc<Bid>,
+    ballot: Option<Ballot>,
+}
+
+pub(super) enum Verdict {
+    Yes,
+    No,
+}
+
+/// The estimate of a round trip before the first measurement.
+const FIRST_GUESS: Duration = Duration::from_millis(2);
+
+/// The greatest number of unconfirmed releases that are kept for a node. This bounds the memory if
+/// the node is down for long. If a release is dropped from the list, other requests may have to
+/// wait until the vote expires.
+const MOST_PENDING: usize = 1000;
+
+/// The pause before a release is repeated.
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// One server, and the releases that it has not confirmed.
+pub(super) struct Node {
+    pub(super) store: Arc<dyn LeaseStore>,
+    pending: Mutex<PendingReleases>,
+}
+
+impl Node {
+    pub(super) fn new(store: Arc<dyn LeaseStore>) -> Self {
+        Self { store, pending: Mutex::default() }
+    }
+
+    /// Runs an exchange with this node on behalf of a request. The time limit depends on the
+    /// request's TTL.
+    pub(super) fn ask<T: Send + 'static>(
+        &self,
+        request: &Arc<Request>,
+        exchange: impl Asked<T>,
+    ) -> Exchange<Result<T, StoreError>> {
+        let (store, request) = (Arc::clone(&self.store), Arc::clone(request));
+        Box::pin(async move { limited(until(&request), exchange(&*store, &request)).await })
+    }
+
+    /// Releases what a request has been granted. If the release fails, repeats the release in the
+    /// background.
+    pub(super) fn release(self: &Arc<Self>, request: &Arc<Request>) -> Exchange<Released> {
+        let (node, request) = (Arc::clone(self), Arc::clone(request));
+        Box::pin(async move {
+            let released = limited(until(&request), node.store.release(&request)).await;
+            if released.is_err() {
+                node.release_later(&request);
+            }
+            released
+        })
+    }
+
+    /// Repeats a failed release in the background until it succeeds or the vote has expired.
+    fn release_later(self: &Arc<Self>, request: &Arc<Request>) {
+        let until = now() + request.ttl * 2;
+        let mut pending = self.pending.lock();
+        if pending.list.len() == MOST_PENDING {
+            pending.list.pop_front();
+        }
+        pending.list.push_back(PendingRelease { request: Arc::clone(request), until });
+        if !pending.is_running {
+            pending.is_running = true;
+            drop(pending);
+            let node = Arc::clone(self);
+            tokio::spawn(async move { node.release_pending().await });
+        }
+    }
+
+    async fn release_pending(&self) {
+        while let Some(request) = self.next_pending() {
+            let freed = self.ask(&request, |store, request| store.release(request)).await;
+            if freed.is_ok() {
+                self.pending.lock().list.retain(|release| release.request.id != request.id);
+            } else {
+                sleep(AGAIN).await;
+            }
+        }
+    }
+
+    fn next_pending(&self) -> Option<Arc<Request>> {
+        let mut pending = self.pending.lock();
+        let now = now();
+        while pending.list.front().is_some_and(|release| release.until <= now) {
+            pending.list.pop_front();
+        }
+        let next = pending.list.front().map(|release| Arc::clone(&release.request));
+        pending.is_running = next.is_some();
+        next
+    }
+}
+
+/// A function that takes a node's store and a request, and runs one exchange with that store.
+pub(super) trait Asked<T>:
+    for<'a> FnOnce(&'a dyn LeaseStore, &'a Request) -> Op<'a, T> + Send + 'static
+{
+}
+
+impl<T, F> Asked<T> for F where
+    F: for<'a> FnOnce(&'a dyn LeaseStore, &'a Request) -> Op<'a, T> + Send + 'static
+{
+}
+
+#[derive(Default)]
+struct PendingReleases {
+    list: VecDeque<PendingRelease>,
+    /// Whether a task is repeating the releases.
+    is_running: bool,
+}
+
+struct PendingRelease {
+    request: Arc<Request>,
+    /// When the vote has certainly expired.
+    until: Instant,
+}
+
+pub(super) type Released = Result<Withdrawn, StoreError>;
+
+/// Returns the time limit for an exchange with one node. It is a small part of the TTL, so that
+/// most of the lease's time is left after two exchanges in a row. It is also short enough to report
+/// a failure soon.
+fn limit(ttl: Duration) -> Duration {
+    (ttl / 5).min(Duration::from_secs(2))
+}
+
+fn until(request: &Request) -> Instant {
+    now() + limit(request.ttl)
+}
+
+/// An exchange with one node. It owns all its data, so it can run in the background.
+pub(super) type Exchange<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// The exchanges in progress, each with the index of its node.
+pub(super) struct Round<T>(pub(super) Vec<(usize, Exchange<T>)>);
+
+impl<T> Round<T> {
+    pub(super) const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub(super) fn push(&mut self, node: usize, exchange: Exchange<T>) {
+        self.0.push((node, exchange));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the next answer, or `None` if no exchange is in progress. Cancel-safe.
+    ///
+    /// Each wake-up polls all exchanges. They are few: at most one for each node.
+    pub(super) async fn next(&mut self) -> Option<(usize, T)> {
+        poll_fn(|context| {
+            for at in 0..self.0.len() {
+                if let Poll::Ready(answer) = self.0[at].1.as_mut().poll(context) {
+                    return Poll::Ready(Some((self.0.swap_remove(at).0, answer)));
+                }
+            }
+            if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
+        })
+        .await
+    }
+
+    pub(super) async fn all(mut self) {
+        while self.next().await.is_some() {}
+    }
+
+    pub(super) fn finish_in_background(self)
+    where
+        T: Send + 'static,
+    {
+        if !self.is_empty() {
+            spawn_unfinished(self.all());
+        }
+    }
+}

@@ -1,0 +1,503 @@
+//! Sessions, their connections, and what their errors mean for a lock. A session is how the
+//! ZooKeeper servers know that this process is alive.
+
+use core::future::pending;
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use lockset_api::ErrorKind;
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::{sleep, timeout};
+use zookeeper_client::{
+    Acls, CheckWriteError, Client, Connector, CreateMode, Error, EventType, MultiWriteError,
+    MultiWriteResult, OneshotWatcher, SessionState, Stat,
+};
+
+use super::config::Ensemble;
+use super::wait::Node;
+use crate::mutex::Mutex;
+use crate::process::Process;
+use crate::store::{Pauses, SlotState, StoreError, Withdrawn};
+
+/// A session's timeout is a third longer than the TTL of its leases: `TTL + TTL / MARGIN`. The
+/// margin is needed because the servers may count the timeout from an earlier message than the
+/// client's latest. That earlier message may be up to a third of a TTL older: see "Bounds" in
+/// `zookeeper.rs`.
+const MARGIN: u32 = 3;
+
+/// How long a busy server may be silent: see [`silence`].
+const SILENT: Duration = Duration::from_secs(2);
+
+/// After this time, a silent connection is replaced, whatever the TTL, because a router may have
+/// forgotten the connection. An attempt to acquire a lock may take five seconds in total, and needs
+/// some of that time to repeat its request on the new connection.
+const LONGEST_SILENCE: Duration = Duration::from_secs(3);
+
+/// Each request for a lock has a node in ZooKeeper. After this delay, the client starts to watch
+/// that node for its removal. Most requests have ended by then, and so cost no extra message.
+const UNWATCHED: Duration = Duration::from_millis(500);
+
+/// The first process that has connected to ZooKeeper.
+static CONNECTED: OnceLock<Process> = OnceLock::new();
+
+/// Fails in a forked child whose parent has connected to ZooKeeper. The ZooKeeper client library
+/// does all I/O on one thread. The child lacks that thread, and the library would not start
+/// another.
+pub(super) fn check_process() -> Result<(), lockset_api::Error> {
+    if !CONNECTED.get().is_some_and(Process::is_gone) {
+        return Ok(());
+    }
+    let why = "ZooKeeper cannot be used in a forked child if its parent has used it; use it only \
+               after the fork, or start the child as a new program";
+    Err(lockset_api::Error::new(ErrorKind::Unsupported, why))
+}
+
+/// Returns how long a request waits for a connection. Most elections of a ZooKeeper leader take
+/// less time. This wait ends before the whole attempt times out. So the caller gets an error which
+/// says that nothing was sent, and which is more precise than a timeout.
+fn patience(ttl: Duration) -> Duration {
+    ttl.min(Duration::from_secs(5)) * 3 / 4
+}
+
+/// The sessions with one ensemble (a group of ZooKeeper servers). Locks with the same TTL share a
+/// session.
+pub(super) struct Sessions {
+    pub(super) ensemble: Ensemble,
+    transport: Transport,
+    by_ttl: Mutex<HashMap<Duration, Arc<Session>>>,
+    /// Held while a session is created, so that concurrent requests share that session.
+    connecting: AsyncMutex<()>,
+}
+
+/// A session with the servers, and its current connection, if it has one.
+pub(super) struct Session {
+    client: Client,
+    acls: Acls<'static>,
+    /// How long to wait for a connection.
+    patience: Duration,
+    /// The session's timeout: how long the servers keep it without hearing from this process.
+    pub(super) lasts: Duration,
+}
+
+pub(super) struct Created {
+    pub(super) node: Node,
+    /// The number of the transaction that created the node.
+    pub(super) zxid: u64,
+    /// Whether the node was alone in the queue when it was created.
+    pub(super) is_alone: bool,
+}
+
+impl Sessions {
+    pub(super) fn new(ensemble: Ensemble, transport: Transport) -> Self {
+        Self { ensemble, transport, by_ttl: Mutex::default(), connecting: AsyncMutex::new(()) }
+    }
+
+    /// Returns a copy that has the same servers, but no sessions.
+    pub(super) fn reopen(&self) -> Self {
+        Self::new(self.ensemble.clone(), self.transport.clone())
+    }
+
+    /// Returns a connected session for leases of this TTL.
+    pub(super) async fn of(&self, ttl: Duration) -> Result<Arc<Session>, StoreError> {
+        self.shared(ttl, |its_ttl| its_ttl == ttl).await
+    }
+
+    /// Returns any connected session, for reads. Creates one if there is none.
+    pub(super) async fn any(&self) -> Result<Arc<Session>, StoreError> {
+        self.shared(Duration::from_secs(10), |_| true).await
+    }
+
+    /// Returns a connected session whose TTL satisfies the predicate `suits`. If there is none,
+    /// creates one for `ttl`.
+    async fn shared(
+        &self,
+        ttl: Duration,
+        suits: impl Fn(Duration) -> bool,
+    ) -> Result<Arc<Session>, StoreError> {
+        let living = || {
+            let sessions = self.by_ttl.lock();
+            let mut living = sessions.iter().filter(|(_, session)| !session.is_over());
+            living.find(|(ttl, _)| suits(**ttl)).map(|(_, session)| Arc::clone(session))
+        };
+        if let Some(session) = living() {
+            session.connected().await?;
+            return Ok(session);
+        }
+        let begun = timeout(patience(ttl), async {
+            let _alone = self.connecting.lock().await;
+            if let Some(session) = living() {
+                return Ok(session);
+            }
+            let session = Arc::new(Session::begin(&self.ensemble, &self.transport, ttl).await?);
+            self.by_ttl.lock().insert(ttl, Arc::clone(&session));
+            Ok(session)
+        });
+        begun.await.map_err(|_| StoreError::unreachable(self.transport.no_answer()))?
+    }
+}
+
+/// Returns how long a server may be silent before the client gives up the connection.
+///
+/// This is a fifth of the session's timeout, so that a lease survives two silent servers in a row.
+/// If a fifth is less than 2 s, the limit is 2 s instead, because a busy server may need that long.
+/// But the limit never exceeds two fifths of the timeout, and never exceeds [`LONGEST_SILENCE`].
+fn silence(session: Duration) -> Duration {
+    (session / 5).clamp(SILENT.min(session * 2 / 5), LONGEST_SILENCE)
+}
+
+impl Session {
+    async fn begin(
+        ensemble: &Ensemble,
+        transport: &Transport,
+        ttl: Duration,
+    ) -> Result<Self, StoreError> {
+        // The protocol counts in whole milliseconds, so round up.
+        let wanted = ttl + ttl / MARGIN + Duration::from_millis(1);
+        // During an election, an ensemble rejects all clients, so the client tries again. It does
+        // so even if the URL has only one address, because that address may lead to an ensemble.
+        let mut connector = Client::connector()
+            .with_session_timeout(wanted)
+            .with_connection_timeout(silence(wanted));
+        if let Some(digest) = &ensemble.digest {
+            connector = connector.with_auth("digest", digest.as_bytes());
+        }
+        CONNECTED.get_or_init(Process::current);
+        let client = transport.connect(connector, &ensemble.hosts).await?;
+        let lasts = client.session_timeout();
+        if lasts + Duration::from_millis(1) < wanted {
+            let longest = lasts * MARGIN / (MARGIN + 1);
+            let why = format!(
+                "a lease of {ttl:?} needs a session of {wanted:?}, but the server allows at most {lasts:?}, \
+                 its maxSessionTimeout (20 times its tickTime by default): \
+                 use a TTL of {longest:?} or less, or raise maxSessionTimeout"
+            );
+            return Err(StoreError::refused(why));
+        }
+        let acls = if ensemble.digest.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
+        Ok(Self { client, acls, patience: patience(ttl), lasts })
+    }
+
+    /// Whether the session has ended, which also removes its nodes and watches. A broken connection
+    /// does not end a session.
+    pub(super) fn is_over(&self) -> bool {
+        self.client.state().is_terminated()
+    }
+
+    /// Waits until a request's node is gone: the session has ended, or a user has removed the node.
+    pub(super) async fn lost(&self, node: &str) {
+        let ended = async {
+            let mut states = self.client.state_watcher();
+            let mut state = self.client.state();
+            while !state.is_terminated() {
+                state = states.changed().await;
+            }
+        };
+        let removed = async {
+            sleep(UNWATCHED).await;
+            loop {
+                match self.retried(|| self.client.check_and_watch_stat(node)).await {
+                    Ok((Some(_), watcher)) => {
+                        if watcher.changed().await.event_type == EventType::NodeDeleted {
+                            return;
+                        }
+                    }
+                    Ok((None, _)) => return,
+                    // The request's next exchange reports the loss.
+                    Err(_) => pending().await,
+                }
+            }
+        };
+        tokio::select! {
+            () = ended => {}
+            () = removed => {}
+        }
+    }
+
+    /// Waits for a connection, with a time limit. Also succeeds if the session has ended: the next
+    /// request then reports the end of the session.
+    pub(super) async fn connected(&self) -> Result<(), StoreError> {
+        let waited = timeout(self.patience, self.connected_or_over()).await;
+        waited.map_err(|_| StoreError::unreachable("not connected"))
+    }
+
+    /// Like [`connected`](Self::connected), without a time limit.
+    async fn connected_or_over(&self) {
+        let mut states = self.client.state_watcher();
+        let mut state = self.client.state();
+        while state == SessionState::Disconnected {
+            state = states.changed().await;
+        }
+    }
+
+    /// Adds a node to the queue at `lock`, and creates the queue if needed: see `zookeeper.rs`.
+    pub(super) async fn create_node(
+        &self,
+        lock: &str,
+        prefix: &str,
+        data: &[u8],
+    ) -> Result<Created, Error> {
+        // Once a minute, the server removes the queues that have become empty. So the queue may be
+        // gone again before the node is added, but that cannot happen twice in a row.
+        for _ in 0..2 {
+            match self.create_in_queue(lock, prefix, data).await {
+                Err(Error::NoNode) => {
+                    let container = CreateMode::Container.with_acls(self.acls);
+                    self.client.mkdir(lock, &container).await?;
+                }
+                entered => return entered,
+            }
+        }
+        self.create_in_queue(lock, prefix, data).await
+    }
+
+    async fn create_in_queue(
+        &self,
+        lock: &str,
+        prefix: &str,
+        data: &[u8],
+    ) -> Result<Created, Error> {
+        let mut writer = self.client.new_multi_writer();
+        let options = CreateMode::EphemeralSequential.with_acls(self.acls);
+        writer.add_create(&format!("{lock}/{prefix}"), data, &options)?;
+        writer.add_set_data(lock, &[], None)?;
+        let results = writer.commit().await.map_err(|error| match error {
+            MultiWriteError::RequestFailed { source }
+            | MultiWriteError::OperationFailed { source, .. } => source,
+        })?;
+        let [MultiWriteResult::Create { path, .. }, MultiWriteResult::SetData { stat: queue }] =
+            &results[..]
+        else {
+            return Err(Error::UnexpectedError(format!("the answer to two writes is {results:?}")));
+        };
+        let name = path.rsplit('/').next().unwrap_or_default();
+        let (node, zxid) = (Node::parse(name), u64::try_from(queue.mzxid));
+        let (Some(node), Ok(zxid)) = (node, zxid) else {
+            return Err(Error::UnexpectedError(format!("the server named a node {path:?}")));
+        };
+        Ok(Created { node, zxid, is_alone: queue.num_children == 1 })
+    }
+
+    /// Records that a job has run in the time slot `slot`, by adding a node below the node `job`.
+    /// Removes the slots with the lowest numbers if there are too many.
+    pub(super) async fn record_slot(&self, job: &str, slot: u64) -> Result<SlotState, Error> {
+        let (options, slot) = (CreateMode::Persistent.with_acls(self.acls), format!("{slot:020}"));
+        self.retried(|| self.client.mkdir(job, &options)).await?;
+        match self.client.create(&format!("{job}/{slot}"), &[], &options).await {
+            Err(Error::NodeExists) => return Ok(SlotState::Old),
+            created => created?,
+        };
+        let mut slots = self.retried(|| self.client.list_children(job)).await?;
+        slots.sort_unstable();
+        let (surplus, kept) = slots.split_at(slots.len().saturating_sub(SlotState::KEPT));
+        for old in surplus {
+            self.remove(&format!("{job}/{old}")).await?;
+        }
+        Ok(SlotState::new_if(kept.contains(&slot)))
+    }
+
+    /// Removes a lock's queue. Returns `None` if it is not empty.
+    pub(super) async fn remove_queue(&self, lock: &str) -> Result<Option<Withdrawn>, Error> {
+        match self.remove(lock).await {
+            Err(Error::NotEmpty) => Ok(None),
+            removed => removed.map(Some),
+        }
+    }
+
+    /// Lists the queue. Whichever server answers, the list reflects all changes that were made
+    /// before this call.
+    pub(super) async fn synced_queue(&self, lock: &str) -> Result<Vec<String>, Error> {
+        // Both requests are sent at once, and are answered in this order.
+        let (synced, listed) = (self.client.sync(lock), self.client.list_children(lock));
+        synced.await?;
+        listed.await
+    }
+
+    /// Lists the queue as the connected server knows it. That includes all changes that this
+    /// session has made or seen.
+    pub(super) async fn queue(&self, lock: &str) -> Result<Vec<String>, Error> {
+        self.client.list_children(lock).await
+    }
+
+    /// Checks that the node exists, with a write that changes nothing: see "Bounds" in
+    /// `zookeeper.rs`.
+    pub(super) async fn confirm(&self, path: &str) -> Result<(), Error> {
+        let checked = self.client.new_check_writer(path, None)?.commit().await;
+        checked.map(drop).map_err(|error| match error {
+            CheckWriteError::RequestFailed { source }
+            | CheckWriteError::CheckFailed { source }
+            | CheckWriteError::OperationFailed { source, .. } => source,
+        })
+    }
+
+    pub(super) async fn zxid(&self, path: &str) -> Result<Option<u64>, Error> {
+        let stat = self.client.check_stat(path).await?;
+        Ok(stat.and_then(|stat| stat.czxid.try_into().ok()))
+    }
+
+    /// Reads a node. The request is sent by this call, not at the first poll.
+    pub(super) fn entry<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> impl Future<Output = Result<(Vec<u8>, Stat), Error>> + Send + 'a {
+        self.client.get_data(path)
+    }
+
+    /// Watches for the deletion of a node. This uses a watch on the node's children, which also
+    /// fires when the node itself is deleted. The node has no children, so the watch reports
+    /// nothing else.
+    pub(super) async fn watch(&self, path: &str) -> Result<OneshotWatcher, Error> {
+        let (_, _, watcher) = self.client.get_and_watch_children(path).await?;
+        Ok(watcher)
+    }
+
+    /// Removes a node, and retries whenever the connection breaks.
+    ///
+    /// A try may remove the node, and the server's answer may then be lost. The next try then finds
+    /// no node. That also counts as `Freed`, because no other Lockset client removes the node while
+    /// the session lives.
+    pub(super) async fn remove(&self, path: &str) -> Result<Withdrawn, Error> {
+        let mut in_vain = 0;
+        loop {
+            self.ready_again(in_vain).await;
+            match self.client.delete(path, None).await {
+                Ok(()) => return Ok(Withdrawn::Freed),
+                Err(Error::NoNode) if in_vain > 0 => return Ok(Withdrawn::Freed),
+                Err(Error::NoNode) => return Ok(Withdrawn::NotHeld),
+                Err(error) if is_interrupted(&error) && !self.is_over() => in_vain += 1,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Repeats an exchange whenever the connection breaks, until there is an answer or the session
+    /// has ended.
+    pub(super) async fn retried<T, F>(&self, exchange: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let mut in_vain = 0;
+        loop {
+            self.ready_again(in_vain).await;
+            match exchange().await {
+                Err(error) if is_interrupted(&error) && !self.is_over() => in_vain += 1,
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Waits for a connection. `in_vain` is the number of failed tries. After a failed try, pauses
+    /// first, to avoid a busy loop on a connection whose answers cannot be read.
+    async fn ready_again(&self, in_vain: u32) {
+        if in_vain > 0 {
+            sleep(Pauses::COMMON.pause(in_vain)).await;
+        }
+        self.connected_or_over().await;
+    }
+}
+
+#[derive(Clone)]
+pub(super) enum Transport {
+    Plain,
+    #[cfg(feature = "zookeeper-tls")]
+    Tls(zookeeper_client::TlsOptions),
+    /// TLS was requested, but no root certificates are available.
+    #[cfg(feature = "zookeeper-tls")]
+    NoRoots(String),
+}
+
+impl Transport {
+    /// Returns the transport for a URL. With TLS, it trusts the system's root certificates.
+    #[cfg(feature = "zookeeper-tls")]
+    pub(super) fn new(ensemble: &Ensemble) -> Result<Self, lockset_api::Error> {
+        use super::config::tls;
+
+        if !ensemble.is_tls {
+            return Ok(Self::Plain);
+        }
+        tls::check_names(&ensemble.hosts)?;
+        Ok(match tls::system_roots() {
+            Ok(options) => Self::Tls(options),
+            Err(error) => Self::NoRoots(format!("{error:?}")),
+        })
+    }
+
+    #[cfg(not(feature = "zookeeper-tls"))]
+    pub(super) fn new(_: &Ensemble) -> Result<Self, lockset_api::Error> {
+        Ok(Self::Plain)
+    }
+
+    async fn connect(&self, connector: Connector, hosts: &str) -> Result<Client, StoreError> {
+        match self {
+            Self::Plain => connector.connect(hosts).await.map_err(not_connected),
+            #[cfg(feature = "zookeeper-tls")]
+            Self::Tls(options) => {
+                let connecting = connector.with_tls(options.clone()).secure_connect(hosts);
+                connecting.await.map_err(not_connected)
+            }
+            #[cfg(feature = "zookeeper-tls")]
+            Self::NoRoots(why) => Err(StoreError::refused(why.clone())),
+        }
+    }
+
+    /// Returns the message for servers that could not be reached. The client does not report why.
+    const fn no_answer(&self) -> &'static str {
+        match self {
+            Self::Plain => {
+                "no server answers in time; if the servers want TLS, write zks:// in the URL"
+            }
+            #[cfg(feature = "zookeeper-tls")]
+            Self::Tls(_) | Self::NoRoots(_) => {
+                "no server answers in time with TLS and a trusted certificate"
+            }
+        }
+    }
+}
+
+/// Converts the error of a request that was sent on a connected session.
+pub(super) fn failed(error: Error) -> StoreError {
+    match error {
+        // The session has ended, so any node that the request created is gone. So the result is the
+        // same as if the request had not reached the server.
+        Error::SessionExpired | Error::ClientClosed | Error::NoHosts | Error::Timeout => {
+            StoreError::unreachable(error)
+        }
+        // The server is overloaded or cut off from the others, or a quota is used up.
+        Error::Throttled | Error::NotReadOnly | Error::QuotaExceeded => StoreError::not_now(error),
+        _ if is_interrupted(&error) => StoreError::interrupted(error),
+        _ => StoreError::refused(error),
+    }
+}
+
+/// Converts the error of an attempt to create a session.
+fn not_connected(error: Error) -> StoreError {
+    match error {
+        Error::AuthFailed | Error::BadArguments(_) => StoreError::refused(error),
+        _ => StoreError::unreachable(error),
+    }
+}
+
+/// Whether the server may have acted on the request, but its answer was lost or cannot be read.
+pub(super) fn is_interrupted(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::ConnectionLoss
+            | Error::SessionMoved
+            | Error::Custom(_)
+            | Error::UnexpectedError(_)
+            | Error::UnmarshalError { .. }
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_survives_two_tries_at_a_silent_server() {
+        for seconds in 6..600 {
+            let ttl = Duration::from_secs(seconds);
+            assert!(silence(ttl + ttl / MARGIN) * 2 < ttl * 3 / 4, "{ttl:?}");
+        }
+    }
+}
