@@ -1,0 +1,54 @@
+//! Programs that use all of Lockset's public API. They must compile and run unchanged with every
+//! later version: a line that has to change is a breaking change. New API may be added.
+
+#![allow(deprecated, reason = "a later release may deprecate what an earlier one offered")]
+#![allow(unreachable_pub, reason = "a program exports nothing, and its lines must not change")]
+#![allow(unused_imports, reason = "a type may gain the methods that once needed a trait")]
+
+mod api;
+mod backend;
+mod checked;
+mod clients;
+mod file;
+mod front;
+mod in_memory;
+mod keyed;
+mod methods;
+mod mutex;
+mod observed;
+mod recipes;
+mod remote;
+mod rwlock;
+mod semaphore;
+mod stores;
+mod tasks;
+#[cfg(feature = "sqlx")]
+mod with_sqlx;
+
+use std::error::Error;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+fn main() -> Result {
+    observed::run()?;
+    api::run()?;
+    mutex::run()?;
+    semaphore::run()?;
+    file::run()?;
+    checked::run()?;
+    remote::run()?;
+    recipes::run()?;
+    front::run()?;
+    stores::run()?;
+    rwlock::run()?;
+    tasks::run()?;
+    keyed::run()?;
+    in_memory::run()?;
+    methods::run()?;
+    backend::run()?;
+    clients::run()?;
+    #[cfg(feature = "sqlx")]
+    with_sqlx::run()?;
+    println!("ok     programs against the API");
+    Ok(())
+}

@@ -1,0 +1,44 @@
+# The setup and the helpers of cli.sh and cli-locks.sh, whose first argument is the command.
+set -u
+export LC_ALL=C
+bin=$(realpath "$1") here=$(dirname "$(realpath "$0")")
+out=$(mktemp -d) failed=0 calls=0
+trap 'rm -rf "$out"' EXIT
+cd "$out" || exit 1
+
+fails() {
+    echo "FAILED lockset $*"
+    failed=$((failed + 1))
+}
+
+# exits CODE ARGUMENT...: what it prints is in the files stdout and stderr.
+exits() {
+    local wanted=$1
+    shift
+    calls=$((calls + 1))
+    timeout 120 "$bin" "$@" >stdout 2>stderr
+    local code=$?
+    [ $code = "$wanted" ] || fails "$*: exit code $code, not $wanted: $(tail -n 1 stderr)"
+}
+
+# refuses CODE ARGUMENT...: in one line, and nothing else.
+refuses() {
+    exits "$@"
+    [ "$(grep -c '^lockset: ' stderr)/$(wc -l <stderr)/$(wc -c <stdout)" = 1/1/0 ] ||
+        fails "${*:2}: does not say why in one line"
+}
+
+# has_fields FIELDS JSON: each recorded field is there, and of its type. More may be.
+has_fields() {
+    local gone
+    gone=$(fields "$2" | comm -23 "$here/$1" -)
+    [ -z "$gone" ] || fails "$1: these are gone: $gone"
+}
+
+# A line for each field. Those in lists are told apart by what they are of, if by anything.
+fields() {
+    jq -r 'if .parts then .parts |= (map({key: "\(.step)-\(.part)", value: .}) | from_entries)
+        else . end | . as $all | paths(type != "object" and type != "array") | . as $path |
+        (map(if type == "number" then "[]" else . end) | join(".")) + " " +
+        ($all | getpath($path) | type)' "$1" | sort -u
+}

@@ -1,0 +1,41 @@
+//! The slots in which a job has begun, as every kind of store keeps them.
+
+use std::path::Path;
+
+use lockset::recipes::{OncePerSlot, Slot, Turn};
+use lockset::remote::SlotState;
+use lockset::{Deadline, Locks, Released};
+
+use crate::{Result, is_first_release};
+
+/// The slash shows how a store encodes names.
+const JOB: &str = "backup/nightly";
+/// A slot that a program has numbered, one that `lockset once` has numbered by its start in seconds
+/// since 1970, and a number that a floating-point value cannot hold.
+const BEGUN: [u64; 3] = [7, 1_798_243_200, (1 << 62) + 1];
+
+/// Begins the job in each of the slots.
+pub fn make(locks: &Locks) -> Result {
+    let job = OncePerSlot::in_store(locks.lock(JOB)?);
+    for slot in BEGUN {
+        let turn = job.begin(Slot::new(slot), Deadline::NEVER)?;
+        let Turn::Ours(lease) = turn else { panic!("{turn:?}") };
+        assert_eq!(lease.release()?, Released::InTime);
+    }
+    Ok(())
+}
+
+/// Checks that the stored slots are taken, and that the slots after them are free.
+pub fn check(dir: &Path, locks: &Locks) -> Result {
+    // 0.1.0 kept slots only in a file.
+    if !is_first_release(dir) {
+        for slot in BEGUN {
+            assert_eq!(locks.record_slot(JOB, slot)?, SlotState::Old, "slot {slot} runs again");
+        }
+    }
+    for slot in BEGUN.map(|slot| slot + 1) {
+        assert_eq!(locks.record_slot(JOB, slot)?, SlotState::New, "slot {slot} is left out");
+        assert_eq!(locks.record_slot(JOB, slot)?, SlotState::Old, "slot {slot} runs twice");
+    }
+    Ok(())
+}
