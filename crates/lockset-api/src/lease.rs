@@ -189,8 +189,10 @@ pub enum End {
 /// use lockset_api::{Deadline, End, Loss, Term};
 /// use std::time::{Duration, Instant};
 ///
-/// let term = Term::until(Instant::now() + Duration::from_millis(20));
+/// let term = Term::until(Instant::now() + Duration::from_secs(3600));
 /// assert!(!term.lost().is_lost());
+///
+/// let term = Term::until(Instant::now() + Duration::from_millis(20));
 /// assert_eq!(term.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Expired)));
 /// assert_eq!(term.end(End::Released), End::Lost(Loss::Expired));
 /// ```

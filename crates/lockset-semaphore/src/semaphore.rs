@@ -434,7 +434,7 @@ mod tests {
     use crate::{Barging, Bounded, Fifo};
 
     /// How long to wait for the other thread, which hangs if it needs the lock of the queue.
-    const LONGEST: Duration = Duration::from_secs(10);
+    const LONGEST: Duration = Duration::from_secs(60);
 
     #[test]
     fn free_permits_are_acquired_without_locking_the_queue() {

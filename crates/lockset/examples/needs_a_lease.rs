@@ -24,7 +24,7 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // This lease expires, but its holder does not notice and still writes, as a process can after a
     // long pause.
-    let brief = lock.clone().with_renewal(Renewal::Never).with_ttl(Duration::from_millis(50))?;
+    let brief = lock.clone().with_renewal(Renewal::Never).with_ttl(Duration::from_millis(500))?;
     let late = brief.lease()?;
     assert_eq!(deposit(&lock, &account, 250)?, Released::InTime);
     let refused = account.write(late.fence(), |balance| *balance = 250);

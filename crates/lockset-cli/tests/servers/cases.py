@@ -37,6 +37,9 @@ BUSY, LOST = 75, 79
 PATIENCE = 60
 # Short enough to wait for its end, and long enough to be renewed in time on a busy machine.
 TTL = ["--ttl", "9"]
+# So long that a case fails if it has to wait for the lease's end. The ZooKeeper of the tests allows
+# two minutes at most.
+LONG_TTL = ["--ttl", "120" if KIND == "zk" else "3600"]
 
 # Commands. Each prints one or two process ids when it is ready.
 HOLD = ["sh", "-c", "echo $$; read line; exit 0"]
@@ -429,13 +432,13 @@ def file_lock_is_that_of_flock(b):
 
 @case(KIND != "file")
 def killed_wrapper_takes_its_command_along(b):
-    wrapper = b.hold(TTL, STUBBORN)
+    wrapper = b.hold(LONG_TTL, STUBBORN)
     # These two servers end the lease together with the wrapper, so the guard has no head start.
     waiter = b.successor([0] if KIND in ("sqlite", "postgres") else wrapper.pids)
-    began = time.monotonic()
     os.killpg(wrapper.pid, SIGKILL)
     eventually("the group has ended", lambda: have_ended(wrapper.pids))
-    assert time.monotonic() - began < int(TTL[1])
+    wrapper.wait(PATIENCE)
+    b.verb("unlock")
     equal(end(waiter), 0)
 
 
@@ -479,12 +482,10 @@ def command_that_is_cut_off_ends_before_the_lease(b):
     wrapper = b.ready(b.start([LOCKSET, "run", *TTL, url, "sh", "-c", script]))
     waiter = b.successor(wrapper.pids)
     cut()
-    began = time.monotonic()
     equal(line(wrapper), ["TERM"])
-    eventually("the group has ended", lambda: have_ended(wrapper.pids))
-    assert time.monotonic() - began < int(TTL[1])
     if KIND == "sqlite":
         b.blocker.close()
+    # The waiter gets the lock when the lease ends, and fails if the group still runs then.
     equal(end(waiter), 0)
     assert b"the lease was lost" in wrapper.stderr.read()
     equal(end(wrapper), LOST)
@@ -523,11 +524,11 @@ def unlock_needs_force_while_the_holder_lives(b):
 
 @case(KIND != "file")
 def unlock_frees_the_lock_of_a_dead_holder(b):
-    wrapper = b.hold(["--ttl", "40"])
+    wrapper = b.hold(LONG_TTL)
     wrapper.kill()
     wrapper.wait()
     equal(b.verb("unlock").returncode, 0)
-    equal(b.run(["-w", "10"], ["true"]).returncode, 0)
+    equal(b.run(["-w", str(PATIENCE // 2)], ["true"]).returncode, 0)
 
 
 @case()
@@ -571,7 +572,7 @@ ASK = ["sh", "-c", "echo pid-$$.; read word; echo got-$word; exit 7"]
 def job_control_works(b):
     terminal = Terminal(b)
     # A lease that outlasts the stops, even on a busy machine.
-    words = shlex.join(b.words(["--ttl", "40"] * ("run" in b.tool), ASK))
+    words = shlex.join(b.words(LONG_TTL * ("run" in b.tool), ASK))
     # By itself, in a pipeline, and in a script.
     for typed in words, f"{words} | cat", shlex.join(["sh", "-c", f"{words}; exit $?"]):
         pid = terminal.type(f"set -o pipefail; {typed}\n", r"pid-(\d+)\.")[1]

@@ -15,8 +15,8 @@ use lockset_api::{
 use lockset_checked::Checked;
 use lockset_remote::{Locks, RemoteLock, Renewal, sqlite::Sqlite};
 
-use crate::common::LONG;
 use crate::common::queue::release;
+use crate::common::{LONG, soon};
 use crate::sqlite::{File, job, open};
 
 #[test]
@@ -107,8 +107,7 @@ fn dropped_wait_holds_nothing() {
     }
     release(held);
     // If one of the twenty waits had left a grant, the lock would be taken for its whole TTL.
-    let soon = Deadline::after(LONG / 3);
-    assert!(lock.lock_until(soon).unwrap().is_some(), "a dropped waiter holds the lock");
+    assert!(lock.lock_until(soon()).unwrap().is_some(), "a dropped waiter holds the lock");
 }
 
 /// The lock is free, so an attempt may be granted at the moment when the attempt's future is
@@ -122,8 +121,7 @@ fn dropped_attempt_holds_nothing() {
         let mut context = Context::from_waker(Waker::noop());
         let _ = attempt.as_mut().poll(&mut context);
     }
-    let soon = Deadline::after(LONG / 3);
-    assert!(lock.lock_until(soon).unwrap().is_some(), "a dropped attempt holds the lock");
+    assert!(lock.lock_until(soon()).unwrap().is_some(), "a dropped attempt holds the lock");
 }
 
 #[test]
@@ -173,10 +171,12 @@ fn lock_can_be_a_trait_object() {
 #[test]
 fn guard_of_trait_object_reports_loss() {
     let (lock, _dir) = lock();
-    let brief = lock.clone().with_ttl(Duration::from_secs(2)).unwrap();
-    let any: Box<dyn DynLock> =
-        Box::new(Arc::new(Checked::new(brief.with_renewal(Renewal::Never))));
-    assert_eq!(any.lock().unwrap().release().unwrap(), Released::InTime);
+    let erased = |ttl| -> Box<dyn DynLock> {
+        let lock = lock.clone().with_ttl(ttl).unwrap().with_renewal(Renewal::Never);
+        Box::new(Arc::new(Checked::new(lock)))
+    };
+    assert_eq!(erased(LONG).lock().unwrap().release().unwrap(), Released::InTime);
+    let any = erased(Duration::from_secs(2));
     // This guard's lease is not renewed, so the call of `lock.lock()` below gets the lock once that
     // lease has expired.
     let guard = any.lock().unwrap();

@@ -21,10 +21,10 @@ use rusqlite::Connection;
 use tempfile::TempDir;
 use testbed::eventually;
 
-use crate::common::LONG;
 use crate::common::queue::release;
 use crate::common::store::{self, granted, request, runtime, votes};
-use child::{CHURN_TTL, Child};
+use crate::common::{LONG, soon};
+use child::Child;
 
 store::tests!(open());
 
@@ -104,7 +104,10 @@ fn failed_renewal_keeps_lock() {
     admin.execute_batch("BEGIN IMMEDIATE").unwrap();
     assert!(lease.renew().is_err());
     admin.execute_batch("ROLLBACK").unwrap();
-    assert!(lease.lost().is_lost() || job(&file).try_lock().unwrap().is_none());
+    // The lease may expire at any moment, so the test asks for the loss after the try.
+    if job(&file).try_lock().unwrap().is_some() {
+        assert!(lease.lost().is_lost(), "the failed renewal has freed the lock");
+    }
 }
 
 /// Bug to avoid: a client that has seen its rows once would assume that they still exist. After a
@@ -148,8 +151,7 @@ fn cancelled_waiter_holds_nothing() {
         drop(lock.acquire(Deadline::NEVER));
         assert!(lock.lock_until(Deadline::after(Duration::from_millis(30))).unwrap().is_none());
         admin.execute_batch("ROLLBACK").unwrap();
-        let soon = Deadline::after(LONG / 3);
-        release(lock.lock_until(soon).unwrap().expect("a cancelled request holds the lock"));
+        release(lock.lock_until(soon()).unwrap().expect("a cancelled request holds the lock"));
     }
 }
 
@@ -157,10 +159,6 @@ fn cancelled_waiter_holds_nothing() {
 /// are ten times as many rounds. Under Wine, a round takes seconds.
 const ROUNDS: u64 = if cfg!(windows) { 3 } else { 40 };
 const AT_ONCE: u64 = 6;
-
-/// A killed holder's lock may stay locked for the TTL plus this margin, because the machine may be
-/// busy. The margin can be generous: if a lock is never released, the test fails with any margin.
-const MARGIN: Duration = Duration::from_secs(20);
 
 /// Kills processes at random moments, even in the middle of an operation. Then checks that no lock
 /// stays taken, that fences (fencing tokens) still rise, and that the file is not damaged.
@@ -194,8 +192,7 @@ fn killed_processes_leave_nothing_locked() {
                 record(&mut seen, &grant);
             }
         }
-        let soon = Deadline::after(CHURN_TTL + MARGIN);
-        let lease = block_on(both.acquire(soon)).unwrap();
+        let lease = block_on(both.acquire(soon())).unwrap();
         let lease = lease.expect("a killed process still holds a lock");
         let fence = lease.fence().value();
         for seen in &mut seen {

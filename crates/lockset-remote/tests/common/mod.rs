@@ -8,7 +8,7 @@ pub(crate) mod store;
 
 use std::time::Duration;
 
-use lockset_api::Blocking;
+use lockset_api::{Blocking, Deadline};
 use lockset_checked::Checked;
 use lockset_conformance::{LeaseSubject, ProcessSubject, Subject};
 use lockset_remote::{Locks, RemoteLock, Renewal};
@@ -17,9 +17,19 @@ use lockset_remote::{Locks, RemoteLock, Renewal};
 /// is reached only by a failing test.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
-/// The TTL in the conformance suites. After a release, the suites expect the lock to be free in
-/// less time than this TTL. So they fail if the release does not work and the lock becomes free
-/// only by expiry.
+/// A TTL that no test can outlast, however slowly it runs.
+pub(crate) const HOUR: Duration = Duration::from_secs(60 * 60);
+
+/// Returns a deadline that only a failing test reaches. A lease with the TTL [`LONG`] lasts twice
+/// as long. So if a waiter gets the lock before this deadline, the lease was released, and did not
+/// merely expire.
+pub(crate) fn soon() -> Deadline {
+    Deadline::after(LONG / 2)
+}
+
+/// The TTL in the conformance suites where a check may wait for a lease to expire: after it has
+/// killed the holder's process, or after a fault. Other leases last for [`LONG`], so they need no
+/// renewal, and the suites fail if a release does not work.
 pub(crate) const TTL: Duration = Duration::from_secs(8);
 
 /// Defines a slow [suite](lockset_conformance::suite). `cargo test` skips it, and
@@ -53,7 +63,7 @@ impl<S: Store> Subject for Kept<S> {
     const ROUNDS: usize = 10;
 
     fn open(&self) -> RemoteLock {
-        Self::connect(&self.address())
+        Self::connect(&self.address()).with_ttl(LONG).expect("a TTL")
     }
 }
 

@@ -14,7 +14,7 @@ use testbed::{
     Etcd, EtcdCluster, MariaDb, Postgres, Proxy, Redis, RedisCluster, ZooKeeper, ZooKeeperCluster,
 };
 
-use crate::common::{Kept, Store, TTL, Tasks, WatchedTasks, slow};
+use crate::common::{Kept, LONG, Store, TTL, Tasks, WatchedTasks, slow};
 use crate::server::{Server, job, locks, unique};
 
 suite!(etcd: key::<Etcd>() => lock, process, lease, fifo);
@@ -166,7 +166,7 @@ impl Subject for Book {
 
     fn open(&self) -> RemoteRwLock {
         let lock = locks(&self.0.url).rw_lock(&self.0.name);
-        lock.and_then(|lock| lock.with_ttl(TTL)).expect("a lock")
+        lock.and_then(|lock| lock.with_ttl(LONG)).expect("a lock")
     }
 }
 
@@ -199,7 +199,7 @@ impl PermitsLeaseSubject for Pool {
     fn long_and_brief(&self, permits: usize, ttl: Duration) -> (RemoteSemaphore, RemoteSemaphore) {
         let (name, permits) = (unique(), permits.try_into().expect("a few"));
         let open = || locks(&self.0).semaphore(&name, permits).expect("a semaphore");
-        let long = open().with_ttl(TTL).expect("a TTL");
+        let long = open().with_ttl(LONG).expect("a TTL");
         (long, open().with_renewal(Renewal::Never).with_ttl(ttl).expect("a TTL"))
     }
 }

@@ -2,21 +2,11 @@
 //! directions. The results that callers get must be correct, fences must rise, and the lock must be
 //! free in the end.
 
-use std::time::Duration;
-
 use lockset_api::{Deadline, End, Error, ErrorKind, Fence, Loss, Released, block_on};
 use lockset_remote::{RemoteLease, RemoteLock};
 use testbed::Direction::{self, Replies, Requests};
 
-use crate::server::{self, Server, behind, named, unique};
-
-/// The TTL is longer than the time that a test waits for the lock after a cut. So if a cut leaves a
-/// lease behind, the test fails before the lease expires.
-const TTL: Duration = Duration::from_secs(30);
-
-/// How long a test waits for the lock after a cut. This is enough time for the clients to release
-/// any lease that the cut has left behind.
-const SOON: Duration = Duration::from_secs(15);
+use crate::server::{self, LONG, Server, behind, named, soon, unique};
 
 /// Defines three tests for each server. Each test runs many rounds. Each round cuts the connection
 /// once, one step later than the previous round did. In the two slow tests, a step is `$requests`
@@ -64,7 +54,8 @@ cut! {
 /// bytes in `direction`.
 fn cut_every<S: Server>(step: usize, direction: Direction, least: u64) {
     let (name, (wire, url)) = (unique(), behind(S::shared()));
-    let job = |url: &str| named(url, &name, TTL);
+    // If a cut leaves a lease behind, the test fails before the lease expires.
+    let job = |url: &str| named(url, &name, LONG);
     let (one, other, direct) = (job(&url), job(&url), job(&S::shared_url()));
     // The first round creates everything that is created only once, so that all later rounds are
     // alike.
@@ -77,7 +68,7 @@ fn cut_every<S: Server>(step: usize, direction: Direction, least: u64) {
             assert!(byte > least, "the round ended before byte {byte}, so it was not complete");
             return;
         }
-        let lease = direct.lock_until(Deadline::after(SOON)).unwrap();
+        let lease = direct.lock_until(soon()).unwrap();
         let lease =
             lease.unwrap_or_else(|| panic!("the lock is still taken after a cut at {byte}"));
         let all = before.into_iter().chain(fences).chain([lease.fence()]);
@@ -97,7 +88,7 @@ fn round<S: Server>(one: &RemoteLock, other: &RemoteLock) -> Vec<Fence> {
     let waiting = other.acquire(Deadline::NEVER);
     if unless_cut::<S, _>(one.try_lock()).flatten().is_some() {
         assert!(S::ENDS_WITH_CONNECTION, "two clients hold the lock");
-        let told = first.lost().wait(Deadline::after(SOON));
+        let told = first.lost().wait(soon());
         assert_eq!(told, Some(End::Lost(Loss::Revoked)), "two clients hold the lock");
     }
     release::<S>(first);

@@ -18,7 +18,7 @@ use testbed::{MariaDb, eventually};
 
 use crate::common::store;
 use crate::server::{
-    LONG, Server, behind, drain, granted, locks, named, release, runtime, soon, wired,
+    HOUR, LONG, Server, behind, drain, granted, locks, named, release, runtime, soon, wired,
 };
 
 /// The server that most tests share. Each of these tests uses its own locks and tables, and changes
@@ -46,9 +46,18 @@ fn lease_survives_broken_session() {
     until_next(&server);
     // The renewals use a session that cannot get the named lock, because the waiter has it.
     assert_eq!(held.lost().wait(Deadline::after(ttl * 3 / 2)), None);
-    let released = Instant::now();
     drain(held, [waiting]);
-    assert!(released.elapsed() < Duration::from_secs(5), "the waiter noticed the release too late");
+
+    // The waiter must notice the release of such a lease, and not wait until the lease expires.
+    let held = named(&url, "other", HOUR).lock().unwrap();
+    let waiting = named(&server.url(), "other", HOUR).acquire(Deadline::after(LONG));
+    crate::server::until_waiting(&locks(&server.url()), "other", 1);
+    proxy.cut();
+    until_next(&server);
+    eventually("the holder has a new session", || held.renew().is_ok());
+    let soon = soon();
+    drain(held, [waiting]);
+    assert!(!soon.has_passed(), "the waiter did not notice the release");
 }
 
 /// A holder vanishes without closing its connection. The server keeps the lock for the TTL, rounded
@@ -67,7 +76,7 @@ fn vanished_holder_keeps_lock_for_whole_seconds() {
     assert!(next.fence() > vanished.fence());
     // The server keeps the lock for at most 5 s. The upper limit here is higher, to allow for a
     // busy machine.
-    assert!((ttl..LONG / 3).contains(&kept), "{kept:?}");
+    assert!((ttl..LONG / 2).contains(&kept), "{kept:?}");
 }
 
 /// After its connection is cut, the holder renews its lease in a new session, and then vanishes.
@@ -85,7 +94,7 @@ fn reconnected_holder_keeps_lock_no_longer() {
     drop(named(&SERVER.url(), "sessions/back", LONG).lock().unwrap());
     // If the renewal did not limit the new session's idle time, the server would end the session
     // only after a minute.
-    assert!(renewed.elapsed() < LONG / 3, "{:?}", renewed.elapsed());
+    assert!(renewed.elapsed() < LONG / 2, "{:?}", renewed.elapsed());
 }
 
 #[test]

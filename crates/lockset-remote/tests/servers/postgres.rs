@@ -17,12 +17,13 @@ use lockset_api::{Deadline, End, Loss, Released};
 use lockset_remote::Renewal;
 use testbed::{Postgres as Server, eventually};
 
-use crate::server::{LONG, brief, drain, held_and_waiting, job, locks, release, soon, wired};
+use crate::server::{HOUR, LONG, brief, drain, held_and_waiting, job, locks, release, soon, wired};
 
 #[test]
 fn ended_session_is_reported_lost() {
     let server = server();
-    let lock = job(&server.url(), LONG);
+    // With this TTL, no renewal discovers the loss during the test.
+    let lock = job(&server.url(), HOUR);
     let lease = lock.lock().unwrap();
     let terminate = "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'";
     server.query(terminate).unwrap();

@@ -22,7 +22,9 @@ use lockset_remote::{
 use testbed::{Proxy, Redis as Server, eventually};
 
 use crate::common::store::request;
-use crate::server::{LONG, hand_over, locks, refused, release, runtime, until_some, until_waiting};
+use crate::server::{
+    HOUR, LONG, hand_over, locks, refused, release, runtime, until_some, until_waiting,
+};
 
 #[test]
 fn failed_attempts_leave_no_votes() {
@@ -97,11 +99,13 @@ fn handed_over_lease_counts_from_oldest_vote() {
     // A lease that counted from the start of this wait would have clearly less time left.
     let long = Duration::from_secs(5);
     assert_eq!(held.lost().wait(Deadline::after(long)), None);
+    let released = Instant::now();
     let lease = hand_over(held, waiting);
     let drift = ttl / 100 + Duration::from_millis(2);
     let left = lease.remaining();
     assert!(left <= ttl - far - drift, "{left:?} left of {ttl:?}, after {far:?} in transit");
-    assert!(left > ttl - long, "only {left:?} left, as if the TTL began with the wait");
+    let at_release = left + released.elapsed();
+    assert!(at_release > ttl - long, "only {at_release:?}, as if the TTL began with the wait");
 }
 
 #[test]
@@ -178,30 +182,26 @@ fn eight_contenders_never_livelock() {
     let masters = Masters::with_delays([Duration::from_millis(2); 5]);
     let history = History::default();
     for _ in 0..20 {
-        let began = Instant::now();
-        contend(&masters, 8, 5, &history);
-        assert!(began.elapsed() < TTL, "{:?}: votes had to expire", began.elapsed());
+        contend(&masters, HOUR, 8, 5, &history);
     }
     assert_eq!(history.len(), 20 * 8 * 5);
     masters.nothing_is_left_on(&[0, 1, 2, 3, 4]);
 }
 
 /// The contenders' messages reach each master in a different order, which splits the votes. Even
-/// so, all contenders get the lock before any vote expires.
+/// so, all contenders get the lock. Votes last for an hour here, so none of them expires.
 #[test]
 fn split_votes_block_no_contender() {
     let orders = [[1, 4, 2, 5, 3], [5, 1, 4, 2, 3], [2, 3, 5, 1, 4], [4, 2, 1, 3, 5]];
     let servers = Masters::five();
     let ways = orders.map(|delays| servers.behind(delays.map(Duration::from_millis)));
     let history = History::default();
-    let began = Instant::now();
     thread::scope(|scope| {
         for masters in &ways {
-            scope.spawn(|| contend(masters, 2, 15, &history));
+            scope.spawn(|| contend(masters, HOUR, 2, 15, &history));
         }
     });
     assert_eq!(history.len(), 120);
-    assert!(began.elapsed() < TTL, "{:?}: votes had to expire", began.elapsed());
     servers.nothing_is_left_on(&[0, 1, 2, 3, 4]);
 }
 
@@ -307,9 +307,11 @@ impl Masters {
 struct History(Mutex<Grants>);
 
 impl History {
-    /// Takes the lock, and records the grant before the lock can be granted again.
+    /// Takes the lock, and records the grant before the lock can be granted again. Fails if the lock
+    /// is not granted within [`LONG`].
     fn take(&self, lock: &RemoteLock) -> RemoteLease {
-        let lease = answered(|| lock.lock());
+        let lease = answered(|| lock.lock_until(Deadline::after(LONG)));
+        let lease = lease.expect("the lock is blocked");
         let mut grants = self.grants();
         let fence = lease.fence();
         if let Some(last) = grants.fences.last() {
@@ -354,11 +356,11 @@ struct Grants {
 }
 
 /// Starts `contenders` threads with their own connections. Each takes the lock `rounds` times.
-fn contend(masters: &Masters, contenders: usize, rounds: usize, history: &History) {
+fn contend(masters: &Masters, ttl: Duration, contenders: usize, rounds: usize, history: &History) {
     thread::scope(|scope| {
         for _ in 0..contenders {
             scope.spawn(|| {
-                let lock = masters.lock();
+                let lock = masters.lock_for(ttl);
                 for _ in 0..rounds {
                     history.release(history.take(&lock));
                 }

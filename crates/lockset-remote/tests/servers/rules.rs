@@ -140,8 +140,10 @@ fn lease_counts_from_grant<S: Server>() {
         let held = named(&url, &name, LONG).lock().unwrap();
         let waiting = named(&url, &name, ttl).acquire(Deadline::NEVER);
         assert_eq!(held.lost().wait(Deadline::after(wait)), None);
+        let released = Instant::now();
         let lease = hand_over(held, waiting);
-        assert!(lease.remaining() > ttl / 4, "{:?} after {wait:?}", lease.remaining());
+        let at_release = lease.remaining() + released.elapsed();
+        assert!(at_release > ttl / 4, "{at_release:?} after {wait:?}");
         release(lease);
     }
 }

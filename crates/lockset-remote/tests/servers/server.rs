@@ -15,20 +15,13 @@ use lockset_remote::{
 };
 use testbed::Proxy;
 
-pub(crate) use crate::common::LONG;
 pub(crate) use crate::common::queue::{granted, release};
 pub(crate) use crate::common::store::runtime;
+pub(crate) use crate::common::{HOUR, LONG, soon};
 
 /// A TTL that is short enough for a test to wait until a lease expires, and long enough for the
 /// lease to be renewed in time on a busy machine.
 pub(crate) const BRIEF: Duration = Duration::from_secs(5);
-
-/// A deadline that leaves enough time for any operation in progress, even on a busy machine. A
-/// lease with the TTL [`LONG`] lasts three times as long. So if a waiter gets the lock before this
-/// deadline, the lease was released, and did not merely expire.
-pub(crate) fn soon() -> Deadline {
-    Deadline::after(LONG / 3)
-}
 
 /// A real server or cluster, which the package `testbed` starts.
 pub(crate) trait Server: Sized + Send + Sync + 'static {

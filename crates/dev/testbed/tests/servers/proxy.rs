@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use testbed::{Direction, Proxy};
+use testbed::{Direction, Proxy, eventually};
 
 #[test]
 fn forwards_both_ways_until_end() {
@@ -158,18 +158,22 @@ fn large_transfer_arrives_whole() {
 fn delay_applies_both_ways() {
     let proxy = Proxy::with_delay(echo_server(), ONE_WAY).expect("starts");
     let stream = connect(&proxy);
-    let quickest = (0..10).map(|_| {
+    // A busy machine makes some round trips longer. A wrong delay would change all of them.
+    let mut exact = 0;
+    eventually("three round trips take less than three delays each", || {
         let start = Instant::now();
         assert!(echoes(&stream));
-        start.elapsed()
+        let took = start.elapsed();
+        assert!(took >= 2 * ONE_WAY, "{took:?}");
+        exact += u32::from(took < 3 * ONE_WAY);
+        exact == 3
     });
-    let quickest = quickest.min().expect("ten of them");
-    assert!((2 * ONE_WAY..3 * ONE_WAY).contains(&quickest), "{quickest:?}");
 }
 
 #[test]
 fn delays_in_transit_do_not_add_up() {
-    const PINGS: u32 = 200;
+    // If their delays added up, the pings would take a minute.
+    const PINGS: u32 = 600;
     let proxy = Proxy::with_delay(echo_server(), ONE_WAY).expect("starts");
     let stream = connect(&proxy);
     let start = Instant::now();
@@ -196,12 +200,24 @@ fn round_trips_are_counted_by_answers() {
         assert!(echoes(&stream));
         assert_eq!(round_trips(), count);
     }
-    for _ in 0..5 {
-        (&stream).write_all(b"ping").expect("sends");
+}
+
+#[test]
+fn requests_without_answer_are_one_round_trip() {
+    // Here the test itself acts as the server, so that it decides when the answer is sent.
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("binds");
+    let proxy = Proxy::start(listener.local_addr().expect("has an address")).expect("starts");
+    let mut client = connect(&proxy);
+    let (mut server, _) = listener.accept().expect("accepts");
+    for count in 1..=2 {
+        for _ in 0..5 {
+            client.write_all(b"ping").expect("sends");
+            server.read_exact(&mut [0; 4]).expect("receives");
+        }
+        server.write_all(b"pong").expect("answers");
+        client.read_exact(&mut [0; 4]).expect("receives");
+        assert_eq!(proxy.traffic()[0].round_trips, count);
     }
-    stream.shutdown(Shutdown::Write).expect("ends its half");
-    assert_eq!(rest(&stream), b"ping".repeat(5));
-    assert_eq!(round_trips(), 4);
 }
 
 /// Data sent without a delay must not overtake data that is still delayed.

@@ -152,14 +152,28 @@ fn long_foreign_transaction_is_reported() {
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
     says(&error, &path, &["refuses for now", "keeps the database locked", "fuser"]);
     assert!(asked.elapsed() > Duration::from_secs(4), "{:?}", asked.elapsed());
-    let asked = Instant::now();
-    assert!(lock.lock_until(Deadline::after(Duration::from_millis(50))).unwrap().is_none());
-    assert!(asked.elapsed() < Duration::from_secs(2), "{:?}", asked.elapsed());
     // Opening an existing database does not wait for the transaction.
     let also = Locks::new(Sqlite::open(&path).unwrap()).lock("job").unwrap();
     other.execute_batch("ROLLBACK").unwrap();
     drop(also.lock().unwrap());
     drop(lock.lock().unwrap());
+}
+
+/// Bug to avoid: a caller with a near deadline would wait 4.5 s for another program's transaction,
+/// as a caller without a deadline does. These waits would then add up to three times the time limit
+/// of `eventually`.
+#[test]
+fn foreign_transaction_does_not_delay_deadline() {
+    let (_dir, path) = database();
+    // Each wait has its own store, whose connection is idle when the wait begins.
+    let mut locks: Vec<_> = (0..20).map(|_| lock(&path).with_ttl(LONG).unwrap()).collect();
+    let other = Connection::open(&path).unwrap();
+    other.execute_batch("BEGIN IMMEDIATE").unwrap();
+    eventually("all waits have ended", || {
+        let lock = locks.pop().unwrap();
+        assert!(lock.lock_until(Deadline::after(Duration::from_millis(50))).unwrap().is_none());
+        locks.is_empty()
+    });
 }
 
 // Not on Windows: Wine cannot create symbolic links.

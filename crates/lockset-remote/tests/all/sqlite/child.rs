@@ -154,7 +154,7 @@ fn obey(order: &str, locks: &Locks, held: &mut Vec<RemoteLease>) -> Result<Strin
 }
 
 /// The TTL in [`churn`]: how long a lease lasts at most after its holder was killed.
-pub(crate) const CHURN_TTL: Duration = Duration::from_millis(300);
+const CHURN_TTL: Duration = Duration::from_millis(300);
 
 /// Acquires and releases locks in several ways until the process is killed, and reports each grant.
 fn churn(locks: &Locks, mut seed: u64) -> ! {

@@ -13,7 +13,7 @@ use lockset_remote::{Locks, RemoteLock, RemoteRwLock, RemoteSemaphore, Renewal, 
 use rusqlite::Connection;
 
 use super::File;
-use crate::common::{Kept, Store, TTL, Tasks, WatchedTasks, slow};
+use crate::common::{Kept, LONG, Store, TTL, Tasks, WatchedTasks, slow};
 
 suite!(sqlite: file() => lock, process, lease, fifo);
 suite!(sqlite_shared: Book(File::new()) => lock, shared, lease, shared_lease, process_shared);
@@ -66,7 +66,7 @@ impl Subject for Book {
     const ROUNDS: usize = 10;
 
     fn open(&self) -> RemoteRwLock {
-        Self::connect(&self.address())
+        Self::connect(&self.address()).with_ttl(LONG).expect("a TTL")
     }
 }
 
@@ -110,7 +110,7 @@ impl PermitsLeaseSubject for Pool {
     fn long_and_brief(&self, permits: usize, ttl: Duration) -> (RemoteSemaphore, RemoteSemaphore) {
         let permits = permits.try_into().expect("a few");
         let open = || self.0.locks().semaphore("pool", permits).expect("a semaphore");
-        let long = open().with_ttl(TTL).expect("a TTL");
+        let long = open().with_ttl(LONG).expect("a TTL");
         (long, open().with_renewal(Renewal::Never).with_ttl(ttl).expect("a TTL"))
     }
 }

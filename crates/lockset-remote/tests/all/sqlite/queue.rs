@@ -4,21 +4,19 @@
 use std::time::{Duration, Instant};
 
 use lockset_api::Deadline;
-use lockset_remote::Locks;
+use lockset_remote::{Attempt, LeaseStore as _, Locks, Request, Wake, Withdrawn, sqlite::Sqlite};
 #[cfg(target_os = "linux")]
 use rustix::process::{Signal, kill_process};
 use testbed::eventually;
+use tokio::time::timeout;
 
 use super::child::Child;
 use super::{File, job};
 use crate::common::queue::{self, granted, in_line, release, waiters};
+use crate::common::store::{request, runtime};
+use crate::common::{HOUR, LONG};
 
 queue::tests!(File::new(), File::locks);
-
-/// In these tests, a waiter repeats its attempt after about ten seconds. `WOKEN` is shorter than
-/// that. So if a waiter gets the lock within `WOKEN`, the waiter was either woken, or found its
-/// grant by polling the database.
-const WOKEN: Duration = Duration::from_secs(8);
 
 /// The command prefix that runs a program in a network namespace of its own.
 pub(super) const APART: [&str; 3] = ["unshare", "--map-root-user", "--net"];
@@ -53,10 +51,10 @@ fn killed_waiter_is_skipped_at_once() {
     queue_child(&locks, &mut dead, 0, 60_000);
     queue_child(&locks, &mut next, 1, 60_000);
     dead.kill();
-    let (fence, released) = (held.fence().value(), Instant::now());
+    let fence = held.fence().value();
     release(held);
+    assert_eq!(waiters(&locks, "job"), 0, "the release itself must skip the killed waiter");
     assert_eq!(next.granted(), fence + 1, "the killed waiter was granted the lock first");
-    assert!(released.elapsed() < Duration::from_secs(30), "{:?}", released.elapsed());
 }
 
 /// A process that is stopped by SIGSTOP still has its socket. So it is granted the lock in its
@@ -68,18 +66,23 @@ fn stopped_waiter_delays_others_for_its_ttl() {
     let file = File::new();
     let locks = file.locks();
     let held = locks.lock("job").unwrap().lock().unwrap();
-    let [mut stopped, mut next] = [(); 2].map(|()| Child::start(&file.path()));
+    let ttl = Duration::from_secs(2);
+    let mut stopped = Child::start(&file.path());
     queue_child(&locks, &mut stopped, 0, 2_000);
-    queue_child(&locks, &mut next, 1, 60_000);
+    let next = PassiveWaiter::queue(&file);
     testbed::stop(stopped.pid()).unwrap();
-    let (fence, released) = (held.fence().value(), Instant::now());
+    let fence = held.fence().value();
+    let released = Instant::now();
     release(held);
+    let holders = locks.inspect("job").unwrap().holders;
+    for holder in holders.iter().filter(|holder| holder.id != next.request.id) {
+        assert!(holder.remaining <= ttl, "{holder:?}");
+    }
     assert_eq!(next.granted(), fence + 2);
-    let waited = released.elapsed();
-    assert!((Duration::from_secs(2)..WOKEN).contains(&waited), "{waited:?}");
+    assert!(released.elapsed() >= ttl, "{:?}", released.elapsed());
     kill_process(stopped.pid(), Signal::CONT).unwrap();
     // The stopped process's lease has expired by now, so the process waits again.
-    assert_eq!(next.ask("release"), "InTime");
+    next.release();
     let granted = stopped.granted();
     assert!(granted > fence + 2, "the resumed process relies on its expired lease");
 }
@@ -92,19 +95,17 @@ fn stopped_waiter_delays_others_for_its_ttl() {
 #[test]
 fn waiter_waits_only_for_current_holder() {
     let file = File::new();
-    let lock = job(&file).with_ttl(Duration::from_secs(3600)).unwrap();
+    let lock = job(&file).with_ttl(HOUR).unwrap();
     let held = lock.lock().unwrap();
     let mut dead = Child::start_by(&APART, &file.path());
     let locks = file.locks();
     queue_child(&locks, &mut dead, 0, 2_000);
-    let next = in_line(&locks, "job", 1, || job(&file).acquire(Deadline::NEVER));
+    let next = PassiveWaiter::queue(&file);
     release(held);
     dead.granted();
     dead.kill();
-    let killed = Instant::now();
-    let lease = granted(next);
-    assert!(killed.elapsed() < WOKEN, "{:?}", killed.elapsed());
-    release(lease);
+    next.granted();
+    next.release();
 }
 
 /// A waiter gets no signal if the releasing process dies after its commit, or is in another network
@@ -118,23 +119,48 @@ fn unreachable_waiter_polls() {
     let held = locks.lock("job").unwrap().lock().unwrap();
     let mut apart = Child::start_by(&APART, &file.path());
     queue_child(&locks, &mut apart, 0, 60_000);
-    let (fence, released) = (held.fence().value(), Instant::now());
+    let fence = held.fence().value();
     release(held);
     assert_eq!(apart.granted(), fence + 1);
-    assert!(released.elapsed() < WOKEN, "{:?}", released.elapsed());
     // Now the other process releases the lock, and this process waits.
-    let ours = locks.lock("job").unwrap();
-    let waiting = in_line(&locks, "job", 0, || ours.acquire(Deadline::NEVER));
-    let released = Instant::now();
-    assert_eq!(apart.ask("release"), "InTime");
-    assert_eq!(granted(waiting).fence().value(), fence + 2);
-    assert!(released.elapsed() < WOKEN, "{:?}", released.elapsed());
+    let ours = PassiveWaiter::queue(&file);
+    runtime().block_on(async {
+        let mut wait = ours.store.wait(&ours.request, 1, HOUR);
+        // If the wait began after the release, it would find the grant without polling.
+        assert!(timeout(Duration::from_millis(50), &mut wait).await.is_err());
+        assert_eq!(apart.ask("release"), "InTime");
+        let wake = timeout(LONG, wait).await.expect("the store should poll").unwrap();
+        let Wake::Granted(grant) = wake else { panic!("{wake:?}") };
+        assert_eq!(grant.fence.value(), fence + 2);
+    });
+}
+
+/// The test puts a socket of its own in place of the waiter's socket.
+// Not on Windows: a test in `wake/windows.rs` checks the signal.
+#[cfg(target_os = "linux")]
+#[test]
+fn release_signals_next_waiter() {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+    let file = File::new();
+    let held = job(&file).with_ttl(HOUR).unwrap().lock().unwrap();
+    let _waiter = PassiveWaiter::queue(&file);
+    let name = format!("lockset-test-{}", request(LONG).id);
+    let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    socket.set_read_timeout(Some(LONG)).unwrap();
+    // An address consists of the network namespace, a slash, and the socket's name.
+    let redirect = "UPDATE lockset_waiter SET bell = substr(bell, 1, instr(bell, '/')) || ?1";
+    assert_eq!(super::admin(&file).execute(redirect, [&name]).unwrap(), 1);
+    release(held);
+    socket.recv(&mut [0; 8]).expect("the release should send a signal");
 }
 
 /// If the waiter were not woken, it would find its grant by polling, but only after about 100 ms.
 /// On a busy machine, some wake-ups also take 100 ms, so the test checks the median of many
-/// hand-overs.
+/// hand-overs. That is a measurement, so it is not one of the quick tests.
 #[test]
+#[cfg_attr(not(windows), ignore = "slow: cargo xtask prove")]
 #[cfg_attr(
     windows,
     ignore = "a busy Wine is too slow; a test in `wake/windows.rs` checks the signal"
@@ -157,6 +183,45 @@ fn waiter_is_woken_without_polling() {
         .collect();
     times.sort();
     assert!(times[20] < Duration::from_millis(60), "{times:?}");
+}
+
+/// A waiter for the lock `job` that repeats its attempt only when its store tells it to. A waiter
+/// of the engine also does so every ten seconds, which would hide a store that tells it nothing.
+struct PassiveWaiter {
+    store: Sqlite,
+    request: Request,
+}
+
+impl PassiveWaiter {
+    fn queue(file: &File) -> Self {
+        let store = Sqlite::open(file.path()).unwrap();
+        let request = request(HOUR);
+        let attempt = runtime().block_on(store.attempt(&request, HOUR)).unwrap();
+        assert!(matches!(attempt, Attempt::Queued { .. }), "{attempt:?}");
+        Self { store, request }
+    }
+
+    /// Waits for the grant, and returns its fence.
+    fn granted(&self) -> u64 {
+        let Self { store, request } = self;
+        let granted = async {
+            loop {
+                if let Wake::Granted(grant) = store.wait(request, 1, HOUR).await.unwrap() {
+                    return grant.fence;
+                }
+                if let Attempt::Granted(fence) = store.attempt(request, HOUR).await.unwrap() {
+                    return fence;
+                }
+            }
+        };
+        let granted = runtime().block_on(async { timeout(LONG, granted).await });
+        granted.expect("the store should wake the waiter").value()
+    }
+
+    fn release(self) {
+        let withdrawn = runtime().block_on(self.store.release(&self.request)).unwrap();
+        assert_eq!(withdrawn, Withdrawn::Freed);
+    }
 }
 
 /// Makes a child process wait for the lock. `before` is the number of waiters ahead of the child.

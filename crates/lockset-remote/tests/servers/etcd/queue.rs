@@ -112,7 +112,7 @@ fn previous_holder_can_queue_again() {
 /// until the operating system reports an error, after a quarter of an hour.
 #[test]
 fn waiter_replaces_silent_connection() {
-    waiter_notices_silence(Duration::from_secs(2), LONG / 3);
+    waiter_notices_silence(Duration::from_secs(2), LONG / 2);
 }
 
 /// Like the previous test, but with a very long TTL. The session's keep-alives are then so rare
@@ -142,8 +142,10 @@ fn waiting_keeps_session_alive() {
     // Without keep-alives, the server would end the session during this wait.
     assert_eq!(held.lost().wait(Deadline::after(BRIEF * 2)), None);
     assert_eq!(sessions(&server), before);
+    let released = Instant::now();
     let lease = hand_over(held, waiting);
-    assert!(lease.remaining() > BRIEF / 4, "{:?} left", lease.remaining());
+    let at_release = lease.remaining() + released.elapsed();
+    assert!(at_release > BRIEF / 4, "{at_release:?} left");
     release(lease);
 }
 

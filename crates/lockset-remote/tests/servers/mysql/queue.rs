@@ -1,17 +1,18 @@
 //! The queue of a MySQL lock: waiters whose connection breaks, and a server that refuses new
 //! connections for a while.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use lockset_api::{Deadline, ErrorKind, Name, block_on};
 use lockset_remote::{Attempt, LeaseStore as _, Locks, Renewal, Request, Wake, mysql::Mysql};
 use mysql_async::{Conn, Opts, prelude::Queryable};
-use testbed::{MariaDb, eventually};
+use testbed::{MariaDb, Proxy, eventually};
 
 use super::{SERVER, ask, server, until_next, until_waiting};
 use crate::common::queue::in_line;
 use crate::server::{
-    LONG, behind, drain, held_and_waiting, job, locks, named, release, runtime, soon, wired,
+    HOUR, LONG, Server as _, behind, drain, held_and_waiting, job, locks, named, release, runtime,
+    soon, wired,
 };
 
 /// Bug to avoid: a waiter opens a second connection, to ask whether it is still in the queue. The
@@ -126,8 +127,9 @@ fn reconnected_waiter_has_one_place() {
 fn lost_attempt_leaves_no_second_place() {
     let name = "waiters/forgotten";
     let held = named(&SERVER.url(), name, LONG).lock().unwrap();
-    let (proxy, url) = behind(*SERVER);
-    let store = Mysql::new(&url).unwrap();
+    let (inner, _) = behind(*SERVER);
+    let proxy = Proxy::start(inner.addr()).unwrap();
+    let store = Mysql::new(&MariaDb::url_at(&[proxy.addr()])).unwrap();
     let request = Request::new(Name::new(name).unwrap(), LONG).unwrap();
     let queued = async || {
         let attempt = store.attempt(&request, LONG).await.unwrap();
@@ -136,25 +138,23 @@ fn lost_attempt_leaves_no_second_place() {
     };
     runtime().block_on(async {
         queued().await;
+        // The inner proxy holds back the end of the connection. Otherwise the server would notice
+        // that end after some seconds, and end the old statement by itself.
+        inner.delay(HOUR);
         proxy.sever();
         assert_eq!(store.wait(&request, 1, LONG).await.unwrap(), Wake::Retry);
-        // After some seconds, the server would notice by itself that the connection is gone, and
-        // end the old statement. The client has to end the statement before that.
-        let cut = Instant::now();
         for _ in 0..2 {
             let error = store.attempt(&request, LONG).await.unwrap_err();
             // The earlier attempt may still get the lock. So the error must not say that the server
             // was never asked.
             assert!(error.to_string().starts_with("the server did not answer"), "{error}");
         }
+        inner.delay(Duration::ZERO);
         proxy.heal();
         queued().await;
-        assert!(
-            cut.elapsed() < Duration::from_secs(3),
-            "too late: the server may have ended the old statement itself"
-        );
         store.release(&request).await.unwrap();
     });
+    until_waiting(name, 0);
     release(held);
     assert!(named(&SERVER.url(), name, LONG).try_lock().unwrap().is_some());
 }

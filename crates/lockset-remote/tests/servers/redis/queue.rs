@@ -1,7 +1,7 @@
 //! The queue of a Redis lock.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lockset_api::Deadline;
 use lockset_remote::{Locks, Party, Renewal};
@@ -78,11 +78,16 @@ fn handed_over_lease_counts_from_handover() {
     // A lease that counted from the start of this wait would have clearly less time left.
     let long = Duration::from_secs(5);
     assert_eq!(held.lost().wait(Deadline::after(long)), None);
+    let released = Instant::now();
     let lease = hand_over(held, waiting);
     let drift = ttl / 100 + Duration::from_millis(2);
     let left = lease.remaining();
     assert!(left <= ttl - one_way - drift, "{left:?} of {ttl:?}, after {one_way:?} in transit");
-    assert!(left > ttl - long, "{left:?} left: the TTL wrongly counts from the wait's start");
+    let at_release = left + released.elapsed();
+    assert!(
+        at_release > ttl - long,
+        "{at_release:?}: the TTL wrongly counts from the wait's start"
+    );
 }
 
 /// The server's message about the grant is lost with the connection, so the waiter repeats its

@@ -17,7 +17,7 @@ use lockset_remote::{
 };
 use testbed::{Redis as Server, eventually};
 
-use super::{History, Masters, answered, contend};
+use super::{History, Masters, TTL, answered, contend};
 use crate::common::store::request;
 use crate::server::{LONG, brief, release, runtime};
 
@@ -390,7 +390,7 @@ fn works_as_ever(masters: &Masters) {
         history.release(lease);
         began.elapsed() < SOON
     });
-    contend(masters, 4, 5, &history);
+    contend(masters, TTL, 4, 5, &history);
 }
 
 /// A request for a vote in a quorum.
