@@ -1,4 +1,5 @@
-//! Checks the book: its quotes, links and pictures, and the names of tests and mutants in it.
+//! Checks the book: its quotes and pictures, and the names of tests and mutants in it. The package
+//! `book` checks its links.
 
 use std::collections::HashMap;
 use std::fs;
@@ -122,11 +123,13 @@ fn every_test_that_a_page_names_exists() {
     let mut sources = HashMap::new();
     let (mut tests, mut missing) = (0, Vec::new());
     for (name, page) in pages() {
-        let spans = page.split('`').filter(|span| span.starts_with("lockset-"));
-        for (package, test) in spans.filter_map(|span| span.split_once("::")) {
-            let code = sources
-                .entry(package.to_owned())
-                .or_insert_with(|| rust_below(&workspace().join("crates").join(package)));
+        for (package, test) in page.split('`').filter_map(|span| span.split_once("::")) {
+            let folder = match package {
+                "protocols" | "simulation" => workspace().join("crates/dev").join(package),
+                _ if package.starts_with("lockset-") => workspace().join("crates").join(package),
+                _ => continue,
+            };
+            let code = sources.entry(package.to_owned()).or_insert_with(|| rust_below(&folder));
             // The name may belong to a test, or to a generic function that several tests call.
             if !["(", "<"].iter().any(|end| code.contains(&format!("fn {test}{end}"))) {
                 missing.push(format!("{name}: {package}::{test}"));
@@ -139,10 +142,11 @@ fn every_test_that_a_page_names_exists() {
 }
 
 /// A mutant is a known bug that is planted to check the tests. A page cites a mutant by the name of
-/// its patch file in `crates/*/mutants`.
+/// its patch file in a crate's `mutants/`.
 #[test]
 fn every_mutant_that_a_page_names_exists() {
-    let crates = fs::read_dir(workspace().join("crates")).expect("the workspace has crates");
+    let crates = ["crates", "crates/dev"].map(|folder| workspace().join(folder));
+    let crates = crates.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder of crates"));
     let folders: Vec<_> = crates.flatten().map(|entry| entry.path().join("mutants")).collect();
     let mut mutants = 0;
     for (name, page) in pages() {
@@ -170,55 +174,11 @@ fn rust_below(folder: &Path) -> String {
 }
 
 #[test]
-fn every_link_leads_somewhere() {
-    let root = workspace();
-    let mut files = pages();
-    for name in
-        ["README.md", "CONTRIBUTING.md", "ARCHITECTURE.md", "CHANGELOG.md", "exercises/README.md"]
-    {
-        files.push((format!("../../{name}"), read(&root.join(name))));
-    }
-    let mut links = 0;
-    for (name, text) in &files {
-        let file = docs().join("src").join(name);
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            if link.contains("://") {
-                continue;
-            }
-            let (path, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if path.is_empty() { file.clone() } else { file.with_file_name(path) };
-            assert!(target.exists(), "{name} links to {link}, which does not exist");
-            if target.ends_with("explorer.md") && !heading.is_empty() {
-                // The explorer's script reads `#LEVEL:REPAIR/SCHEDULE`.
-                let level = heading.split([':', '/']).next().unwrap_or(heading);
-                let levels = rust_below(&root.join("crates/course/explorer/src/levels"));
-                let exists = levels.contains(&format!("name: \"{level}\""));
-                assert!(exists, "{name} links to {link}, but there is no such level");
-            } else if !heading.is_empty() {
-                let exists = anchors(&read(&target)).any(|anchor| anchor == heading);
-                assert!(exists, "{name} links to {link}, but there is no such heading");
-            }
-            links += 1;
-        }
-    }
-    assert!(links > 0, "found no links: do the pages still use inline Markdown links?");
-}
-
-#[test]
 fn the_summary_lists_every_page() {
     let summary = read(&docs().join("src/SUMMARY.md"));
     for (name, _) in pages() {
         assert!(name == "SUMMARY.md" || summary.contains(&format!("]({name})")), "add {name}");
     }
-}
-
-/// Returns the anchor of each heading of a page, in the form that follows the `#` in a link.
-fn anchors(page: &str) -> impl Iterator<Item = String> {
-    page.lines().filter_map(|line| line.strip_prefix('#')).map(|heading| {
-        let heading = heading.trim_start_matches('#').trim().to_lowercase();
-        let kept = heading.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
-        kept.map(|c| if c == ' ' { '-' } else { c }).collect()
-    })
 }
 
 fn read(path: &Path) -> String {

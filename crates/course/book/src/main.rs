@@ -114,14 +114,8 @@ fn open(page: &Path) {
 }
 
 fn check(book: &Path) -> Result<()> {
-    let mut git = Command::new("git");
-    git.args(["ls-files", "--cached", "--others", "--exclude-standard", "-z", "*.md"]);
-    let listed = git.current_dir(root()).output().ok().filter(|git| git.status.success());
-    let listed = String::from_utf8(listed.ok_or("--check needs git, and a clone")?.stdout)?;
-    let (pages, others): (Vec<_>, Vec<_>) = listed
-        .split_terminator('\0')
-        .filter(|file| root().join(file).is_file())
-        .partition(|file| file.starts_with("docs/src/"));
+    let (pages, others): (Vec<_>, Vec<_>) =
+        markdown_files()?.into_iter().partition(|file| file.starts_with("docs/src/"));
     // The summary becomes the table of contents.
     let built = pages.iter().map(|page| match &page["docs/src/".len()..] {
         "SUMMARY.md" => book.join("toc.html"),
@@ -134,4 +128,31 @@ fn check(book: &Path) -> Result<()> {
     }
     println!("links: {} in {} files, {} dead", report.links, files.len(), report.dead.len());
     if report.dead.is_empty() { Ok(()) } else { Err("some links are dead: see above".into()) }
+}
+
+/// Returns the path of each Markdown file that Git does not ignore, relative to the root.
+fn markdown_files() -> Result<Vec<String>> {
+    let mut git = Command::new("git");
+    git.args(["ls-files", "--cached", "--others", "--exclude-standard", "-z", "*.md"]);
+    let listed = git.current_dir(root()).output().ok().filter(|git| git.status.success());
+    let listed = String::from_utf8(listed.ok_or("--check needs git, and a clone")?.stdout)?;
+    let files = listed.split_terminator('\0').filter(|file| root().join(file).is_file());
+    Ok(files.map(Into::into).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{links, markdown_files, root};
+
+    /// Checks the sources, so it needs no mdBook.
+    #[test]
+    fn every_link_leads_somewhere() {
+        let files = markdown_files().unwrap().into_iter().map(|file| root().join(file));
+        // `cargo book` writes this script, so a new clone lacks it.
+        let is_generated = |dead: &String| dead.contains("\"explorer/graphs.js\"");
+        let mut report = links::check(&files.collect::<Vec<_>>());
+        report.dead.retain(|dead| !is_generated(dead));
+        assert!(report.links > 0, "found no links");
+        assert_eq!(report.dead, Vec::<String>::new());
+    }
 }

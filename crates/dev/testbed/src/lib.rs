@@ -13,7 +13,7 @@
 //! install. A test that needs the missing server fails instead of being skipped.
 //!
 //! The servers exist only on Linux, because the crate reads their state from `/proc`. On other
-//! systems, the crate has only [`eventually`].
+//! systems, the crate has only [`eventually`], and [`Chromium`] for the tests of pages.
 //!
 //! ```no_run
 //! let mut redis = testbed::Redis::start()?;
@@ -27,6 +27,9 @@
 //! To add a server, write one file like `mariadb.rs`, with the command line and a check that the
 //! server answers.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod chromium;
 #[cfg(target_os = "linux")]
 mod etcd;
 #[cfg(target_os = "linux")]
@@ -49,6 +52,7 @@ mod zookeeper;
 
 use std::{error, fmt, io};
 
+pub use chromium::Chromium;
 #[cfg(target_os = "linux")]
 pub use etcd::{Etcd, EtcdCluster, EtcdTls};
 #[cfg(target_os = "linux")]

@@ -1,5 +1,7 @@
 //! Waits for events that send no notification.
 
+#![allow(clippy::disallowed_methods, reason = "these events send no notification")]
+
 use std::thread;
 use std::time::{Duration, Instant};
 

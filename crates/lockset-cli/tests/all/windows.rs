@@ -1,4 +1,4 @@
-//! Tests `lockset run`, `status` and `unlock` on Windows. On Linux, `compat/cli.sh` tests them.
+//! Tests `lockset run`, `status` and `unlock` on Windows. On Linux, `tests/servers` tests them.
 #![cfg(windows)]
 
 use std::io::{self, BufRead, BufReader, Write};

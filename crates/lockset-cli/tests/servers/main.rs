@@ -5,12 +5,11 @@
 mod common;
 
 use std::env;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
 
 use common::{figure, lockset, part, tour};
-use testbed::{Etcd, MariaDb, Postgres, Redis, ZooKeeper};
+use testbed::{Chromium, Etcd, MariaDb, Postgres, Redis, ZooKeeper};
 
 /// Defines the tests of `lockset run` and the related subcommands for each kind of lock. `$start`
 /// returns the servers and their URL.
@@ -97,24 +96,13 @@ fn stale_write_is_refused() {
     assert_eq!(figure(with, "cents_out_of_balance"), 0, "{with:#}");
 }
 
-/// Makes the browser print the page's elements, and turns off what the test does not need.
-const FLAGS: &[&str] = &[
-    "--headless",
-    "--no-sandbox",
-    "--disable-gpu",
-    "--disable-quic",
-    "--no-first-run",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-    "--dump-dom",
-];
-
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn a_browser_shows_every_lane() {
     let out = tempfile::tempdir().unwrap();
     let report = tour(out.path(), &[]);
-    let dom = dom_of(Path::new(report["page"].as_str().unwrap()), out.path());
+    let page = Path::new(report["page"].as_str().unwrap());
+    let dom = Chromium::new().unwrap().dom_of(page, &[]).unwrap();
 
     // The page shows each job in two parts: one part runs without a lock, and the other part runs
     // with a lock. Each part has a lane for each thread or process.
@@ -126,20 +114,4 @@ fn a_browser_shows_every_lane() {
     assert_eq!(dom.matches("class=\"verdict verdict-broken\"").count(), 5);
     assert_eq!(dom.matches("class=\"verdict verdict-ok\"").count(), 5);
     assert!(dom.contains("class=\"overlap\"") && dom.contains("class=\"refused\""));
-}
-
-/// Returns the page's elements after the browser has loaded the page.
-fn dom_of(page: &Path, dir: &Path) -> String {
-    let mut browser = Command::new("chromium-headless-shell");
-    browser.args(FLAGS).arg(format!("--user-data-dir={}", dir.join("browser").display()));
-    let done = browser.arg(format!("file://{}", page.display())).output();
-    let done = done.unwrap_or_else(|error| match error.kind() {
-        ErrorKind::NotFound => panic!(
-            "chromium-headless-shell is not in PATH; to get it: \
-             apt-get install chromium-headless-shell"
-        ),
-        _ => panic!("cannot run chromium-headless-shell: {error}"),
-    });
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    String::from_utf8(done.stdout).unwrap()
 }

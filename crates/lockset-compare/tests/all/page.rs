@@ -2,29 +2,13 @@
 //! must be present and readable.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
-use std::process::Command;
 
 use lockset_compare::{CROWD, Group, Origin, Primitive, Report, TABLE, page};
+use testbed::Chromium;
 
 /// The stored figures of a run with all locks and servers.
 const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/comparison/figures.json");
-
-/// The browser's flags. They make it print the DOM after rendering, and disable features that the
-/// test does not need.
-const FLAGS: &[&str] = &[
-    "--headless",
-    "--no-sandbox",
-    "--disable-gpu",
-    "--disable-quic",
-    "--no-first-run",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-    "--window-size=1200,2000",
-    "--dump-dom",
-];
 
 /// A script that records which texts are too small, cut off or covered by another text. It also
 /// records the lowest contrast of a text, and whether the background is dark or light. The test
@@ -61,6 +45,7 @@ document.body.dataset.ground = ground < 0.2 ? 'dark' : 'light';
 </script></body>";
 
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn every_plot_has_its_labels() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
     let dom = dom_of(&page(&report, None), "light");
@@ -120,17 +105,6 @@ fn dom_of(page: &str, scheme: &str) -> String {
     let path = dir.path().join("index.html");
     fs::write(&path, page).unwrap();
     let preferred = if scheme == "dark" { 0 } else { 1 };
-    let mut browser = Command::new("chromium-headless-shell");
-    browser.args(FLAGS).arg(format!("--user-data-dir={}", dir.path().join("browser").display()));
-    browser.arg(format!("--blink-settings=preferredColorScheme={preferred}"));
-    let done = browser.arg(format!("file://{}", path.display())).output();
-    let done = done.unwrap_or_else(|error| match error.kind() {
-        ErrorKind::NotFound => panic!(
-            "chromium-headless-shell is not in PATH; to get it: \
-             apt-get install chromium-headless-shell"
-        ),
-        _ => panic!("cannot run chromium-headless-shell: {error}"),
-    });
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    String::from_utf8(done.stdout).unwrap()
+    let scheme = format!("--blink-settings=preferredColorScheme={preferred}");
+    Chromium::new().unwrap().dom_of(&path, &["--window-size=1200,2000", &scheme]).unwrap()
 }

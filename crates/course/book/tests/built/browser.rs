@@ -10,45 +10,34 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
+use tempfile::NamedTempFile;
+use testbed::Chromium;
 
 /// Only a hang takes this long.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// The shell connects the descriptors 3 and 4, on which the browser expects its pipes. Chromium
-/// does not start as root with its sandbox.
-const START: &str = r#"[ "$(id -u)" = 0 ] && set -- --no-sandbox "$@"
-exec chromium-headless-shell "$@" 3<&0 4>&1 </dev/null >&2"#;
-
-const FLAGS: &[&str] = &[
-    "--headless",
-    "--remote-debugging-pipe",
-    "--disable-gpu",
-    "--disable-quic",
-    "--no-first-run",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-    "--disable-smooth-scrolling",
-];
+/// The shell connects the descriptors 3 and 4, on which the browser expects its pipes.
+const START: &str = r#"exec "$@" --remote-debugging-pipe 3<&0 4>&1 </dev/null >&2"#;
 
 pub(crate) struct Browser {
     process: Child,
     messages: Receiver<Value>,
     session: Option<Value>,
     calls: u64,
-    /// Has the profile and the log.
-    folder: TempDir,
+    log: NamedTempFile,
+    /// Keeps the profile.
+    _chromium: Chromium,
 }
 
 impl Browser {
     /// Starts a browser with one empty page.
     pub(crate) fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let chromium = Chromium::new().unwrap();
+        let log = NamedTempFile::new().unwrap();
+        let browser = chromium.command();
         let mut command = Command::new("sh");
-        command.args(["-c", START, "sh"]).args(FLAGS);
-        command.arg(format!("--user-data-dir={}", folder.path().join("profile").display()));
-        command.stderr(fs::File::create(folder.path().join("log")).unwrap());
+        command.args(["-c", START, "sh"]).arg(browser.get_program()).args(browser.get_args());
+        command.stderr(log.reopen().unwrap());
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());
         let (sender, messages) = channel();
@@ -56,7 +45,8 @@ impl Browser {
             let mut messages = output.split(0).map_while(Result::ok);
             messages.try_for_each(|message| sender.send(serde_json::from_slice(&message).unwrap()))
         });
-        let mut browser = Self { process, messages, session: None, calls: 0, folder };
+        let mut browser =
+            Self { process, messages, session: None, calls: 0, log, _chromium: chromium };
         let page = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
         let target = json!({ "targetId": page["targetId"], "flatten": true });
         browser.session = Some(browser.call("Target.attachToTarget", target)["sessionId"].take());
@@ -169,7 +159,7 @@ impl Browser {
     fn receive(&mut self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
         loop {
             let message = self.messages.recv_timeout(LIMIT).unwrap_or_else(|error| {
-                let log = fs::read_to_string(self.folder.path().join("log")).unwrap();
+                let log = fs::read_to_string(&self.log).unwrap();
                 panic!("{what}: no answer from chromium-headless-shell ({error}):\n{log}")
             });
             assert_ne!(message["method"], "Runtime.exceptionThrown", "{message:#}");
