@@ -13,13 +13,13 @@ use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 use clap::{Args, ValueEnum};
-pub(crate) use instructions::prove as prove_instructions;
+pub(crate) use instructions::{inputs as inputs_of_instructions, prove as prove_instructions};
 
 use crate::Result;
 use crate::mutants::Copy;
 use crate::packages::{self, ensure};
 use crate::process::{cargo, output_of, run as run_command, say, target_dir};
-use crate::programs::Tally;
+use crate::report::Tally;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
@@ -133,6 +133,7 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
     Ok(if tally.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 fn compare<'p>(
     args: &Bench,
     only: impl Iterator<Item = &'p Part>,

@@ -3,6 +3,8 @@
 
 mod bench;
 mod check;
+mod features;
+mod inputs;
 mod models;
 mod mutants;
 mod orderings;
@@ -12,9 +14,13 @@ mod process;
 mod programs;
 mod promises;
 mod prove;
+mod report;
 mod source;
+mod stalls;
 mod survivors;
 mod test;
+mod tidy;
+mod tools;
 mod tsan;
 
 use std::env;
@@ -23,6 +29,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+
+use crate::report::{Report, Tally};
 
 /// Errors are only shown to people, so any error with a message will do.
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -37,7 +45,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Checks format, lints, house rules and documentation.
+    /// Checks format, lints, house rules and documentation, and that the proofs compile.
     Check,
     /// Checks only the house rules.
     Tidy,
@@ -65,12 +73,19 @@ fn main() -> ExitCode {
 fn run(verb: &Verb) -> Result<ExitCode> {
     match verb {
         Verb::Check => check::run(),
-        Verb::Tidy => check::tidy(),
+        Verb::Tidy => Ok(alone("house rules", tidy::run)),
         Verb::Test => test::run(),
         Verb::Prove(args) => prove::run(args),
-        Verb::Platforms => platforms::run(),
+        Verb::Platforms => Ok(alone("platforms", || platforms::prove(platforms::ALL))),
         Verb::Bench(args) => bench::run(args),
     }
+}
+
+/// Runs a command that has one stage.
+fn alone(name: &str, stage: impl FnOnce() -> Result<Tally>) -> ExitCode {
+    let report = Report::default();
+    report.stage(name, stage);
+    report.finish()
 }
 
 /// Returns the workspace's root. It becomes the current directory, so all paths are relative to it.

@@ -7,15 +7,13 @@
 
 use std::fs;
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
-
-use rustix::process::nice;
 
 use crate::Result;
 use crate::mutants::Copy;
 use crate::process::{Ending, cargo, run_bounded};
-use crate::programs::{self, Program, Selection, Tally, processors, side_by_side};
+use crate::programs::{self, Program, Selection, processors, side_by_side};
+use crate::report::Tally;
 
 /// The crates that have models for loom and shuttle.
 pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore", "lockset-file"];
@@ -32,6 +30,11 @@ const NOTABLE: f64 = 10.0;
 /// a bug can share their compiled dependencies.
 pub(crate) const QUIET: &str = "-A warnings";
 
+/// The dependencies in which a loom model spends its time.
+const BUSY_IN_LOOM: &[&str] = &["loom", "generator", "scoped-tls", "tracing", "tracing-core"];
+/// The other dependencies. To optimize them would take longer than to run the quick models.
+const IDLE_IN_LOOM: &[&str] = &["*", "lockset-checked", "lockset-conformance", "lockset-trace"];
+
 /// What a model says about the code.
 pub(crate) enum Verdict {
     Holds,
@@ -44,14 +47,7 @@ pub(crate) enum Verdict {
 pub(crate) fn run_all(selection: Selection, deeper: usize) -> Result<Tally> {
     // It would take longer to optimize the quick models than to run them.
     let code = if selection == Selection::Quick { Code::Plain } else { Code::Optimized };
-    // Tests may run beside this build. Delays harm them, so the build gets a lower priority.
-    let programs = thread::scope(|scope| {
-        let build = scope.spawn(|| {
-            nice(10)?;
-            build(PACKAGES, "loom", code)
-        });
-        build.join().unwrap_or_else(|_| Err("the build of the models panicked".into()))
-    })?;
+    let programs = build(PACKAGES, "loom", code)?;
     let mut models = Vec::new();
     for program in &programs {
         models.extend(program.tests(selection)?.into_iter().map(|name| (program, name)));
@@ -97,12 +93,16 @@ pub(crate) fn build(packages: &[&str], target: &str, code: Code) -> Result<Vec<P
     if ["loom", "shuttle"].contains(&target) {
         build.env("RUSTFLAGS", format!("--cfg lockset_{target} {QUIET}"));
     }
+    if target == "loom" {
+        build.args(IDLE_IN_LOOM.iter().map(|package| opt_level(package, 0)));
+        build.args(BUSY_IN_LOOM.iter().map(|package| opt_level(package, 3)));
+    }
     if let Code::Copy(Copy { tree, target_dir }) = code {
         build.current_dir(tree).env("CARGO_TARGET_DIR", target_dir);
     }
     if !matches!(code, Code::Optimized) {
-        let plain = |package| format!("--config=profile.release.package.{package}.opt-level=0");
-        build.args(packages.iter().chain(&["lockset-remote"]).map(plain));
+        let plain = packages.iter().chain(&["lockset-remote"]);
+        build.args(plain.map(|package| opt_level(package, 0)));
         build.env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true");
     }
     let programs = programs::build(&mut build)?;
@@ -110,6 +110,11 @@ pub(crate) fn build(packages: &[&str], target: &str, code: Code) -> Result<Vec<P
         return Err(format!("{packages:?} have {} targets `{target}`", programs.len()).into());
     }
     Ok(programs)
+}
+
+/// Returns the option of Cargo that sets how much a package is optimized.
+fn opt_level(package: &str, level: u8) -> String {
+    format!("--config=profile.release.package.\"{package}\".opt-level={level}")
 }
 
 /// Runs one model by its full name. If the model limits preemptions, adds `deeper` to the limit.

@@ -1,8 +1,9 @@
 //! Runs the mutants: known bugs, which prove that the [`models`] can fail.
 //!
-//! A model may pass because it checks nothing. So each file `crates/*/mutants/*.patch` contains a
+//! A model may pass because it checks nothing. So each file `mutants/*.patch` of a crate contains a
 //! well-known bug, and names at least one model. The bug is planted in a copy of the shipped code,
-//! and each named model must refute the bug, that is, fail.
+//! and each named model must refute the bug, that is, fail. A model that only runs out of time has
+//! refuted nothing: it might do so on a slow machine without any bug.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,9 +13,11 @@ use std::process::Command;
 use std::time::Instant;
 
 use crate::Result;
+use crate::inputs::{Changes, Inputs};
 use crate::models::{self, Code, Verdict};
 use crate::process::{files_of_the_tree, output_of, target_dir};
-use crate::programs::{Tally, processors, side_by_side};
+use crate::programs::{processors, side_by_side};
+use crate::report::Tally;
 
 /// In a patch, each line with this prefix names a model that refutes the bug: first the model's
 /// test target, then the model's name.
@@ -72,14 +75,46 @@ struct Mutant {
 /// The mutants, grouped by the package and test target of the model that must refute them.
 type Refuted = BTreeMap<(String, String), Vec<Mutant>>;
 
-/// Runs the mutants whose path contains `only`.
-pub(crate) fn run(only: &str) -> Result<Tally> {
-    let mut mutants: Vec<_> = mutants(only)?.into_iter().collect();
+/// Checks that every patch of the tree fits the code, and that every mutant names a model.
+pub(crate) fn all_apply() -> Result<Tally> {
+    mutants("")?;
+    let mut tally = Tally::default();
+    for patch in patches()? {
+        if Command::new("git").args(["apply", "--check"]).arg(&patch).status()?.success() {
+            tally += Tally::PASSED;
+        } else {
+            println!("{}: the patch does not fit the code; plant its bug anew", patch.display());
+            tally += Tally::FAILED;
+        }
+    }
+    Ok(tally)
+}
+
+/// Returns the inputs of all crates that have mutants.
+pub(crate) fn inputs() -> Result<Inputs> {
+    let mutants = mutants("")?;
+    let packages: Vec<_> = mutants.keys().map(|(package, _)| package.as_str()).collect();
+    Inputs::new(&packages, &[])
+}
+
+/// Runs the mutants whose path contains `only`. With `changes`, leaves out the mutants of the
+/// crates that those changes cannot affect.
+pub(crate) fn run(only: &str, changes: Option<&Changes>) -> Result<Tally> {
+    let mut chosen = Vec::new();
+    for ((package, target), mutants) in mutants(only)? {
+        if let Some(changes) = changes
+            && changes.first_in(&Inputs::new(&[&package], &[])?).is_none()
+        {
+            println!("mutants of {package} {target} ... left out: their inputs have not changed");
+            continue;
+        }
+        chosen.push(((package, target), mutants));
+    }
     // One copy runs all mutants of a target, so only that copy compiles the target's dependencies.
     // The largest targets come first, so that all copies finish at about the same time.
-    mutants.sort_by_key(|(_, mutants)| Reverse(mutants.len()));
+    chosen.sort_by_key(|(_, mutants)| Reverse(mutants.len()));
     let copies = (0..processors()).map(Copy::new).collect::<Result<Vec<_>>>()?;
-    let tallies = side_by_side(copies, &mutants, |copy, ((package, target), mutants)| {
+    let tallies = side_by_side(copies, &chosen, |copy, ((package, target), mutants)| {
         if let Err(error) = require_healthy(copy, package, target, mutants) {
             println!("{package} {target} ... FAILED without any mutant: {error}");
             return Tally::FAILED;
@@ -89,16 +124,22 @@ pub(crate) fn run(only: &str) -> Result<Tally> {
     Ok(tallies.into_iter().sum())
 }
 
+fn patches() -> Result<Vec<PathBuf>> {
+    let mut files = files_of_the_tree()?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "patch"));
+    Ok(files)
+}
+
 fn mutants(only: &str) -> Result<Refuted> {
-    let files = files_of_the_tree()?.into_iter();
     let is_asked = |path: &PathBuf| {
         let path = path.to_string_lossy();
-        path.contains("/mutants/") && path.ends_with(".patch") && path.contains(only)
+        path.contains("/mutants/") && path.contains(only)
     };
     let mut mutants = Refuted::new();
-    for patch in files.filter(is_asked) {
+    for patch in patches()?.into_iter().filter(is_asked) {
         let text = fs::read_to_string(&patch)?;
-        let package = patch.iter().nth(1).unwrap_or_default().to_string_lossy();
+        // The path ends with `PACKAGE/mutants/NAME.patch`.
+        let package = patch.iter().nth_back(2).unwrap_or_default().to_string_lossy();
         let mut refuted_by =
             text.lines().filter_map(|line| line.strip_prefix(REFUTED_BY)).peekable();
         if refuted_by.peek().is_none() {
@@ -128,7 +169,7 @@ fn require_healthy(copy: &Copy, package: &str, target: &str, mutants: &[Mutant])
     output_of(healthy.env("LOCKSET_SEEDS", "10")).map(drop)
 }
 
-/// Plants one bug, and runs the model. The mutant counts as passed if the model fails or hangs.
+/// Plants one bug, and runs the model. The mutant counts as passed if the model fails.
 fn plant(copy: &Copy, package: &str, target: &str, Mutant { patch, test }: &Mutant) -> Tally {
     let start = Instant::now();
     let verdict = || -> Result<Verdict> {
@@ -140,7 +181,7 @@ fn plant(copy: &Copy, package: &str, target: &str, Mutant { patch, test }: &Muta
     let (word, tally) = match verdict() {
         Ok(Verdict::Holds) => ("SURVIVED".into(), Tally::FAILED),
         Ok(Verdict::Refuted { .. }) => ("refuted".into(), Tally::PASSED),
-        Ok(Verdict::TimedOut) => ("refuted: the model hangs".into(), Tally::PASSED),
+        Ok(Verdict::TimedOut) => ("NOT REFUTED: the model timed out".into(), Tally::FAILED),
         // A bug that could not be planted does not count as refuted.
         Err(error) => (format!("ERROR: {error}"), Tally::FAILED),
     };

@@ -14,7 +14,8 @@ use crate::Result;
 use crate::models::{self, Code, PACKAGES, Verdict};
 use crate::mutants::Copy;
 use crate::process::files_of_the_tree;
-use crate::programs::{Selection, Tally};
+use crate::programs::Selection;
+use crate::report::Tally;
 use crate::source::{Orderings, SourceFile};
 use crate::survivors::Reviews;
 
@@ -24,9 +25,15 @@ struct Row {
     outcome: String,
 }
 
+/// What to do with the book's table of orderings.
+pub(crate) enum Table {
+    Compare,
+    Write,
+}
+
 /// Weakens every ordering in files whose path contains `only`. Then compares the outcome with the
-/// table in the book, or updates the table if `write` is true.
-pub(crate) fn run(only: &str, write: bool) -> Result<Tally> {
+/// table in the book, or updates the table.
+pub(crate) fn run(only: &str, table: Table) -> Result<Tally> {
     let copy = Copy::new(0)?;
     let reviews = Reviews::read("orderings", PACKAGES, only)?;
     let (mut rows, mut missed, mut tally) = (Vec::new(), Vec::new(), Tally::default());
@@ -56,7 +63,10 @@ pub(crate) fn run(only: &str, write: bool) -> Result<Tally> {
         return Err(format!("no file with `{only}` in its path has an ordering").into());
     }
     tally += reviews.judge(&missed);
-    tally += if write { write_page(&rows, &all_weakenings()?)? } else { compare_page(&rows)? };
+    tally += match table {
+        Table::Write => write_page(&rows, &all_weakenings()?)?,
+        Table::Compare => compare_page(&rows)?,
+    };
     Ok(tally)
 }
 
@@ -114,7 +124,8 @@ fn hunt(
         ))
     });
     for name in names {
-        if matches!(models::run(program, &name, 0)?, Verdict::Holds) {
+        // A model that only runs out of time has refuted nothing.
+        if !matches!(models::run(program, &name, 0)?, Verdict::Refuted { .. }) {
             continue;
         }
         // A model that also fails with the healthy code proves nothing. So when a model refutes a
@@ -410,6 +421,7 @@ fn require_rows(all: &[Weakening]) -> Result<Tally> {
     Ok(verdict(is_complete, "does not list the orderings of the code"))
 }
 
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 fn verdict(holds: bool, complaint: &str) -> Tally {
     if !holds {
         println!("{PAGE} {complaint}; to update it: {REMEDY}");

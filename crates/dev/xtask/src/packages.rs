@@ -8,6 +8,7 @@ use crate::Result;
 use crate::process::{is_installed, run};
 
 /// A Debian package, and the program, file or module that is needed from it.
+#[derive(Clone, Copy)]
 pub(crate) struct Requirement(&'static str, Needed);
 
 /// The packages that a full build needs, including the build of every server's client.
@@ -33,12 +34,18 @@ pub(crate) const SERVERS: &[Requirement] = &[
 pub(crate) const FOR_TESTS: &[Requirement] = &[
     Requirement("openssl", Needed::Program("openssl")),
     Requirement("pgbouncer", Needed::Program("pgbouncer")),
-    Requirement("chromium-headless-shell", Needed::Program("chromium-headless-shell")),
     Requirement("python3-filelock", Needed::PythonModule("filelock")),
 ];
 
+/// The browser that shows the book and the pages of the tour and of the comparison.
+pub(crate) const BROWSER: &[Requirement] =
+    &[Requirement("chromium-headless-shell", Needed::Program("chromium-headless-shell"))];
+
 /// What the compatibility checks need besides [`SERVERS`].
-pub(crate) const FOR_PROMISES: &[Requirement] = &[Requirement("jq", Needed::Program("jq"))];
+pub(crate) const FOR_PROMISES: &[Requirement] = &[
+    Requirement("jq", Needed::Program("jq")),
+    Requirement("tzdata", Needed::File("/usr/share/zoneinfo/Europe/Berlin")),
+];
 
 pub(crate) const FOR_INSTRUCTIONS: &[Requirement] =
     &[Requirement("valgrind", Needed::Program("valgrind"))];
@@ -84,6 +91,7 @@ fn missing(requirements: &[Requirement]) -> Vec<&'static str> {
     missing.map(|Requirement(package, _)| *package).collect()
 }
 
+#[derive(Clone, Copy)]
 enum Needed {
     /// A program in `PATH`.
     Program(&'static str),

@@ -2,35 +2,32 @@
 //! their types for macOS. It works in a small Debian of its own, which `platforms.sh` creates.
 
 use std::fs;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
 use crate::Result;
-use crate::process::{self, Ending, files_of_the_tree, is_installed, run_bounded, say, target_dir};
-use crate::programs::{Report, Tally};
+use crate::process::{Ending, files_of_the_tree, is_installed, run_bounded, say, target_dir};
+use crate::report::Tally;
 
-pub(crate) fn run() -> Result<ExitCode> {
+/// Checks both systems with these features. Fails on a machine that cannot do that.
+pub(crate) fn prove(features: &str) -> Result<Tally> {
     if let Some(why) = obstacle() {
         return Err(why.into());
     }
-    let report = Report::default();
-    stages(&report, ALL);
-    Ok(report.finish())
-}
-
-/// Runs the same as a part of `prove`, with these features, if this machine can.
-pub(crate) fn prove(report: &Report, features: &str) {
-    match obstacle() {
-        Some(why) => println!("\nplatforms ... NOT RUN: {why}"),
-        None => stages(report, features),
-    }
+    let cargo = |words, target| cargo(words, target, features);
+    let mut tally = Tally::of_command(&mut debian(&["setup"])?)?;
+    // Windows is tested even if the check for macOS fails.
+    tally += Tally::of_command(&mut cargo(&["check", "--bins"], MACOS)?).unwrap_or(Tally::FAILED);
+    tally += Tally::of_command(&mut cargo(&["test", "--no-run"], WINDOWS)?)?;
+    tally += test(cargo(&["test", "--no-fail-fast"], WINDOWS)?)?.unless_empty()?;
+    Ok(tally)
 }
 
 const WINDOWS: &str = "x86_64-pc-windows-gnu";
 const MACOS: &str = "aarch64-apple-darwin";
 
 /// The crates whose tests run under Wine. They depend on all other published crates.
-const TESTED: &[&str] = &[
+pub(crate) const TESTED: &[&str] = &[
     "lockset-sync",
     "lockset-mutex",
     "lockset-semaphore",
@@ -66,22 +63,6 @@ fn obstacle() -> Option<&'static str> {
         Some("to check Windows and macOS, run this as root, with permission to use `unshare`")
     } else {
         None
-    }
-}
-
-fn stages(report: &Report, features: &str) {
-    let cargo = |words, target| cargo(words, target, features);
-    let stage = |name, command: &dyn Fn() -> Result<Command>| {
-        report.stage(name, || process::run(&mut command()?).map(|()| Tally::PASSED)).failed == 0
-    };
-    if !stage("platforms: a small Debian", &|| debian(&["setup"])) {
-        return;
-    }
-    stage("platforms: all crates type-check for macOS", &|| cargo(&["check", "--bins"], MACOS));
-    if stage("platforms: all crates build for Windows", &|| cargo(&["test", "--no-run"], WINDOWS)) {
-        report.stage("platforms: tests under Wine", || {
-            test(cargo(&["test", "--no-fail-fast"], WINDOWS)?)
-        });
     }
 }
 

@@ -8,7 +8,9 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-use crate::programs::Tally;
+use serde_json::Value;
+
+use crate::report::Tally;
 use crate::{Result, root};
 
 /// [`run_bounded`] checks at this interval whether its process has ended. The interval is about as
@@ -20,6 +22,14 @@ const INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) fn cargo(args: &[&str]) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(args);
+    // `cargo run` describes this package in variables, and some build scripts watch those. With
+    // them, Cargo would rebuild what a plain `cargo test` has built, and the other way round.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
     command
 }
 
@@ -46,17 +56,6 @@ pub(crate) fn output_of(command: &mut Command) -> Result<String> {
         return Err(format!("`{}` failed: {}", as_typed(command), output.status).into());
     }
     Ok(String::from_utf8(output.stdout)?)
-}
-
-pub(crate) fn ensure_tool(name: &str) -> Result<()> {
-    if is_installed(name) {
-        return Ok(());
-    }
-    println!("{name} is missing; installing it takes some minutes");
-    let mut install = cargo(&["install", name, "--locked"]);
-    // Full optimization would add minutes to the build, and save only seconds when the tool runs.
-    install.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1");
-    run(install.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"))
 }
 
 /// Runs `cargo test`, prints its output except the lines of passed tests, and adds up its results.
@@ -102,6 +101,10 @@ pub(crate) fn run_bounded(command: &mut Command, limit: Duration, log: &Path) ->
                 child.wait()?;
                 return Ok(Ending::TimedOut);
             }
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "std cannot wait for a child with a timeout"
+            )]
             None => thread::sleep(INTERVAL),
         }
     }
@@ -121,6 +124,13 @@ pub(crate) fn files_of_the_tree() -> Result<Vec<PathBuf>> {
     Ok(files.filter(|file| file.is_file()).collect())
 }
 
+/// Returns what `cargo metadata` says about each member of the workspace.
+pub(crate) fn members() -> Result<Vec<Value>> {
+    let metadata = output_of(&mut cargo(&["metadata", "--no-deps", "--format-version", "1"]))?;
+    let mut metadata: Value = serde_json::from_str(&metadata)?;
+    Ok(serde_json::from_value(metadata["packages"].take())?)
+}
+
 /// Returns the directory for build results, as an absolute path.
 pub(crate) fn target_dir() -> Result<PathBuf> {
     let dir = env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
@@ -129,9 +139,8 @@ pub(crate) fn target_dir() -> Result<PathBuf> {
 }
 
 fn as_typed(command: &Command) -> String {
-    let settings = command.get_envs().map(|(name, value)| {
-        let value = value.unwrap_or_default().to_string_lossy();
-        format!("{}='{value}'", name.to_string_lossy())
+    let settings = command.get_envs().filter_map(|(name, value)| {
+        Some(format!("{}='{}'", name.to_string_lossy(), value?.to_string_lossy()))
     });
     let program = Path::new(command.get_program()).file_name().unwrap_or_default();
     let words = std::iter::once(program).chain(command.get_args()).map(quoted);

@@ -1,18 +1,17 @@
-//! Builds test programs with `cargo test --no-run`, runs them, and adds up their results.
+//! Builds test programs with `cargo test --no-run`, and runs them.
 
-use std::iter::Sum;
 use std::num::NonZero;
-use std::ops::AddAssign;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
-use std::{env, fmt, fs, thread};
+use std::{env, fs, thread};
 
 use serde_json::Value;
 
-use crate::Result;
 use crate::process::{Ending, output_of, run_bounded, say, target_dir};
+use crate::report::Tally;
+use crate::{Result, stalls};
 
 /// Which tests of a program run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +71,19 @@ pub(crate) struct Program {
 }
 
 impl Program {
+    /// Returns the program of this test target.
+    pub(crate) fn named<'a>(programs: &'a [Self], target: &str) -> Result<&'a Self> {
+        let program = programs.iter().find(|program| program.target == target);
+        Ok(program.ok_or_else(|| format!("cargo built no program `{target}`"))?)
+    }
+
+    /// Returns a command that starts the program as `cargo test` would.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.executable);
+        command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
+        command
+    }
+
     pub(crate) fn tests(&self, selection: Selection) -> Result<Vec<String>> {
         let names = |more: &[&str]| -> Result<Vec<String>> {
             let mut list = Command::new(&self.executable);
@@ -104,9 +116,10 @@ impl Program {
         self.run_with(selection.args(), threads, scratch, limit)
     }
 
-    /// Runs the tests whose name contains `part`.
+    /// Runs the tests whose name contains `part`. Fails if there is none.
     pub(crate) fn run_named(&self, part: &str, limit: Duration) -> Result<Tally> {
-        self.run_with(&[part, "--include-ignored"], processors(), &env::temp_dir(), limit)
+        self.run_with(&[part, "--include-ignored"], processors(), &env::temp_dir(), limit)?
+            .unless_empty()
     }
 
     /// Runs the program. If there was no test to run, prints nothing. Otherwise prints one line
@@ -118,15 +131,15 @@ impl Program {
         scratch: &Path,
         limit: Duration,
     ) -> Result<Tally> {
-        let Self { package, folder, target, executable } = self;
+        let Self { package, target, .. } = self;
         let logs = target_dir()?.join("test-logs");
         fs::create_dir_all(&logs)?;
         let log = logs.join(format!("{package}-{target}"));
-        let mut run = Command::new(executable);
+        let mut run = self.command();
         run.args(args).env("RUST_TEST_THREADS", threads.to_string()).env("TMPDIR", scratch);
-        run.current_dir(folder).env("CARGO_MANIFEST_DIR", folder);
         let start = Instant::now();
-        let ending = run_bounded(&mut run, limit, &log)?;
+        let (ending, stall) = stalls::watch(|| run_bounded(&mut run, limit, &log));
+        let ending = ending?;
         let seconds = start.elapsed().as_secs_f64();
         let output = String::from_utf8_lossy(&fs::read(&log)?).into_owned();
         let mut tally: Tally = output.lines().filter_map(Tally::from_line).sum();
@@ -147,6 +160,7 @@ impl Program {
             // The lines before `failures:` only name the tests. An aborted process prints no
             // `failures:`, so all its output is shown.
             println!("{}", output.find("\nfailures:\n").map_or(&*output, |start| &output[start..]));
+            println!("{}", stalls::describe(stall));
         }
         Ok(tally)
     }
@@ -182,92 +196,11 @@ pub(crate) fn side_by_side<W: Send, T: Sync, R: Send>(
     results.into_inner().expect("no worker panics while it holds the lock")
 }
 
-/// The result of each stage of a run, and a summary for people and CI. Stages may run in parallel.
-#[derive(Default)]
-pub(crate) struct Report(Mutex<Vec<Stage>>);
-
-struct Stage {
-    name: String,
-    tally: Tally,
-    took: Duration,
-}
-
-impl Report {
-    /// Runs a stage. An error counts as one failure, so that the other stages still run.
-    pub(crate) fn stage(&self, name: &str, work: impl FnOnce() -> Result<Tally>) -> Tally {
-        let start = Instant::now();
-        let tally = work().unwrap_or_else(|error| {
-            eprintln!("xtask: {name}: {error}");
-            Tally::FAILED
-        });
-        let stage = Stage { name: name.to_owned(), tally, took: start.elapsed() };
-        self.0.lock().expect("no stage panics while it holds the lock").push(stage);
-        tally
-    }
-
-    /// Prints a line for each stage, and at the end the line that CI reads: `N passed, N failed`.
-    pub(crate) fn finish(self) -> ExitCode {
-        println!();
-        let stages = self.0.into_inner().expect("no stage panics while it holds the lock");
-        for Stage { name, tally, took } in &stages {
-            let word = if tally.failed == 0 { "ok" } else { "FAILED" };
-            println!("{name} ... {word} ({tally}; {} s)", took.as_secs());
-        }
-        let total: Tally = stages.iter().map(|stage| stage.tally).sum();
-        println!("{total}");
-        if total.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-    }
-}
-
-/// How many tests passed and failed, for tests of every kind.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
-    pub(crate) passed: u32,
-    pub(crate) failed: u32,
-}
-
-impl Tally {
-    pub(crate) const PASSED: Self = Self { passed: 1, failed: 0 };
-    pub(crate) const FAILED: Self = Self { passed: 0, failed: 1 };
-
-    /// Reads a line like `test result: ok. 3 passed; 0 failed; 0 ignored; ...`.
-    pub(crate) fn from_line(line: &str) -> Option<Self> {
-        let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
-        let count = |name: &str| {
-            let part = counts.split(';').find(|part| part.ends_with(name))?;
-            part.trim().strip_suffix(name)?.trim().parse().ok()
-        };
-        Some(Self { passed: count("passed")?, failed: count("failed")? })
-    }
-}
-
-impl AddAssign for Tally {
-    fn add_assign(&mut self, more: Self) {
-        self.passed += more.passed;
-        self.failed += more.failed;
-    }
-}
-
-impl Sum for Tally {
-    fn sum<I: Iterator<Item = Self>>(tallies: I) -> Self {
-        tallies.fold(Self::default(), |mut total, tally| {
-            total += tally;
-            total
-        })
-    }
-}
-
-impl fmt::Display for Tally {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed", self.passed, self.failed)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Barrier;
 
-    use super::{Tally, side_by_side};
+    use super::side_by_side;
 
     #[test]
     fn two_workers_process_each_item_once_and_in_parallel() {
@@ -279,12 +212,5 @@ mod tests {
         });
         done.sort_unstable();
         assert_eq!(done, [1, 2, 3, 4]);
-    }
-
-    #[test]
-    fn a_tally_is_read_from_the_output_of_a_test_program() {
-        let line = "test result: FAILED. 12 passed; 3 failed; 0 ignored; 0 measured; 0 filtered";
-        assert_eq!(Tally::from_line(line), Some(Tally { passed: 12, failed: 3 }));
-        assert_eq!(Tally::from_line("test result of mine ... ok"), None);
     }
 }

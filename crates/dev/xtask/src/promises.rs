@@ -1,22 +1,23 @@
 //! Checks what users rely on: programs, scripts and data of earlier releases still work, every
 //! public item is kept, and a program can be built with the packages.
 //!
-//! `compat/README.md` says what is checked, and what to do at a release.
+//! `crates/dev/compat/README.md` says what is checked, and what to do at a release.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::Result;
-use crate::packages::{FOR_PROMISES, ensure};
-use crate::process::{cargo, ensure_tool, output_of, run as run_command, target_dir};
-use crate::programs::{Tally, processors, side_by_side};
+use crate::process::{cargo, output_of, run as run_command, target_dir};
+use crate::programs::Program;
+use crate::report::Tally;
+use crate::tools::ensure_tool;
+use crate::{Result, test};
 
-/// Every later revision must keep the public API of this commit.
-const BASELINE: &str = "627fd0293fd6ef30c67ee3822503faf7ddcf79c2";
+/// The commit of the latest release, 0.1.1. It has every public item of the releases before it.
+const RELEASE: &str = "0602151066469e134c6460a395c220fda4549a2f";
 
-const LIBRARIES: &[&str] = &[
+/// The packages that users get: the libraries, and the command.
+pub(crate) const PUBLISHED: &[&str] = &[
     "lockset",
     "lockset-api",
     "lockset-checked",
@@ -28,17 +29,23 @@ const LIBRARIES: &[&str] = &[
     "lockset-semaphore",
     "lockset-sync",
     "lockset-trace",
+    "lockset-cli",
 ];
 
-/// The features of [`BASELINE`] whose public items are compared. `zookeeper-tls` is left out,
+/// The published packages without the last one, the command.
+pub(crate) const LIBRARIES: &[&str] = PUBLISHED.split_at(PUBLISHED.len() - 1).0;
+
+/// The features of [`RELEASE`] whose public items are compared. `zookeeper-tls` is left out,
 /// because it would build another cryptography library. It adds only one public method, which
-/// `compat/api` calls.
-const FEATURES: &str =
-    "asymmetric,etcd-tls,metrics,mysql-tls,postgres-tls,redis-tls,redlock,tracing,zookeeper";
+/// `compat` calls.
+const FEATURES: &str = "asymmetric,etcd-tls,metrics,mysql-tls,postgres-tls,\
+    redis-connection-manager,redis-tls,redlock,serde,sqlx-mysql,sqlx-postgres,tracing,zookeeper";
 
 /// A program that depends on Lockset's packages, as a user's program does. Its manifest expects the
 /// packages' directories next to the program's directory.
-const USER: &str = "compat/user";
+pub(crate) const USER: &str = "crates/dev/compat/user";
+
+const COMPAT: &str = "crates/dev/compat";
 
 /// Crates that only Lockset's own tests need. Users must not have to build them.
 const CHECKERS: &[&str] = &["loom", "shuttle"];
@@ -46,55 +53,79 @@ const CHECKERS: &[&str] = &["loom", "shuttle"];
 /// Runs the programs and scripts of earlier releases, and checks that this version can use the data
 /// that those releases stored.
 pub(crate) fn run() -> Result<Tally> {
-    ensure(FOR_PROMISES)?;
-    // Share the workspace's target directory and `Cargo.lock` to build most dependencies once.
-    let target = target_dir()?;
-    fs::copy("Cargo.lock", "compat/Cargo.lock")?;
-    let mut build = cargo(&["build", "--manifest-path", "compat/Cargo.toml"]);
-    run_command(build.env("CARGO_TARGET_DIR", &target))?;
-    // The build of the tests includes the command, and is usually there already.
-    crate::test::build(crate::test::FEATURES)?;
-
-    let built = |name| target.join("debug").join(name);
-    let mut checks: Vec<(PathBuf, Vec<OsString>)> =
-        vec![(built("api"), Vec::new()), ("compat/cli.sh".into(), vec![built("lockset").into()])];
-    for release in fs::read_dir("compat/data")? {
-        checks.push((built("stored"), vec!["check".into(), release?.path().into()]));
+    let (programs, command) = build()?;
+    let mut tally = check(&mut Program::named(&programs, "api")?.command())?;
+    for script in ["cli.sh", "cli-locks.sh"] {
+        tally += check(Command::new(Path::new(COMPAT).join(script)).arg(&command))?;
     }
-    let tallies = side_by_side(vec![(); processors()], &checks, |(), (program, args)| {
-        let output = Command::new(program).args(args).env("RUST_BACKTRACE", "0").output();
-        let (is_kept, text) = output.map_or_else(
-            |error| (false, format!("{}: {error}\n", program.display())),
-            |output| (output.status.success(), text(&output.stdout) + &text(&output.stderr)),
-        );
-        // Printed in one piece, since other checks print at the same time.
-        print!("{text}");
-        let count = |word| text.lines().filter(|line| line.starts_with(word)).count() as u32;
-        let tally = Tally { passed: count("ok "), failed: count("FAILED ") };
-        if is_kept || tally.failed > 0 { tally } else { Tally::FAILED }
-    });
-    Ok(tallies.into_iter().sum())
+    for release in fs::read_dir(fs::canonicalize(COMPAT)?.join("data"))? {
+        let mut stored = Program::named(&programs, "stored")?.command();
+        tally += check(stored.arg("check").arg(release?.path()))?;
+    }
+    Ok(tally)
 }
 
-/// Compares the public API of the libraries with their API at [`BASELINE`].
+/// Lets the command of [`RELEASE`] and today's command use the same locks.
+pub(crate) fn upgrade() -> Result<Tally> {
+    let target = target_dir()?;
+    let home = target.join("releases").join(RELEASE);
+    let old = home.join("lockset");
+    if !old.exists() {
+        let source = home.join("source");
+        unpack_release(&source)?;
+        // Both trees share their compiled dependencies.
+        let mut build = cargo(&["build", "--quiet", "--locked", "--package", "lockset-cli"]);
+        run_command(build.current_dir(source).env("CARGO_TARGET_DIR", &target))?;
+        fs::rename(target.join("debug/lockset"), &old)?;
+    }
+    let (programs, new) = build()?;
+    check(Program::named(&programs, "old-and-new")?.command().arg(old).arg(new))
+}
+
+/// Builds the programs of `compat` and the command. Returns those programs and the command's path.
+fn build() -> Result<(Vec<Program>, PathBuf)> {
+    // Cargo builds the command for its tests `all`. Usually, `cargo xtask test` has built them.
+    let targets = ["api", "stored", "old-and-new", "all"].map(|target| ["--test", target]);
+    Ok((test::build(targets.as_flattened())?, target_dir()?.join("debug/lockset")))
+}
+
+/// Runs a program that prints a line `ok ...` or `FAILED ...` for each of its checks.
+fn check(program: &mut Command) -> Result<Tally> {
+    let output = program.env("RUST_BACKTRACE", "0").output()?;
+    let text = text(&output.stdout) + &text(&output.stderr);
+    print!("{text}");
+    let count = |word| text.lines().filter(|line| line.starts_with(word)).count() as u32;
+    let tally = Tally { passed: count("ok "), failed: count("FAILED ") };
+    if output.status.success() || tally.failed > 0 {
+        tally.unless_empty()
+    } else {
+        Ok(Tally::FAILED)
+    }
+}
+
+/// Writes the files of [`RELEASE`] into `folder`. Fails in a clone that lacks that commit.
+fn unpack_release(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        fs::remove_dir_all(folder)?;
+    }
+    fs::create_dir_all(folder)?;
+    let archive = folder.with_extension("tar");
+    let mut git = Command::new("git");
+    git.args(["archive", "--output"]).arg(&archive).arg(RELEASE).stderr(Stdio::null());
+    if !git.status()?.success() {
+        return Err(format!(
+            "this clone lacks the latest release, commit {RELEASE}; run `git fetch --unshallow`"
+        )
+        .into());
+    }
+    output_of(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(folder)).map(drop)
+}
+
+/// Compares the public API of the libraries with their API at [`RELEASE`].
 pub(crate) fn semver() -> Result<Tally> {
     let home = target_dir()?.join("semver");
     let source = home.join("source");
-    if source.exists() {
-        fs::remove_dir_all(&source)?;
-    }
-    fs::create_dir_all(&source)?;
-    let archive = home.join("source.tar");
-    let mut git = Command::new("git");
-    git.args(["archive", "--output"]).arg(&archive).arg(BASELINE).stderr(Stdio::null());
-    if !git.status()?.success() {
-        // A shallow clone has no history to compare with, which is neither a pass nor a failure.
-        println!(
-            "NOT COMPARED: {BASELINE} is not in this clone; `git fetch --unshallow` brings it"
-        );
-        return Ok(Tally::default());
-    }
-    run_command(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&source))?;
+    unpack_release(&source)?;
     ensure_tool("cargo-semver-checks")?;
     // With the same `Cargo.lock`, the baseline and this tree share their compiled dependencies.
     fs::copy("Cargo.lock", source.join("Cargo.lock"))?;
@@ -111,8 +142,8 @@ pub(crate) fn semver() -> Result<Tally> {
     Ok(tally)
 }
 
-/// Packages the workspace, and builds and runs a program that depends on the packages as users get
-/// them: unpacked, and outside the workspace.
+/// Packages the published crates, and builds and runs a program that depends on the packages as
+/// users get them: unpacked, and outside the workspace.
 pub(crate) fn packages() -> Result<Tally> {
     let target = target_dir()?;
     let packages = target.join("package");
@@ -121,13 +152,8 @@ pub(crate) fn packages() -> Result<Tally> {
     }
     // Cargo would verify each package by building it, which takes many minutes. The program below
     // builds only the packages that it needs, and each of them once.
-    run_command(&mut cargo(&[
-        "package",
-        "--workspace",
-        "--allow-dirty",
-        "--no-verify",
-        "--quiet",
-    ]))?;
+    let mut package = cargo(&["package", "--allow-dirty", "--no-verify", "--quiet"]);
+    run_command(package.args(PUBLISHED.iter().flat_map(|package| ["--package", package])))?;
 
     let home = target.join("user");
     if home.exists() {

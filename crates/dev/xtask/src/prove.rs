@@ -1,21 +1,32 @@
-//! `cargo xtask prove` runs the checks that are too slow to run after each change. CI runs all of
-//! these checks, except those that need `--deep`.
+//! `cargo xtask prove` runs the checks that are too slow to run after each change.
 
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 
+use crate::inputs::{Changes, Inputs};
 use crate::models::{self, Code, PACKAGES};
-use crate::packages::{self, ensure};
+use crate::orderings::Table;
+use crate::packages::{self, Requirement, ensure};
 use crate::process::{cargo, count_tests};
-use crate::programs::{Report, Selection, Tally};
-use crate::{Result, bench, mutants, orderings, platforms, promises, survivors, test, tsan};
+use crate::programs::Selection;
+use crate::promises::{LIBRARIES, PUBLISHED};
+use crate::report::{Report, Tally};
+use crate::{
+    Result, bench, features, mutants, orderings, platforms, promises, survivors, test, tools, tsan,
+};
 
 #[derive(Args)]
 pub(crate) struct Prove {
     /// Runs only this part; may be given several times.
     #[arg(long, value_enum, value_name = "PART")]
     only: Vec<Part>,
+    /// Runs only the parts whose inputs have changed since this commit, and lists the others.
+    #[arg(long, value_name = "REV")]
+    since: Option<String>,
+    /// Lists the parts that would run, and runs none.
+    #[arg(long)]
+    list: bool,
     /// Also runs the parts marked (deep), which take hours.
     #[arg(long)]
     deep: bool,
@@ -28,32 +39,61 @@ pub(crate) struct Prove {
 }
 
 pub(crate) fn run(args: &Prove) -> Result<ExitCode> {
-    ensure(packages::FOR_BUILDS)?;
-    ensure(packages::SERVERS)?;
-    ensure(packages::FOR_TESTS)?;
-    let is_asked = |part: &Part| {
-        if args.only.is_empty() {
-            args.deep || !DEEP.contains(part)
-        } else {
-            args.only.contains(part)
+    let changes = args.since.as_deref().map(Changes::since).transpose()?;
+    let mut parts = Vec::new();
+    let mut left_out = Vec::new();
+    for part in args.asked() {
+        let name = part.name();
+        match &changes {
+            None => println!("{name} ... chosen"),
+            Some(changes) => {
+                let Some(file) = changes.first_in(&part.inputs()?) else {
+                    left_out.push(name);
+                    continue;
+                };
+                println!("{name} ... chosen: {file:?} has changed");
+            }
         }
-    };
+        parts.push(part);
+    }
+    let left_out = (!left_out.is_empty()).then(|| {
+        format!("Left out, because their inputs have not changed: {}", left_out.join(", "))
+    });
+    if let Some(left_out) = &left_out {
+        println!("{left_out}");
+    }
+    if args.list || parts.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+
     let report = Report::default();
-    for part in Part::value_variants().iter().filter(|part| is_asked(part)) {
-        let name =
-            part.to_possible_value().map_or_else(String::new, |value| value.get_name().into());
-        match part {
-            Part::Platforms if args.deep => platforms::prove(&report, platforms::ALL),
-            Part::Platforms => platforms::prove(&report, platforms::CHEAP),
-            _ => _ = report.stage(&name, || part.run(args)),
-        }
+    for part in parts {
+        report.stage(&part.name(), || {
+            ensure(&part.requirements().concat())?;
+            part.run(args, changes.as_ref())
+        });
+    }
+    if let Some(left_out) = &left_out {
+        println!("\n{left_out}");
     }
     Ok(report.finish())
 }
 
+impl Prove {
+    fn asked(&self) -> impl Iterator<Item = Part> {
+        Part::value_variants().iter().copied().filter(|part| {
+            if self.only.is_empty() {
+                self.deep || !DEEP.contains(part)
+            } else {
+                self.only.contains(part)
+            }
+        })
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// The tests that `cargo xtask test` leaves out, mostly because they take long.
+    /// The tests that `cargo xtask test` leaves out, because they take long or need a browser.
     Slow,
     /// Mutexes, semaphores and file locks, as built for systems without a futex.
     Portable,
@@ -74,10 +114,18 @@ enum Part {
     Mutants,
     /// Compatibility with earlier releases: programs, the command line, stored data.
     Promises,
-    /// Every public item, compared with the oldest supported release.
+    /// The command of the latest release beside today's, on every kind of lock.
+    Upgrade,
+    /// Every public item, compared with the latest release.
     Semver,
     /// The packages, and a user's program that depends on them.
     Packages,
+    /// Each feature, built alone.
+    Features,
+    /// The licences and sources of all dependencies, and banned crates: `deny.toml`.
+    Dependencies,
+    /// The workflows in `.github/`, checked by actionlint.
+    Workflows,
     /// The number of instructions of uncontended locks: the same as in the book, and higher with
     /// planted regressions.
     Instructions,
@@ -109,7 +157,54 @@ const DEEP: &[Part] = &[
 ];
 
 impl Part {
-    fn run(self, args: &Prove) -> Result<Tally> {
+    fn name(self) -> String {
+        self.to_possible_value().map_or_else(String::new, |value| value.get_name().into())
+    }
+
+    /// Returns the packages that the part builds, and the other files that it reads.
+    fn inputs(self) -> Result<Inputs> {
+        let published_and = |more: &[&'static str]| [PUBLISHED, more].concat();
+        match self {
+            Self::Slow => Inputs::new(
+                &published_and(&["testbed", "compat"]),
+                &["docs/comparison", "docs/src/your-own-client.md"],
+            ),
+            Self::Portable => Inputs::new(&portable_packages(), &[]),
+            Self::Models | Self::DeeperModels => Inputs::new(PACKAGES, &[]),
+            Self::Shuttle => Inputs::new(&shuttle_packages(), &[]),
+            Self::Tsan => Inputs::new(tsan::PACKAGES, &[]),
+            Self::Protocols | Self::DeeperProtocols => Inputs::new(&["protocols"], &[]),
+            Self::Seeds | Self::DeeperSeeds => Inputs::new(&["simulation"], &[]),
+            Self::Learn => Inputs::new(&["learn"], &["docs/src/learn"]),
+            Self::Mutants => mutants::inputs(),
+            Self::Promises | Self::Upgrade => Inputs::new(&["compat", "lockset-cli"], &[]),
+            Self::Semver => Inputs::new(LIBRARIES, &[]),
+            Self::Packages => Inputs::new(PUBLISHED, &[promises::USER]),
+            Self::Features => Inputs::new(&published_and(&[bench::PACKAGE]), &[]),
+            Self::Dependencies => Inputs::new(&[], &["deny.toml", "*Cargo.toml"]),
+            Self::Workflows => Inputs::new(&[], &[".github"]),
+            Self::Instructions => bench::inputs_of_instructions(),
+            Self::Platforms => Inputs::new(platforms::TESTED, &["docs/src/options.md"]),
+            Self::Book => Inputs::new(&["book"], &["docs", "*.md"]),
+            Self::Orderings => Inputs::new(PACKAGES, &["docs/src/orderings.md"]),
+            Self::Survivors => Inputs::new(survivors::PACKAGES, &[]),
+        }
+    }
+
+    /// Returns the Debian packages that the part needs.
+    fn requirements(self) -> &'static [&'static [Requirement]] {
+        use packages::{BROWSER, FOR_BUILDS, FOR_PROMISES, FOR_TESTS, SERVERS};
+        match self {
+            Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER],
+            Self::Portable => &[FOR_TESTS],
+            Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
+            Self::Semver | Self::Features => &[FOR_BUILDS],
+            Self::Book => &[BROWSER],
+            _ => &[],
+        }
+    }
+
+    fn run(self, args: &Prove, changes: Option<&Changes>) -> Result<Tally> {
         match self {
             Self::Slow => test::run_slow(),
             Self::Portable => portable(),
@@ -119,19 +214,23 @@ impl Part {
             Self::Protocols => count(&["--package", "protocols"], &[]),
             Self::Seeds => count(SIMULATION, &[]),
             Self::Learn => count(&["--package", "learn", "--", "--include-ignored"], &[]),
-            Self::Mutants => mutants::run(&args.file),
+            Self::Mutants => mutants::run(&args.file, changes),
             Self::Promises => promises::run(),
+            Self::Upgrade => promises::upgrade(),
             Self::Semver => promises::semver(),
             Self::Packages => promises::packages(),
+            Self::Features => features::each_alone(&[PUBLISHED, &[bench::PACKAGE]].concat()),
+            Self::Dependencies => tools::dependencies(),
+            Self::Workflows => tools::workflows(),
             Self::Instructions => bench::prove_instructions(),
-            Self::Platforms => unreachable!("it has stages of its own"),
+            Self::Platforms if args.deep => platforms::prove(platforms::ALL),
+            Self::Platforms => platforms::prove(platforms::CHEAP),
             Self::Book => count(&["--package", "book", "--test", "built"], &[]),
-            Self::Orderings => orderings::run(&args.file, args.write),
+            Self::Orderings if args.write => orderings::run(&args.file, Table::Write),
+            Self::Orderings => orderings::run(&args.file, Table::Compare),
             Self::Survivors => survivors::run(&args.file),
             Self::DeeperModels => models::run_all(Selection::All, 2),
-            Self::DeeperProtocols => {
-                count(&["--package", "protocols"], &[("LOCKSET_DEEPER", "1")])
-            }
+            Self::DeeperProtocols => count(&["--package", "protocols"], &[("LOCKSET_DEEPER", "1")]),
             Self::DeeperSeeds => count(SIMULATION, &[("LOCKSET_SEEDS", "5000")]),
         }
     }
@@ -146,18 +245,64 @@ fn count(args: &[&str], settings: &[(&str, &str)]) -> Result<Tally> {
     count_tests(cargo.args(args).envs(settings.iter().copied()))
 }
 
-fn packages_of_models() -> Vec<&'static str> {
-    PACKAGES.iter().flat_map(|package| ["--package", package]).collect()
+fn portable_packages() -> Vec<&'static str> {
+    [PACKAGES, &["lockset-sync"]].concat()
 }
 
 fn portable() -> Result<Tally> {
-    let args = [&["--package", "lockset-sync"], packages_of_models().as_slice()].concat();
+    let packages = portable_packages().into_iter();
+    let args: Vec<_> = packages.flat_map(|package| ["--package", package]).collect();
     count(&args, &[("RUSTFLAGS", "--cfg lockset_portable")])
+}
+
+pub(crate) fn shuttle_packages() -> Vec<&'static str> {
+    [PACKAGES, &["explorer"]].concat()
 }
 
 /// Runs all models of a crate in one process. Under shuttle, unlike loom, a deadlock is only a
 /// panic, which does not end the process.
 fn shuttle() -> Result<Tally> {
-    let programs = models::build(&[PACKAGES, &["explorer"]].concat(), "shuttle", Code::Optimized)?;
-    test::run_programs(&programs, Selection::All)
+    let programs = models::build(&shuttle_packages(), "shuttle", Code::Optimized)?;
+    test::run_computing(&programs, Selection::All)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Changes, DEEP, Part, ValueEnum};
+
+    #[test]
+    fn a_change_selects_the_parts_that_it_can_affect() {
+        let parts = Part::value_variants().iter().filter(|part| !DEEP.contains(part));
+        let parts: Vec<_> = parts.map(|part| (part.name(), part.inputs().unwrap())).collect();
+        let chosen = |file| {
+            let changes = Changes::of(file);
+            let chosen = parts.iter().filter(|(_, inputs)| changes.first_in(inputs).is_some());
+            chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>()
+        };
+        let expected = [
+            (
+                "crates/lockset-mutex/src/mutex.rs",
+                "slow portable models shuttle tsan learn mutants promises upgrade semver packages \
+                 features instructions platforms",
+            ),
+            (
+                "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
+                "slow promises upgrade semver packages features platforms",
+            ),
+            (
+                "crates/lockset-remote/src/servers/redlock.rs",
+                "slow seeds mutants promises upgrade semver packages features platforms",
+            ),
+            ("docs/src/learn/01-a-counter-that-forgets.md", "learn book"),
+            ("crates/dev/protocols/src/lib.rs", "protocols"),
+            ("crates/dev/protocols/Cargo.toml", "protocols dependencies"),
+            (".github/workflows/gate.yml", "workflows"),
+            ("README.md", "book"),
+            (".gitignore", ""),
+        ];
+        for (file, names) in expected {
+            assert_eq!(chosen(file).join(" "), names, "{file}");
+        }
+        assert_eq!(chosen("Cargo.lock").len(), parts.len());
+    }
 }

@@ -13,11 +13,12 @@ use crate::Result;
 use crate::models::QUIET;
 use crate::mutants::Copy;
 use crate::orderings::algorithms_of;
-use crate::process::{ensure_tool, say};
-use crate::programs::Tally;
+use crate::process::say;
+use crate::report::Tally;
+use crate::tools::ensure_tool;
 
 /// The crates whose code is mutated.
-const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
+pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
 
 /// The exit codes of `cargo mutants` if some mutants (changes) survive the tests or make them hang.
 const FOUND_SOME: &[i32] = &[2, 3];
@@ -104,12 +105,19 @@ fn mutate(
             return Err(format!("cargo-mutants could not try {file}: {status}").into());
         }
         let read = |list: &str| fs::read_to_string(out.join("mutants.out").join(list));
-        let (caught, hung) = (read("caught.txt")?, read("timeout.txt")?);
-        killed += u32::try_from(caught.lines().count() + hung.lines().count())?;
-        // The next round skips the caught mutants. Mutants that hung count as caught, too.
-        fs::write(out.join("mutants.out/caught.txt"), caught + &hung)?;
+        let mut caught = read("caught.txt")?;
+        let mut unnoticed = read("missed.txt")?;
+        // On real threads, a lost wake-up shows only as a hang. A checker reports it instead, so a
+        // model that runs out of time has noticed nothing.
+        match round.checker {
+            None => caught += &read("timeout.txt")?,
+            Some(_) => unnoticed += &read("timeout.txt")?,
+        }
+        killed += u32::try_from(caught.lines().count())?;
+        // The next round skips the caught mutants.
+        fs::write(out.join("mutants.out/caught.txt"), caught)?;
         let accepted = missed.into_iter().filter(is_accepted).collect::<Vec<_>>();
-        missed = read("missed.txt")?.lines().map(without_place).chain(accepted).collect();
+        missed = unnoticed.lines().map(without_place).chain(accepted).collect();
     }
     survivors.extend(missed.into_iter().map(|what| (file.to_owned(), what)));
     Ok(killed)

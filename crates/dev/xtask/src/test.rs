@@ -1,20 +1,22 @@
 //! `cargo xtask test` tests every lock with real files and servers. It takes a few minutes.
 //!
-//! Most tests spend their time waiting, for a lease to expire or for a killed server to return. So
-//! several test programs run on each processor, and the compiler and the models use the processor
-//! time that is left. Tests that take more than about ten seconds run in [`prove`](crate::prove).
+//! A lease expires if its holder gets no processor in time. So a run has two phases. The first has
+//! all that computes: the builds, the models, the doc tests and the tests of the local locks. The
+//! second has the tests that hold leases in real time. They mostly wait, so several run on each
+//! processor. Tests that take more than about ten seconds run in [`prove`](crate::prove).
 
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, ExitCode};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use crate::packages::{self, ensure};
+use crate::packages::{self, FOR_TESTS, SERVERS, ensure};
 use crate::process::{cargo, count_tests};
-use crate::programs::{self, Program, Report, Selection, Tally, processors, side_by_side};
+use crate::programs::{self, Program, Selection, processors, side_by_side};
+use crate::report::{Report, Tally};
 use crate::{Result, models};
 
-/// How many programs run at once on each processor.
+/// How many programs that mostly wait run at once on each processor.
 const PROGRAMS: usize = 2;
 /// How many tests each program runs at once.
 const THREADS: usize = 4;
@@ -36,69 +38,82 @@ const LEFT_OUT: &[&str] = &[
     "tour",
 ];
 
+/// The packages whose tests hold leases in real time.
+const REAL_TIME: &[&str] = &["lockset", "lockset-cli", "lockset-conformance", "lockset-remote", "testbed"];
+
 pub(crate) fn run() -> Result<ExitCode> {
     ensure(packages::FOR_BUILDS)?;
     let report = Report::default();
-    thread::scope(|scope| {
+    let programs = thread::scope(|scope| {
         // The models are built separately. Their build uses the processors that are idle while the
         // tests are being built.
         scope.spawn(|| {
             report.stage("models of two threads", || models::run_all(Selection::Quick, 0));
         });
         let servers = scope.spawn(|| {
-            report.stage("servers installed", || ensure_all().map(|()| Tally::default()))
+            report.prepare("servers installed", || ensure(&[SERVERS, FOR_TESTS].concat()))
         });
-        let mut programs = Vec::new();
-        report.stage("build", || {
-            programs = build(FEATURES)?;
-            Ok(Tally::default())
-        });
-        if programs.is_empty() || servers.join().is_err() {
-            return;
-        }
-        scope.spawn(|| report.stage("doc tests", || doc_tests(FEATURES)));
-        report.stage("tests", || run_programs(&programs, Selection::Quick));
+        let programs = report.prepare("build", || build(QUICK))?;
+        servers.join().ok()??;
+        scope.spawn(|| report.stage("doc tests", || doc_tests(cargo_test().arg("--doc"))));
+        let (real_time, computing) = split(programs);
+        report.stage("tests that compute", || run_computing(&computing, Selection::Quick));
+        Some(real_time)
     });
+    if let Some(programs) = programs {
+        report.stage("tests in real time", || run_in_real_time(&programs, Selection::Quick));
+    }
     Ok(report.finish())
-}
-
-fn ensure_all() -> Result<()> {
-    ensure(packages::SERVERS)?;
-    ensure(packages::FOR_TESTS)
 }
 
 /// Every feature except those of sqlx, and `zookeeper-tls` with its second cryptography library.
 /// These libraries take long to compile, so [`prove`](crate::prove) tests their features.
-pub(crate) const FEATURES: &[&str] = &[
-    "--features",
-    "asymmetric,etcd-tls,metrics,mysql-tls,postgres-tls,redis-connection-manager,redis-tls,redlock,serde,servers,tracing,zookeeper",
-];
+const FEATURES: &str = "asymmetric,etcd-tls,lockset/metrics,mysql-tls,postgres-tls,\
+    redis-connection-manager,redis-tls,redlock,serde,servers,lockset/tracing,zookeeper";
 
-fn cargo_test(features: &[&str]) -> Command {
-    let mut cargo = cargo(&["test", "--workspace"]);
-    cargo.args(features).args(LEFT_OUT.iter().flat_map(|package| ["--exclude", package]));
+/// Selects the test programs that Cargo builds without being asked.
+const QUICK: &[&str] = &["--lib", "--bins", "--tests"];
+
+/// Always selects the same packages and features, so that nothing is built twice.
+fn cargo_test() -> Command {
+    let mut cargo = cargo(&["test", "--workspace", "--features", FEATURES]);
+    cargo.args(LEFT_OUT.iter().flat_map(|package| ["--exclude", package]));
     cargo
 }
 
-pub(crate) fn build(features: &[&str]) -> Result<Vec<Program>> {
-    programs::build(cargo_test(features).args(["--lib", "--bins", "--tests"]))
+/// Builds the test programs that these options of Cargo select.
+pub(crate) fn build(targets: &[&str]) -> Result<Vec<Program>> {
+    programs::build(cargo_test().args(targets))
 }
 
 /// Runs the tests that [`run`] leaves out, because they take long or need more features.
 pub(crate) fn run_slow() -> Result<Tally> {
-    let programs = build(&["--all-features"])?;
-    let remote =
-        programs.iter().find(|program| program.package == "lockset-remote" && serves(program));
-    let remote = remote.ok_or("lockset-remote has no program `servers`")?;
+    let (real_time, computing) = split(build(QUICK)?);
+    let mut tally = run_computing(&computing, Selection::Slow)?;
+    // Only the tests of faults wait most of the time. The other slow tests keep all processors
+    // busy, for example with a browser or with a hundred processes.
+    let (faults, others): (Vec<_>, Vec<_>) = real_time
+        .into_iter()
+        .partition(|program| program.package == "lockset-remote" && serves(program));
+    tally += run_in_real_time(&others, Selection::Slow)?;
+    tally += run_in_real_time(&faults, Selection::Slow)?;
+    tally += with_all_features()?;
+    Ok(tally)
+}
+
+/// Runs the tests of the features that [`FEATURES`] lacks.
+fn with_all_features() -> Result<Tally> {
+    let cargo_test = || {
+        let mut cargo = cargo(&["test", "--all-features", "--package", "lockset-remote"]);
+        cargo.args(["--package", "compat"]);
+        cargo
+    };
+    let programs = programs::build(cargo_test().args(["--test", "servers", "--test", "api"]))?;
+    let remote = Program::named(&programs, "servers")?;
     let mut tally = remote.run_named("zookeeper::access::tls", LIMIT)?;
     tally += remote.run_named("::sqlx::", LIMIT)?;
-    tally += doc_tests(&["--all-features", "sqlx"])?;
-    // The slow tests of faults must renew leases in time, and the other slow tests keep all
-    // processors busy. So the two kinds do not run at the same time.
-    let (faults, others): (Vec<_>, Vec<_>) =
-        programs.iter().cloned().partition(|it| it.package == remote.package && serves(it));
-    tally += run_programs(&others, Selection::Slow)?;
-    tally += run_programs(&faults, Selection::Slow)?;
+    tally += Tally::of_command(&mut Program::named(&programs, "api")?.command())?;
+    tally += doc_tests(cargo_test().args(["--doc", "sqlx"]))?;
     Ok(tally)
 }
 
@@ -106,16 +121,30 @@ fn serves(program: &Program) -> bool {
     program.target == "servers"
 }
 
-/// Runs the selected tests of these programs, and starts the slowest programs first.
-pub(crate) fn run_programs(programs: &[Program], selection: Selection) -> Result<Tally> {
+/// Returns the programs that hold leases in real time, and all others.
+fn split(programs: Vec<Program>) -> (Vec<Program>, Vec<Program>) {
+    programs.into_iter().partition(|program| REAL_TIME.contains(&program.package.as_str()))
+}
+
+/// Runs the selected tests of programs that keep a processor busy.
+pub(crate) fn run_computing(programs: &[Program], selection: Selection) -> Result<Tally> {
+    run_programs(programs, selection, processors())
+}
+
+/// Runs the selected tests of programs that mostly wait. Nothing else may run meanwhile.
+fn run_in_real_time(programs: &[Program], selection: Selection) -> Result<Tally> {
     let mut programs = programs.to_vec();
+    // The slowest programs start first.
     programs.sort_by_key(|program| (!serves(program), program.package != "lockset-remote"));
     // While the build's output is being written to disk, loading a page of a test's own code can
     // take longer than a lease lasts.
     rustix::fs::sync();
+    run_programs(&programs, selection, PROGRAMS * processors())
+}
+
+fn run_programs(programs: &[Program], selection: Selection, at_once: usize) -> Result<Tally> {
     let scratch = Scratch::new("tests")?;
-    let workers = vec![(); PROGRAMS * processors()];
-    let tallies = side_by_side(workers, &programs, |(), program| {
+    let tallies = side_by_side(vec![(); at_once], programs, |(), program| {
         let threads = if serves(program) { THREADS_OF_SERVERS } else { THREADS };
         program.run(selection, threads, &scratch.0, LIMIT).unwrap_or_else(|error| {
             eprintln!("xtask: {} {}: {error}", program.package, program.target);
@@ -156,8 +185,7 @@ fn has_room(folder: &Path) -> bool {
     rustix::fs::statvfs(folder).is_ok_and(|space| space.f_bavail * space.f_frsize >= NEEDED)
 }
 
-fn doc_tests(args: &[&str]) -> Result<Tally> {
+fn doc_tests(cargo_test: &mut Command) -> Result<Tally> {
     let scratch = Scratch::new("docs")?;
-    let mut cargo = cargo_test(args);
-    count_tests(cargo.args(["--doc", "--no-fail-fast"]).env("TMPDIR", &scratch.0))
+    count_tests(cargo_test.arg("--no-fail-fast").env("TMPDIR", &scratch.0))?.unless_empty()
 }

@@ -17,9 +17,10 @@ use crate::models::QUIET;
 use crate::mutants::Copy;
 use crate::orderings::{algorithms_of, without_releases};
 use crate::process::{Ending, output_of, run_bounded, target_dir};
-use crate::programs::{self, Program, Selection, Tally};
+use crate::programs::{self, Program, Selection};
+use crate::report::Tally;
 
-const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
+pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
 
 /// The second flag permits linking to std, which is built without the sanitizer.
 const FLAGS: &str = "-Zsanitizer=thread -Cunsafe-allow-abi-mismatch=sanitizer --cfg lockset_tsan";

@@ -7,7 +7,7 @@
 //!
 //! The counts are compared with the table in `docs/src/results.md`. Each row that differs is a
 //! failure; if the change is intended, the table must be updated. If the table was made with
-//! another version of the compiler, libc or valgrind, nothing is compared.
+//! another version of the compiler, libc or valgrind, nothing is compared, and the proof fails.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,10 +15,12 @@ use std::{array, fs};
 
 use super::{PAGE, block, build};
 use crate::Result;
+use crate::inputs::Inputs;
 use crate::mutants::Copy;
 use crate::packages::{self, ensure};
 use crate::process::{output_of, target_dir};
-use crate::programs::{Tally, processors, side_by_side};
+use crate::programs::{processors, side_by_side};
+use crate::report::Tally;
 
 const PACKAGE: &str = "lockset-bench-instructions";
 const PROGRAM: &str = "instructions";
@@ -45,8 +47,14 @@ type Counts = [u64; EVENTS.len()];
 /// Checks that the counts equal those in the docs, and that each regression patch raises a count.
 pub(crate) fn prove() -> Result<Tally> {
     let mut tally = compare(&fs::read_to_string(PAGE)?, &count_all()?);
+    // With another compiler, no count was compared. Such a run proves nothing.
+    tally = tally.unless_empty().unwrap_or(Tally::FAILED);
     tally += planted()?;
     Ok(tally)
+}
+
+pub(crate) fn inputs() -> Result<Inputs> {
+    Inputs::new(&[PACKAGE], &[PAGE])
 }
 
 /// Counts all paths, and returns the table of counts for the results page.

@@ -1,0 +1,36 @@
+name: Nightly proofs
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  prove:
+    runs-on: ubuntu-latest
+    # The book's instruction counts are those of this compiler and this Debian.
+    container:
+      image: rust:1.95-bookworm
+      # The small Debian with Wine needs namespaces and mounts.
+      options: --init --privileged --shm-size 4g
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The parts `semver` and `upgrade` need the commit of the latest release.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup component add clippy
+      - name: Install the compiler for ThreadSanitizer
+        run: rustup toolchain install nightly --profile minimal
+      - name: Install ip, for the network of the small Debian
+        run: apt-get update && apt-get install --yes --no-install-recommends iproute2
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+      - run: cargo xtask prove

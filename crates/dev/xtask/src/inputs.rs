@@ -1,0 +1,119 @@
+//! Decides whether a change can affect a proof, for `cargo xtask prove --since`.
+//!
+//! A proof names the packages that it builds, and Cargo says on which others those depend. So a new
+//! dependency needs no entry here. When in doubt, a file counts as an input.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::process::{cargo, output_of};
+use crate::{Result, root};
+
+/// These files decide how every proof is built or run.
+const OF_ALL: &[&str] = &["Cargo.toml", "Cargo.lock", ".cargo", "crates/dev/xtask"];
+
+/// The files of a package that the packages depending on it do not use.
+const NOT_OF_DEPENDENTS: &[&str] = &["tests", "mutants", "examples", "README.md"];
+
+/// The folder of the backends, and those backends that a feature of the same name enables.
+pub(crate) const SERVERS: &str = "crates/lockset-remote/src/servers";
+const BACKENDS: &[&str] = &["etcd", "mysql", "postgres", "redis", "redlock", "sqlite", "zookeeper"];
+
+/// The files that differ from a commit, including new files and changes that are not committed.
+pub(crate) struct Changes(Vec<PathBuf>);
+
+impl Changes {
+    pub(crate) fn since(revision: &str) -> Result<Self> {
+        let mut parse = Command::new("git");
+        parse.args(["rev-parse", "--verify", "--quiet", "--end-of-options"]);
+        let commit = parse.arg(format!("{revision}^{{commit}}")).stderr(Stdio::null()).output()?;
+        if !commit.status.success() {
+            return Err(format!(
+                "--since: {revision:?} is not a commit of this clone; name one that `git log` \
+                 shows, or fetch it first"
+            )
+            .into());
+        }
+        let commit = String::from_utf8(commit.stdout)?;
+        let git = |args: &[&str]| output_of(Command::new("git").args(args));
+        // A renamed file counts at its old and at its new path.
+        let changed = git(&["diff", "--name-only", "--no-renames", "-z", commit.trim(), "--"])?;
+        let new = git(&["ls-files", "--others", "--exclude-standard", "-z"])?;
+        Ok(Self((changed + &new).split_terminator('\0').map(PathBuf::from).collect()))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of(file: &str) -> Self {
+        Self(vec![file.into()])
+    }
+
+    /// Returns a changed file that is one of these inputs.
+    pub(crate) fn first_in(&self, inputs: &Inputs) -> Option<&Path> {
+        self.0.iter().map(PathBuf::as_path).find(|file| inputs.contain(file))
+    }
+}
+
+/// The files that a proof depends on.
+pub(crate) struct Inputs {
+    /// Files and folders, relative to the workspace's root.
+    paths: Vec<PathBuf>,
+    /// The files and folders within `paths` that the proof does not use.
+    except: Vec<PathBuf>,
+}
+
+impl Inputs {
+    /// Returns the inputs of a proof that builds and tests `packages`, and reads `paths`. A path
+    /// that begins with `*` stands for all files with that ending.
+    pub(crate) fn new(packages: &[&str], paths: &[&str]) -> Result<Self> {
+        let paths = OF_ALL.iter().chain(paths).map(PathBuf::from).collect();
+        let mut inputs = Self { paths, except: Vec::new() };
+        if packages.is_empty() {
+            return Ok(inputs);
+        }
+        let mut tree = cargo(&["tree", "--all-features", "--target", "all", "--prefix", "none"]);
+        tree.args(["--format", "{p}|{f}|"]);
+        tree.args(packages.iter().flat_map(|package| ["--package", package]));
+        let tree = output_of(&mut tree)?;
+        let members: Vec<_> = tree.lines().filter_map(Member::from_line).collect();
+        for Member { name, folder, .. } in &members {
+            inputs.paths.push(folder.to_path_buf());
+            if !packages.contains(name) {
+                inputs.except.extend(NOT_OF_DEPENDENTS.iter().map(|part| folder.join(part)));
+            }
+        }
+        let remote = members.iter().filter(|member| member.name == "lockset-remote");
+        let features: Vec<_> = remote.flat_map(|member| member.features.split(',')).collect();
+        for backend in BACKENDS.iter().filter(|backend| !features.contains(backend)) {
+            let module = Path::new(SERVERS).join(backend);
+            inputs.except.extend([module.with_extension("rs"), module]);
+        }
+        Ok(inputs)
+    }
+
+    fn contain(&self, file: &Path) -> bool {
+        let mut endings = self.paths.iter().filter_map(|path| path.to_str()?.strip_prefix('*'));
+        let is_within = |paths: &[PathBuf]| paths.iter().any(|path| file.starts_with(path));
+        endings.any(|ending| file.to_string_lossy().ends_with(ending))
+            || is_within(&self.paths) && !is_within(&self.except)
+    }
+}
+
+/// A member of the workspace, as `cargo tree` prints it.
+struct Member<'a> {
+    name: &'a str,
+    /// Relative to the workspace's root.
+    folder: &'a Path,
+    /// The enabled features, separated by commas.
+    features: &'a str,
+}
+
+impl<'a> Member<'a> {
+    /// Reads `NAME VERSION (FOLDER)|FEATURES|`. Returns `None` for a crate of other authors.
+    fn from_line(line: &'a str) -> Option<Self> {
+        let (line, _) = line.rsplit_once('|')?;
+        let (package, features) = line.rsplit_once(")|")?;
+        let (name, _) = package.split_once(' ')?;
+        let (_, folder) = package.split_once(" (")?;
+        Some(Self { name, folder: Path::new(folder).strip_prefix(root()).ok()?, features })
+    }
+}
