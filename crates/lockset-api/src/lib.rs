@@ -75,6 +75,7 @@
 //! the *resource*, such as a database. The resource refuses a write whose fence is lower than the
 //! fence of an earlier write. [`Fenced`] is the smallest such resource.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
 
 mod adapters;

@@ -54,6 +54,7 @@
 //! The conformance suites of mutexes, semaphores, file locks and leases also run with the locks in
 //! a `Checked`, and fail if there is a report.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
 
 mod check;

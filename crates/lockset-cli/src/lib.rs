@@ -4,6 +4,7 @@
 //! This library is public only for that command and for the package `tour`. It may change in any
 //! release.
 
+#![allow(clippy::disallowed_methods, reason = "the tour simulates work by sleeping")]
 #![cfg_attr(not(windows), forbid(unsafe_code))]
 #![cfg_attr(windows, deny(unsafe_code))]
 #![allow(clippy::missing_errors_doc, reason = "the errors are only printed")]

@@ -32,6 +32,7 @@
 //! command's lease ends, a *worker* runs jobs for the tour, and a third kind of helper runs one
 //! round of the comparison. These processes read their instructions from stdin.
 
+#![allow(clippy::disallowed_methods, reason = "the end of a holder sends no notification")]
 #![deny(unsafe_code)]
 
 mod compare;

@@ -401,6 +401,7 @@ fn fail(job: &Job, signals: &Signals, error: &Error) -> u8 {
     code_of(error)
 }
 
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 fn print(line: &str, is_json: bool) {
     use io::Write;
     if is_json { drop(io::stderr().write_all(format!("{line}\n").as_bytes())) } else { tell(line) }

@@ -232,6 +232,7 @@ impl Entry {
 
     /// Returns whether the lock is measured in this scenario. `is_quick` says whether the run is a
     /// quick run or a full run.
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) fn has(&self, scenario: &Scenario, is_quick: bool) -> bool {
         let is_meant = match scenario.extent {
             Extent::Always => true,

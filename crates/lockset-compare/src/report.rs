@@ -35,6 +35,7 @@ pub struct Report {
 const FORMAT: u32 = 1;
 
 impl Report {
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) fn new(quick: bool, seed: u64, rounds: u32, entries: &[Entry]) -> Self {
         let locks = entries.iter().map(LockReport::new).collect();
         Self { format: FORMAT, quick, seed, rounds, seconds: 0.0, machine: Machine::this(), locks }

@@ -64,6 +64,8 @@
 //! Each check runs on a fresh subject, with a time limit. So if the lock hangs, the check fails.
 //! [`failures`] runs a group of checks outside a test program.
 
+#![allow(clippy::disallowed_methods, reason = "a lease expires by time")]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
 #![allow(clippy::missing_errors_doc, reason = "the section above says it for all checks")]
 

@@ -286,6 +286,7 @@ pub(crate) fn free_soon<L: Lock>(lock: &L) -> Result<(), String> {
     ensure(granted.is_some(), "the lock is still taken after its release")
 }
 
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(crate) fn ensure(kept: bool, otherwise: &str) -> Result<(), String> {
     if kept { Ok(()) } else { Err(otherwise.into()) }
 }

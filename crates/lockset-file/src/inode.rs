@@ -314,10 +314,12 @@ impl Hints {
     }
 
     #[inline]
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) fn set_granted(&self, is_granted: bool) {
         self.is_granted.store(is_granted, Relaxed);
     }
 
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) fn set_available(&self, is_available: bool) {
         self.is_available.store(is_available, Relaxed);
     }

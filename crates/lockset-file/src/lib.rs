@@ -64,7 +64,6 @@
 //! fail.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
-
 // Windows and macOS have calls without a safe form: `sys/windows.rs` and `proc/`.
 #![cfg_attr(not(any(windows, target_os = "macos")), forbid(unsafe_code))]
 #![cfg_attr(any(windows, target_os = "macos"), deny(unsafe_code))]

@@ -5,7 +5,8 @@ use std::time::Duration;
 use crate::network::NetworkFs;
 use crate::state::Limits;
 
-/// Options for opening a [`FileLock`](crate::FileLock). [`FileLock::open`](crate::FileLock::open) uses the defaults.
+/// Options for opening a [`FileLock`](crate::FileLock). [`FileLock::open`](crate::FileLock::open)
+/// uses the defaults.
 ///
 /// ```
 /// use lockset_file::Options;
@@ -111,9 +112,10 @@ impl Options {
         self
     }
 
-    /// Makes each exclusive holder write a record into the file, for [`FileLock::status`](crate::FileLock::status). The
-    /// record contains the holder's process, the time at which it got the lock, and the first line
-    /// of `note`. **This overwrites the file's content**, and unlocking empties the file.
+    /// Makes each exclusive holder write a record into the file, for
+    /// [`FileLock::status`](crate::FileLock::status). The record contains the holder's process, the
+    /// time at which it got the lock, and the first line of `note`. **This overwrites the file's
+    /// content**, and unlocking empties the file.
     ///
     /// Without a record, `status` reports the holder's process and command, but not when or why the
     /// holder took the lock. A record costs about four system calls each time the file is locked. A

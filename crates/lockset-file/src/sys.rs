@@ -115,6 +115,7 @@ pub(crate) fn open(path: &Path, mode: Option<u32>) -> Result<File, Error> {
                     && refusals < 5 =>
             {
                 refusals += 1;
+                #[expect(clippy::disallowed_methods, reason = "a change of mode sends no event")]
                 thread::sleep(Duration::from_millis(1));
                 continue;
             }

@@ -57,6 +57,8 @@
 //! `mutants/accepted-orderings.txt` explains why no model can fail. The checker shuttle runs eight
 //! threads on random schedules, and ThreadSanitizer watches real threads.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 mod cancel;
 mod condvar;
 pub mod ladder;

@@ -96,6 +96,7 @@ pub(crate) const fn courtesy(state: u32) -> Option<u32> {
 /// A token is for the sleeper that was woken for it. The other sleepers leave the token alone, and
 /// may sleep while `TOKEN` is set. But any sleeper may pick up the token if `STRAY` is set, or if
 /// only one sleeper is left.
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(crate) const fn may_pick_up(state: u32, is_called: bool) -> bool {
     let is_for_all = state & STRAY != 0 || state < SLEEPER;
     state & TOKEN != 0 && (is_called || is_for_all)

@@ -91,6 +91,7 @@
 //! The lock's name is not a label: a recorder keeps separate data for each value of a label, and a
 //! program may use any number of locks.
 
+#![allow(clippy::disallowed_methods, reason = "renewals and retries wait for a time")]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![deny(unsafe_code)]
 // On docs.rs, each item names the feature that it needs.

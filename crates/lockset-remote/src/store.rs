@@ -320,6 +320,7 @@ impl SlotState {
     /// of a day. That is far more than the usual difference between two machines' clocks.
     pub(crate) const KEPT: usize = 1000;
 
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) const fn new_if(is_new: bool) -> Self {
         if is_new { Self::New } else { Self::Old }
     }

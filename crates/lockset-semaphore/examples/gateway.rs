@@ -3,6 +3,8 @@
 //! Each call takes a permit and keeps it for the length of a window, however long the call itself
 //! lasts. So the number of calls that begin within one window is at most the number of permits.
 
+#![allow(clippy::disallowed_methods, reason = "requests arrive over time")]
+
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;

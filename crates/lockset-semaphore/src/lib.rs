@@ -69,6 +69,8 @@
 //! After each such change, a model must fail. Another checker, shuttle, runs more threads, and
 //! ThreadSanitizer checks the compiled code.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 mod acquire;
 mod keyed;
 pub mod ladder;

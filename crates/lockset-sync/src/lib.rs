@@ -60,6 +60,8 @@
 //!
 //! `system.rs` has the real atomics, and `model.rs` has the same items for the checkers.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 #[cfg(not(any(lockset_loom, lockset_shuttle)))]
 #[path = "system.rs"]
 mod imp;

@@ -1,6 +1,8 @@
 //! The atomics of the standard library, and a way to sleep on an atomic word. This module is used
 //! unless the code runs under a model checker.
 
+#![allow(clippy::disallowed_methods, reason = "this is how a waiter sleeps until its deadline")]
+
 use core::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32, Ordering};
 use std::thread;
 use std::time::Instant;

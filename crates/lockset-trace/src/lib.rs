@@ -51,6 +51,8 @@
 //! overlapped too, and there are no false alarms. This depends on recording the events in the right
 //! order, which [`Recorder`] explains.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 mod check;
 mod history;
 mod recorder;

@@ -4,6 +4,8 @@
 //! have locked. The process then does the job in the same transaction. So each job is done once,
 //! even if a process dies, and no process waits for a job that another process has claimed.
 
+#![allow(clippy::disallowed_methods, reason = "an idle worker polls, and a sleep stands for work")]
+
 mod workers;
 
 use std::error::Error;

@@ -1,5 +1,7 @@
 //! Three workers share a directory of jobs. One worker is killed in the middle of its job.
 
+#![allow(clippy::disallowed_methods, reason = "a sleep stands for work")]
+
 mod workers;
 
 use std::error::Error;

@@ -77,6 +77,7 @@
 //! `lockset-mutex`, `lockset-semaphore`, `lockset-file` and `lockset-remote`. The traits are in
 //! `lockset-api`.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
 // On docs.rs, each item names the feature that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]

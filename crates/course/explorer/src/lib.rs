@@ -17,6 +17,8 @@
 //!
 //! All threads see each step at once, so the graphs leave out memory orderings.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 mod graph;
 mod levels;
 mod program;

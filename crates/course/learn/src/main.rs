@@ -1,5 +1,7 @@
 //! `cargo learn`: shows the next exercise of the book, and judges the reader's answer.
 
+#![allow(clippy::disallowed_methods, reason = "`--watch` polls the file")]
+
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, ExitCode};
@@ -135,6 +137,7 @@ impl Desk {
         self.solved().iter().any(|name| name == exercise.name())
     }
 
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     fn record(&self, exercise: &Exercise, is_right: bool) -> Result<()> {
         if self.is_solved(exercise) == is_right {
             return Ok(());

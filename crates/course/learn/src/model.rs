@@ -536,6 +536,7 @@ impl Word {
 
     /// Sleeps until a wake-up for this word, or until the deadline if there is one. Returns whether
     /// the deadline ended the sleep.
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) fn sleep(&self, text: &str, has_deadline: bool, at: At) -> bool {
         let me = me();
         if has_deadline && has_expired() {
@@ -713,6 +714,7 @@ pub(crate) fn permits(count: u32) -> String {
 }
 
 /// Records an access to plain data, and returns whether loom has to check it.
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(crate) fn access(is_write: bool, text: String, at: At) -> bool {
     let step = story::step(text, Some(at));
     world(|world| {

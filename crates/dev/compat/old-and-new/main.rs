@@ -4,6 +4,8 @@
 //! Each version must keep the other out and hand the lock over to it. Fences must rise across both,
 //! and a job must run once in a slot.
 
+#![allow(clippy::disallowed_methods, reason = "other processes send no notification")]
+
 use std::error::Error;
 use std::io::{BufRead, BufReader, Read};
 use std::panic::catch_unwind;

@@ -21,6 +21,8 @@
 //! A model is not the code that ships. The model shows that the protocol's rules suffice. Tests
 //! against real servers show that the code follows these rules.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 use core::fmt;
 use core::hash::{BuildHasher as _, Hash};
 use std::collections::HashSet;

@@ -41,6 +41,9 @@
 //! All random decisions come from the seed, so a seed gives the same history each time, byte for
 //! byte. `history.rs` says what must hold for each history.
 
+#![allow(clippy::disallowed_methods, reason = "time is simulated")]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 mod history;
 mod network;
 mod plan;

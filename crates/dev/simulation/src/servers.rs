@@ -162,6 +162,7 @@ struct Waiter {
 
 impl Table {
     /// Creates an empty table. Its master is not a member of the quorum until a client enrolls it.
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) fn new(has_queues: bool) -> Self {
         Self { has_queues, ..Self::default() }
     }

@@ -147,6 +147,7 @@ fn article(f: &mut Formatter<'_>, record: &Record) -> fmt::Result {
 
 /// Returns the CSS classes of a result. A result is green only if the part ran with its lock and
 /// lost nothing. Losses without the lock are expected, but they are still shown in red.
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 fn tone(part: Side, ok: bool) -> &'static str {
     match (part, ok) {
         (Side::With, true) => "good",

@@ -4,6 +4,8 @@
 //! Most tests also require that all other checks pass. A check that fails for an unrelated reason
 //! would not show what is broken.
 
+#![allow(clippy::disallowed_methods, reason = "the fixtures are locks that poll")]
+
 mod leases;
 mod pools;
 

@@ -248,6 +248,7 @@ impl Task {
     /// Waits until the lock is granted or another attempt is due. Returns `None` if the caller
     /// gives up meanwhile. In that case, first withdraws the request if the server may have queued
     /// it.
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     async fn wait(
         &self,
         reply: Reply,
@@ -335,6 +336,7 @@ impl Task {
         drop(reply.send(Ok(None)));
     }
 
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     async fn fail(&self, reply: Reply, error: StoreError, queued: bool) {
         telemetry::acquired(&*self.engine.store, &self.request, "failed", self.began);
         // The request is undone even after a refusal: the server may have done part of the work

@@ -296,6 +296,7 @@ impl Tries {
 
 /// Returns the outcome of a release. If the release was repeated, the first try may have released
 /// the lock, although its answer was lost.
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(crate) fn withdrawn(is_freed: bool, is_repeated: bool) -> Result<Withdrawn, StoreError> {
     match (is_freed, is_repeated) {
         (true, _) => Ok(Withdrawn::Freed),

@@ -48,9 +48,9 @@
 //! count earlier than that. If the news of a grant is lost or late, the client repeats its request.
 //! The server then answers that the lock is granted, and renews the lease.
 //!
-//! The package `protocols` has a model of these rules. The model has three clients: one may
-//! die, one may give up, and one may lose its connection. The model's tests explore every order of
-//! these events, messages and clock ticks, and show that:
+//! The repository's crate `protocols` has a model of these rules. The model has three clients: one
+//! may die, one may give up, and one may lose its connection. The model's tests explore every order
+//! of these events, messages and clock ticks, and show that:
 //!
 //! - no client relies on its lease for longer than the server keeps it,
 //! - no client waits forever,

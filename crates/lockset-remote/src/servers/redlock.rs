@@ -23,9 +23,9 @@
 //!
 //! The algorithm comes from Redis's documentation ("Distributed locks with Redis"). Kleppmann's
 //! answer ("How to do distributed locking", 2016) says what the algorithm lacks: a fence, and
-//! independence of clocks. [`Redlock`] has a fence, but still depends on clocks. The package
-//! `protocols` has a model of how the nodes agree on a fence, and explores all states of that
-//! model (`tests/redlock_fence/`).
+//! independence of clocks. [`Redlock`] has a fence, but still depends on clocks.
+//! The repository's crate `protocols` has a model of how the nodes agree on a fence, and explores
+//! all states of that model (`tests/redlock_fence/`).
 
 mod ballot;
 mod quorum;

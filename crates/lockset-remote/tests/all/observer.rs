@@ -1,6 +1,8 @@
 //! Tests of the `Observer`, which polls a lock and reports changes of its holders. The tests run in
 //! simulated time, and check when the observer polls and what it reports.
 
+#![allow(clippy::disallowed_methods, reason = "time is simulated")]
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //! simulated, and follows a script that may include faults. Time is simulated too, so times are
 //! exact to the millisecond: the clock of the tokio runtime advances only when all tasks wait.
 
+#![allow(clippy::disallowed_methods, reason = "time is simulated")]
+
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};

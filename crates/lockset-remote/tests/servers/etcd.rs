@@ -334,6 +334,7 @@ fn ticket_resumes_after_session_ended() {
     ticket_is_resumed_later(true);
 }
 
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 fn ticket_is_resumed_later(session_ends: bool) {
     let (server, proxy, url) = wired::<Server>();
     let heirs = locks(&url);

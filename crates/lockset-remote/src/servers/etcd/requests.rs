@@ -215,6 +215,7 @@ impl Requests {
 
     /// Records the answer to an attempt: the revision at which the key was created, and the
     /// requests ahead of this request in the queue.
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(super) fn answered(
         &self,
         id: RequestId,

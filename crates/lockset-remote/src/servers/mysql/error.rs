@@ -39,6 +39,7 @@ pub(super) fn failed(error: Error) -> StoreError {
 
 /// Converts the error of an attempt to connect. If the server rejects the login or speaks another
 /// protocol, the error is a refusal, because the server was reached.
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(super) fn not_connected(error: Error, has_tls: bool) -> StoreError {
     match &error {
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),

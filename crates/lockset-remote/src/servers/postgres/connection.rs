@@ -406,6 +406,7 @@ const RESERVED: &str = "CREATE TABLE IF NOT EXISTS lockset.reserved (
 /// Without this lock, two clients that create a table at once would conflict.
 pub(super) const ONE_AT_A_TIME: &str = "SELECT pg_advisory_xact_lock(hashtext('lockset'))";
 
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 async fn create_tables(client: &Client, has_schema: bool) -> Result<(), StoreError> {
     let schema = if has_schema { "" } else { "CREATE SCHEMA IF NOT EXISTS lockset;" };
     let create = format!("BEGIN; {ONE_AT_A_TIME}; {schema} {GRANTED}; {RESERVED}; COMMIT");

@@ -56,6 +56,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(super) fn new(
         seeds: Vec<ConnectionInfo>,
         allows_eviction: bool,

@@ -101,6 +101,7 @@ pub(super) struct Server {
 }
 
 impl Server {
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(super) fn new(target: Target, allows_eviction: bool, waiting: &Arc<Waiting>) -> Self {
         let waiting = Arc::clone(waiting);
         Self { target, allows_eviction, waiting, connection: Shared::default() }
@@ -256,6 +257,7 @@ impl Server {
 ///
 /// Every policy except `noeviction` may evict locks, because the keys of locks have an expiry
 /// time. Without a memory limit, the server evicts nothing.
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(super) async fn check_policy(
     mut client: impl ConnectionLike,
     allows_eviction: bool,

@@ -25,6 +25,7 @@ pub(super) struct Managed {
 }
 
 impl Managed {
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(super) fn new(manager: ConnectionManager, allows_eviction: bool) -> Self {
         Self { manager, allows_eviction, is_checked: AtomicBool::new(false) }
     }

@@ -184,6 +184,7 @@ fn keep_alive_of_cut_off_leader_does_not_count() {
 
 /// Checks that the holder does not expect its lease to last longer than `kept`, the time that is
 /// left on the server. It does not matter whether the renewal has succeeded.
+#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 fn holder_counts_no_more(lease: &RemoteLease, kept: Duration, renewed: bool) {
     let (believed, rounding) = (lease.remaining(), Duration::from_secs(1));
     let told = format!(

@@ -222,7 +222,7 @@ fn inspect_lists_holders_and_waiters() {
 #[test]
 fn documented_key_takes_lock() {
     let server = server();
-    let text = include_str!("../../../src/postgres.rs");
+    let text = include_str!("../../../src/servers/postgres.rs");
     let sql = text.lines().find_map(|line| line.strip_prefix("/// SELECT ")).unwrap();
     let key = server.query(&format!("SELECT {}", sql.replace("NAME", "jöb"))).unwrap();
     runtime().block_on(async {
