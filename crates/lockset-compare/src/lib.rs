@@ -60,7 +60,6 @@
 
 #![allow(clippy::disallowed_methods, reason = "a round lasts for a fixed time")]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
-
 // Windows has clocks without a safe form: `system.rs`.
 #![cfg_attr(not(windows), forbid(unsafe_code))]
 #![cfg_attr(windows, deny(unsafe_code))]

@@ -52,6 +52,10 @@ fn proofs_compile() -> Result<Tally> {
 }
 
 fn documentation() -> Result<Tally> {
-    let mut doc = cargo(&["doc", "--workspace", "--no-deps", "--all-features"]);
+    let mut doc = cargo(&["doc", "--workspace", "--no-deps", "--all-features", "--lib"]);
+    doc.args(["--bin", "xtask", "--bin", "tour", "--bin", "instructions"]);
+    // With an example, Cargo enables the same features of all dependencies as for `lints`, and does
+    // not compile them again.
+    doc.args(["--example", "any_lock"]);
     Tally::of_command(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }

@@ -39,7 +39,8 @@ const LEFT_OUT: &[&str] = &[
 ];
 
 /// The packages whose tests hold leases in real time.
-const REAL_TIME: &[&str] = &["lockset", "lockset-cli", "lockset-conformance", "lockset-remote", "testbed"];
+const REAL_TIME: &[&str] =
+    &["lockset", "lockset-cli", "lockset-conformance", "lockset-remote", "testbed"];
 
 pub(crate) fn run() -> Result<ExitCode> {
     ensure(packages::FOR_BUILDS)?;

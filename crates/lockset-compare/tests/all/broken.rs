@@ -1,6 +1,8 @@
 //! Checks that the benchmark that compares locks detects broken locks. A lock that admits too many
 //! holders, ends its waits too early or panics is reported as faulty.
 
+#![allow(clippy::disallowed_methods, reason = "the fixtures are locks that poll")]
+
 #[allow(dead_code, reason = "only the conformance suite uses all of it")]
 #[path = "../../../lockset-conformance/tests/all/fixtures/files.rs"]
 mod files;
