@@ -1,7 +1,7 @@
 //! Programs that use all of Lockset's public API. They must compile and run unchanged with every
 //! later version: a line that has to change is a breaking change. New API may be added.
 
-#![allow(clippy::disallowed_methods, reason = "a program may poll, or simulate time")]
+#![allow(clippy::all, reason = "these lines must not change, whatever a later clippy says")]
 #![allow(deprecated, reason = "a later release may deprecate what an earlier one offered")]
 #![allow(unreachable_pub, reason = "a program exports nothing, and its lines must not change")]
 #![allow(unused_imports, reason = "a type may gain the methods that once needed a trait")]

@@ -272,6 +272,7 @@ mod tests {
 
     #[test]
     fn a_change_selects_the_parts_that_it_can_affect() {
+        std::env::set_current_dir(crate::root()).unwrap();
         let parts = Part::value_variants().iter().filter(|part| !DEEP.contains(part));
         let parts: Vec<_> = parts.map(|part| (part.name(), part.inputs().unwrap())).collect();
         let chosen = |file| {

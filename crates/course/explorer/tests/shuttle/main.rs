@@ -9,8 +9,10 @@
 #![cfg(lockset_shuttle)]
 
 mod sync;
+#[allow(unreachable_pub, reason = "the library exports it")]
 #[path = "../../../../lockset-mutex/src/ladder/test_and_set.rs"]
 mod test_and_set;
+#[allow(unreachable_pub, reason = "the library exports it")]
 #[path = "../../../../lockset-mutex/src/ladder/three_state.rs"]
 mod three_state;
 
