@@ -110,9 +110,20 @@ impl fmt::Display for Error {
 }
 
 /// Joins the lines of a text. Some databases explain their errors in several lines.
+///
+/// Escapes all other control characters. A text may quote a setting or a file, and goes to a
+/// terminal or a log.
 fn in_one_line(text: &str) -> String {
     let lines: Vec<_> = text.lines().map(str::trim).collect();
-    lines.join(" ")
+    let mut line = String::with_capacity(text.len());
+    for c in lines.join(" ").chars() {
+        if c.is_control() {
+            line.extend(c.escape_default());
+        } else {
+            line.push(c);
+        }
+    }
+    line
 }
 
 /// Writes the same text as [`Display`](fmt::Display), because `unwrap` and `expect` print the

@@ -269,13 +269,15 @@ impl Record {
         // What follows the record is ignored, and need not be text.
         let text = bytes.utf8_chunks().next()?.valid();
         let mut lines = text.lines();
+        if lines.next()? != HEAD {
+            return None;
+        }
         let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
-        let version = field("lockset-file")?;
         let pid = field("pid")?.parse().ok()?;
         let start = field("start")?.parse().ok()?;
         let since: u64 = field("since")?.parse().ok()?;
         let note = field("note")?.into();
-        let is_whole = HEAD.ends_with(version) && lines.next() == Some(END);
+        let is_whole = lines.next() == Some(END);
         let since = UNIX_EPOCH.checked_add(Duration::from_millis(since))?;
         is_whole.then_some(Self { pid, start, since, note })
     }

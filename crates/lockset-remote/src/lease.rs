@@ -6,6 +6,7 @@ use core::mem;
 use core::pin::pin;
 use core::str::FromStr;
 use core::task::Poll;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -356,6 +357,8 @@ impl<'de> serde::Deserialize<'de> for Ticket {
     }
 }
 
+/// Refuses names and permits that no lease can have, because a store relies on the invariants of a
+/// [`Request`](crate::Request).
 fn parse(text: &str) -> Option<Ticket> {
     let mut lines = text.lines();
     let mut words = lines.next()?.split(' ');
@@ -370,11 +373,17 @@ fn parse(text: &str) -> Option<Ticket> {
         "shared" => Mode::Shared,
         permits => {
             let (n, of) = permits.split_once('/')?;
-            Mode::Permits { n: n.parse().ok()?, of: of.parse().ok()? }
+            let of = of.parse().ok().filter(|of| *of <= Mode::MOST)?;
+            let n = n.parse().ok().filter(|n| (1..=of).contains(n))?;
+            Mode::Permits { n, of }
         }
     };
     let names: Arc<[Name]> = lines.map(|line| Name::new(line).ok()).collect::<Option<_>>()?;
-    (words.next().is_none() && !names.is_empty()).then_some(Ticket { id, names, mode, ttl, fence })
+    let distinct: BTreeSet<_> = names.iter().collect();
+    if words.next().is_some() || names.is_empty() || distinct.len() < names.len() {
+        return None;
+    }
+    Some(Ticket { id, names, mode, ttl, fence })
 }
 
 impl fmt::Debug for Ticket {

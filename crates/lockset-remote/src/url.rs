@@ -272,11 +272,17 @@ fn with_port(host: &str, default: u16) -> Result<String, Reason> {
     if name.contains(':') && !name.starts_with('[') {
         return Err("an IPv6 address needs brackets, as in [::1]:PORT");
     }
+    // A name with encoded characters is the path of a socket.
+    let is_path = name.contains('%');
+    let bare = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
+    let may_have_brackets = is_path && !name.starts_with(['[', ']']);
+    if bare.is_empty() || (bare.contains(['[', ']']) && !may_have_brackets) {
+        return Err("brackets enclose a whole IPv6 address, as in [::1]:PORT");
+    }
     if port == 0 {
         return Err("a port is a number from 1 to 65535");
     }
-    // A name with encoded characters is the path of a socket.
-    let name = if name.contains('%') { name.to_owned() } else { name.to_ascii_lowercase() };
+    let name = if is_path { name.to_owned() } else { name.to_ascii_lowercase() };
     Ok(format!("{name}:{port}"))
 }
 
@@ -289,6 +295,20 @@ pub(crate) fn credentials(user: &str) -> Result<(String, String), Reason> {
         return Err("the user has no name, or a % is not followed by two hexadecimal digits");
     }
     Ok((decode(name)?, decode(password)?))
+}
+
+/// Percent-encodes the control characters in a store's label. A label has decoded parts of a URL,
+/// such as the name of a database, and goes to a terminal or a log.
+pub(crate) fn printable(label: &str) -> String {
+    let mut printable = String::with_capacity(label.len());
+    for c in label.chars() {
+        if c.is_control() {
+            printable += &encode(c.encode_utf8(&mut [0; 4]));
+        } else {
+            printable.push(c);
+        }
+    }
+    printable
 }
 
 /// Whether `key`, the name of a parameter, is one of the words in `list`.

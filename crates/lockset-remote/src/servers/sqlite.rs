@@ -199,6 +199,7 @@ impl Sqlite {
             Ok(path) => format!("sqlite:{}", path.display()),
             Err(_) => label,
         };
+        let label = crate::url::printable(&label);
         let worker = Worker::start(database).map_err(|error| {
             let why = format!("cannot start the thread for {label}");
             Error::new(ErrorKind::Other, why).with_source(error)

@@ -299,6 +299,10 @@ pub struct SlotFile(FencedFile);
 /// cover most of a day. The clocks of different machines usually differ by far less than that.
 const REMEMBERED: usize = 1000;
 
+/// How many characters of a damaged line an error quotes. A slot has at most 20 digits, but a line
+/// may be as long as the file.
+const QUOTED: usize = 40;
+
 impl SlotFile {
     /// Opens the record in the file at `path`, which need not exist yet.
     ///
@@ -337,12 +341,12 @@ struct Slots(BTreeSet<u64>);
 
 impl Slots {
     /// Reads a number from each line. An editor may have added spaces and empty lines. If a line is
-    /// not a number, the error contains the first such line.
+    /// not a number, the error contains the start of the first such line.
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = String::from_utf8_lossy(bytes);
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         lines
-            .map(|line| line.parse::<u64>().map_err(|_| line.into()))
+            .map(|line| line.parse::<u64>().map_err(|_| line.chars().take(QUOTED).collect()))
             .collect::<Result<_, _>>()
             .map(Self)
     }

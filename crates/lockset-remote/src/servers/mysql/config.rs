@@ -6,7 +6,7 @@ use lockset_api::{Error, ErrorKind};
 use mysql_async::{Opts, OptsBuilder, UrlError};
 
 use super::connection::KEPT;
-use crate::url::{Url, built_without, encode, is_in};
+use crate::url::{Url, built_without, encode, is_in, printable};
 
 /// How long a connection may be idle before the system sends a TCP keep-alive probe.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -71,7 +71,7 @@ pub(super) fn parse(url: &str) -> Result<(Opts, String), Error> {
     if opts.ssl_opts().is_some() {
         crate::servers::tls::choose_cryptography();
     }
-    let label = format!("mysql://{host}/{}", opts.db_name().unwrap_or_default());
+    let label = printable(&format!("mysql://{host}/{}", opts.db_name().unwrap_or_default()));
     let opts = OptsBuilder::from_opts(opts)
         .user(user)
         .pass(password)

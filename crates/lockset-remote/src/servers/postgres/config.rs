@@ -6,7 +6,7 @@ use lockset_api::{Error, ErrorKind};
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
-use crate::url::{Url, built_without, encode, is_in};
+use crate::url::{Url, built_without, encode, is_in, printable};
 
 /// The default time limit for a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -116,7 +116,7 @@ fn label(config: &Config) -> String {
     });
     let hosts: Vec<_> = hosts.collect();
     let database = config.get_dbname().or(config.get_user()).unwrap_or_default();
-    format!("postgres://{}/{database}", hosts.join(","))
+    printable(&format!("postgres://{}/{database}", hosts.join(",")))
 }
 
 /// The TLS settings of a URL: its `sslmode` and its `sslrootcert`.

@@ -6,7 +6,7 @@ use redis::{Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, Protocol
 
 use super::sentinel::Sentinels;
 use crate::servers::net::KEEPALIVE;
-use crate::url::{Url, built_without, decode};
+use crate::url::{Url, built_without, decode, printable};
 
 #[derive(Clone)]
 pub(super) struct Config {
@@ -23,7 +23,7 @@ const SENTINEL: u16 = 26379;
 
 impl Config {
     fn of(label: String, servers: Servers) -> Self {
-        Self { label, servers, allows_eviction: false }
+        Self { label: printable(&label), servers, allows_eviction: false }
     }
 
     pub(super) fn parse(url: &str) -> Result<Self, Error> {
