@@ -1,0 +1,5 @@
+//! Runs [`fuzz::fenced_files::check`] under libFuzzer.
+
+#![cfg_attr(not(test), no_main)]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::fenced_files::check(input));
