@@ -19,7 +19,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Error;
-pub(crate) use crate::wait::poll;
+pub(crate) use crate::wait::{poll, poll_for};
 
 /// The supervisor script: `$0` is the private directory, the arguments are the server's command
 /// line.
@@ -115,7 +115,7 @@ impl Supervised {
     /// The error contains the last lines of the server's log.
     pub(crate) fn wait_ready(&self, mut answers: impl FnMut() -> bool) -> Result<(), Error> {
         let mut ready = false;
-        poll(|| {
+        poll_for(LONGEST_START, || {
             ready = answers();
             ready || self.has_ended()
         });
@@ -218,6 +218,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// A shorter time limit, for an exchange that is repeated if it fails. A paused server does not
 /// answer, so each attempt to reach such a server takes this long.
 pub(crate) const GLANCE: Duration = Duration::from_secs(1);
+
+/// The time limit for a server's start, against hangs. A start takes seconds of processor time, and
+/// several servers may start at once on a busy machine.
+const LONGEST_START: Duration = Duration::from_secs(120);
 
 pub(crate) fn has_ended(pid: Pid) -> bool {
     matches!(state(pid), None | Some('Z' | 'X'))

@@ -22,8 +22,13 @@ pub fn eventually(what: &str, happened: impl FnMut() -> bool) {
 }
 
 /// Waits until `happened` returns true. Returns false after 30 seconds.
-pub(crate) fn poll(mut happened: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + LONGEST_WAIT;
+pub(crate) fn poll(happened: impl FnMut() -> bool) -> bool {
+    poll_for(LONGEST_WAIT, happened)
+}
+
+/// Waits until `happened` returns true. Returns false after `limit`.
+pub(crate) fn poll_for(limit: Duration, mut happened: impl FnMut() -> bool) -> bool {
+    let deadline = Instant::now() + limit;
     loop {
         if happened() {
             return true;

@@ -263,7 +263,7 @@ pub(crate) fn shuttle_packages() -> Vec<&'static str> {
 /// panic, which does not end the process.
 fn shuttle() -> Result<Tally> {
     let programs = models::build(&shuttle_packages(), "shuttle", Code::Optimized)?;
-    test::run_computing(&programs, Selection::All)
+    test::run_programs(&programs, Selection::All)
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 //!
 //! A lease expires if its holder gets no processor in time. So a run has two phases. The first has
 //! all that computes: the builds, the models, the doc tests and the tests of the local locks. The
-//! second has the tests that hold leases in real time. They mostly wait, so several run on each
-//! processor. Tests that take more than about ten seconds run in [`prove`](crate::prove).
+//! second has the tests that hold leases in real time. Tests that take more than about ten seconds
+//! run in [`prove`](crate::prove).
 
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, ExitCode};
@@ -16,12 +16,11 @@ use crate::programs::{self, Program, Selection, processors, side_by_side};
 use crate::report::{Report, Tally};
 use crate::{Result, models};
 
-/// How many programs that mostly wait run at once on each processor.
-const PROGRAMS: usize = 2;
 /// How many tests each program runs at once.
 const THREADS: usize = 4;
-/// Like `THREADS`, but for tests that use servers. Such tests wait more than others.
-const THREADS_OF_SERVERS: usize = 8;
+/// Like `THREADS`, for the programs whose tests mostly wait for leases to expire. With more, the
+/// servers that start for some tests would keep the servers of other tests from answering in time.
+const THREADS_THAT_WAIT: usize = 8;
 
 /// The time after which a program counts as hanging.
 pub(crate) const LIMIT: Duration = Duration::from_secs(15 * 60);
@@ -39,8 +38,7 @@ const LEFT_OUT: &[&str] = &[
 ];
 
 /// The packages whose tests hold leases in real time.
-const REAL_TIME: &[&str] =
-    &["lockset", "lockset-cli", "lockset-conformance", "lockset-remote", "testbed"];
+const REAL_TIME: &[&str] = &["lockset", "lockset-cli", "lockset-conformance", "lockset-remote"];
 
 pub(crate) fn run() -> Result<ExitCode> {
     ensure(packages::FOR_BUILDS)?;
@@ -58,7 +56,7 @@ pub(crate) fn run() -> Result<ExitCode> {
         servers.join().ok()??;
         scope.spawn(|| report.stage("doc tests", || doc_tests(cargo_test().arg("--doc"))));
         let (real_time, computing) = split(programs);
-        report.stage("tests that compute", || run_computing(&computing, Selection::Quick));
+        report.stage("tests that compute", || run_programs(&computing, Selection::Quick));
         Some(real_time)
     });
     if let Some(programs) = programs {
@@ -90,12 +88,10 @@ pub(crate) fn build(targets: &[&str]) -> Result<Vec<Program>> {
 /// Runs the tests that [`run`] leaves out, because they take long or need more features.
 pub(crate) fn run_slow() -> Result<Tally> {
     let (real_time, computing) = split(build(QUICK)?);
-    let mut tally = run_computing(&computing, Selection::Slow)?;
+    let mut tally = run_programs(&computing, Selection::Slow)?;
     // Only the tests of faults wait most of the time. The other slow tests keep all processors
     // busy, for example with a browser or with a hundred processes.
-    let (faults, others): (Vec<_>, Vec<_>) = real_time
-        .into_iter()
-        .partition(|program| program.package == "lockset-remote" && serves(program));
+    let (faults, others): (Vec<_>, Vec<_>) = real_time.into_iter().partition(is_longest);
     tally += run_in_real_time(&others, Selection::Slow)?;
     tally += run_in_real_time(&faults, Selection::Slow)?;
     tally += with_all_features()?;
@@ -118,8 +114,9 @@ fn with_all_features() -> Result<Tally> {
     Ok(tally)
 }
 
-fn serves(program: &Program) -> bool {
-    program.target == "servers"
+/// Returns whether this program has the tests of all servers and of their faults.
+fn is_longest(program: &Program) -> bool {
+    program.package == "lockset-remote" && program.target == "servers"
 }
 
 /// Returns the programs that hold leases in real time, and all others.
@@ -127,26 +124,23 @@ fn split(programs: Vec<Program>) -> (Vec<Program>, Vec<Program>) {
     programs.into_iter().partition(|program| REAL_TIME.contains(&program.package.as_str()))
 }
 
-/// Runs the selected tests of programs that keep a processor busy.
-pub(crate) fn run_computing(programs: &[Program], selection: Selection) -> Result<Tally> {
-    run_programs(programs, selection, processors())
-}
-
 /// Runs the selected tests of programs that mostly wait. Nothing else may run meanwhile.
 fn run_in_real_time(programs: &[Program], selection: Selection) -> Result<Tally> {
     let mut programs = programs.to_vec();
-    // The slowest programs start first.
-    programs.sort_by_key(|program| (!serves(program), program.package != "lockset-remote"));
+    // The longest program starts first. It takes about as long as all others together.
+    programs.sort_by_key(|program| !is_longest(program));
     // While the build's output is being written to disk, loading a page of a test's own code can
     // take longer than a lease lasts.
     rustix::fs::sync();
-    run_programs(&programs, selection, PROGRAMS * processors())
+    run_programs(&programs, selection)
 }
 
-fn run_programs(programs: &[Program], selection: Selection, at_once: usize) -> Result<Tally> {
+/// Runs the selected tests of these programs, one program on each processor.
+pub(crate) fn run_programs(programs: &[Program], selection: Selection) -> Result<Tally> {
     let scratch = Scratch::new("tests")?;
-    let tallies = side_by_side(vec![(); at_once], programs, |(), program| {
-        let threads = if serves(program) { THREADS_OF_SERVERS } else { THREADS };
+    let tallies = side_by_side(vec![(); processors()], programs, |(), program| {
+        let waits = is_longest(program) || program.package == "lockset-conformance";
+        let threads = if waits { THREADS_THAT_WAIT } else { THREADS };
         program.run(selection, threads, &scratch.0, LIMIT).unwrap_or_else(|error| {
             eprintln!("xtask: {} {}: {error}", program.package, program.target);
             Tally::FAILED

@@ -95,7 +95,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "testbed",
         ],
     ),
-    ("fuzz", PUBLISHED),
+    ("fuzz", &["lockset"]),
     ("protocols", &[]),
     ("simulation", &["lockset-api", "lockset-remote"]),
     ("testbed", &[]),

@@ -83,6 +83,7 @@ fn control_characters_are_not_printed() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn reading_the_status_disturbs_no_lock() {
     let (_dir, path, lock) = new_lock();
     let guard = lock.lock().expect("locks");
@@ -125,6 +126,7 @@ fn a_child_that_inherited_the_lock_is_listed_as_its_holder() {
 /// The kernel returns its list of all locks in parts. Between two parts, other locks may be added
 /// or removed, which shifts the rest of the list.
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn a_holder_is_listed_once_while_other_locks_come_and_go() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let open = |name: String| File::create(dir.path().join(name)).expect("creates");
