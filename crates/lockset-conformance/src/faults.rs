@@ -266,6 +266,11 @@ pub fn contenders_never_overlap_whatever_happens<S: FaultSubject>(
             })
             .collect();
         hurt(subject);
+        // On a busy machine, no contender may have had its turn between the outages.
+        let end = by(WAIT);
+        while resource.read(Vec::is_empty) && !end.has_passed() {
+            thread::sleep(WORK);
+        }
         // Relaxed: see above.
         over.store(true, Ordering::Relaxed);
         contenders.into_iter().try_for_each(|contender| join(contender))
