@@ -29,5 +29,6 @@ jobs:
         run: >
           cargo test --locked --no-fail-fast --lib --test all
           -p lockset-sync -p lockset-mutex -p lockset-semaphore -p lockset-file -p lockset-remote
+          --features metrics,redlock,serde,tracing
       - name: Test the command
         run: cargo test --locked --test all -p lockset-cli --no-default-features --features command

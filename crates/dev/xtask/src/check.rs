@@ -28,7 +28,7 @@ fn lints() -> Result<Tally> {
     };
     let mut tally = clippy(&["--all-targets"])?;
     // Cargo builds these test programs only if they are named.
-    let named = ["api", "stored", "old-and-new", "built"].map(|target| ["--test", target]);
+    let named = ["api", "stored", "old-and-new", "user", "built"].map(|target| ["--test", target]);
     tally += clippy(named.as_flattened())?;
     Ok(tally)
 }

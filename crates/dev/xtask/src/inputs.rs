@@ -1,7 +1,7 @@
 //! Decides whether a change can affect a proof, for `cargo xtask prove --since`.
 //!
 //! A proof names the packages that it builds, and Cargo says on which others those depend. So a new
-//! dependency needs no entry here. When in doubt, a file counts as an input.
+//! dependency needs no entry here. A proof also names the files outside of packages that it reads.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -10,10 +10,20 @@ use crate::process::{cargo, output_of};
 use crate::{Result, root};
 
 /// These files decide how every proof is built or run.
-const OF_ALL: &[&str] = &["Cargo.toml", "Cargo.lock", ".cargo", "crates/dev/xtask"];
+const OF_ALL: &[&str] = &[
+    "Cargo.toml",
+    "Cargo.lock",
+    ".cargo",
+    "rust-toolchain.toml",
+    "rust-toolchain",
+    "crates/dev/xtask",
+];
 
 /// The files of a package that the packages depending on it do not use.
-const NOT_OF_DEPENDENTS: &[&str] = &["tests", "mutants", "examples", "README.md"];
+const NOT_OF_DEPENDENTS: &[&str] = &["tests", "examples", "README.md"];
+
+/// The folder of a package that only the proofs which plant bugs read.
+const MUTANTS: &str = "mutants";
 
 /// The folder of the backends, and those backends that a feature of the same name enables.
 pub(crate) const SERVERS: &str = "crates/lockset-remote/src/servers";
@@ -77,6 +87,7 @@ impl Inputs {
         let members: Vec<_> = tree.lines().filter_map(Member::from_line).collect();
         for Member { name, folder, .. } in &members {
             inputs.paths.push(folder.to_path_buf());
+            inputs.except.push(folder.join(MUTANTS));
             if !packages.contains(name) {
                 inputs.except.extend(NOT_OF_DEPENDENTS.iter().map(|part| folder.join(part)));
             }
@@ -88,6 +99,12 @@ impl Inputs {
             inputs.except.extend([module.with_extension("rs"), module]);
         }
         Ok(inputs)
+    }
+
+    /// Adds the patches and reviews of the packages.
+    pub(crate) fn with_mutants(mut self) -> Self {
+        self.except.retain(|path| !path.ends_with(MUTANTS));
+        self
     }
 
     fn contain(&self, file: &Path) -> bool {

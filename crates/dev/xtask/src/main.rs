@@ -70,7 +70,23 @@ fn main() -> ExitCode {
     }
 }
 
+/// The variables that make a model or a simulation try fewer cases.
+const NARROWING: &[&str] = &[
+    "LOCKSET_SCHEDULE",
+    "LOCKSET_SEED",
+    "LOCKSET_SEEDS",
+    "LOOM_CHECKPOINT_FILE",
+    "LOOM_MAX_DURATION",
+    "LOOM_MAX_PERMUTATIONS",
+    "LOOM_MAX_PREEMPTIONS",
+];
+
 fn run(verb: &Verb) -> Result<ExitCode> {
+    if matches!(verb, Verb::Test | Verb::Prove(_))
+        && let Some(name) = NARROWING.iter().find(|name| env::var_os(name).is_some())
+    {
+        return Err(format!("{name} is set, so a check could pass on fewer cases; unset it").into());
+    }
     match verb {
         Verb::Check => check::run(),
         Verb::Tidy => Ok(alone("house rules", tidy::run)),

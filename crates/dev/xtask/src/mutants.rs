@@ -75,10 +75,21 @@ struct Mutant {
 /// The mutants, grouped by the package and test target of the model that must refute them.
 type Refuted = BTreeMap<(String, String), Vec<Mutant>>;
 
-/// Checks that every patch of the tree fits the code, and that every mutant names a model.
+/// Checks that every patch of the tree fits the code, and that every mutant names a model that
+/// exists.
 pub(crate) fn all_apply() -> Result<Tally> {
-    mutants("")?;
     let mut tally = Tally::default();
+    for Mutant { patch, test } in mutants("")?.values().flatten() {
+        let package = patch.ancestors().nth(2).unwrap_or(patch);
+        // A macro may give a model its module, so only the last part of the name is searched.
+        let name = test.rsplit("::").next().unwrap_or(test);
+        let mut grep = Command::new("git");
+        grep.args(["grep", "--quiet", "--untracked", "--word-regexp", "--fixed-strings", name]);
+        if !grep.arg("--").arg(package.join("tests")).status()?.success() {
+            println!("{}: there is no model `{test}`", patch.display());
+            tally += Tally::FAILED;
+        }
+    }
     for patch in patches()? {
         if Command::new("git").args(["apply", "--check"]).arg(&patch).status()?.success() {
             tally += Tally::PASSED;
@@ -94,7 +105,7 @@ pub(crate) fn all_apply() -> Result<Tally> {
 pub(crate) fn inputs() -> Result<Inputs> {
     let mutants = mutants("")?;
     let packages: Vec<_> = mutants.keys().map(|(package, _)| package.as_str()).collect();
-    Inputs::new(&packages, &[])
+    Inputs::new(&packages, &[]).map(Inputs::with_mutants)
 }
 
 /// Runs the mutants whose path contains `only`. With `changes`, leaves out the mutants of the
@@ -103,7 +114,7 @@ pub(crate) fn run(only: &str, changes: Option<&Changes>) -> Result<Tally> {
     let mut chosen = Vec::new();
     for ((package, target), mutants) in mutants(only)? {
         if let Some(changes) = changes
-            && changes.first_in(&Inputs::new(&[&package], &[])?).is_none()
+            && changes.first_in(&Inputs::new(&[&package], &[])?.with_mutants()).is_none()
         {
             println!("mutants of {package} {target} ... left out: their inputs have not changed");
             continue;

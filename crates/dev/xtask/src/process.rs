@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -16,6 +17,8 @@ use crate::{Result, root};
 /// [`run_bounded`] checks at this interval whether its process has ended. The interval is about as
 /// long as the fastest loom model takes to run.
 const INTERVAL: Duration = Duration::from_millis(5);
+
+const SIGKILL: i32 = 9;
 
 /// Returns a `cargo` command. It uses the cargo binary that started this program, so that nested
 /// builds use the same toolchain.
@@ -95,6 +98,10 @@ pub(crate) fn run_bounded(command: &mut Command, limit: Duration, log: &Path) ->
     loop {
         match child.try_wait()? {
             Some(status) if status.success() => return Ok(Ending::Success),
+            // The program has not failed by itself, so its end says nothing about the code.
+            Some(status) if status.signal() == Some(SIGKILL) => {
+                return Err("the program was killed; perhaps the memory ran out".into());
+            }
             Some(_) => return Ok(Ending::Failure),
             None if Instant::now() >= deadline => {
                 child.kill()?;
@@ -170,5 +177,6 @@ mod tests {
         assert!(matches!(run("exit 0", long), Ending::Success));
         assert!(matches!(run("kill -ABRT $$", long), Ending::Failure));
         assert!(matches!(run("exec sleep 600", short), Ending::TimedOut));
+        assert!(run_bounded(Command::new("sh").args(["-c", "kill -KILL $$"]), long, &log).is_err());
     }
 }

@@ -126,7 +126,7 @@ pub(crate) fn semver() -> Result<Tally> {
     let home = target_dir()?.join("semver");
     let source = home.join("source");
     unpack_release(&source)?;
-    ensure_tool("cargo-semver-checks")?;
+    ensure_tool("cargo-semver-checks@0.51.0")?;
     // With the same `Cargo.lock`, the baseline and this tree share their compiled dependencies.
     fs::copy("Cargo.lock", source.join("Cargo.lock"))?;
     let (earlier, current) = (describe(&source, &home)?, describe(Path::new("."), &home)?);

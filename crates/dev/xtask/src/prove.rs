@@ -165,10 +165,7 @@ impl Part {
     fn inputs(self) -> Result<Inputs> {
         let published_and = |more: &[&'static str]| [PUBLISHED, more].concat();
         match self {
-            Self::Slow => Inputs::new(
-                &published_and(&["testbed", "compat"]),
-                &["docs/comparison", "docs/src/your-own-client.md"],
-            ),
+            Self::Slow => Inputs::new(&published_and(&["testbed", "compat"]), &["docs/comparison"]),
             Self::Portable => Inputs::new(&portable_packages(), &[]),
             Self::Models | Self::DeeperModels => Inputs::new(PACKAGES, &[]),
             Self::Shuttle => Inputs::new(&shuttle_packages(), &[]),
@@ -179,15 +176,19 @@ impl Part {
             Self::Mutants => mutants::inputs(),
             Self::Promises | Self::Upgrade => Inputs::new(&["compat", "lockset-cli"], &[]),
             Self::Semver => Inputs::new(LIBRARIES, &[]),
-            Self::Packages => Inputs::new(PUBLISHED, &[promises::USER]),
-            Self::Features => Inputs::new(&published_and(&[bench::PACKAGE]), &[]),
+            Self::Packages => {
+                Inputs::new(PUBLISHED, &[promises::USER, "LICENSE-APACHE", "LICENSE-MIT"])
+            }
+            Self::Features => Inputs::new(&published_and(&[bench::PACKAGE]), &[".clippy.toml"]),
             Self::Dependencies => Inputs::new(&[], &["deny.toml", "*Cargo.toml"]),
             Self::Workflows => Inputs::new(&[], &[".github"]),
             Self::Instructions => bench::inputs_of_instructions(),
-            Self::Platforms => Inputs::new(platforms::TESTED, &["docs/src/options.md"]),
+            Self::Platforms => Inputs::new(platforms::TESTED, &[]),
             Self::Book => Inputs::new(&["book"], &["docs", "*.md"]),
-            Self::Orderings => Inputs::new(PACKAGES, &["docs/src/orderings.md"]),
-            Self::Survivors => Inputs::new(survivors::PACKAGES, &[]),
+            Self::Orderings => {
+                Inputs::new(PACKAGES, &["docs/src/orderings.md"]).map(Inputs::with_mutants)
+            }
+            Self::Survivors => Inputs::new(survivors::PACKAGES, &[]).map(Inputs::with_mutants),
         }
     }
 
@@ -298,6 +299,9 @@ mod tests {
             ("crates/dev/protocols/src/lib.rs", "protocols"),
             ("crates/dev/protocols/Cargo.toml", "protocols dependencies"),
             (".github/workflows/gate.yml", "workflows"),
+            ("crates/lockset-mutex/mutants/a.patch", "mutants"),
+            (".clippy.toml", "features"),
+            ("LICENSE-MIT", "packages"),
             ("README.md", "book"),
             (".gitignore", ""),
         ];

@@ -140,7 +140,8 @@ fn check_file(file: &SourceFile) -> Vec<Finding> {
         if is_outside_of_sync(&file.path) && CHECKERS.iter().any(|cfg| has_word(code, cfg)) {
             find(index, "only `sync` modules know the model checkers");
         }
-        if file.path.starts_with(SERVERS) && has_word(code, "crate::engine") {
+        let names_engine = has_word(code, "engine") && !code.contains("base64::engine");
+        if names_engine && file.path.starts_with(SERVERS) {
             find(index, "a backend knows `LeaseStore`, but not the engine");
         }
         // `get_db` belongs to a trait of the Redis client.
@@ -296,7 +297,7 @@ mod tests {
     fn each_rule_reports_bad_code_and_accepts_good_code() {
         let bad = [
             (LIB, "pub fn get_name() {}"),
-            ("crates/lockset-remote/src/servers/redis.rs", "use crate::engine::Engine;"),
+            ("crates/lockset-remote/src/servers/redis.rs", "use crate::{Mode, engine::Engine};"),
             (LIB, "#[cfg(not(lockset_loom))]"),
             (LIB, "#[derive(Debug)]\npub struct MutexGuard<'a>;"),
             (LIB, "pub struct Wait;\nimpl Future for Wait {}"),

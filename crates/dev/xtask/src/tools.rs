@@ -7,13 +7,14 @@ use crate::Result;
 use crate::process::{cargo, is_installed, run, target_dir};
 use crate::report::Tally;
 
-/// Installs a program from crates.io if it is missing.
-pub(crate) fn ensure_tool(name: &str) -> Result<()> {
+/// Installs a program from crates.io if it is missing. `package` is `NAME` or `NAME@VERSION`.
+pub(crate) fn ensure_tool(package: &str) -> Result<()> {
+    let name = package.split('@').next().unwrap_or(package);
     if is_installed(name) {
         return Ok(());
     }
     println!("{name} is missing; installing it takes some minutes");
-    let mut install = cargo(&["install", name, "--locked"]);
+    let mut install = cargo(&["install", package, "--locked"]);
     // Full optimization would add minutes to the build, and save only seconds when the tool runs.
     install.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1");
     run(install.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"))
@@ -21,7 +22,7 @@ pub(crate) fn ensure_tool(name: &str) -> Result<()> {
 
 /// Checks the licences, names and sources of all dependencies against `deny.toml`.
 pub(crate) fn dependencies() -> Result<Tally> {
-    ensure_tool("cargo-deny")?;
+    ensure_tool("cargo-deny@0.19.0")?;
     Tally::of_command(&mut cargo(&["deny", "check", "licenses", "bans", "sources"]))
 }
 

@@ -1,6 +1,8 @@
 //! Uses a mutex, a file lock and a lease in SQLite. It is built with Lockset's packages, as a
 //! user's program is.
 
+#![allow(deprecated, reason = "a later release may deprecate what an earlier one offered")]
+
 use lockset::{Error, FileLock, Mutex, Released, open_server};
 
 static BALANCE: Mutex<i64> = Mutex::new(100);
