@@ -15,8 +15,8 @@ pub(crate) fn ensure_tool(package: &str) -> Result<()> {
     }
     println!("{name} is missing; installing it takes some minutes");
     let mut install = cargo(&["install", package, "--locked"]);
-    // Full optimization would add minutes to the build, and save only seconds when the tool runs.
-    install.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1");
+    // Optimization would add minutes to the build, and save only seconds when the tool runs.
+    install.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0");
     run(install.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"))
 }
 

@@ -38,8 +38,8 @@ PATIENCE = 60
 # Short enough to wait for its end, and long enough to be renewed in time on a busy machine.
 TTL = ["--ttl", "9"]
 # So long that a case fails if it has to wait for the lease's end. The ZooKeeper of the tests allows
-# two minutes at most.
-LONG_TTL = ["--ttl", "120" if KIND == "zk" else "3600"]
+# sessions of two minutes at most, and a session lasts a third longer than its lease.
+LONG_TTL = ["--ttl", "85" if KIND == "zk" else "3600"]
 
 # Commands. Each prints one or two process ids when it is ready.
 HOLD = ["sh", "-c", "echo $$; read line; exit 0"]
