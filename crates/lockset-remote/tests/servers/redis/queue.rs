@@ -73,8 +73,7 @@ fn handed_over_lease_counts_from_handover() {
     let ttl = Duration::from_secs(20);
     let far = far.lock("job").unwrap().with_ttl(ttl).unwrap().with_renewal(Renewal::Never);
     let locks = locks(&server.url());
-    // With this TTL, no renewal is under way when the holder releases the lock.
-    let held = locks.lock("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let held = locks.lock("job").unwrap().lock().unwrap();
     let waiting = in_line(&locks, "job", 0, || far.acquire(Deadline::NEVER));
     // A lease that counted from the start of this wait would have clearly less time left.
     let long = Duration::from_secs(5);
@@ -99,8 +98,7 @@ fn late_grant_is_not_counted_from_repeated_attempt() {
     let far = locks(&url);
     let far = far.lock("job").unwrap().with_ttl(LONG).unwrap().with_renewal(Renewal::Never);
     let locks = locks(&server.url());
-    // With this TTL, no renewal is under way when the holder releases the lock.
-    let held = locks.lock("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let held = locks.lock("job").unwrap().lock().unwrap();
     let waiting = in_line(&locks, "job", 0, || far.acquire(Deadline::NEVER));
     let left = || locks.inspect("job").unwrap().holders[0].remaining;
     // The connection still looks open to the server, so the server hands the lock over to the
