@@ -21,12 +21,13 @@ use std::time::Duration;
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss};
 use lockset_remote::{Attempt, Enrolled, LeaseStore as _, Locks, Memory, Renewal, redis::Redis};
-use testbed::{Redis as Server, eventually};
+use testbed::{Proxy, Redis as Server, eventually};
 use tokio::time::timeout;
 
 use crate::common::store::{self, BRIEF, granted, request, votes};
 use crate::server::{
-    LONG, drain, job, locks, named, refused, release, runtime, soon, until_waiting, wired,
+    LONG, Server as _, drain, job, locks, named, refused, release, runtime, soon, until_waiting,
+    wired,
 };
 
 store::tests!(open());
@@ -203,6 +204,17 @@ fn forgotten_scripts_are_reloaded() {
     release(lease);
     forget();
     assert!(lock.lock().is_ok());
+}
+
+/// A call that has to load its script takes three round trips, and a new connection only two. So
+/// the client must not mistake such a call for a silent connection, and run the script twice.
+#[test]
+fn loading_a_script_is_no_silence() {
+    let server = server();
+    let proxy = Proxy::with_delay(server.addr(), Duration::from_millis(250)).unwrap();
+    let lease = job(&Server::url_at(&[proxy.addr()]), LONG).lock().unwrap();
+    server.command(&["SCRIPT", "FLUSH"]).unwrap();
+    release(lease);
 }
 
 #[test]

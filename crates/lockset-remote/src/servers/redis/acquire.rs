@@ -263,17 +263,21 @@ impl<'a> Call<'a> {
         self
     }
 
-    /// Runs the script. Loads it first if the server does not know it yet.
+    /// Runs the script. Loads it first if the server does not know it yet. That takes two more
+    /// round trips, and `progress` is called after each of them.
     pub(super) async fn run<T: FromRedisValue>(
         &self,
         connection: &mut impl ConnectionLike,
         manner: Manner,
+        progress: impl Fn(),
     ) -> RedisResult<T> {
         match self.run_once(connection, manner).await {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
+                progress();
                 // Loading is rare. Its future is boxed, because it would otherwise enlarge the
                 // future of every call.
                 Box::pin(self.script.load_async(connection)).await?;
+                progress();
                 self.run_once(connection, manner).await
             }
             answer => answer,

@@ -4,7 +4,7 @@
 
 use core::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use lockset_api::Name;
@@ -127,9 +127,10 @@ impl Server {
         // A call that has waited for a connection may run on the driver by now, and must not block.
         let manner = if had_one { manner } else { shared };
         let mut tries = Tries::default();
+        let progress = Progress::default();
         let first = {
-            let once = pin!(self.run_once(link.clone(), manner, call));
-            unless_silent(once, || self.replace(&link)).await
+            let once = pin!(self.run_once(link.clone(), manner, call, &progress));
+            unless_silent(once, || self.replace(&link, &progress)).await
         };
         match first {
             Some(Err(error)) if had_one && (error.may_have_acted() || is_demoted(&error)) => {
@@ -138,7 +139,7 @@ impl Server {
             Some(answer) => return answer,
             None => tries.failed(StoreError::interrupted("the connection was silent")),
         }
-        let again = async { self.run_once(self.connect().await?, shared, call).await };
+        let again = async { self.run_once(self.connect().await?, shared, call, &progress).await };
         match Box::pin(again).await {
             Ok(answer) => Ok(Answer { repeated: tries.may_have_run(), ..answer }),
             Err(error) => Err(tries.error(error)),
@@ -150,14 +151,16 @@ impl Server {
         Link { mut client, state, lender }: Link,
         manner: Manner,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
+        progress: &Progress,
     ) -> Result<Answer<T>, StoreError> {
         let call = call(&state.channel);
+        let step = || progress.step();
         let asked = now();
         let lent = lender.filter(|_| manner == Manner::Direct).and_then(|lender| lender.lend());
         let value = match lent {
             // An answer on the second connection does not show that the shared one works.
-            Some(mut lent) => self.checked(&state, call.run(&mut lent, manner).await)?,
-            None => self.exchange(&state, call.run(&mut client, manner)).await?,
+            Some(mut lent) => self.checked(&state, call.run(&mut lent, manner, step).await)?,
+            None => self.exchange(&state, call.run(&mut client, manner, step)).await?,
         };
         Ok(Answer { value, repeated: false, asked })
     }
@@ -204,10 +207,17 @@ impl Server {
         self.connection.get_or_open(self.open()).await
     }
 
-    /// Opens a connection in place of `silent`, on which the server does not answer.
-    async fn replace(&self, silent: &Link) -> Result<(), StoreError> {
+    /// Opens a connection in place of `silent`, on which the server has not finished a call.
+    ///
+    /// Fails if the call makes progress meanwhile. Such a call is only slow, and repeating it would
+    /// run its script twice.
+    async fn replace(&self, silent: &Link, progress: &Progress) -> Result<(), StoreError> {
         let open = async {
+            let before = progress.steps();
             let link = self.open().await?;
+            if progress.steps() != before {
+                return Err(StoreError::refused("the old connection still works"));
+            }
             silent.state.close(&self.waiting);
             Ok(link)
         };
@@ -282,6 +292,22 @@ pub(super) async fn check_policy(
             )))
         }
         _ => Ok(()),
+    }
+}
+
+/// Counts the answers that a call gets before its last one, while it loads its script.
+#[derive(Default)]
+struct Progress(AtomicU8);
+
+impl Progress {
+    fn step(&self) {
+        // Relaxed: a single task uses the counter.
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn steps(&self) -> u8 {
+        // Relaxed: see `step`.
+        self.0.load(Ordering::Relaxed)
     }
 }
 

@@ -56,7 +56,8 @@ impl Managed {
             self.is_checked.store(true, Ordering::Relaxed);
         }
         let asked = now();
-        let value = call.run(&mut self.manager.clone(), Manner::Plain).await.map_err(failed)?;
+        let mut manager = self.manager.clone();
+        let value = call.run(&mut manager, Manner::Plain, || ()).await.map_err(failed)?;
         Ok(Answer { value, repeated: false, asked })
     }
 }
