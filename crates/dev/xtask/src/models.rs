@@ -99,11 +99,12 @@ pub(crate) fn build(packages: &[&str], target: &str, code: Code) -> Result<Vec<P
     }
     if let Code::Copy(Copy { tree, target_dir }) = code {
         build.current_dir(tree).env("CARGO_TARGET_DIR", target_dir);
+        // A copy is built again after each small change.
+        build.env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true");
     }
     if !matches!(code, Code::Optimized) {
         let plain = packages.iter().chain(&["lockset-remote"]);
         build.args(plain.map(|package| opt_level(package, 0)));
-        build.env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true");
     }
     let programs = programs::build(&mut build)?;
     if programs.len() != packages.len() {
