@@ -78,7 +78,7 @@ impl Postgres {
             command.extend([program.into(), "-D".into(), data.into(), "-k".into(), dir.into()]);
             command.extend(["-h", "127.0.0.1", "-p", &addr.port().to_string()].map(Into::into));
             let sessions = format!("max_connections={MOST_SESSIONS}");
-            for setting in [&[&*sessions], settings].concat() {
+            for setting in [&[&*sessions, SHARED_IN_DIRECTORY], settings].concat() {
                 command.extend(["-c".into(), setting.into()]);
             }
             Ok(command)
@@ -92,7 +92,8 @@ impl Postgres {
         let data = self.process.dir().join("data").display().to_string();
         // Another program's server on this port would return another directory.
         let is_ours = |rows: Vec<Vec<String>>| rows == [[&*data]];
-        self.process.wait_ready(|| ask(self.addr, "SHOW data_directory").is_ok_and(is_ours))
+        self.process.wait_ready(|| ask(self.addr, "SHOW data_directory").is_ok_and(is_ours))?;
+        remove_segment_at_end(Path::new(&data))
     }
 
     /// Returns the URL for a client: `postgres://postgres@127.0.0.1:PORT/postgres`.
@@ -271,6 +272,7 @@ const PROGRAM: Program = Program { name: "postgres", package: "postgresql" };
 
 const INITDB: Program = Program { name: "initdb", package: PROGRAM.package };
 const PGBOUNCER: Program = Program { name: "pgbouncer", package: "pgbouncer" };
+const IPCRM: Program = Program { name: "ipcrm", package: "util-linux" };
 
 /// Where Debian installs PostgreSQL's programs, in a directory for each version. `PATH` does not
 /// contain these directories.
@@ -278,6 +280,20 @@ const VERSIONS: &str = "/usr/lib/postgresql";
 
 /// The id of the user `nobody`, and of its group. This user exists on every system.
 const NOBODY: u32 = 65534;
+
+/// Keeps the server's dynamic shared memory in its directory. By default it is in `/dev/shm`, where
+/// it would stay after the server is killed.
+const SHARED_IN_DIRECTORY: &str = "dynamic_shared_memory_type=mmap";
+
+/// Tells the system to remove the server's System V segment once no process uses it. A killed
+/// server cannot remove the segment, and the number of segments is limited.
+fn remove_segment_at_end(data: &Path) -> Result<(), Error> {
+    let lock_file = fs::read_to_string(data.join("postmaster.pid"))?;
+    // The seventh line has the segment's key and its id.
+    let id = lock_file.lines().nth(6).and_then(|line| line.split_whitespace().nth(1));
+    let id = id.ok_or_else(|| io::Error::other("postmaster.pid names no shared memory"))?;
+    run(IPCRM.name, Command::new(find(IPCRM)?).args(["-m", id]))
+}
 
 /// Returns the path of a program. Looks in `PATH` first, and then in the directories of the
 /// installed PostgreSQL versions, newest first.

@@ -102,6 +102,24 @@ fn postgres_leaves_no_process() {
     assert!(!dir.exists());
 }
 
+/// Shared memory outlives a killed server, and a system has only a limited amount of it.
+#[test]
+fn postgres_leaves_no_shared_memory() {
+    let mut server = Postgres::start().expect("starts");
+    server.restart().expect("restarts");
+    let pid = server.pid().to_string();
+    let maps = std::fs::read_to_string(format!("/proc/{pid}/maps")).unwrap();
+    assert!(!maps.contains("/dev/shm/PostgreSQL."), "{maps}");
+    let has_segment = || {
+        let segments = std::fs::read_to_string("/proc/sysvipc/shm").unwrap();
+        // The fifth column is the process that created the segment.
+        segments.lines().any(|segment| segment.split_whitespace().nth(4) == Some(&pid))
+    };
+    assert!(has_segment());
+    drop(server);
+    eventually("the segment is gone", || !has_segment());
+}
+
 #[test]
 fn etcd_keeps_data_and_can_require_login() {
     let mut etcd = Etcd::start().expect("starts");
