@@ -1,5 +1,4 @@
-//! One request for the lock, from the call to the grant. The same type serves threads
-//! and tasks.
+//! One request for the lock, from the call to the grant. The same type serves threads and tasks.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -37,7 +37,7 @@ impl Etcd {
     /// # Errors
     ///
     /// [`Error::Missing`] if `etcd` is not installed, [`Error::NotReady`] with the end of the
-    /// server's log if the server ends or does not answer within 30 seconds, [`Error::Io`] for
+    /// server's log if the server ends or does not answer within 2 minutes, [`Error::Io`] for
     /// other errors.
     pub fn start() -> Result<Self, Error> {
         Self::start_with(&[])

@@ -36,7 +36,7 @@ impl MariaDb {
     /// # Errors
     ///
     /// [`Error::Missing`] if MariaDB is not installed, [`Error::NotReady`] with the end of the
-    /// server's log if the server ends or does not answer within 30 seconds, [`Error::Io`] for
+    /// server's log if the server ends or does not answer within 2 minutes, [`Error::Io`] for
     /// other errors.
     pub fn start() -> Result<Self, Error> {
         on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(Vec::new())))

@@ -48,7 +48,7 @@ impl Postgres {
     /// # Errors
     ///
     /// [`Error::Missing`] if PostgreSQL is not installed, [`Error::NotReady`] with the end of the
-    /// server's log if it does not answer within 30 seconds, [`Error::Io`] for other errors.
+    /// server's log if it does not answer within 2 minutes, [`Error::Io`] for other errors.
     pub fn start() -> Result<Self, Error> {
         Self::start_with(&[])
     }

@@ -33,7 +33,7 @@ impl Redis {
     /// # Errors
     ///
     /// [`Error::Missing`] if `redis-server` is not installed, [`Error::NotReady`] with the end of
-    /// the server's log if the server ends or does not answer within 30 seconds, [`Error::Io`] for
+    /// the server's log if the server ends or does not answer within 2 minutes, [`Error::Io`] for
     /// other errors.
     pub fn start() -> Result<Self, Error> {
         on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(Vec::new())))

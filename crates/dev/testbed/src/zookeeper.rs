@@ -39,7 +39,7 @@ impl ZooKeeper {
     /// # Errors
     ///
     /// [`Error::Missing`] if ZooKeeper is not installed. [`Error::NotReady`] if the server does not
-    /// answer within 30 seconds; this error contains the end of the server's log. [`Error::Io`] for
+    /// answer within 2 minutes; this error contains the end of the server's log. [`Error::Io`] for
     /// other errors.
     pub fn start() -> Result<Self, Error> {
         on_free_ports(|[addr]| {
@@ -215,7 +215,7 @@ impl ZooKeeperCluster {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`] if a server is not ready within 30 seconds.
+    /// [`Error::NotReady`] if a server is not ready within 2 minutes.
     pub fn wait_complete(&self) -> Result<(), Error> {
         self.nodes.iter().try_for_each(ZooKeeper::wait_ready)
     }

@@ -97,7 +97,7 @@ impl RedisSentinel {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`] if that takes more than 30 seconds, for example because the other server
+    /// [`Error::NotReady`] if that takes more than 2 minutes, for example because the other server
     /// does not run. [`Error::Io`] if the sentinel does not answer.
     pub fn fail_over(&mut self) -> Result<SocketAddr, Error> {
         let old = self.master_addr()?;
@@ -118,8 +118,8 @@ impl RedisSentinel {
     ///
     /// # Errors
     ///
-    /// As [`Redis::restart`]; [`Error::NotReady`] if the replica has not copied the data after 30
-    /// seconds.
+    /// As [`Redis::restart`]; [`Error::NotReady`] if the replica has not copied the data after 2
+    /// minutes.
     pub fn rejoin(&mut self) -> Result<(), Error> {
         let master = self.master_addr()?;
         let (ip, port) = (master.ip().to_string(), master.port().to_string());

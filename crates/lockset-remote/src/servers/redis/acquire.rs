@@ -264,7 +264,7 @@ impl<'a> Call<'a> {
     }
 
     /// Runs the script. Loads it first if the server does not know it yet. That takes two more
-    /// round trips, and `progress` is called after each of them.
+    /// round trips, and `progress` is called for each answer but the last.
     pub(super) async fn run<T: FromRedisValue>(
         &self,
         connection: &mut impl ConnectionLike,
