@@ -1,4 +1,7 @@
-//! Finds free loopback ports for servers that must be told which port number to bind.
+//! Finds free loopback ports for servers and proxies.
+//!
+//! A process uses no port twice. The clients of a finished test may try to release their locks for
+//! minutes, and must not reach the server or proxy of a later test.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -11,8 +14,8 @@ use crate::Error;
 /// first, the next try uses other ports.
 const ATTEMPTS: u32 = 5;
 
-/// The ports for servers. The system chooses ports for connections and proxies only from 32768 on.
-/// So none of them takes the port of a server while that server is down for a restart.
+/// The ports for servers and proxies. The system chooses ports for connections only from 32768 on.
+/// So no connection takes the port of a server while that server is down for a restart.
 const PORTS: Range<u16> = 10_000..20_000;
 
 /// A process reserves this many of [`PORTS`] at once.
@@ -66,18 +69,28 @@ pub(crate) fn on_free_ports<const N: usize, S>(
     })
 }
 
+/// Listens on a port that no other test gets while this process runs.
+pub(crate) fn listen() -> io::Result<TcpListener> {
+    next_port(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
+}
+
 /// Returns a free port that no other test gets while this process runs.
+fn free_port() -> io::Result<u16> {
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    next_port(|port| (is_free(port) && is_free(port + 10_000)).then_some(port))
+}
+
+/// Offers ports that this process has not used yet to `take`, until it returns a value.
 ///
 /// To reserve a block of TCP ports, a process binds the UDP port with the block's first number. The
 /// system releases that port when the process ends.
-fn free_port() -> io::Result<u16> {
+fn next_port<T>(take: impl Fn(u16) -> Option<T>) -> io::Result<T> {
     static RESERVED: Mutex<(Range<u16>, Vec<UdpSocket>)> = Mutex::new((0..0, Vec::new()));
     let (unused, reservations) = &mut *RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let reserve = |first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?));
     loop {
-        if let Some(port) = unused.find(|&port| is_free(port) && is_free(port + 10_000)) {
-            return Ok(port);
+        if let Some(taken) = unused.find_map(&take) {
+            return Ok(taken);
         }
         let block = PORTS.step_by(BLOCK.into()).find_map(reserve);
         let (first, reservation) = block.ok_or(io::ErrorKind::AddrInUse)?;

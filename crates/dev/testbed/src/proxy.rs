@@ -14,7 +14,7 @@ mod link;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -79,7 +79,7 @@ impl Proxy {
     ///
     /// If the system cannot provide a port, a timer or a thread.
     pub fn with_delay(upstream: SocketAddr, one_way: Duration) -> io::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let listener = crate::port::listen()?;
         let addr = listener.local_addr()?;
         let wire = Arc::new(Mutex::new(Wire { delay: one_way, ..Wire::default() }));
         let forwarder = Forwarder::new(listener, upstream, Arc::clone(&wire))?;

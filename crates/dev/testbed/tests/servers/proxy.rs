@@ -1,6 +1,7 @@
 //! Tests how the proxy forwards, delays, silences and cuts connections. The server behind the proxy
 //! is an echo server.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
@@ -168,6 +169,16 @@ fn delay_applies_both_ways() {
         exact += u32::from(took < 3 * ONE_WAY);
         exact == 3
     });
+}
+
+/// The clients of a dropped proxy may try to reach it for minutes. They must not add to the traffic
+/// of a later proxy.
+#[test]
+fn no_proxy_gets_the_port_of_an_earlier_one() {
+    let server = echo_server();
+    let ports: BTreeSet<_> =
+        (0..500).map(|_| Proxy::start(server).expect("starts").addr().port()).collect();
+    assert_eq!(ports.len(), 500);
 }
 
 #[test]
