@@ -77,7 +77,7 @@ const QUICK: &[&str] = &["--lib", "--bins", "--tests"];
 fn cargo_test() -> Command {
     let mut cargo = cargo(&["test", "--workspace", "--features", FEATURES]);
     cargo.args(LEFT_OUT.iter().flat_map(|package| ["--exclude", package]));
-    // Most runs build nearly everything, and incremental compilation makes that two thirds slower.
+    // Incremental compilation makes a first build of the workspace's crates much slower.
     if env::var_os("CARGO_INCREMENTAL").is_none() {
         cargo.env("CARGO_INCREMENTAL", "0");
     }
