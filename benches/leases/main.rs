@@ -5,9 +5,11 @@
 
 #[cfg(feature = "servers")]
 mod others;
-mod redis;
+#[path = "../redis_rs.rs"]
+mod redis_rs;
 #[cfg(feature = "servers")]
 mod round_trip;
+mod rslock;
 mod scripts;
 mod servers;
 
@@ -17,20 +19,15 @@ use std::process::{Command, ExitCode};
 
 use clap::Parser;
 use lockset_compare::{Entry, Options, Origin, Primitive, Result, Rival, Server, everything};
-use tokio::runtime::{Builder, Runtime};
 
-use crate::redis::{BlockingSetAndEval, Rslock, SetAndEval};
-
-pub(crate) const THERE: &str = "the server answers";
+use crate::redis_rs::{BlockingSetAndEval, SetAndEval};
+use crate::rslock::Rslock;
 
 #[derive(Parser)]
 #[command(name = "compare", about = "Compares every lock with its rivals")]
 struct Words {
     #[command(flatten)]
     options: Options,
-    /// Measure what the goals for speed need, three times, and judge the goals
-    #[arg(long)]
-    goals: bool,
 }
 
 fn main() -> ExitCode {
@@ -48,15 +45,13 @@ fn main() -> ExitCode {
     )
 }
 
-fn compare(Words { options, goals }: &Words) -> Result<()> {
+fn compare(Words { options }: &Words) -> Result<()> {
     let servers = match options.has_leases() {
         true => Some(servers::Servers::start(own("servers")?)?),
         false => None,
     };
     let list = servers.as_ref().map_or(&[][..], |servers| &servers.list);
-    let compare =
-        if *goals { lockset_compare::compare_with_goals } else { lockset_compare::compare };
-    compare(options, entries, list, || own("round"), &mut stdout())
+    lockset_compare::compare(options, entries, list, || own("round"), &mut stdout())
 }
 
 fn own(what: &str) -> Result<Command> {
@@ -122,9 +117,4 @@ fn of_others(scheme: &str, server: &Server) -> Vec<Entry> {
 fn entry<R: Rival>(name: &str, origin: Origin, server: &Server) -> Entry {
     let name = format!("{name}, {}", server.name);
     Entry::new::<R>(Primitive::Lease, origin, name).kept_by(server)
-}
-
-/// Creates the tokio runtime of one contender. The runtime runs on the contender's thread.
-fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().expect("a runtime starts")
 }

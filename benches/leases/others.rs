@@ -14,8 +14,7 @@ use tokio::runtime::Runtime;
 use tokio_postgres::NoTls;
 use zookeeper_client::{Acls, CreateMode, LockPrefix};
 
-use crate::redis::{TTL, masters};
-use crate::{THERE, runtime};
+use crate::redis_rs::{THERE, TTL, masters, runtime};
 
 /// etcd's `Lock` and `Unlock` calls. Each contender has one etcd lease, to which its locks belong.
 /// The lease is never renewed, so it is granted for 600 s, which is longer than any measurement.

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use lockset_compare::{Place, Rival, Server};
 
-use crate::THERE;
+use crate::redis_rs::THERE;
 
 /// A baseline that takes no lock. It only sends one request to the server, and reads the answer.
 pub(crate) struct RoundTrip {

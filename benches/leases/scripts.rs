@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use lockset_compare::{Entry, Origin, Place, Rival, Server};
 
-use crate::{THERE, entry};
+use crate::entry;
+use crate::redis_rs::THERE;
 
 /// The environment variable that says where the scripts' packages are installed. That directory has
 /// a subdirectory for each language. `cargo xtask bench` installs the packages and sets the

@@ -108,6 +108,7 @@ pub fn compare(
 ///
 /// As for [`compare`]. It is also an error if a lock has a fault, or if the runs disagree: one run
 /// meets a goal that another run misses, and their results differ by more than 15 %.
+#[deprecated(since = "0.1.2", note = "its goals are not maintained; `compare` measures every lock")]
 pub fn compare_with_goals(
     options: &Options,
     entries: Entries,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::measure::{self, Contender, Pace, Pairs, Task};
+use crate::measure::{self, Contender, Figures, Pace, Pairs, Task};
 use crate::report::{Fault, Outcome};
 use crate::rival::{Cancelled, Place, Readers, Rival, Tasks, Timed};
 use crate::scenario::{ALONE, CROWD, Extent, Group, MOSTLY_READ, Scenario};
@@ -307,8 +307,29 @@ impl Entry {
         effort: u32,
         seed: u64,
     ) -> Option<Outcome> {
-        let is_here = scenario.group != Group::Processes;
-        is_here.then(|| self.run_in_round(scenario, dir, name, effort, seed))?
+        self.supports(scenario).then(|| self.run_in_round(scenario, dir, name, effort, seed))?
+    }
+
+    /// Like [`Entry::run`], for another benchmark harness: measures for about `span`, and spends
+    /// all of that time on the throughput. So the sample may have no waits, and a lock that admits
+    /// too many holders is reported only if they meet during that time.
+    #[must_use]
+    pub fn run_for(
+        &self,
+        scenario: &Scenario,
+        dir: &Path,
+        name: String,
+        span: Duration,
+    ) -> Option<Outcome> {
+        let measure = self.measure(scenario.group).filter(|_| self.supports(scenario))?;
+        let task = Task { span, figures: Figures::Throughput, ..self.task(scenario, dir, name) };
+        Some(measure::with_time_limit(measure, task))
+    }
+
+    /// Returns whether [`Entry::run`] can measure the lock in this scenario.
+    #[must_use]
+    pub fn supports(&self, scenario: &Scenario) -> bool {
+        scenario.group != Group::Processes && self.fits(scenario)
     }
 
     /// Like [`Entry::run`], but also supports the scenarios that need another process. Call it only
@@ -323,20 +344,27 @@ impl Entry {
         seed: u64,
     ) -> Option<Outcome> {
         let measure = self.measure(scenario.group).filter(|_| self.fits(scenario))?;
+        let span = self.span(scenario) * effort;
+        let task = Task { span, seed, ..self.task(scenario, dir, name) };
+        Some(measure::with_time_limit(measure, task))
+    }
+
+    /// Returns the shortest useful measurement of all figures.
+    fn task(&self, scenario: &Scenario, dir: &Path, name: String) -> Task {
         let server = self.server.as_ref();
-        let task = Task {
+        Task {
             open: self.open,
             pairs: self.pairs,
             lock: self.id(),
             scenario: *scenario,
             place: self.place(dir, name, scenario.permits as usize),
             pace: self.pace,
-            span: self.span(scenario) * effort,
+            span: self.span(scenario),
+            figures: Figures::All,
             round_trip: server.map_or(Duration::ZERO, Server::least_round_trip),
             processes: server.map(|server| server.processes.clone()).unwrap_or_default(),
-            seed,
-        };
-        Some(measure::with_time_limit(measure, task))
+            seed: 0,
+        }
     }
 
     /// Returns the shortest useful time for a measurement. Under contention, this time is long

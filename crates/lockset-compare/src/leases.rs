@@ -268,6 +268,9 @@ impl Rival for TwoUnsyncedWrites {
 /// a socket without a client library.
 struct Ping(TcpStream, String);
 
+/// The port of a Redis URL that names none.
+const REDIS_PORT: u16 = 6379;
+
 impl Ping {
     fn at(address: &str) -> Self {
         let stream = TcpStream::connect(address).expect(THERE);
@@ -278,7 +281,9 @@ impl Ping {
 
 impl Rival for Ping {
     fn open(place: &Place) -> Self {
-        Self::at(Server::address(&place.url))
+        let address = Server::address(&place.url);
+        let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
+        if has_port { Self::at(address) } else { Self::at(&format!("{address}:{REDIS_PORT}")) }
     }
     fn another(&self) -> Self {
         Self::at(&self.1)

@@ -23,9 +23,8 @@
 //! |---|---|
 //! | run the whole comparison, like the command `lockset compare` | [`compare`] |
 //! | run it, and get the figures as a value instead of files | [`run`] |
-//! | judge Lockset's goals for speed | [`compare_with_goals`] |
 //! | measure one lock once | [`Entry::run`] |
-//! | use the locks in another benchmark harness | [`Entry::pairs`] |
+//! | use the locks in another benchmark harness | [`Entry::run_for`], [`Entry::pairs`] |
 //!
 //! [`everything`] returns the built-in locks. To measure your own lock, implement the three methods
 //! of [`Rival`], and add it as an [`Entry`].
@@ -45,8 +44,7 @@
 //! - A semaphore has one permit unless the scenario says otherwise, so that exclusion can be
 //!   checked.
 //! - Small changes in a lock's speed are lost in the noise. In a checkout of the sources,
-//!   `cargo bench` shows changes of a few percent, and `cargo xtask bench --only instructions`
-//!   counts instructions.
+//!   `cargo xtask bench --only instructions` counts instructions, which have no noise.
 //!
 //! # How it works
 //!
@@ -84,7 +82,9 @@ mod table;
 mod verdict;
 pub mod work;
 
-pub use command::{Options, compare, compare_with_goals};
+#[expect(deprecated, reason = "programs may still call it")]
+pub use command::compare_with_goals;
+pub use command::{Options, compare};
 pub use entry::{Entry, Origin, Primitive, Server};
 pub use files::files;
 pub use leases::leases;

@@ -32,12 +32,21 @@ pub(crate) struct Task {
     /// The planned time for the measurement. The measurement of cancelled waits ignores this time,
     /// since it makes a fixed number of waits.
     pub(crate) span: Duration,
+    pub(crate) figures: Figures,
     /// The shortest possible round trip to the server.
     pub(crate) round_trip: Duration,
     /// The server's processes that may be paused, to measure locks while servers hang.
     pub(crate) processes: Vec<u32>,
     /// The seed for all random choices.
     pub(crate) seed: u64,
+}
+
+/// The figures that the caller of a measurement needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Figures {
+    All,
+    /// No time is spent on measuring waits, or on provoking a second holder.
+    Throughput,
 }
 
 /// The order of magnitude of a lock's cost.

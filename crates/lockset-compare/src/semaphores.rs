@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
+use crossbeam_channel::{Receiver, Sender};
 use lockset::Deadline;
 use lockset_semaphore::ladder::{self, RawSemaphore};
 use lockset_semaphore::{Barging, Fifo, Policy, SemaphoreWith};
@@ -27,6 +28,7 @@ pub fn semaphores() -> Vec<Entry> {
         ours::<Barging>("Barging", Origin::Ours),
         for_tasks::<Shared<tokio::sync::Semaphore>>("tokio", Origin::Rival).timed::<Tokio>(),
         for_tasks::<AsyncLock>("async-lock", Origin::Rival),
+        timed::<Channel>("crossbeam channel", Origin::Rival),
         timed::<Shared<ParkingLotPair>>("parking_lot pair", Origin::Rival),
         timed::<Shared<StdPair>>("std pair", Origin::Rival),
     ];
@@ -136,6 +138,42 @@ impl Timed for Tokio {
         let wait = async { tokio::time::timeout(limit, self.0.0.acquire()).await.ok() };
         let _permit = self.1.block_on(wait)?.expect(OPEN);
         Some(inside())
+    }
+}
+
+/// A bounded channel of crossbeam, used as a semaphore: each message in the channel is a permit
+/// that is held.
+#[derive(Clone)]
+struct Channel(Sender<()>, Receiver<()>);
+
+const CONNECTED: &str = "each contender has both ends of the channel";
+
+impl Channel {
+    fn holding<T>(&self, inside: impl FnOnce() -> T) -> T {
+        let done = inside();
+        self.1.recv().expect(CONNECTED);
+        done
+    }
+}
+
+impl Rival for Channel {
+    fn open(place: &Place) -> Self {
+        let (sender, receiver) = crossbeam_channel::bounded(place.permits);
+        Self(sender, receiver)
+    }
+    fn another(&self) -> Self {
+        self.clone()
+    }
+    fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+        self.0.send(()).expect(CONNECTED);
+        self.holding(inside)
+    }
+}
+
+impl Timed for Channel {
+    fn section_within<T>(&mut self, limit: Duration, inside: impl FnOnce() -> T) -> Option<T> {
+        self.0.send_timeout((), limit).ok()?;
+        Some(self.holding(inside))
     }
 }
 

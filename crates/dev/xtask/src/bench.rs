@@ -29,8 +29,6 @@ enum Part {
     Semaphore,
     File,
     Lease,
-    /// The goals for speed, each measured in three runs that have to agree.
-    Goals,
     /// The instructions of uncontended locks, counted by callgrind and compared with
     /// `docs/src/results.md`.
     Instructions,
@@ -112,9 +110,6 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
     if args.only.is_empty() || locks.iter().any(is_asked) {
         blocks += &compare(args, locks.iter().filter(|part| is_asked(part)), is_whole)?;
     }
-    if is_asked(&Part::Goals) {
-        blocks += &goals(args)?;
-    }
     if is_whole || is_asked(&Part::Instructions) {
         let counted = instructions::count_all()?;
         blocks += &counted;
@@ -178,15 +173,6 @@ fn compare<'p>(
     if args.write && is_whole {
         fs::copy(out.join("figures.json"), FIGURES)?;
     }
-    Ok(fs::read_to_string(out.join("results.md"))?)
-}
-
-fn goals(args: &Bench) -> Result<String> {
-    ensure(packages::REDIS)?;
-    let out = out_dir(args)?.join("goals");
-    let mut program = cargo(&["run", "--release", "--package", PACKAGE, "--features=redis", "--"]);
-    program.args(args.seed.map(|seed| format!("--seed={seed}")));
-    run_command(program.args(["--goals", "--out"]).arg(&out))?;
     Ok(fs::read_to_string(out.join("results.md"))?)
 }
 

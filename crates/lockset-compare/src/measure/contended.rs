@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::{LocalSet, spawn_local, yield_now};
 
-use super::{DynRival, Pace, Task, process_time, since};
+use super::{DynRival, Figures, Pace, Task, process_time, since};
 use crate::report::{Fault, Outcome, Sample};
 use crate::rival::{Readers, Rival, Tasks, runtime};
 use crate::scenario::{CROWD, Group, Scenario};
@@ -36,6 +36,9 @@ pub(crate) fn contended<R: Rival>(task: &Task) -> Outcome {
     if task.pace != Pace::Memory {
         return race::<R, _, true>(task, &mut contenders, &work(), task.span);
     }
+    if task.figures == Figures::Throughput {
+        return race::<R, _, false>(task, &mut contenders, &work(), task.span);
+    }
     // Reading the clock three times for each critical section would distort the results for short
     // sections. So the first half of the measurement only counts sections, and the second half
     // measures the waiting times.
@@ -48,8 +51,12 @@ pub(crate) fn contended<R: Rival>(task: &Task) -> Outcome {
 /// Like [`contended`], but only some sections write. The sample has the waits of the writers.
 pub(crate) fn mixed<R: Readers>(task: &Task) -> Outcome {
     let mut contenders = contenders::<R>(task)?;
-    let mut sample = race_mixed::<R, false>(task, &mut contenders)?;
-    sample.waits = race_mixed::<R, true>(task, &mut contenders)?.waits;
+    if task.figures == Figures::Throughput {
+        return race_mixed::<R, false>(task, &mut contenders, task.span);
+    }
+    let half = task.span / 2;
+    let mut sample = race_mixed::<R, false>(task, &mut contenders, half)?;
+    sample.waits = race_mixed::<R, true>(task, &mut contenders, half)?.waits;
     Ok(sample)
 }
 
@@ -98,9 +105,13 @@ fn race<R: Rival, J: Job, const TIMED: bool>(
     summarise(task, &turns, shares, cpu)
 }
 
-/// Lets all contenders read and write for half of the task's time. If `TIMED`, also records the
-/// waits of the writers.
-fn race_mixed<R: Readers, const TIMED: bool>(task: &Task, contenders: &mut [R]) -> Outcome {
+/// Lets all contenders read and write for `span`. If `TIMED`, also records the waits of the
+/// writers.
+fn race_mixed<R: Readers, const TIMED: bool>(
+    task: &Task,
+    contenders: &mut [R],
+    span: Duration,
+) -> Outcome {
     let Scenario { section, think, writers, .. } = task.scenario;
     let (job, all_writes) = (Work::new(section, think, 1), AtomicU64::new(0));
     let contend = |me: usize, rival: &mut R, is_over: &AtomicBool, epoch| {
@@ -129,8 +140,7 @@ fn race_mixed<R: Readers, const TIMED: bool>(task: &Task, contenders: &mut [R]) 
     let run = |(me, rival)| -> Run<'_> {
         Box::new(move |is_over, epoch| contend(me, rival, is_over, epoch))
     };
-    let (shares, cpu) =
-        run_all(contenders.iter_mut().enumerate().map(run).collect(), task.span / 2)?;
+    let (shares, cpu) = run_all(contenders.iter_mut().enumerate().map(run).collect(), span)?;
     job.verdict(&[all_writes.load(Relaxed)])?;
     let turns: Vec<u64> = shares.iter().map(|share| share.turns).collect();
     summarise(task, &turns, shares, cpu)
@@ -168,7 +178,8 @@ fn contenders<R: Rival>(task: &Task) -> Result<Vec<R>, Fault> {
     all.iter_mut().for_each(|rival| rival.section(|| ()));
     // For a lock on a server, `try_out` takes several round trips for each contender. So such a
     // lock is checked in only one scenario.
-    if task.pace != Pace::Server || task.scenario == CROWD {
+    let is_affordable = task.pace != Pace::Server || task.scenario == CROWD;
+    if is_affordable && task.figures == Figures::All {
         try_out(task, all.iter_mut().map(|rival| rival as &mut dyn DynRival).collect())?;
     }
     Ok(all)

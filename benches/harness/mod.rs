@@ -1,0 +1,190 @@
+//! Hands the locks of `lockset-compare` to criterion. All bench targets share this module.
+//!
+//! A benchmark's name is `KIND/LOAD/LOCK`, such as `mutex/8 threads/parking_lot`. The locks of one
+//! kind under one load are a group, which criterion draws as one plot.
+//!
+//! The reported time is that of one section: a lock and an unlock.
+//!
+//! Each sample is one measurement of `lockset-compare`, which runs for a given time instead of a
+//! given number of sections. With a given number, the threads of an unfair lock would finish one
+//! after the other, without contention, and a spin lock with a queue would take minutes.
+
+#![allow(dead_code, reason = "each bench target uses a part of this module")]
+
+mod report;
+
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use criterion::{AxisScale, Criterion, PlotConfiguration, SamplingMode};
+use lockset_compare::{ALONE, CROWD, Entry, Group, Origin, Scenario};
+use report::Report;
+use tempfile::TempDir;
+
+/// The loads under which every kind of lock for threads is measured.
+pub(crate) const THREADS: &[Load] = &[Load::Uncontended, Load::Threads(2), Load::Threads(8)];
+
+/// Criterion with the options of the command line, and a folder for lock files and databases.
+pub(crate) struct Bench {
+    criterion: Criterion,
+    dir: TempDir,
+    report: Report,
+}
+
+impl Bench {
+    /// Takes 20 samples of 20 ms for each lock, unless the command line says otherwise.
+    pub(crate) fn new() -> Self {
+        Self::with_samples(20, Duration::from_millis(20))
+    }
+
+    /// Takes `samples` samples of length `span` for each lock, unless the command line says
+    /// otherwise. Call this before the program starts a thread.
+    pub(crate) fn with_samples(samples: u32, span: Duration) -> Self {
+        let report = Report::new();
+        let criterion = Criterion::default()
+            .sample_size(samples as usize)
+            .warm_up_time(span * 7)
+            .measurement_time(span * samples)
+            // With the default of 100,000, the statistics take longer than the measurements.
+            .nresamples(2_000)
+            // Two runs of the same lock differ by several percent.
+            .noise_threshold(0.1)
+            .configure_from_args();
+        // The system's temporary folder may be in memory, where lock files and databases would be
+        // unrealistically fast.
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder in `target`");
+        Self { criterion, dir, report }
+    }
+
+    /// Measures the locks side by side, in one group for each load. Leaves out the locks that do
+    /// not support a load. A logarithmic `axis` suits locks that differ by more than ten times.
+    pub(crate) fn compare(&mut self, kind: &str, locks: &[Entry], loads: &[Load], axis: AxisScale) {
+        for load in loads {
+            let mut group = self.criterion.benchmark_group(format!("{kind}/{load}"));
+            group.plot_config(PlotConfiguration::default().summary_scale(axis));
+            group.sampling_mode(SamplingMode::Flat);
+            for (name, lock) in named(locks).filter(|(_, lock)| lock.supports(&load.scenario())) {
+                group.bench_function(name, |bencher| {
+                    // Criterion divides the result by `iterations`, and so reports one section.
+                    bencher.iter_custom(|iterations| {
+                        let span = ITERATION.mul_f64(iterations as f64).max(SHORTEST);
+                        let seconds = seconds_per_section(lock, *load, self.dir.path(), span);
+                        Duration::from_secs_f64(seconds * iterations as f64)
+                    });
+                });
+            }
+            group.finish();
+        }
+    }
+
+    /// Like [`compare`](Self::compare), but gives the stages of a ladder groups of their own. There
+    /// they stand beside the locks with the ids `beside`. The slowest stages would leave no room
+    /// for the differences between the other locks.
+    pub(crate) fn compare_with_ladder(&mut self, kind: &str, locks: &[Entry], beside: &[&str]) {
+        let (mut stages, others): (Vec<_>, Vec<_>) =
+            locks.iter().cloned().partition(|lock| lock.origin() == Origin::Stage);
+        self.compare(kind, &others, THREADS, AxisScale::Logarithmic);
+        stages.extend(others.into_iter().filter(|lock| beside.contains(&lock.id().as_str())));
+        self.compare(&format!("{kind}-ladder"), &stages, THREADS, AxisScale::Logarithmic);
+    }
+
+    /// Writes the index of the report, and prints where it is.
+    pub(crate) fn finish(self) {
+        self.criterion.final_summary();
+        self.report.finish();
+    }
+}
+
+/// How a lock is used. Under contention, each section takes 50 ns, and so does the work between two
+/// sections. The measured time is then that of the whole run, divided by the sections of all
+/// contenders.
+#[derive(Clone, Copy)]
+pub(crate) enum Load {
+    /// One thread locks and unlocks.
+    Uncontended,
+    /// One thread locks and unlocks as a reader.
+    Reading,
+    /// This many threads compete.
+    Threads(u32),
+    /// This many threads compete, and one section in ten writes.
+    MostlyRead(u32),
+    /// Eight threads compete for this many permits.
+    Permits(u32),
+    /// This many tasks of one thread compete. Each task yields once while it holds the lock.
+    Tasks(u32),
+}
+
+impl Load {
+    fn scenario(self) -> Scenario {
+        let (mut scenario, group) = match self {
+            Self::Uncontended => (ALONE, Group::Uncontended),
+            Self::Reading => (ALONE, Group::Reading),
+            Self::Threads(_) | Self::Permits(_) => (CROWD, Group::Contended),
+            Self::MostlyRead(_) => (CROWD, Group::Mixed),
+            Self::Tasks(_) => (ALONE, Group::Tasks),
+        };
+        scenario.group = group;
+        match self {
+            Self::Uncontended | Self::Reading => {}
+            Self::Threads(count) | Self::Tasks(count) => scenario.threads = count,
+            Self::Permits(count) => scenario.permits = count,
+            Self::MostlyRead(count) => {
+                scenario.threads = count;
+                scenario.writers = 10;
+            }
+        }
+        scenario
+    }
+}
+
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Uncontended => f.write_str("uncontended"),
+            Self::Reading => f.write_str("uncontended reader"),
+            Self::Threads(count) => write!(f, "{count} threads"),
+            Self::MostlyRead(count) => write!(f, "{count} threads, 1 write in 10"),
+            Self::Permits(count) => write!(f, "8 threads, {count} permits"),
+            Self::Tasks(count) => write!(f, "{count} tasks"),
+        }
+    }
+}
+
+/// Returns the locks with their names in the report. Criterion sorts a plot by name, so the names
+/// keep Lockset's locks together, and the stages of a ladder in their order.
+fn named(locks: &[Entry]) -> impl Iterator<Item = (String, &Entry)> {
+    let mut stage = 0;
+    locks.iter().filter_map(move |lock| {
+        let id = lock.id();
+        let (_, name) = id.split_once('/').expect("an id has a kind and a name");
+        let name = match lock.origin() {
+            // A twin shows the noise of a measurement, which criterion estimates by itself.
+            Origin::Twin => return None,
+            Origin::Ours => format!("Lockset {name}"),
+            Origin::Stage => {
+                stage += 1;
+                format!("Stage {stage:02} {name}")
+            }
+            _ => name.to_owned(),
+        };
+        Some((name, lock))
+    })
+}
+
+/// The time for which a lock is measured, for each iteration that criterion asks for.
+const ITERATION: Duration = Duration::from_millis(1);
+/// In a shorter measurement, some threads would hardly run.
+const SHORTEST: Duration = Duration::from_millis(10);
+
+/// Measures a new lock for `span`, and returns the time for one section.
+fn seconds_per_section(lock: &Entry, load: Load, dir: &Path, span: Duration) -> f64 {
+    let name = format!("lockset-bench-{:016x}", fastrand::u64(..));
+    let outcome = lock.run_for(&load.scenario(), dir, name, span).expect("a supported load");
+    let sample = outcome.unwrap_or_else(|fault| panic!("{}, {load}: {fault}", lock.id()));
+    if sample.operations == 0 {
+        // On a busy machine, the time may be over before any contender has run.
+        return seconds_per_section(lock, load, dir, 2 * span);
+    }
+    1.0 / sample.rate()
+}

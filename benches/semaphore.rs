@@ -1,0 +1,20 @@
+//! `cargo bench --bench semaphore`: the semaphores of threads and tasks, with the stages of their
+//! ladder.
+
+mod harness;
+
+use criterion::AxisScale;
+use harness::{Bench, Load};
+use lockset_compare::{Origin, semaphores};
+
+fn main() {
+    let mut bench = Bench::new();
+    let mut all = semaphores();
+    // With one permit, a semaphore can be compared with a mutex.
+    bench.compare_with_ladder("semaphore", &all, &["semaphore/Semaphore", "semaphore/tokio"]);
+    // The stages are only built with one permit.
+    all.retain(|lock| lock.origin() != Origin::Stage);
+    let loads = [Load::Permits(4), Load::Tasks(2), Load::Tasks(8)];
+    bench.compare("semaphore", &all, &loads, AxisScale::Linear);
+    bench.finish();
+}
