@@ -24,7 +24,7 @@ use crate::{AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, S
 /// `tokio::task::unconstrained`, which exempts it from the budget.
 ///
 /// ```
-/// assert_eq!(lockset_api::block_on(async { 6 * 7 }), 42);
+/// assert_eq!(lockset::block_on(async { 6 * 7 }), 42);
 /// ```
 pub fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
@@ -51,6 +51,15 @@ impl Wake for Unpark {
 /// Turns an async lock into a blocking one: each method runs its future on the calling thread.
 ///
 /// With this adapter, a test suite for the blocking traits can also check async locks.
+///
+/// ```
+/// use lockset::{AsyncMutex, Blocking, Lock};
+///
+/// let lock = Blocking::new(AsyncMutex::new(0));
+/// *lock.lock()? += 1;
+/// assert_eq!(*lock.lock()?, 1);
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct Blocking<L>(L);
 
@@ -144,9 +153,9 @@ impl<L: AsyncPermits> Permits for Blocking<L> {
 /// acquiring it.
 ///
 /// ```
-/// use lockset_api::{AsyncLock, OnThread, block_on};
+/// use lockset::{AsyncLock, Mutex, OnThread, block_on};
 ///
-/// let lock = OnThread::new(parking_lot::Mutex::new(()));
+/// let lock = OnThread::new(Mutex::new(()));
 /// block_on(async {
 ///     let guard = lock.lock_async().await.unwrap();
 ///     assert!(lock.try_lock_async().await.unwrap().is_none());
@@ -231,6 +240,16 @@ impl<L: SharedLock + Send + Sync + 'static> AsyncSharedLock for OnThread<L> {
 
 /// The guard of an [`OnThread`]. Dropping it blocks until the separate thread has released the
 /// lock.
+///
+/// ```
+/// use lockset::{AsyncLock, Mutex, OnThread, OnThreadGuard, block_on};
+///
+/// let lock = OnThread::new(Mutex::new(()));
+/// let guard: OnThreadGuard = block_on(lock.lock_async())?;
+/// drop(guard);
+/// assert!(block_on(lock.try_lock_async())?.is_some());
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[must_use = "dropping the guard releases the lock"]
 pub struct OnThreadGuard {
     release: Option<Sender<()>>,

@@ -11,9 +11,9 @@ use crate::{Deadline, Error, Fence, Lease, LeaseLock, Lock, Lost, Released};
 /// Any [`Lock`], as `Box<dyn DynLock>`; implemented for every lock that threads can share.
 ///
 /// ```
-/// use lockset_api::{DynLock, Lock};
+/// use lockset::{DynLock, Mutex};
 ///
-/// let chosen: Box<dyn DynLock> = Box::new(parking_lot::Mutex::new(()));
+/// let chosen: Box<dyn DynLock> = Box::new(Mutex::new(()));
 /// let guard = chosen.lock().unwrap();
 /// assert!(chosen.try_lock().unwrap().is_none());
 /// # drop(guard);
@@ -42,6 +42,15 @@ pub trait DynLock: Send + Sync {
 }
 
 /// The guard of a [`DynLock`], which releases the lock when dropped.
+///
+/// ```
+/// use lockset::{DynGuard, DynLock, Mutex, Released};
+///
+/// let chosen: Box<dyn DynLock> = Box::new(Mutex::new(()));
+/// let guard: DynGuard<'_> = chosen.lock()?;
+/// assert_eq!(guard.release()?, Released::InTime);
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[must_use = "dropping the guard releases the lock"]
 pub struct DynGuard<'a> {
     held: Box<dyn Held + 'a>,
@@ -56,11 +65,11 @@ impl<'a> DynGuard<'a> {
     /// the server's answer. See [`Lock::release`].
     ///
     /// ```
-    /// use lockset_api::{DynLock, Lock, Released};
+    /// use lockset::{DynLock, Mutex, Released};
     ///
-    /// let chosen: Box<dyn DynLock> = Box::new(parking_lot::Mutex::new(()));
+    /// let chosen: Box<dyn DynLock> = Box::new(Mutex::new(()));
     /// assert_eq!(chosen.lock()?.release()?, Released::InTime);
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors
@@ -162,6 +171,16 @@ impl Lock for dyn DynLock {
 }
 
 /// Any [`LeaseLock`], as `Box<dyn DynLeaseLock>`.
+///
+/// ```
+/// use lockset::{DynLeaseLock, Locks};
+///
+/// let chosen: Box<dyn DynLeaseLock> = Box::new(Locks::in_memory().lock("report")?);
+/// let lease = chosen.lock()?;
+/// assert!(chosen.try_lock()?.is_none());
+/// lease.release()?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 pub trait DynLeaseLock: Send + Sync {
     /// Like [`LeaseLock::lease`], with the same guard type for all locks.
     ///
@@ -186,6 +205,15 @@ pub trait DynLeaseLock: Send + Sync {
 }
 
 /// The lease of a [`DynLeaseLock`].
+///
+/// ```
+/// use lockset::{DynLease, DynLeaseLock, Locks};
+///
+/// let chosen: Box<dyn DynLeaseLock> = Box::new(Locks::in_memory().lock("report")?);
+/// let lease: DynLease<'_> = chosen.lock()?;
+/// println!("fence {}, certain for another {:?}", lease.fence(), lease.remaining());
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[must_use = "dropping the lease releases it at once"]
 pub struct DynLease<'a>(Box<dyn ErasedLease + 'a>);
 

@@ -16,7 +16,7 @@ type Source = Box<dyn StdError + Send + Sync>;
 /// returns `Ok(None)` then.
 ///
 /// ```
-/// use lockset_api::{Error, ErrorKind};
+/// use lockset::{Error, ErrorKind};
 /// use std::{error::Error as _, io};
 ///
 /// let error = Error::new(ErrorKind::Unavailable, "cannot open the lock file")
@@ -151,6 +151,13 @@ impl From<core::convert::Infallible> for Error {
 ///
 /// Each description below begins with words in italics. An error's text contains those words,
 /// followed by the actual cause.
+///
+/// ```
+/// use lockset::ErrorKind;
+///
+/// let error = lockset::open("ftp://example.org/lock").unwrap_err();
+/// assert_eq!(error.kind(), ErrorKind::Config);
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]

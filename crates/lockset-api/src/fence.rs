@@ -16,7 +16,7 @@ use crate::{Error, ErrorKind};
 /// Kleppmann's *How to do distributed locking* (2016).
 ///
 /// ```
-/// use lockset_api::Fence;
+/// use lockset::Fence;
 /// assert!(Fence::new(34) > Fence::new(33));
 /// assert_eq!(Fence::new(34).to_string(), "34");
 /// assert_eq!(u64::from(Fence::from(34)), 34);
@@ -67,7 +67,7 @@ impl fmt::Display for Fence {
 /// `lockset-file` offers it for files (`FencedFile`).
 ///
 /// ```
-/// use lockset_api::{Fence, Fenced};
+/// use lockset::{Fence, Fenced};
 ///
 /// let account = Fenced::new(100);
 /// account.write(Fence::new(2), |cents| *cents += 5).unwrap();
@@ -123,6 +123,16 @@ impl<T> fmt::Debug for Fenced<T> {
 }
 
 /// A write was refused, because a holder with a newer fence had written already.
+///
+/// ```
+/// use lockset::{Error, ErrorKind, Fence, Fenced};
+///
+/// let account = Fenced::new(100);
+/// account.write(Fence::new(2), |cents| *cents += 5).unwrap();
+/// let stale = account.write(Fence::new(1), |cents| *cents = 0).unwrap_err();
+/// assert_eq!(stale.newest, Fence::new(2));
+/// assert_eq!(Error::from(stale).kind(), ErrorKind::Lost);
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]

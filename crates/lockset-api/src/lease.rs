@@ -17,6 +17,21 @@ use crate::{Deadline, Error, ErrorKind, Fence, Lock};
 ///
 /// Dropping a lease releases it without waiting for the server. [`Lease::release`] waits, and says
 /// whether the lock was still held.
+///
+/// ```
+/// use lockset::{Lease, Locks};
+/// use std::time::Duration;
+///
+/// fn has_time(lease: &impl Lease, needed: Duration) -> bool {
+///     lease.remaining() > needed
+/// }
+///
+/// let lock = Locks::in_memory().lock("report")?.with_ttl(Duration::from_secs(600))?;
+/// let lease = lock.lock()?;
+/// assert!(has_time(&lease, Duration::from_secs(1)));
+/// assert!(!has_time(&lease, Duration::from_secs(600)));
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[must_use = "dropping the lease releases it at once"]
 #[diagnostic::on_unimplemented(
     message = "the guard `{Self}` is not a lease",
@@ -59,6 +74,16 @@ pub trait Lease {
 ///
 /// A caller may ignore this value if a loss needs no action, for example because the resource
 /// checks fences. Otherwise, compare it with [`InTime`](Self::InTime).
+///
+/// ```
+/// use lockset::{Locks, Released};
+///
+/// let lease = Locks::in_memory().lock("report")?.lock()?;
+/// if let Released::AlreadyLost(why) = lease.release()? {
+///     eprintln!("another holder may have written the report, too: {why}");
+/// }
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -73,6 +98,22 @@ pub enum Released {
 /// A [`Lock`] whose guard is a [`Lease`], for code that must know about a loss.
 ///
 /// It is implemented for every such lock whose error type is [`Error`].
+///
+/// ```
+/// use lockset::{Error, Fenced, Lease, LeaseLock, Locks};
+///
+/// fn pay<L: LeaseLock>(lock: &L, account: &Fenced<i64>) -> Result<(), Error> {
+///     let lease = lock.lease()?;
+///     account.write(lease.fence(), |cents| *cents += 100)?;
+///     lease.release()?;
+///     Ok(())
+/// }
+///
+/// let account = Fenced::new(0);
+/// pay(&Locks::in_memory().lock("account")?, &account)?;
+/// assert_eq!(account.read(|cents| *cents), 100);
+/// # Ok::<(), lockset::Error>(())
+/// ```
 pub trait LeaseLock: Lock {
     /// The guard, which is a lease.
     type Lease<'a>: Lease<Error = Error>
@@ -126,7 +167,7 @@ where
 /// It converts into an [`Error`] of kind [`Lost`](ErrorKind::Lost), so `?` works on it:
 ///
 /// ```
-/// use lockset_api::{Error, ErrorKind, Loss};
+/// use lockset::{Error, ErrorKind, Loss};
 ///
 /// fn report(outcome: Result<u32, Loss>) -> Result<u32, Error> {
 ///     Ok(outcome? + 1)
@@ -166,6 +207,16 @@ impl From<Loss> for Error {
 }
 
 /// How a lease ended.
+///
+/// ```
+/// use lockset::{Deadline, End, Locks};
+///
+/// let lease = Locks::in_memory().lock("report")?.lock()?;
+/// let notice = lease.lost();
+/// lease.release()?;
+/// assert_eq!(notice.wait(Deadline::NEVER), Some(End::Released));
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -186,7 +237,8 @@ pub enum End {
 /// that its lease is lost.
 ///
 /// ```
-/// use lockset_api::{Deadline, End, Loss, Term};
+/// use lockset::remote::backend::Term;
+/// use lockset::{Deadline, End, Loss};
 /// use std::time::{Duration, Instant};
 ///
 /// let term = Term::until(Instant::now() + Duration::from_secs(3600));
@@ -312,6 +364,22 @@ impl Term {
 ///
 /// As a future, it resolves to the lease's [`End`]. It also resolves if the lease is released, so
 /// no task waits forever for a lease that is gone. Cancel-safe: dropping it loses nothing.
+///
+/// ```
+/// use lockset::{Deadline, End, Locks, Loss, block_on};
+///
+/// let locks = Locks::in_memory();
+/// let lease = locks.lock("report")?.lock()?;
+/// let notice = lease.lost();
+/// assert!(!notice.is_lost());
+///
+/// // An operator frees the lock. The holder learns of that at its next renewal at the latest.
+/// locks.revoke("report", locks.inspect("report")?.holders[0].id)?;
+/// assert!(lease.renew().is_err());
+/// assert_eq!(notice.wait(Deadline::NEVER), Some(End::Lost(Loss::Revoked)));
+/// assert_eq!(block_on(notice), End::Lost(Loss::Revoked));
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Debug)]
 #[must_use = "a notice has to be checked, waited for or awaited"]
 pub struct Lost {
@@ -395,7 +463,7 @@ impl Drop for Lost {
 /// the name with the same error, [`ErrorKind::InvalidName`].
 ///
 /// ```
-/// use lockset_api::{ErrorKind, Name};
+/// use lockset::{ErrorKind, Name};
 ///
 /// assert_eq!(Name::new("billing/nightly").unwrap().as_str(), "billing/nightly");
 /// assert_eq!(Name::new("two\nlines").unwrap_err().kind(), ErrorKind::InvalidName);

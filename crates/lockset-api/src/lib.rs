@@ -2,9 +2,7 @@
 //! locks, or to implement a new lock.
 //!
 //! ```
-//! use lockset_api::Lock;
-//!
-//! fn counted<L: Lock>(lock: &L, job: impl FnOnce() -> u32) -> Result<u32, L::Error> {
+//! fn counted<L: lockset::Lock>(lock: &L, job: impl FnOnce() -> u32) -> Result<u32, L::Error> {
 //!     let _guard = lock.lock()?;
 //!     Ok(job())
 //! }
@@ -14,15 +12,9 @@
 //! assert_eq!(counted(&parking_lot::Mutex::new(()), || 7).unwrap(), 7);
 //! ```
 //!
+//! The examples import from the crate `lockset`, which re-exports this crate.
+//!
 //! # Which trait to ask for
-//!
-//! Locks differ in what they exclude, and in what happens when their holder dies:
-//!
-//! | | excludes | what releases the lock after its holder has died | can a holder lose the lock unknowingly? |
-//! |---|---|---|---|
-//! | mutex, semaphore | threads, tasks | nothing: the lock ends with the process | no |
-//! | file lock | processes of one machine | the kernel | no |
-//! | remote lock | machines | time: the lease expires | **yes** |
 //!
 //! Taking a lock returns a **guard**, and dropping the guard releases the lock. [`Lock`],
 //! [`SharedLock`] and [`Permits`] return guards to threads, and [`AsyncLock`], [`AsyncSharedLock`]
@@ -35,7 +27,7 @@
 //! guard.
 //!
 //! ```
-//! use lockset_api::{Error, Fenced, Lease, LeaseLock, Released};
+//! use lockset::{Error, Fenced, Lease, LeaseLock, Released};
 //!
 //! fn deposit<L: LeaseLock>(lock: &L, account: &Fenced<i64>, cents: i64) -> Result<(), Error> {
 //!     let lease = lock.lease()?;

@@ -19,7 +19,7 @@ use crate::timer::Sleep;
 /// each promise:
 ///
 /// - at most one guard exists at a time, among all locks that exclude each other (such as two file
-///   locks on one file);
+///   locks on one file). The exception is a semaphore, whose `lock` takes one of its permits;
 /// - dropping the guard, even during a panic, releases the lock and lets a waiter have it;
 /// - the next holder sees what the holder did before the drop (Release and Acquire ordering);
 /// - a waiter that gives up leaves no trace: it takes no wake-up meant for another waiter, and does
@@ -27,6 +27,26 @@ use crate::timer::Sleep;
 ///
 /// The trait does not promise an order among waiters, nor that a holder may take the lock again. A
 /// thread that locks twice may wait forever.
+///
+/// Only generic code needs this trait. Name it by its path instead of importing it: with the trait
+/// in scope, `lock` on an `Arc<Mutex<T>>` is the trait's method, which returns a `Result`.
+///
+/// ```
+/// use lockset::{Deadline, Locks, Mutex};
+/// use std::time::Duration;
+///
+/// fn three_ways<L: lockset::Lock>(lock: &L) -> Result<(), L::Error> {
+///     let guard = lock.lock()?;
+///     assert!(lock.try_lock()?.is_none());
+///     assert!(lock.lock_until(Deadline::after(Duration::from_millis(10)))?.is_none());
+///     L::release(guard)?;
+///     Ok(())
+/// }
+///
+/// three_ways(&Mutex::new(()))?;
+/// three_ways(&Locks::in_memory().lock("report")?)?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 pub trait Lock {
     /// Holds the lock, and releases it when dropped.
     type Guard<'a>
@@ -82,6 +102,22 @@ pub trait Lock {
 ///
 /// The methods of [`Lock`] take the lock exclusively, and the methods of this trait share it. Each
 /// lock documents whether a waiting writer keeps new readers out.
+///
+/// ```
+/// use lockset::{Deadline, RwLock};
+/// use std::time::Duration;
+///
+/// fn share<L: lockset::SharedLock>(lock: &L) -> Result<(), L::Error> {
+///     let _first = lock.read()?;
+///     assert!(lock.try_read()?.is_some());
+///     assert!(lock.read_until(Deadline::after(Duration::from_secs(1)))?.is_some());
+///     assert!(lock.try_lock()?.is_none(), "a writer has to wait");
+///     Ok(())
+/// }
+///
+/// share(&RwLock::new(()))?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 pub trait SharedLock: Lock {
     /// Holds a share of the lock, and releases it when dropped.
     type SharedGuard<'a>
@@ -111,6 +147,21 @@ pub trait SharedLock: Lock {
 }
 
 /// A lock with a number of permits. A holder takes `n` of them at once, or none.
+///
+/// ```
+/// use lockset::{Deadline, Semaphore};
+/// use std::time::Duration;
+///
+/// fn use_up<P: lockset::Permits>(three: &P) -> Result<(), P::Error> {
+///     let _two = three.acquire(2)?;
+///     let _third = three.try_acquire(1)?.expect("one permit is left");
+///     assert!(three.acquire_until(1, Deadline::after(Duration::from_millis(10)))?.is_none());
+///     Ok(())
+/// }
+///
+/// use_up(&Semaphore::new(3))?;
+/// # Ok::<(), lockset::AcquireError>(())
+/// ```
 pub trait Permits {
     /// Holds the permits, and releases them when dropped.
     type Permit<'a>
@@ -151,6 +202,22 @@ pub trait Permits {
 /// Method names end in `_async`, because most locks also have the blocking methods. Every future is
 /// `Send` and cancel-safe: dropping the future gives up the wait, and releases the lock if it was
 /// granted meanwhile.
+///
+/// ```
+/// use lockset::{AsyncLock, AsyncMutex, Deadline, block_on};
+/// use std::time::Duration;
+///
+/// async fn three_ways<L: AsyncLock>(lock: &L) -> Result<(), L::Error> {
+///     let _guard = lock.lock_async().await?;
+///     assert!(lock.try_lock_async().await?.is_none());
+///     let soon = Deadline::after(Duration::from_millis(10));
+///     assert!(lock.lock_until_async(soon).await?.is_none());
+///     Ok(())
+/// }
+///
+/// block_on(three_ways(&AsyncMutex::new(())))?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 pub trait AsyncLock: Sync {
     /// Holds the lock, and releases it when dropped.
     type Guard<'a>
@@ -181,6 +248,22 @@ pub trait AsyncLock: Sync {
 }
 
 /// [`SharedLock`] for tasks.
+///
+/// ```
+/// use lockset::{AsyncRwLock, AsyncSharedLock, Deadline, block_on};
+/// use std::time::Duration;
+///
+/// async fn share<L: AsyncSharedLock>(lock: &L) -> Result<(), L::Error> {
+///     let _first = lock.read_async().await?;
+///     assert!(lock.try_read_async().await?.is_some());
+///     let soon = Deadline::after(Duration::from_secs(1));
+///     assert!(lock.read_until_async(soon).await?.is_some());
+///     Ok(())
+/// }
+///
+/// block_on(share(&AsyncRwLock::new(())))?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 pub trait AsyncSharedLock: AsyncLock {
     /// Holds a share of the lock, and releases it when dropped.
     type SharedGuard<'a>
@@ -210,7 +293,23 @@ pub trait AsyncSharedLock: AsyncLock {
     }
 }
 
-/// [`Permits`] for tasks.
+/// [`Permits`] for tasks. It has no `try_` method: for a single attempt, pass a deadline that has
+/// passed.
+///
+/// ```
+/// use lockset::{AsyncPermits, Deadline, Semaphore, block_on};
+/// use std::time::Duration;
+///
+/// async fn use_up<P: AsyncPermits>(three: &P) -> Result<(), P::Error> {
+///     let _all = three.acquire_async(3).await?;
+///     let soon = Deadline::after(Duration::from_millis(10));
+///     assert!(three.acquire_until_async(1, soon).await?.is_none());
+///     Ok(())
+/// }
+///
+/// block_on(use_up(&Semaphore::new(3)))?;
+/// # Ok::<(), lockset::AcquireError>(())
+/// ```
 pub trait AsyncPermits: Sync {
     /// Holds the permits, and releases them when dropped.
     type Permit<'a>
@@ -247,7 +346,7 @@ pub trait AsyncPermits: Sync {
 /// it.
 ///
 /// ```
-/// use lockset_api::Deadline;
+/// use lockset::Deadline;
 /// use std::time::Duration;
 ///
 /// let deadline = Deadline::after(Duration::from_secs(5));

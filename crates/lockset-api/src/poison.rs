@@ -16,8 +16,7 @@ use std::thread;
 /// ```
 /// use std::panic::{AssertUnwindSafe, catch_unwind};
 ///
-/// use lockset_api::Poison;
-/// use parking_lot::Mutex;
+/// use lockset::{Mutex, Poison};
 ///
 /// let account = Mutex::new(Poison::new((70, 30)));
 /// let transfer = |cents: i32| {
@@ -95,6 +94,15 @@ impl<T> From<T> for Poison<T> {
 ///
 /// A panic that began before the guard was created does not mark the data. In that case, the guard
 /// is used by a destructor that runs during unwinding, so the panic does not interrupt the change.
+///
+/// ```
+/// use lockset::{Mutex, Poison};
+///
+/// let account = Mutex::new(Poison::new(100));
+/// let mut guard = account.lock();
+/// let mut cents = guard.enter().expect("no holder has panicked");
+/// *cents += 5;
+/// ```
 #[must_use = "a panic marks the data only while this lives"]
 #[derive(Debug)]
 pub struct PoisonGuard<'a, T: ?Sized> {
@@ -126,6 +134,20 @@ impl<T: ?Sized> Drop for PoisonGuard<'_, T> {
 
 /// The error that is returned if a panic has interrupted an earlier change of the data. It contains
 /// what the call would have returned otherwise: a guard, or the data.
+///
+/// ```
+/// use lockset::{Mutex, Poison};
+///
+/// let cache = Mutex::new(Poison::new(vec![1, 2]));
+/// let mut guard = cache.lock();
+/// let entries = guard.enter().unwrap_or_else(|poisoned| {
+///     // A holder has panicked, so start again with an empty cache.
+///     let mut entries = poisoned.clear();
+///     entries.clear();
+///     entries
+/// });
+/// assert_eq!(*entries, [1, 2]);
+/// ```
 pub struct Poisoned<A> {
     access: A,
 }

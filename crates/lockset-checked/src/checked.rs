@@ -21,8 +21,7 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 /// as a mutex and a lease.
 ///
 /// ```
-/// use lockset_checked::Checked;
-/// use lockset_mutex::Mutex;
+/// use lockset::{Checked, Mutex};
 ///
 /// static JOURNAL: Checked<Mutex<Vec<i64>>> = Checked::new(Mutex::new(Vec::new()));
 /// let balance = Checked::new(Mutex::new(100)).named("balance");
@@ -35,8 +34,8 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 /// Even a single thread causes a report if it takes two locks in both orders:
 ///
 /// ```should_panic
-/// # use lockset_checked::Checked;
-/// # use lockset_mutex::Mutex;
+/// use lockset::{Checked, Mutex};
+///
 /// let (a, b) = (Checked::new(Mutex::new(1)), Checked::new(Mutex::new(2)));
 /// {
 ///     let a = a.lock();
@@ -109,12 +108,11 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 /// a table that belongs to the thread. Only a request that is not in this table goes to the graph,
 /// which is behind one mutex for the whole process.
 ///
-/// According to `benches/locks.rs`, an uncontended lock and unlock takes about ten times as long
-/// with a checked mutex as with a bare mutex. A checked mutex takes four times as long as a mutex
-/// of the crate tracing-mutex, whose guards cannot be sent to other threads. While another lock is
-/// held, a checked mutex takes twice as long as tracing-mutex. The cost of a check is negligible
-/// next to the cost of a wait, a file lock or a request to a server. The graph's memory grows with
-/// the number of different pairs of locks that were held together.
+/// Without contention, a checked mutex is several times slower than a bare one, and slower than a
+/// mutex of the crate tracing-mutex, whose guards cannot be sent to other threads. In the sources,
+/// `cargo bench -- checked` measures all three. The cost of a check is negligible next to the cost
+/// of a wait, a file lock or a request to a server. The graph's memory grows with the number of
+/// different pairs of locks that were held together.
 pub struct Checked<L> {
     lock: L,
     settings: Settings,

@@ -38,19 +38,19 @@ impl<G> CheckedGuard<G> {
     /// Makes the guard belong to no thread or task. Call this before you send the guard elsewhere.
     ///
     /// ```
-    /// use lockset_checked::{Checked, CheckedGuard};
-    /// use lockset_api::Lock;
+    /// use lockset::checked::CheckedGuard;
+    /// use lockset::{Checked, Lock};
     /// # let dir = tempfile::tempdir().unwrap();
     /// # let path = dir.path().join("lock");
     ///
-    /// let lock = Checked::new(lockset_file::FileLock::open(&path)?);
+    /// let lock = Checked::new(lockset::FileLock::open(&path)?);
     /// let mut guard = lock.lock()?;
     /// CheckedGuard::detach(&mut guard);
     /// let worker = std::thread::spawn(move || drop(guard));
     /// // This waits until the worker drops the guard, and is not reported.
     /// drop(lock.lock()?);
     /// # worker.join().unwrap();
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     pub fn detach(guard: &mut Self) {
         if let Some(entry) = guard.entry.take() {

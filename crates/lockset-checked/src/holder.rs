@@ -21,9 +21,8 @@ use crate::identity::{Claim, Identity, Site};
 /// count as a task of its own.
 ///
 /// ```
-/// use lockset_api::{AsyncPermits, block_on};
-/// use lockset_checked::{Checked, task};
-/// use lockset_semaphore::Semaphore;
+/// use lockset::checked::task;
+/// use lockset::{AsyncPermits, Checked, Semaphore, block_on};
 ///
 /// let slots = Checked::new(Semaphore::new(1)).permits(1);
 /// block_on(task(async {

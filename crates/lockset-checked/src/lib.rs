@@ -5,10 +5,8 @@
 //! thread runs. It reports the first request that could deadlock, before that request waits.
 //!
 //! ```
-//! use lockset_api::Lock;
-//! use lockset_checked::{Checked, on_cycle};
-//! use lockset_file::FileLock;
-//! use lockset_mutex::Mutex;
+//! use lockset::checked::on_cycle;
+//! use lockset::{Checked, FileLock, Lock, Mutex};
 //!
 //! # let dir = tempfile::tempdir().unwrap();
 //! # let path = dir.path().join("journal.lock");
@@ -20,9 +18,11 @@
 //! let entry = journal.lock()?;
 //! *cents += 5;
 //! # drop((cents, entry));
-//! # on_cycle(lockset_checked::panic_with);
-//! # Ok::<(), lockset_api::Error>(())
+//! # on_cycle(lockset::checked::panic_with);
+//! # Ok::<(), lockset::Error>(())
 //! ```
+//!
+//! The examples import from the crate `lockset`, which has `lockset-checked` as `lockset::checked`.
 //!
 //! # When to use it
 //!
@@ -40,8 +40,8 @@
 //!
 //! - Some lock orders that could deadlock are not reported. [`Checked`] lists these orders.
 //! - Each process checks only its own lock orders.
-//! - A check costs far more than locking an uncontended mutex. The documentation of [`Checked`] has
-//!   the figures.
+//! - A check costs far more than locking an uncontended mutex. The documentation of [`Checked`] says
+//!   how to measure it.
 //!
 //! # How it works
 //!

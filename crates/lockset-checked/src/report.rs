@@ -82,8 +82,8 @@ static HOOK: Mutex<fn(&Cycle)> = Mutex::new(panic_with);
 /// [`panic_with`].
 ///
 /// ```
-/// lockset_checked::on_cycle(|cycle| eprintln!("{cycle}"));
-/// # lockset_checked::on_cycle(lockset_checked::panic_with);
+/// lockset::checked::on_cycle(|cycle| eprintln!("{cycle}"));
+/// # lockset::checked::on_cycle(lockset::checked::panic_with);
 /// ```
 pub fn on_cycle(hook: fn(&Cycle)) {
     *HOOK.lock().unwrap_or_else(PoisonError::into_inner) = hook;

@@ -23,8 +23,8 @@ use crate::FileLock;
 /// Between processes of one machine, a [`FileLock`] alone is enough, since it cannot be lost.
 ///
 /// ```
-/// use lockset_api::{ErrorKind, Fence};
-/// use lockset_file::FencedFile;
+/// use lockset::file::FencedFile;
+/// use lockset::{ErrorKind, Fence};
 ///
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let path = dir.path().join("report");
@@ -36,7 +36,7 @@ use crate::FileLock;
 ///
 /// let content = report.read()?.unwrap();
 /// assert_eq!((content.fence, &content.bytes[..]), (Fence::new(34), &b"by the newer holder"[..]));
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 ///
 /// # How it works, and what it guarantees

@@ -18,6 +18,16 @@ use crate::sys::{Answer, Mode, explain};
 /// The guard borrows nothing and may be sent to another thread or task. A forked child gets a copy
 /// of the guard, but that copy has no effect: the lock belongs to the parent, and dropping the copy
 /// does not unlock.
+///
+/// ```
+/// # let dir = tempfile::tempdir().unwrap();
+/// # std::env::set_current_dir(&dir).unwrap();
+/// let lock = lockset::FileLock::open("backup.lock")?;
+/// let guard = lock.lock()?;
+/// std::thread::spawn(move || drop(guard)).join().unwrap();
+/// assert!(lock.try_lock()?.is_some());
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[must_use = "dropping the guard unlocks the file"]
 pub struct FileGuard {
     handle: Arc<Handle>,
@@ -110,16 +120,18 @@ impl FileGuard {
     /// from the start.
     ///
     /// ```
-    /// use lockset_file::{FileLock, Mode, Upgrade};
+    /// use lockset::file::{Mode, Upgrade};
+    /// use lockset::FileLock;
     ///
     /// # let dir = tempfile::tempdir().unwrap();
-    /// let lock = FileLock::open(dir.path().join("lock"))?;
+    /// # std::env::set_current_dir(&dir).unwrap();
+    /// let lock = FileLock::open("ledger.lock")?;
     /// let (one, other) = (lock.read()?, lock.read()?);
     /// let Upgrade::Shared(one) = one.try_upgrade()? else { panic!("there is another reader") };
     /// drop(other);
     /// let Upgrade::Upgraded(writer) = one.try_upgrade()? else { panic!("the lock is free") };
     /// assert_eq!(writer.mode(), Mode::Exclusive);
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors

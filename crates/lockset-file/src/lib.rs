@@ -1,8 +1,7 @@
 //! A file lock that excludes both threads and processes. It supports deadlines and async tasks.
 //!
 //! ```
-//! use lockset_api::{Deadline, block_on};
-//! use lockset_file::FileLock;
+//! use lockset::{Deadline, FileLock, block_on};
 //! use std::time::Duration;
 //!
 //! # let dir = tempfile::tempdir().unwrap();
@@ -16,8 +15,10 @@
 //! // Tasks can wait for the lock, too, without a thread for each.
 //! let guard = block_on(elsewhere.lock_async())?;
 //! # drop(guard);
-//! # Ok::<(), lockset_api::Error>(())
+//! # Ok::<(), lockset::Error>(())
 //! ```
+//!
+//! The examples import from the crate `lockset`, which has `lockset-file` as `lockset::file`.
 //!
 //! # Which type to use
 //!

@@ -23,6 +23,16 @@ use crate::waiter::Patience;
 /// arrival. But running threads may overtake a sleeping waiter, up to 256 times. Only the first
 /// waiter asks the kernel for the lock, either directly or through a helper thread.
 ///
+/// ```
+/// # let dir = tempfile::tempdir().unwrap();
+/// # std::env::set_current_dir(&dir).unwrap();
+/// let lock = lockset::FileLock::open("backup.lock")?;
+/// let _guard = lock.lock()?;
+/// // No other process or thread of this machine is here. If this process dies, the kernel frees
+/// // the lock.
+/// # Ok::<(), lockset::Error>(())
+/// ```
+///
 /// Invariants:
 /// 1. While a guard exists, the file is locked for this process in the kernel. Two guards of one
 ///    file can exist in a process only if both are shared.
@@ -115,6 +125,17 @@ impl FileLock {
 
     /// Takes the lock exclusively if it is free; returns `Ok(None)` otherwise.
     ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # std::env::set_current_dir(&dir).unwrap();
+    /// let lock = lockset::FileLock::open("backup.lock")?;
+    /// match lock.try_lock()? {
+    ///     Some(_guard) => println!("backing up"),
+    ///     None => println!("a backup is running already"),
+    /// }
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`lock`](Self::lock).
@@ -126,6 +147,18 @@ impl FileLock {
     /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
     /// passed already, makes one attempt.
     ///
+    /// ```
+    /// use lockset::{Deadline, FileLock};
+    /// use std::time::Duration;
+    ///
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # std::env::set_current_dir(&dir).unwrap();
+    /// let lock = FileLock::open("backup.lock")?;
+    /// let _held = lock.lock()?;
+    /// assert!(lock.lock_until(Deadline::after(Duration::from_millis(10)))?.is_none());
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`lock`](Self::lock).
@@ -135,6 +168,23 @@ impl FileLock {
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
+    ///
+    /// ```
+    /// use lockset::{Deadline, FileLock, block_on};
+    /// use std::time::Duration;
+    ///
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # std::env::set_current_dir(&dir).unwrap();
+    /// let lock = FileLock::open("backup.lock")?;
+    /// block_on(async {
+    ///     let _held = lock.lock_async().await?;
+    ///     assert!(lock.try_lock_async().await?.is_none());
+    ///     let soon = Deadline::after(Duration::from_millis(10));
+    ///     assert!(lock.lock_until_async(soon).await?.is_none());
+    ///     Ok::<(), lockset::Error>(())
+    /// })?;
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -169,6 +219,16 @@ impl FileLock {
     }
 
     /// Blocks until the lock can be shared with other readers.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # std::env::set_current_dir(&dir).unwrap();
+    /// let lock = lockset::FileLock::open("ledger.lock")?;
+    /// let _reader = lock.read()?;
+    /// assert!(lock.try_read()?.is_some(), "readers share the lock");
+    /// assert!(lock.try_lock()?.is_none(), "a writer has to wait");
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -237,18 +297,20 @@ impl FileLock {
     /// who holds the lock. [`lock_until`](Self::lock_until) returns `None` instead.
     ///
     /// ```
-    /// use lockset_file::{FileLock, WaitError};
+    /// use lockset::file::WaitError;
+    /// use lockset::FileLock;
     /// use std::time::Duration;
     ///
     /// # let dir = tempfile::tempdir().unwrap();
-    /// let lock = FileLock::open(dir.path().join("lock"))?;
+    /// # std::env::set_current_dir(&dir).unwrap();
+    /// let lock = FileLock::open("backup.lock")?;
     /// let guard = lock.lock()?;
     /// let Err(WaitError::TimedOut(why)) = lock.lock_within(Duration::from_millis(20)) else {
     ///     panic!("it is held")
     /// };
     /// assert_eq!(why.status.unwrap().holders[0].pid, std::process::id());
     /// # drop(guard);
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use crate::state::Limits;
 /// uses the defaults.
 ///
 /// ```
-/// use lockset_file::Options;
+/// use lockset::file::Options;
 ///
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let path = dir.path().join("nightly.lock");
@@ -20,7 +20,7 @@ use crate::state::Limits;
 /// drop(guard);
 /// assert!(!path.exists());
 /// # }
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone, Debug, Default)]
 #[must_use = "options do nothing until a lock is opened with them"]
@@ -78,14 +78,14 @@ impl Options {
     /// On systems other than Unix, this has no effect.
     ///
     /// ```
-    /// use lockset_file::Options;
+    /// use lockset::file::Options;
     ///
     /// # let dir = tempfile::tempdir().unwrap();
     /// # let path = dir.path().join("team.lock");
     /// let lock = Options::new().mode(0o660).open(&path)?;
     /// # #[cfg(unix)]
     /// # assert_eq!(std::os::unix::fs::MetadataExt::mode(&path.metadata().unwrap()) & 0o777, 0o660);
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     pub const fn mode(mut self, mode: u32) -> Self {
         self.mode = Some(mode);

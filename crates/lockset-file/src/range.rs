@@ -33,8 +33,8 @@ use crate::waiter::Patience;
 /// other locking methods of `RangeLock` are for callers that lock a different range each time.
 ///
 /// ```
-/// use lockset_api::{Deadline, block_on};
-/// use lockset_file::{Mode, RangeLock};
+/// use lockset::file::{Mode, RangeLock};
+/// use lockset::{Deadline, block_on};
 /// use std::time::Duration;
 ///
 /// # let dir = tempfile::tempdir().unwrap();
@@ -49,7 +49,7 @@ use crate::waiter::Patience;
 /// let guard = block_on(next.lock_async())?;
 /// assert!(next.try_lock()?.is_none());
 /// # drop((page, guard));
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 ///
 /// # How it waits
@@ -194,15 +194,15 @@ impl RangeLock {
 /// [`RangeLock`] explains how waiting works.
 ///
 /// ```
-/// use lockset_api::block_on;
-/// use lockset_file::RangeLock;
+/// use lockset::file::RangeLock;
+/// use lockset::block_on;
 ///
 /// # let dir = tempfile::tempdir().unwrap();
 /// let header = RangeLock::open(dir.path().join("pages"))?.range(..64)?;
 /// let reader = block_on(header.read_async())?;
 /// assert!(header.try_lock()?.is_none());
 /// # drop(reader);
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
 pub struct Region {

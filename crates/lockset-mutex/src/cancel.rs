@@ -14,7 +14,8 @@ use crate::{MutexGuardWith, MutexWith, Policy};
 /// A switch cannot be reset. It may cancel any number of waits, for any number of mutexes.
 ///
 /// ```
-/// use lockset_mutex::{Cancel, LockUnless, Mutex};
+/// use lockset::mutex::{Cancel, LockUnless};
+/// use lockset::Mutex;
 ///
 /// let (mutex, cancel) = (Mutex::new(0), Cancel::new());
 /// let guard = mutex.lock();

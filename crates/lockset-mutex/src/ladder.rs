@@ -3,7 +3,7 @@
 //! All stages implement the same trait, [`lock_api::RawMutex`], and are used in the same way:
 //!
 //! ```
-//! use lockset_mutex::ladder::Ticket;
+//! use lockset::mutex::ladder::Ticket;
 //!
 //! let counter = lock_api::Mutex::<Ticket, u64>::new(0);
 //! *counter.lock() += 1;
@@ -34,7 +34,7 @@
 //! | 3 | [`in_turn`] | both sides draw numbers | one preempted thread stops all threads behind it |
 //!
 //! ```
-//! let prices = lock_api::RwLock::<lockset_mutex::ladder::InTurn, _>::new([3, 4]);
+//! let prices = lock_api::RwLock::<lockset::mutex::ladder::InTurn, _>::new([3, 4]);
 //! let (one, other) = (prices.read(), prices.read());
 //! assert_eq!(one[0] + other[1], 7);
 //! ```
@@ -90,10 +90,10 @@ pub use yield_and_park::YieldAndPark;
 /// ```
 /// macro_rules! print_sizes {
 ///     ($($name:ident: $Stage:ident),*) => {
-///         $(println!("{}: {}", stringify!($name), size_of::<lockset_mutex::ladder::$Stage>());)*
+///         $(println!("{}: {}", stringify!($name), size_of::<lockset::mutex::ladder::$Stage>());)*
 ///     };
 /// }
-/// lockset_mutex::for_each_stage!(print_sizes);
+/// lockset::mutex::for_each_stage!(print_sizes);
 /// ```
 #[cfg(not(feature = "asymmetric"))]
 #[macro_export]
@@ -108,10 +108,10 @@ macro_rules! for_each_stage {
 /// ```
 /// macro_rules! print_sizes {
 ///     ($($name:ident: $Stage:ident),*) => {
-///         $(println!("{}: {}", stringify!($name), size_of::<lockset_mutex::ladder::$Stage>());)*
+///         $(println!("{}: {}", stringify!($name), size_of::<lockset::mutex::ladder::$Stage>());)*
 ///     };
 /// }
-/// lockset_mutex::for_each_stage!(print_sizes);
+/// lockset::mutex::for_each_stage!(print_sizes);
 /// ```
 #[cfg(feature = "asymmetric")]
 #[macro_export]

@@ -1,7 +1,7 @@
 //! A mutex of 8 bytes and a reader-writer lock, which let no thread starve.
 //!
 //! ```
-//! use lockset_mutex::Mutex;
+//! use lockset::Mutex;
 //!
 //! static BALANCE: Mutex<i64> = Mutex::new(100);
 //!
@@ -15,6 +15,8 @@
 //!
 //! [`Mutex`] is lock_api's generic mutex over [`RawMutex`], so it has the same methods as every
 //! mutex of `lock_api`. It also implements [`lockset_api::Lock`].
+//!
+//! The examples import from the crate `lockset`, which has `lockset-mutex` as `lockset::mutex`.
 //!
 //! # The choices
 //!
@@ -80,12 +82,65 @@ pub use policy::{
 pub use rwlock::RawRwLock;
 
 /// A mutex of 8 bytes and its data, for threads of one process.
+///
+/// A running thread may overtake a waiter, but only for some microseconds, so no thread starves. A
+/// panic releases the mutex, and does not poison it: for that, put the data into a [`Poison`].
+/// A thread that locks it twice waits forever. Do not hold the guard across an `.await`.
+///
+/// This is [`lock_api::Mutex`] over [`RawMutex`], so it has the methods of parking_lot's `Mutex`.
+/// It also implements [`Lock`](lockset_api::Lock).
+///
+/// # Examples
+///
+/// ```
+/// use lockset::Mutex;
+///
+/// let visits = Mutex::new(0);
+/// std::thread::scope(|scope| {
+///     for _ in 0..4 {
+///         scope.spawn(|| *visits.lock() += 1);
+///     }
+/// });
+/// assert_eq!(visits.into_inner(), 4);
+/// ```
+///
+/// To wait for a limited time, or not at all:
+///
+/// ```
+/// use lockset::Mutex;
+/// use std::time::{Duration, Instant};
+///
+/// let mutex = Mutex::new(());
+/// let held = mutex.lock();
+/// assert!(mutex.try_lock().is_none());
+/// assert!(mutex.try_lock_for(Duration::from_millis(10)).is_none());
+/// drop(held);
+/// assert!(mutex.try_lock_until(Instant::now() + Duration::from_secs(1)).is_some());
+/// ```
 pub type Mutex<T> = MutexWith<Bounded, T>;
 
 /// Holds a [`Mutex`]; dropping it unlocks.
+///
+/// ```
+/// use lockset::{Mutex, MutexGuard};
+///
+/// let names = Mutex::new(vec!["ada"]);
+/// let mut guard: MutexGuard<'_, _> = names.lock();
+/// guard.push("bob");
+/// drop(guard);
+/// assert!(!names.is_locked());
+/// ```
 pub type MutexGuard<'a, T> = MutexGuardWith<'a, Bounded, T>;
 
 /// Holds a [`Mutex`], and gives access to a part of its data; dropping it unlocks.
+///
+/// ```
+/// use lockset::{MappedMutexGuard, Mutex, MutexGuard};
+///
+/// let account = Mutex::new(("ada", 100));
+/// let mut cents: MappedMutexGuard<'_, i32> = MutexGuard::map(account.lock(), |all| &mut all.1);
+/// *cents += 5;
+/// ```
 pub type MappedMutexGuard<'a, T> = lock_api::MappedMutexGuard<'a, RawMutex<Bounded>, T>;
 
 /// Holds a [`Mutex`] in an `Arc`, without borrowing it; dropping it unlocks.
@@ -104,7 +159,7 @@ pub type MutexGuardWith<'a, P, T> = lock_api::MutexGuard<'a, RawMutex<P>, T>;
 /// details.
 ///
 /// ```
-/// use lockset_mutex::{Condvar, Mutex};
+/// use lockset::{Condvar, Mutex};
 ///
 /// let (queue, filled) = (Mutex::new(vec![]), Condvar::new());
 /// std::thread::scope(|scope| {
@@ -133,7 +188,7 @@ pub type CondvarWith<P> = lock_api::Condvar<RawCondvar<P>>;
 /// `RwLock`. It also implements [`SharedLock`](lockset_api::SharedLock).
 ///
 /// ```
-/// use lockset_mutex::{RwLock, RwLockUpgradableReadGuard};
+/// use lockset::{RwLock, RwLockUpgradableReadGuard};
 /// use std::time::Duration;
 ///
 /// static NAMES: RwLock<Vec<&str>> = RwLock::new(Vec::new());
@@ -149,24 +204,86 @@ pub type CondvarWith<P> = lock_api::Condvar<RawCondvar<P>>;
 /// assert_eq!(*NAMES.read(), ["ada"]);
 /// ```
 ///
+/// Readers and writers can wait for a limited time, or not at all:
+///
+/// ```
+/// use lockset::RwLock;
+/// use std::time::{Duration, Instant};
+///
+/// let motto = RwLock::new("lock");
+/// let reader = motto.read();
+/// assert!(motto.try_read_for(Duration::from_secs(1)).is_some());
+/// assert!(motto.try_write().is_none());
+/// assert!(motto.try_write_until(Instant::now() + Duration::from_millis(10)).is_none());
+/// drop(reader);
+/// *motto.write() = "set";
+/// ```
+///
 /// # Panics
 ///
 /// Reading panics if the lock has 2²⁶ readers, which takes leaked guards.
 pub type RwLock<T> = lock_api::RwLock<RawRwLock, T>;
 
 /// Shares an [`RwLock`]; dropping it unlocks.
+///
+/// ```
+/// use lockset::{RwLock, RwLockReadGuard};
+///
+/// let names = RwLock::new(vec!["ada"]);
+/// let reader: RwLockReadGuard<'_, _> = names.read();
+/// assert_eq!(reader.len(), 1);
+/// assert!(names.try_write().is_none());
+/// ```
 pub type RwLockReadGuard<'a, T> = lock_api::RwLockReadGuard<'a, RawRwLock, T>;
 
 /// Holds an [`RwLock`] alone; dropping it unlocks.
+///
+/// ```
+/// use lockset::{RwLock, RwLockWriteGuard};
+///
+/// let names = RwLock::new(vec!["ada"]);
+/// let mut writer = names.write();
+/// writer.push("bob");
+/// // No other writer can get in between.
+/// let reader = RwLockWriteGuard::downgrade(writer);
+/// assert_eq!(*reader, ["ada", "bob"]);
+/// ```
 pub type RwLockWriteGuard<'a, T> = lock_api::RwLockWriteGuard<'a, RawRwLock, T>;
 
 /// Shares an [`RwLock`] with plain readers, and can become its writer; dropping it unlocks.
+///
+/// ```
+/// use lockset::{RwLock, RwLockUpgradableReadGuard};
+///
+/// let names = RwLock::new(vec!["ada"]);
+/// let checked = names.upgradable_read();
+/// if !checked.contains(&"bob") {
+///     RwLockUpgradableReadGuard::upgrade(checked).push("bob");
+/// }
+/// ```
 pub type RwLockUpgradableReadGuard<'a, T> = lock_api::RwLockUpgradableReadGuard<'a, RawRwLock, T>;
 
 /// Shares an [`RwLock`], and gives access to a part of its data; dropping it unlocks.
+///
+/// ```
+/// use lockset::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
+///
+/// let account = RwLock::new(("ada", 100));
+/// let cents: MappedRwLockReadGuard<'_, i32> = RwLockReadGuard::map(account.read(), |all| &all.1);
+/// assert_eq!(*cents, 100);
+/// ```
 pub type MappedRwLockReadGuard<'a, T> = lock_api::MappedRwLockReadGuard<'a, RawRwLock, T>;
 
 /// Holds an [`RwLock`] alone, and gives access to a part of its data; dropping it unlocks.
+///
+/// ```
+/// use lockset::{MappedRwLockWriteGuard, RwLock, RwLockWriteGuard};
+///
+/// let account = RwLock::new(("ada", 100));
+/// let mut cents: MappedRwLockWriteGuard<'_, i32> =
+///     RwLockWriteGuard::map(account.write(), |all| &mut all.1);
+/// *cents += 5;
+/// ```
 pub type MappedRwLockWriteGuard<'a, T> = lock_api::MappedRwLockWriteGuard<'a, RawRwLock, T>;
 
 /// Shares an [`RwLock`] in an `Arc`, without borrowing it; dropping it unlocks.

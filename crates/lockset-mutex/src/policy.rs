@@ -5,7 +5,7 @@
 //! property of another policy:
 //!
 //! ```
-//! use lockset_mutex::{Counted, Fifo, MutexWith, Sendable};
+//! use lockset::mutex::{Counted, Fifo, MutexWith, Sendable};
 //!
 //! let queue: MutexWith<Sendable<Counted<Fifo>>, Vec<u32>> = MutexWith::new(vec![]);
 //! queue.lock().push(7);
@@ -92,7 +92,7 @@ pub struct Counted<P>(PhantomData<P>);
 /// Statistics of a mutex with a [`Counted`] policy, since its creation.
 ///
 /// ```
-/// use lockset_mutex::{Bounded, Counted, HasCounts, MutexWith};
+/// use lockset::mutex::{Bounded, Counted, HasCounts, MutexWith};
 ///
 /// let mutex = MutexWith::<Counted<Bounded>, _>::new(0);
 /// *mutex.lock() += 1;

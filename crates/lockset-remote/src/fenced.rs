@@ -39,8 +39,8 @@ pub use hash::FencedHash;
 /// is part of the statement that writes, so no other write can come in between.
 ///
 /// ```
-/// use lockset_api::Fence;
-/// use lockset_remote::fenced::{Dialect, FencedTable};
+/// use lockset::remote::fenced::{Dialect, FencedTable};
+/// use lockset::Fence;
 ///
 /// # let db = rusqlite::Connection::open_in_memory()?;
 /// # db.execute_batch("CREATE TABLE account (id INTEGER PRIMARY KEY, cents INTEGER);
@@ -60,7 +60,7 @@ pub use hash::FencedHash;
 ///
 /// let newest = db.query_row(&account.newest(), [7], |row| row.get(0))?;
 /// let refused = account.refusal(Fence::new(33), Some(newest));
-/// assert_eq!(refused.kind(), lockset_api::ErrorKind::Lost);
+/// assert_eq!(refused.kind(), lockset::ErrorKind::Lost);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///

@@ -25,11 +25,22 @@ use crate::{Mode, Request, RequestId};
 ///
 /// When `main` returns or the program calls [`exit`](std::process::exit), the process first waits
 /// up to half a second for releases that are in progress. A lease that has not been dropped by then
-/// keeps the lock for its TTL, because other threads may still rely on it. With SQLite on Linux,
-/// however, the lease ends with the process.
+/// keeps the lock for its TTL, because other threads may still rely on it. With PostgreSQL, and
+/// with SQLite on Linux and Windows, the lease ends with the process instead.
 ///
 /// The lease belongs to one process. A forked child has a copy of this value, but the copy can
 /// neither renew nor release the lease. Dropping the copy does nothing.
+///
+/// ```
+/// use lockset::{Fenced, Locks};
+///
+/// let account = Fenced::new(100);
+/// let lease = Locks::in_memory().lock("account")?.lock()?;
+/// // The account refuses this write if the lease has expired and a later holder has written.
+/// account.write(lease.fence(), |cents| *cents += 5)?;
+/// lease.release()?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[must_use = "a lease that is dropped is released at once"]
 pub struct RemoteLease {
     held: Arc<Held>,
@@ -114,13 +125,13 @@ impl RemoteLease {
     /// cancel-safe.
     ///
     /// ```
-    /// # lockset_api::block_on(async {
-    /// let lease = lockset_remote::Locks::in_memory().lock("report")?.lock_async().await?;
-    /// let rows = lease.run(async { 42 }).await?;
-    /// lease.release_async().await?;
-    /// # assert_eq!(rows, 42);
-    /// # Ok::<(), lockset_api::Error>(())
-    /// # }).unwrap();
+    /// async fn report(locks: &lockset::Locks) -> Result<u32, lockset::Error> {
+    ///     let lease = locks.lock("report")?.lock_async().await?;
+    ///     let rows = lease.run(async { 42 }).await?;
+    ///     lease.release_async().await?;
+    ///     Ok(rows)
+    /// }
+    /// # assert_eq!(lockset::block_on(report(&lockset::Locks::in_memory())).unwrap(), 42);
     /// ```
     ///
     /// # Errors
@@ -283,7 +294,9 @@ impl fmt::Debug for RemoteLease {
 /// resume one ticket, both believe that they hold the lock, with the same fence.
 ///
 /// ```
-/// # use lockset_remote::{Locks, Ticket, sqlite::Sqlite};
+/// # use lockset::remote::Ticket;
+/// # use lockset::remote::sqlite::Sqlite;
+/// # use lockset::Locks;
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
 /// let lease = locks.lock("billing")?.lock()?;
@@ -294,7 +307,7 @@ impl fmt::Debug for RemoteLease {
 /// let ticket: Ticket = text.parse()?;
 /// let resumed = locks.resume(ticket)?;
 /// assert_eq!(resumed.fence(), fence);
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ticket {

@@ -27,12 +27,12 @@ use crate::{Mode, Request};
 ///
 /// ```
 /// # #![deny(unused_must_use)]
-/// let lock = lockset_remote::Locks::in_memory().lock("report")?;
+/// let lock = lockset::Locks::in_memory().lock("report")?;
 /// let lease = lock.lock()?;
 /// assert!(lock.try_lock()?.is_none());
 /// println!("working with fence {}", lease.fence());
 /// lease.release()?;
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
 pub struct RemoteLock {
@@ -112,6 +112,15 @@ impl RemoteLock {
 
     /// Takes the lock if it is free; returns `Ok(None)` otherwise.
     ///
+    /// ```
+    /// let nightly = lockset::Locks::in_memory().lock("report")?;
+    /// match nightly.try_lock()? {
+    ///     Some(lease) => println!("reporting, with fence {}", lease.fence()),
+    ///     None => println!("another machine writes the report"),
+    /// }
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`lock`](Self::lock).
@@ -122,6 +131,16 @@ impl RemoteLock {
     /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
     /// passed already, makes one attempt.
     ///
+    /// ```
+    /// use lockset::{Deadline, Locks};
+    /// use std::time::Duration;
+    ///
+    /// let nightly = Locks::in_memory().lock("report")?;
+    /// let _held = nightly.lock()?;
+    /// assert!(nightly.lock_until(Deadline::after(Duration::from_millis(10)))?.is_none());
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`lock`](Self::lock).
@@ -130,6 +149,21 @@ impl RemoteLock {
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
+    ///
+    /// ```
+    /// use lockset::{Deadline, Locks, block_on};
+    /// use std::time::Duration;
+    ///
+    /// let nightly = Locks::in_memory().lock("report")?;
+    /// block_on(async {
+    ///     let lease = nightly.lock_async().await?;
+    ///     assert!(nightly.try_lock_async().await?.is_none());
+    ///     let soon = Deadline::after(Duration::from_millis(10));
+    ///     assert!(nightly.lock_until_async(soon).await?.is_none());
+    ///     lease.release_async().await
+    /// })?;
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -162,6 +196,16 @@ impl RemoteLock {
     /// with an error at once. If the server fails later, attempts continue for one TTL (5 s at
     /// most). After that time, the next failure ends the wait with an error. A temporary refusal
     /// does not end the wait, for example while the server is out of memory.
+    ///
+    /// ```
+    /// use lockset::{Deadline, Locks, block_on};
+    /// use std::time::Duration;
+    ///
+    /// let nightly = Locks::in_memory().lock("report")?;
+    /// let request = nightly.acquire(Deadline::after(Duration::from_secs(60)));
+    /// assert!(block_on(request)?.is_some());
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
     pub fn acquire(&self, deadline: Deadline) -> Acquire {
         self.claim.start(Mode::Exclusive, deadline)
     }
@@ -222,6 +266,14 @@ impl fmt::Debug for RemoteLock {
 /// Requests are served in the order of their arrival. A waiting writer blocks the readers that come
 /// after it, so neither writers nor readers starve. Every lease has a fence, a number that rises
 /// with each grant. Readers get fences too, but a resource need only check the fences of writers.
+///
+/// ```
+/// let ledger = lockset::Locks::in_memory().rw_lock("ledger")?;
+/// let _reader = ledger.read()?;
+/// let _other = ledger.try_read()?.expect("readers share the lock");
+/// assert!(ledger.try_lock()?.is_none(), "a writer has to wait");
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct RemoteRwLock {
     pub(crate) claim: Claim,
@@ -475,6 +527,19 @@ impl fmt::Debug for RemoteRwLock {
 /// Requests are served in the order of their arrival, even if a later request asks for fewer
 /// permits. The permits of one request are one [`RemoteLease`]: they can be lost, and return to the
 /// semaphore if their holder dies.
+///
+/// ```
+/// use lockset::{Deadline, Locks, block_on};
+/// use std::time::Duration;
+///
+/// let exports = Locks::in_memory().semaphore("exports", 3)?;
+/// let _two = exports.acquire(2)?;
+/// let _third = exports.try_acquire(1)?.expect("one permit is left");
+/// let soon = Deadline::after(Duration::from_millis(10));
+/// assert!(exports.acquire_until(1, soon)?.is_none());
+/// assert!(block_on(exports.acquire_by(1, soon)?)?.is_none());
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct RemoteSemaphore {
     pub(crate) claim: Claim,

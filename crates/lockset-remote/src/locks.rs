@@ -17,9 +17,20 @@ use crate::lock::{Claim, RemoteLock, RemoteRwLock, RemoteSemaphore};
 use crate::store::{LeaseStore, Op, Renewed, SlotState, Status, Withdrawn};
 use crate::{Mode, Request, RequestId};
 
-/// The locks of one server.
+/// The locks of one server, by name. Their guards are leases.
 ///
-/// Cheap to clone; all clones share the store and its connection.
+/// `lockset::open_server` creates it from a URL, such as `redis://cache.example` or
+/// `sqlite:locks.db`. It is cheap to clone; all clones share the store and its connection.
+///
+/// ```
+/// let locks = lockset::Locks::in_memory();
+/// // This only names the lock. The next line takes it.
+/// let nightly = locks.lock("billing/nightly")?;
+/// let lease = nightly.lock()?;
+/// println!("send fence {} along with every write", lease.fence());
+/// lease.release()?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 ///
 /// A forked child can use the locks too: it gets a thread and connections of its own. There are
 /// three exceptions, in which its requests return an error:
@@ -53,11 +64,11 @@ impl Locks {
     /// [`on`](Self::on). Everywhere else, this is [`new`](Self::new) with that store.
     ///
     /// ```
-    /// use lockset_remote::Locks;
+    /// use lockset::Locks;
     /// use std::time::Duration;
     ///
     /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
-    /// # async fn main() -> Result<(), lockset_api::Error> {
+    /// # async fn main() -> Result<(), lockset::Error> {
     /// // In a `#[tokio::test(start_paused = true)]`:
     /// let lock = Locks::in_memory().lock("report")?;
     /// let lease = lock.lock_async().await?;
@@ -241,16 +252,14 @@ impl Locks {
     /// privilege to end the sessions of other users.
     ///
     /// ```
-    /// use lockset_remote::Withdrawn;
-    /// # use lockset_remote::{Locks, sqlite::Sqlite};
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+    /// use lockset::remote::Withdrawn;
     ///
+    /// let locks = lockset::Locks::in_memory();
     /// let stuck = locks.lock("nightly")?.lock()?;
     /// let holder = locks.inspect("nightly")?.holders[0].id;
     /// assert_eq!(locks.revoke("nightly", holder)?, Withdrawn::Freed);
     /// assert!(stuck.renew().is_err());
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors
@@ -282,14 +291,12 @@ impl Locks {
     /// slot that is lower than all of them counts as already recorded.
     ///
     /// ```
-    /// use lockset_remote::SlotState;
-    /// # use lockset_remote::{Locks, sqlite::Sqlite};
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+    /// use lockset::remote::SlotState;
     ///
+    /// let locks = lockset::Locks::in_memory();
     /// assert_eq!(locks.record_slot("nightly", 20270328)?, SlotState::New);
     /// assert_eq!(locks.record_slot("nightly", 20270328)?, SlotState::Old);
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors
@@ -354,17 +361,15 @@ impl fmt::Debug for Locks {
 ///
 /// ```
 /// use std::time::Duration;
-/// # use lockset_remote::{Locks, sqlite::Sqlite};
-/// # let dir = tempfile::tempdir().unwrap();
-/// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
 ///
+/// let locks = lockset::Locks::in_memory();
 /// let lock = locks.lock("billing/nightly")?;
 /// let mut observer = lock.observe(Duration::from_millis(10));
 /// assert!(observer.changed()?.holders.is_empty(), "the first call returns at once");
 ///
 /// let lease = lock.lock()?;
 /// assert_eq!(observer.changed()?.fence, Some(lease.fence()));
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 #[must_use = "an observer polls only while `changed` is called"]
 pub struct Observer {

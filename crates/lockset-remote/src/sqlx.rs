@@ -9,7 +9,7 @@
 //! ```
 //! # #[cfg(feature = "sqlx-postgres")]
 //! # mod example {
-//! use lockset_remote::transaction::{Rows, Table, TransactionLocks};
+//! use lockset::remote::transaction::{Rows, Table, TransactionLocks};
 //! use sqlx::{PgPool, Row};
 //!
 //! async fn do_one_job(pool: &PgPool) -> Result<(), Box<dyn std::error::Error>> {

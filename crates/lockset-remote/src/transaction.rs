@@ -205,7 +205,7 @@ impl Table {
 /// The rows of a table to lock and read.
 ///
 /// ```
-/// use lockset_remote::transaction::{Contention, Dialect, Rows, Table};
+/// use lockset::remote::transaction::{Contention, Dialect, Rows, Table};
 ///
 /// let jobs = Rows::of(Table::new("jobs"))
 ///     .columns(["id", "payload"])
@@ -218,7 +218,7 @@ impl Table {
 ///     "SELECT \"id\", \"payload\" FROM \"jobs\" WHERE \"state\" = $1 ORDER BY \"id\" LIMIT 10 \
 ///      FOR UPDATE SKIP LOCKED",
 /// );
-/// # Ok::<(), lockset_remote::transaction::Error>(())
+/// # Ok::<(), lockset::remote::transaction::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rows {

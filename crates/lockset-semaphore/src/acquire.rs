@@ -215,6 +215,15 @@ impl<S: Handle> fmt::Debug for Acquire<S> {
 }
 
 /// Why permits cannot be granted.
+///
+/// ```
+/// use lockset::{AcquireError, Semaphore};
+///
+/// let gateway = Semaphore::new(3);
+/// assert!(matches!(gateway.acquire(4), Err(AcquireError::TooMany { .. })));
+/// gateway.close();
+/// assert!(matches!(gateway.acquire(1), Err(AcquireError::Closed)));
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AcquireError {

@@ -18,12 +18,12 @@ use crate::{Permit, Semaphore, sync};
 /// Clones of a `Keyed` share their locks, and a guard does not borrow the `Keyed`.
 ///
 /// ```
-/// use lockset_semaphore::Keyed;
+/// use lockset::Keyed;
 ///
 /// let users = Keyed::new();
 /// let ada = users.lock("ada");
 /// assert!(users.try_lock("ada").is_none());
-/// let bob = lockset_api::block_on(users.lock_async("bob"));
+/// let bob = lockset::block_on(users.lock_async("bob"));
 /// assert_eq!(users.len(), 2);
 /// drop((ada, bob));
 /// assert!(users.is_empty());
@@ -61,6 +61,17 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     }
 
     /// Like [`lock`](Self::lock), but returns `None` once `deadline` has passed.
+    ///
+    /// ```
+    /// use lockset::{Deadline, Keyed, block_on};
+    /// use std::time::Duration;
+    ///
+    /// let users = Keyed::new();
+    /// let _ada = users.lock("ada");
+    /// let soon = Deadline::after(Duration::from_millis(10));
+    /// assert!(users.lock_until("ada", soon).is_none());
+    /// assert!(block_on(users.lock_until_async("bob", soon)).is_some());
+    /// ```
     pub fn lock_until(&self, key: K, deadline: Deadline) -> Option<KeyedGuard<K>> {
         let (user, lock) = self.join(key);
         Some(KeyedGuard { _permit: take_until(lock, 1, deadline)?, user })
@@ -131,6 +142,14 @@ impl<K> fmt::Debug for Keyed<K> {
 }
 
 /// Holds the lock of one key of a [`Keyed`]; dropping it unlocks.
+///
+/// ```
+/// let users = lockset::Keyed::new();
+/// let guard = users.lock("ada");
+/// assert_eq!(*guard.key(), "ada");
+/// drop(guard);
+/// assert!(users.is_empty());
+/// ```
 #[must_use = "a dropped guard unlocks at once"]
 pub struct KeyedGuard<K: Hash + Eq> {
     _permit: Permit<Arc<Semaphore>>,

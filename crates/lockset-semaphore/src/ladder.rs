@@ -3,7 +3,7 @@
 //! These six *stages* implement the same trait, [`RawSemaphore`], and are used in the same way:
 //!
 //! ```
-//! use lockset_semaphore::ladder::{CountFutex, RawSemaphore};
+//! use lockset::semaphore::ladder::{CountFutex, RawSemaphore};
 //!
 //! let gateway = CountFutex::new(3);
 //! let two = gateway.acquire(2);
@@ -83,7 +83,7 @@ pub use wakers::Wakers;
 /// permits.
 ///
 /// ```
-/// use lockset_semaphore::ladder::{CountFutex, RawSemaphore};
+/// use lockset::semaphore::ladder::{CountFutex, RawSemaphore};
 ///
 /// fn at_most_two<S: RawSemaphore>() {
 ///     let semaphore = S::new(1);
@@ -117,7 +117,7 @@ pub trait RawSemaphore: Debug + Send + Sync + Sized {
 /// A semaphore with a queue: stage 4 and later. It serves requests in the order of arrival.
 ///
 /// ```
-/// use lockset_semaphore::ladder::{FifoQueue, QueuedSemaphore, RawSemaphore};
+/// use lockset::semaphore::ladder::{FifoQueue, QueuedSemaphore, RawSemaphore};
 ///
 /// let semaphore = FifoQueue::new(1);
 /// std::thread::scope(|scope| {
@@ -139,8 +139,8 @@ pub trait TimedSemaphore: QueuedSemaphore {
     /// Blocks this thread until it has `n` permits, or returns `None` when `deadline` has passed.
     ///
     /// ```
-    /// use lockset_semaphore::ladder::{GivingUp, QueuedSemaphore, RawSemaphore, TimedSemaphore};
-    /// use lockset_api::Deadline;
+    /// use lockset::semaphore::ladder::{GivingUp, QueuedSemaphore, RawSemaphore, TimedSemaphore};
+    /// use lockset::Deadline;
     /// use std::time::Duration;
     ///
     /// let semaphore = GivingUp::new(1);
@@ -164,10 +164,10 @@ pub trait AsyncSemaphore: TimedSemaphore {
     /// Waits for `n` permits. Nothing happens before the future is first polled.
     ///
     /// ```
-    /// use lockset_semaphore::ladder::{AsyncSemaphore, RawSemaphore, Wakers};
+    /// use lockset::semaphore::ladder::{AsyncSemaphore, RawSemaphore, Wakers};
     ///
     /// let semaphore = Wakers::new(2);
-    /// let held = lockset_api::block_on(semaphore.acquire_async(2));
+    /// let held = lockset::block_on(semaphore.acquire_async(2));
     /// assert_eq!((held.count(), semaphore.available()), (2, 0));
     /// ```
     fn acquire_async(&self, n: u32) -> Self::Acquire<'_>;
@@ -176,7 +176,7 @@ pub trait AsyncSemaphore: TimedSemaphore {
 /// Permits of a stage of the ladder, released when dropped.
 ///
 /// ```
-/// use lockset_semaphore::ladder::{MutexCondvar, RawSemaphore};
+/// use lockset::semaphore::ladder::{MutexCondvar, RawSemaphore};
 ///
 /// let semaphore = MutexCondvar::new(2);
 /// let held = semaphore.acquire(2);
@@ -215,14 +215,14 @@ impl<S: RawSemaphore> Drop for Held<'_, S> {
 /// `name: Type, ...`.
 ///
 /// ```
-/// use lockset_semaphore::ladder;
+/// use lockset::semaphore::ladder;
 ///
 /// macro_rules! print_sizes {
 ///     ($($name:ident: $Stage:ident),*) => {
 ///         $(println!("{}: {}", stringify!($name), size_of::<ladder::$Stage>());)*
 ///     };
 /// }
-/// lockset_semaphore::for_each_stage!(print_sizes);
+/// lockset::semaphore::for_each_stage!(print_sizes);
 /// ```
 #[macro_export]
 macro_rules! for_each_stage {
@@ -252,7 +252,7 @@ mod kernel {
     /// Counts the system calls that one thread made for semaphores of the ladder.
     ///
     /// ```
-    /// use lockset_semaphore::ladder::{Calls, CountFutex, RawSemaphore};
+    /// use lockset::semaphore::ladder::{Calls, CountFutex, RawSemaphore};
     ///
     /// let calls = Calls::of_this_thread();
     /// drop(CountFutex::new(1).acquire(1));

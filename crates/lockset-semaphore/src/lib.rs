@@ -3,7 +3,7 @@
 //! In this example, a gateway admits three calls at a time:
 //!
 //! ```
-//! use lockset_semaphore::Semaphore;
+//! use lockset::Semaphore;
 //!
 //! static GATEWAY: Semaphore = Semaphore::new(3);
 //!
@@ -22,11 +22,15 @@
 //! A task waits in the same queue as threads, on any async runtime or without a runtime:
 //!
 //! ```
-//! # use lockset_semaphore::Semaphore;
+//! use lockset::Semaphore;
+//!
 //! let gateway = Semaphore::new(3);
-//! let permit = lockset_api::block_on(async { gateway.acquire_async(2).await }).unwrap();
+//! let permit = lockset::block_on(async { gateway.acquire_async(2).await }).unwrap();
 //! assert_eq!((permit.count(), gateway.available()), (2, 1));
 //! ```
+//!
+//! The examples import from the crate `lockset`, which has `lockset-semaphore` as
+//! `lockset::semaphore`.
 //!
 //! # The choices
 //!
@@ -96,6 +100,38 @@ pub use semaphore::SemaphoreWith;
 /// A request for several permits keeps its place until it gets all of them. Smaller requests that
 /// came later wait behind it, so a large request never starves. For another order, use
 /// [`SemaphoreWith`] with another [`Policy`].
+///
+/// Threads and tasks wait in the same queue. [`SemaphoreWith`] has all methods.
+///
+/// # Examples
+///
+/// ```
+/// use lockset::Semaphore;
+///
+/// static GATEWAY: Semaphore = Semaphore::new(3);
+///
+/// std::thread::scope(|scope| {
+///     for call in 0..8 {
+///         scope.spawn(move || {
+///             let _permit = GATEWAY.acquire(1).expect("it is never closed");
+///             println!("call {call}, one of at most three");
+///         });
+///     }
+/// });
+/// ```
+///
+/// To wait in a task, for a limited time, or not at all:
+///
+/// ```
+/// use lockset::{Deadline, Semaphore, block_on};
+/// use std::time::Duration;
+///
+/// let gateway = Semaphore::new(3);
+/// let _two = block_on(gateway.acquire_async(2))?;
+/// assert!(gateway.acquire_until(2, Deadline::after(Duration::from_millis(10)))?.is_none());
+/// assert!(gateway.try_acquire(1)?.is_some());
+/// # Ok::<(), lockset::AcquireError>(())
+/// ```
 pub type Semaphore = SemaphoreWith<Fifo>;
 
 // The examples of the README, as documentation tests.

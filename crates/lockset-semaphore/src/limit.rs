@@ -39,7 +39,8 @@ impl<P: Policy> SemaphoreWith<P> {
     /// [`LimitError`], without any change, if `permits` is more than [`MAX_PERMITS`].
     ///
     /// ```
-    /// # use lockset_semaphore::Semaphore;
+    /// use lockset::Semaphore;
+    ///
     /// let semaphore = Semaphore::new(3);
     /// let mut held = semaphore.acquire(3).unwrap();
     /// assert_eq!(semaphore.set_limit(2), Ok(3));
@@ -90,7 +91,8 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Removes up to `n` free permits, which lowers the limit. Returns how many were removed.
     ///
     /// ```
-    /// # use lockset_semaphore::Semaphore;
+    /// use lockset::Semaphore;
+    ///
     /// let semaphore = Semaphore::new(3);
     /// let held = semaphore.acquire(1).unwrap();
     /// assert_eq!(semaphore.forget_permits(5), 2);

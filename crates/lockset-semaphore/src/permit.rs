@@ -12,6 +12,15 @@ use crate::{Policy, SemaphoreWith};
 /// `Permit<&Semaphore>` borrows the semaphore. `Permit<Arc<Semaphore>>` owns an `Arc` of the
 /// semaphore, so such a permit can be stored anywhere. Both kinds may be sent to another thread,
 /// and dropped there.
+///
+/// ```
+/// let gateway = lockset::Semaphore::new(3);
+/// let mut permits = gateway.acquire(3)?;
+/// drop(permits.split(1));
+/// assert_eq!(permits.count(), 2);
+/// assert_eq!(gateway.available(), 1);
+/// # Ok::<(), lockset::AcquireError>(())
+/// ```
 #[must_use = "dropped permits are released at once"]
 pub struct Permit<S: Handle> {
     semaphore: S,
@@ -52,13 +61,14 @@ impl<S: Handle> Permit<S> {
     /// `self` has fewer than `n` permits.
     ///
     /// ```
-    /// # use lockset_semaphore::Semaphore;
+    /// use lockset::Semaphore;
+    ///
     /// let semaphore = Semaphore::new(3);
     /// let mut all = semaphore.acquire(3)?;
     /// let one = all.split(1).unwrap();
     /// drop(all);
     /// assert_eq!((one.count(), semaphore.available()), (1, 2));
-    /// # Ok::<(), lockset_semaphore::AcquireError>(())
+    /// # Ok::<(), lockset::AcquireError>(())
     /// ```
     pub fn split(&mut self, n: usize) -> Option<Self> {
         self.count = self.count.checked_sub(n)?;
@@ -72,13 +82,14 @@ impl<S: Handle> Permit<S> {
     /// Returns `other` if its permits belong to another semaphore.
     ///
     /// ```
-    /// # use lockset_semaphore::Semaphore;
+    /// use lockset::Semaphore;
+    ///
     /// let (semaphore, other) = (Semaphore::new(3), Semaphore::new(1));
     /// let (mut one, two) = (semaphore.acquire(1)?, semaphore.acquire(2)?);
     /// one.merge(two).unwrap();
     /// assert_eq!(one.count(), 3);
     /// assert!(one.merge(other.acquire(1)?).is_err());
-    /// # Ok::<(), lockset_semaphore::AcquireError>(())
+    /// # Ok::<(), lockset::AcquireError>(())
     /// ```
     pub fn merge(&mut self, mut other: Self) -> Result<(), Self> {
         if !core::ptr::eq(self.semaphore.semaphore(), other.semaphore.semaphore()) {
@@ -96,11 +107,12 @@ impl<S: Handle> Permit<S> {
     /// [`growing`](SemaphoreWith::growing).
     ///
     /// ```
-    /// # use lockset_semaphore::Semaphore;
+    /// use lockset::Semaphore;
+    ///
     /// let semaphore = Semaphore::new(3);
     /// semaphore.acquire(1)?.forget();
     /// assert_eq!((semaphore.limit(), semaphore.available()), (2, 2));
-    /// # Ok::<(), lockset_semaphore::AcquireError>(())
+    /// # Ok::<(), lockset::AcquireError>(())
     /// ```
     pub fn forget(mut self) {
         let count = mem::take(&mut self.count);

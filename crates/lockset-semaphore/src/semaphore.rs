@@ -102,7 +102,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// If `permits` is more than [`MAX_PERMITS`].
     ///
     /// ```
-    /// use lockset_semaphore::Semaphore;
+    /// use lockset::Semaphore;
     ///
     /// static READY: Semaphore = Semaphore::growing(0);
     ///
@@ -111,7 +111,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// READY.add_permits(1)?;
     /// waiter.join().unwrap().unwrap();
     /// assert_eq!(READY.limit(), 0);
-    /// # Ok::<(), lockset_semaphore::LimitError>(())
+    /// # Ok::<(), lockset::semaphore::LimitError>(())
     /// ```
     #[must_use]
     pub const fn growing(permits: usize) -> Self {
@@ -133,7 +133,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// - [`AcquireError::Closed`] if the semaphore is closed before the permits are granted.
     ///
     /// ```
-    /// use lockset_semaphore::{AcquireError, Semaphore};
+    /// use lockset::{AcquireError, Semaphore};
     ///
     /// let semaphore = Semaphore::new(2);
     /// let both = semaphore.acquire(2).unwrap();
@@ -160,6 +160,16 @@ impl<P: Policy> SemaphoreWith<P> {
 
     /// Blocks the thread until `n` permits are granted. Returns `Ok(None)` if `deadline` passes
     /// first.
+    ///
+    /// ```
+    /// use lockset::{Deadline, Semaphore};
+    /// use std::time::Duration;
+    ///
+    /// let gateway = Semaphore::new(1);
+    /// let _held = gateway.acquire(1)?;
+    /// assert!(gateway.acquire_until(1, Deadline::after(Duration::from_millis(10)))?.is_none());
+    /// # Ok::<(), lockset::AcquireError>(())
+    /// ```
     ///
     /// # Errors
     ///
@@ -190,6 +200,13 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Takes `n` permits if they are free and no request waits, and returns `Ok(None)` otherwise.
     /// With the policy [`Barging`](crate::Barging), takes free permits even if requests wait.
     ///
+    /// ```
+    /// let gateway = lockset::Semaphore::new(1);
+    /// let _held = gateway.try_acquire(1)?.expect("the permit is free");
+    /// assert!(gateway.try_acquire(1)?.is_none());
+    /// # Ok::<(), lockset::AcquireError>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// Like [`acquire`](Self::acquire).
@@ -216,6 +233,16 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Nothing happens before the first poll. Cancel-safe: if the future is dropped, the request
     /// leaves the queue, and permits that were already granted to it are released.
     ///
+    /// ```
+    /// let gateway = lockset::Semaphore::new(3);
+    /// lockset::block_on(async {
+    ///     let permits = gateway.acquire_async(2).await?;
+    ///     assert_eq!(permits.count(), 2);
+    ///     Ok::<(), lockset::AcquireError>(())
+    /// })?;
+    /// # Ok::<(), lockset::AcquireError>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// Like [`acquire`](Self::acquire).
@@ -232,10 +259,10 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// ```
     /// use std::sync::Arc;
-    /// use lockset_semaphore::Semaphore;
+    /// use lockset::Semaphore;
     ///
     /// let semaphore = Arc::new(Semaphore::new(1));
-    /// let permit = lockset_api::block_on(semaphore.acquire_owned_async(1)).unwrap();
+    /// let permit = lockset::block_on(semaphore.acquire_owned_async(1)).unwrap();
     /// std::thread::spawn(move || drop(permit)).join().unwrap();
     /// assert_eq!(semaphore.available(), 1);
     /// ```

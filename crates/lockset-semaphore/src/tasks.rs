@@ -2,7 +2,7 @@
 //! without one.
 //!
 //! ```
-//! use lockset_semaphore::tasks::Mutex;
+//! use lockset::tasks::Mutex;
 //! use std::sync::Arc;
 //!
 //! # tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use lockset::remote::{
+use lockset::remote::backend::{
     Attempt, LeaseStore, Mode, Op, Raised, Renewed, Request, RequestId, Withdrawn,
 };
 use lockset::{Error, Fence, Locks, Name, RemoteRwLock, RemoteSemaphore, Renewal};

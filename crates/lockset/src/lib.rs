@@ -1,63 +1,96 @@
 //! Locks behind one family of traits, from a mutex between threads to a lease on a server.
 //!
-//! ```
-//! use lockset::{Lock, Mutex};
+//! | to exclude | use | more of its kind |
+//! |---|---|---|
+//! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`mutex`] |
+//! | all but N threads or tasks | [`Semaphore`] | [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
+//! | processes of one machine | [`FileLock`] | [`file`](mod@file) |
+//! | machines | [`Locks`] | [`open_server`], [`RemoteLock`], [`recipes`], [`remote`] |
 //!
-//! fn once<L: Lock>(lock: &L) -> Result<&'static str, L::Error> {
+//! ```
+//! use lockset::{FileLock, Mutex, Semaphore};
+//!
+//! # let dir = tempfile::tempdir().unwrap();
+//! # std::env::set_current_dir(&dir).unwrap();
+//! let visits = Mutex::new(0);
+//! *visits.lock() += 1;
+//!
+//! let downloads = Semaphore::new(3);
+//! let _one_of_three = downloads.acquire(1)?;
+//!
+//! let backup = FileLock::open("backup.lock")?;
+//! let _only_process = backup.lock()?;
+//!
+//! # #[cfg(feature = "sqlite")] {
+//! let locks = lockset::open_server("sqlite:locks.db")?; // or "redis://cache.example"
+//! let lease = locks.lock("billing/nightly")?.lock()?;
+//! println!("send fence {} along with every write", lease.fence());
+//! lease.release()?;
+//! # }
+//! # Ok::<(), lockset::Error>(())
+//! ```
+//!
+//! The page of each lock says what it guarantees. `docs/src/guarantees.md` in the sources compares
+//! all locks, servers and systems.
+//!
+//! # Ways to wait with a limit
+//!
+//! A [`Deadline`] is made from a `Duration` or an `Instant`. Unless the table says otherwise, a
+//! wait that reaches its limit returns `None`, or `Ok(None)` if the lock can fail.
+//!
+//! | lock | not at all | in a thread | in a task |
+//! |---|---|---|---|
+//! | [`Mutex`] | `try_lock` | `try_lock_for(duration)`, `try_lock_until(instant)` | |
+//! | [`RwLock`] | `try_read`, `try_write` | `try_read_for`, `try_write_for`, `try_read_until`, `try_write_until` | |
+//! | [`Semaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async` of [`AsyncPermits`] |
+//! | [`AsyncMutex`] | `try_lock`, which returns an error | | `lock_until(deadline)` |
+//! | [`AsyncRwLock`] | `try_read`, `try_write`, which return an error | | `read_until`, `write_until` |
+//! | [`tasks::Semaphore`] | `try_acquire`, which returns an error | | your runtime's `timeout` |
+//! | [`Keyed`] | `try_lock(key)` | `lock_until(key, deadline)` | `lock_until_async` |
+//! | [`FileLock`] | `try_lock`, `try_read` | `lock_until`, `read_until`; [`lock_within(duration)`](FileLock::lock_within) returns an error that names the holder | `lock_until_async`, `read_until_async` |
+//! | [`RemoteLock`], [`RemoteRwLock`] | `try_lock`, `try_read` | `lock_until`, `read_until` | `lock_until_async`, `read_until_async`; [`acquire(deadline)`](RemoteLock::acquire) returns a future that borrows nothing |
+//! | [`RemoteSemaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async`; `acquire_by` borrows nothing |
+//! | any [`Lock`], any [`AsyncLock`] | `try_lock`, `try_lock_async` | `lock_until(deadline)` | `lock_until_async` |
+//!
+//! Every async wait is cancel-safe, so your runtime's `timeout` and `select!` work as well.
+//!
+//! # Code for any lock
+//!
+//! Generic code asks for a [`Lock`], a [`SharedLock`] or [`Permits`], or for their async
+//! counterparts. Code that relies on a fence asks for a [`LeaseLock`].
+//!
+//! ```
+//! fn once<L: lockset::Lock>(lock: &L) -> Result<&'static str, L::Error> {
 //!     let _guard = lock.lock()?;
 //!     Ok("alone in here")
 //! }
 //!
-//! assert_eq!(once(&Mutex::new(())).unwrap(), "alone in here");
-//! ```
-//!
-//! # Which lock to use
-//!
-//! | to exclude | use | waiters are served | the lock is released |
-//! |---|---|---|---|
-//! | threads | [`Mutex`], [`RwLock`] | in no fixed order, but none starves | when the guard is dropped |
-//! | tasks | [`AsyncMutex`], [`AsyncRwLock`] | in order of arrival | when the guard is dropped |
-//! | threads or tasks with the same key | [`Keyed`] | in order of arrival | when the guard is dropped |
-//! | all but N threads or tasks | [`Semaphore`] | in order of arrival | when the permit is dropped |
-//! | processes of a machine | [`FileLock`] | as the kernel decides | when the guard is dropped, or the process dies |
-//! | machines | [`Locks`], [`RemoteLock`] | usually in order | when the lease is dropped, or expires |
-//!
-//! To let your program's configuration choose the lock, [`open`] the lock by its URL:
-//!
-//! ```
 //! # let dir = tempfile::tempdir().unwrap();
-//! # let url = format!("sqlite:{}#nightly", dir.path().join("locks.db").display());
-//! let lock = lockset::open(&url)?;
-//! let guard = lock.lock()?;
-//! # drop(guard);
+//! # std::env::set_current_dir(&dir).unwrap();
+//! once(&lockset::Mutex::new(()))?;
+//! // With `open`, a setting chooses the lock.
+//! once(&lockset::open("file:nightly.lock")?)?;
 //! # Ok::<(), lockset::Error>(())
 //! ```
 //!
-//! [`Checked`] wraps any of these locks. It reports a lock order that could deadlock, before a
-//! deadlock happens. [`recipes`] has patterns for leases: an election, a scheduled job and a list
-//! of jobs.
-//!
-//! [`Locks::in_memory`] has leases without a server, for tests.
+//! [`Checked`] wraps any lock, and reports a lock order that could deadlock. [`Locks::in_memory`]
+//! has leases without a server, for tests. [`remote::backend`] has what a new kind of server needs.
 //!
 //! # Features
 //!
-//! Each kind of server has a feature of its name. The other features are:
-//!
 //! | feature | adds |
 //! |---|---|
+//! | `sqlite` (default) | leases in a file; needs a C compiler |
+//! | `redis` | leases in Redis or Valkey, also behind sentinels or in a cluster |
+//! | `postgres`, `mysql` | leases, and locks in a transaction of tokio-postgres or mysql_async |
+//! | `etcd` | leases in etcd; needs `protoc` |
+//! | `zookeeper` | leases in ZooKeeper |
+//! | `redlock` | leases that a majority of several servers keeps |
+//! | `redis-tls`, `postgres-tls`, `mysql-tls`, `etcd-tls`, `zookeeper-tls` | that server, and TLS to it |
+//! | `redis-connection-manager` | leases through your own `ConnectionManager` |
+//! | `sqlx-postgres`, `sqlx-mysql` | locks in a transaction of sqlx |
 //! | `serde` | `Serialize` and `Deserialize` for fences, names, tickets, slots and statuses |
-//! | `tracing` | spans and events of leases, which `lockset-remote` lists |
-//! | `metrics` | durations of waits, holds and renewals of leases, also listed there |
-//!
-//! ```
-//! # #[cfg(feature = "serde")] {
-//! use lockset::{Fence, Name};
-//!
-//! let message = (Name::new("billing").unwrap(), Fence::new(34));
-//! assert_eq!(serde_json::to_string(&message).unwrap(), r#"["billing",34]"#);
-//! assert!(serde_json::from_str::<Name>(r#""""#).is_err(), "a name cannot be empty");
-//! # }
-//! ```
+//! | `tracing`, `metrics` | spans, events and durations of leases, which [`remote`] lists |
 //!
 //! # Limits
 //!
@@ -67,15 +100,12 @@
 //!   resource can refuse a write with an old fence.
 //! - A file lock cannot be lost, but works only between the processes of one machine, and has no
 //!   fence.
-//! - By default, only SQLite is built in. To use a server, enable the Cargo feature that is named
-//!   after the server, such as `redis`.
 //!
 //! # How it works
 //!
-//! This crate re-exports the crates of the locks, and adds only [`open`], [`open_server`] and the
-//! recipes. Each kind of lock has a crate of its own, whose documentation says how it works:
-//! `lockset-mutex`, `lockset-semaphore`, `lockset-file` and `lockset-remote`. The traits are in
-//! `lockset-api`.
+//! This crate adds only [`open`], [`open_server`] and the recipes. It re-exports the traits of
+//! `lockset-api`, and has the crates `lockset-mutex`, `lockset-semaphore`, `lockset-file`,
+//! `lockset-remote` and `lockset-checked` as modules. Each of them can be used alone.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
@@ -84,27 +114,52 @@
 
 mod open;
 mod opened;
+pub mod remote;
 
-pub use lockset_api::*;
-pub use lockset_checked::Checked;
-pub use lockset_file as file;
-pub use lockset_file::{FileGuard, FileLock};
-pub use lockset_mutex as mutex;
-pub use lockset_mutex::{
-    Condvar, MappedMutexGuard, MappedRwLockReadGuard, MappedRwLockWriteGuard, Mutex, MutexGuard,
-    RwLock, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard, WaitTimeoutResult,
+// `remote::backend` shows it.
+#[doc(hidden)]
+pub use lockset_api::Term;
+#[doc(inline)]
+pub use lockset_api::{
+    AsyncLock, AsyncPermits, AsyncSharedLock, Blocking, Deadline, DynGuard, DynLease, DynLeaseLock,
+    DynLock, End, Error, ErrorKind, Fence, Fenced, Lease, LeaseLock, Lock, Loss, Lost, Name,
+    OnThread, OnThreadGuard, Permits, Poison, PoisonGuard, Poisoned, Released, SharedLock,
+    StaleFence, block_on,
 };
+#[doc(inline)]
+pub use lockset_checked::{self as checked, Checked};
+#[doc(inline)]
+pub use lockset_file::{self as file, FileGuard, FileLock};
+/// The result of a wait on a [`Condvar`] with a limit.
+///
+/// ```
+/// use lockset::{Condvar, Mutex};
+/// use std::time::Duration;
+///
+/// let queue = Mutex::new(Vec::<u32>::new());
+/// let filled = Condvar::new();
+/// let limit = Duration::from_millis(10);
+/// let result = filled.wait_while_for(&mut queue.lock(), |queue| queue.is_empty(), limit);
+/// assert!(result.timed_out());
+/// ```
+///
+#[doc(inline)]
+pub use lockset_mutex::WaitTimeoutResult;
+#[doc(inline)]
+pub use lockset_mutex::{
+    self as mutex, Condvar, MappedMutexGuard, MappedRwLockReadGuard, MappedRwLockWriteGuard, Mutex,
+    MutexGuard, RwLock, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard,
+};
+#[doc(inline)]
 pub use lockset_remote::{Locks, RemoteLease, RemoteLock, RemoteRwLock, RemoteSemaphore, Renewal};
-pub use lockset_semaphore as semaphore;
+#[doc(inline)]
 pub use lockset_semaphore::tasks::{self, Mutex as AsyncMutex, RwLock as AsyncRwLock};
-pub use lockset_semaphore::{AcquireError, Keyed, KeyedGuard, Permit, Semaphore};
+#[doc(inline)]
+pub use lockset_semaphore::{
+    self as semaphore, AcquireError, Keyed, KeyedGuard, Permit, Semaphore,
+};
 pub use open::{open, open_server};
 pub use opened::{Opened, OpenedGuard};
-
-/// Leases: all of `lockset-remote`, including what a new backend needs.
-pub mod remote {
-    pub use lockset_remote::*;
-}
 
 pub mod recipes {
     //! Common patterns built on a lease, for any server.
@@ -129,11 +184,6 @@ pub mod recipes {
     pub use once::{
         AsyncSlotRecord, OncePerSlot, Recorded, Slot, SlotFile, SlotRecord, SlotStore, Turn,
     };
-}
-
-/// Deadlock detection: all of `lockset-checked`.
-pub mod checked {
-    pub use lockset_checked::*;
 }
 
 // The examples of the README, as documentation tests.

@@ -96,10 +96,11 @@ fn lock(locks: &Locks, encoded: &str) -> Result<RemoteLock, Error> {
 ///
 /// ```
 /// # let dir = tempfile::tempdir().unwrap();
-/// # let url = format!("sqlite:{}", dir.path().join("locks.db").display());
-/// let locks = lockset::open_server(&url)?;
-/// let (one, other) = (locks.lock("billing")?, locks.lock("reports")?);
-/// # drop((one, other));
+/// # std::env::set_current_dir(&dir).unwrap();
+/// let locks = lockset::open_server("sqlite:locks.db")?;
+/// let billing = locks.lock("billing")?.lock()?;
+/// let reports = locks.lock("reports")?.lock()?;
+/// # drop((billing, reports));
 /// # Ok::<(), lockset::Error>(())
 /// ```
 pub fn open_server(url: &str) -> Result<Locks, Error> {

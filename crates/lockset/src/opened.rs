@@ -11,8 +11,8 @@ use lockset_remote::{RemoteLease, RemoteLock};
 ///
 /// ```
 /// # let dir = tempfile::tempdir().unwrap();
-/// # let url = format!("file:{}", dir.path().join("nightly.lock").display());
-/// let lock = lockset::open(&url)?;
+/// # std::env::set_current_dir(&dir).unwrap();
+/// let lock = lockset::open("file:nightly.lock")?;
 /// let guard = lock.lock()?;
 /// assert!(lock.try_lock()?.is_none());
 /// guard.release()?;
@@ -171,6 +171,15 @@ impl AsyncLock for Opened {
 
 /// Holds an [`Opened`] lock, and releases it when dropped. It borrows nothing, and may be sent to
 /// another thread or task.
+///
+/// ```
+/// # let dir = tempfile::tempdir().unwrap();
+/// # std::env::set_current_dir(&dir).unwrap();
+/// let guard = lockset::open("file:nightly.lock")?.lock()?;
+/// assert_eq!(guard.fence(), None, "only a lease has a fence");
+/// guard.release()?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock"]
 #[non_exhaustive]

@@ -131,13 +131,15 @@ fn check(book: &Path) -> Result<()> {
 }
 
 /// Returns the path of each Markdown file that Git does not ignore, relative to the root.
+/// Leaves out the files among a crate's sources, whose links are rustdoc's.
 fn markdown_files() -> Result<Vec<String>> {
     let mut git = Command::new("git");
     git.args(["ls-files", "--cached", "--others", "--exclude-standard", "-z", "*.md"]);
     let listed = git.current_dir(root()).output().ok().filter(|git| git.status.success());
     let listed = String::from_utf8(listed.ok_or("--check needs git, and a clone")?.stdout)?;
     let files = listed.split_terminator('\0').filter(|file| root().join(file).is_file());
-    Ok(files.map(Into::into).collect())
+    let is_rustdoc = |file: &str| file.starts_with("crates/") && file.contains("/src/");
+    Ok(files.filter(|file| !is_rustdoc(file)).map(Into::into).collect())
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 
 use std::process::ExitCode;
 
-use crate::process::{cargo, run as run_command};
+use crate::process::{cargo, run as run_command, target_dir};
 use crate::report::{Report, Tally};
-use crate::{Result, models, mutants, orderings, packages, prove, tidy};
+use crate::{Result, examples, models, mutants, orderings, packages, prove, tidy};
 
 pub(crate) fn run() -> Result<ExitCode> {
     packages::ensure(packages::FOR_BUILDS)?;
@@ -57,5 +57,6 @@ fn documentation() -> Result<Tally> {
     // With an example, Cargo enables the same features of all dependencies as for `lints`, and does
     // not compile them again.
     doc.args(["--example", "any_lock"]);
-    Tally::of_command(doc.env("RUSTDOCFLAGS", "-D warnings"))
+    run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
+    examples::check(&target_dir()?.join("doc/lockset"))
 }

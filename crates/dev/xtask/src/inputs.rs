@@ -22,6 +22,16 @@ const OF_ALL: &[&str] = &[
 /// The files of a package that the packages depending on it do not use.
 const NOT_OF_DEPENDENTS: &[&str] = &["tests", "examples", "README.md"];
 
+/// The crates that `lockset` re-exports. Only the examples in their docs depend on `lockset`.
+pub(crate) const RE_EXPORTED: &[&str] = &[
+    "lockset-api",
+    "lockset-checked",
+    "lockset-file",
+    "lockset-mutex",
+    "lockset-remote",
+    "lockset-semaphore",
+];
+
 /// The folder of a package that only the proofs which plant bugs read.
 const MUTANTS: &str = "mutants";
 
@@ -77,13 +87,9 @@ impl Inputs {
     pub(crate) fn new(packages: &[&str], paths: &[&str]) -> Result<Self> {
         let paths = OF_ALL.iter().chain(paths).map(PathBuf::from).collect();
         let mut inputs = Self { paths, except: Vec::new() };
-        if packages.is_empty() {
-            return Ok(inputs);
-        }
-        let mut tree = cargo(&["tree", "--all-features", "--target", "all", "--prefix", "none"]);
-        tree.args(["--format", "{p}|{f}|"]);
-        tree.args(packages.iter().flat_map(|package| ["--package", package]));
-        let tree = output_of(&mut tree)?;
+        let (re_exported, others): (Vec<&str>, Vec<&str>) =
+            packages.iter().partition(|package| RE_EXPORTED.contains(package));
+        let tree = tree_of(&re_exported, &["--prune", "lockset"])? + &tree_of(&others, &[])?;
         let members: Vec<_> = tree.lines().filter_map(Member::from_line).collect();
         for Member { name, folder, .. } in &members {
             inputs.paths.push(folder.to_path_buf());
@@ -113,6 +119,16 @@ impl Inputs {
         endings.any(|ending| file.to_string_lossy().ends_with(ending))
             || is_within(&self.paths) && !is_within(&self.except)
     }
+}
+
+/// Returns the packages and their dependencies, in lines that [`Member::from_line`] reads.
+fn tree_of(packages: &[&str], options: &[&str]) -> Result<String> {
+    if packages.is_empty() {
+        return Ok(String::new());
+    }
+    let mut tree = cargo(&["tree", "--all-features", "--target", "all", "--prefix", "none"]);
+    tree.args(["--format", "{p}|{f}|"]).args(options);
+    output_of(tree.args(packages.iter().flat_map(|package| ["--package", package])))
 }
 
 /// A member of the workspace, as `cargo tree` prints it.

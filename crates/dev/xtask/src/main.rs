@@ -3,6 +3,7 @@
 
 mod bench;
 mod check;
+mod examples;
 mod features;
 mod inputs;
 mod models;

@@ -18,6 +18,16 @@ use crate::mutex::Mutex;
 use crate::store::{Renewed, StoreError, Withdrawn};
 
 /// Whether a lease is renewed in the background.
+///
+/// ```
+/// use lockset::{Locks, Renewal};
+/// use std::time::Duration;
+///
+/// // A job that is stuck keeps the lock for an hour and one TTL at most.
+/// let hour = Renewal::UpTo(Duration::from_secs(60 * 60));
+/// let lease = Locks::in_memory().lock("report")?.with_renewal(hour).lock()?;
+/// # Ok::<(), lockset::Error>(())
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]

@@ -21,8 +21,8 @@ use lockset_api::{Error, ErrorKind, Fence, StaleFence};
 /// one script. That takes one round trip, or three if the server does not know the script yet.
 ///
 /// ```no_run
-/// use lockset_api::{ErrorKind, Fence};
-/// use lockset_remote::fenced::FencedHash;
+/// use lockset::remote::fenced::FencedHash;
+/// use lockset::{ErrorKind, Fence};
 ///
 /// let mut connection = redis::Client::open("redis://127.0.0.1")?.get_connection()?;
 /// let report = FencedHash::new("report");

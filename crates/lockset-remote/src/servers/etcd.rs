@@ -149,14 +149,14 @@ impl Etcd {
     /// # Examples
     ///
     /// ```no_run
-    /// use lockset_api::Released;
-    /// use lockset_remote::{Locks, etcd::Etcd};
+    /// use lockset::remote::etcd::Etcd;
+    /// use lockset::{Locks, Released};
     ///
     /// let locks = Locks::new(Etcd::new("etcd://127.0.0.1:2379")?);
     /// let lease = locks.lock("billing/nightly")?.lock()?;
     /// assert!(lease.fence().value() > 0);
     /// assert_eq!(lease.release()?, Released::InTime);
-    /// # Ok::<(), lockset_api::Error>(())
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     pub fn new(url: &str) -> Result<Self, Error> {
         let servers = config::parse(url)?;
@@ -220,7 +220,8 @@ impl Etcd {
 ///
 /// ```no_run
 /// use etcd_client::{Client, Txn, TxnOp};
-/// use lockset_remote::{Locks, etcd::{Etcd, etcd_client, while_held}};
+/// use lockset::remote::etcd::{Etcd, etcd_client, while_held};
+/// use lockset::Locks;
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let locks = Locks::new(Etcd::new("etcd://127.0.0.1:2379")?);

@@ -26,14 +26,15 @@ use crate::{Mode, Request, RequestId};
 /// clock, because leases expire by the clock of the runtime that does the work.
 ///
 /// ```
-/// use lockset_remote::{Locks, in_memory::InMemory};
+/// use lockset::remote::in_memory::InMemory;
+/// use lockset::Locks;
 ///
 /// let store = InMemory::new();
 /// let (one, other) = (Locks::new(store.clone()), Locks::new(store));
 /// let lease = one.lock("report")?.lock()?;
 /// assert!(other.lock("report")?.try_lock()?.is_none());
 /// # drop(lease);
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 ///
 /// # Limits

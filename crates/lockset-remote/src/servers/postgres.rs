@@ -310,11 +310,11 @@ impl LeaseStore for Postgres {
 /// million names, the probability of such a collision is one in 37 million.
 ///
 /// ```
-/// use lockset_api::Name;
+/// use lockset::Name;
 ///
 /// let name = Name::new("billing/nightly")?;
-/// assert_eq!(lockset_remote::postgres::key(&name), 3_769_427_055_700_847_408);
-/// # Ok::<(), lockset_api::Error>(())
+/// assert_eq!(lockset::remote::postgres::key(&name), 3_769_427_055_700_847_408);
+/// # Ok::<(), lockset::Error>(())
 /// ```
 #[must_use]
 pub fn key(name: &Name) -> i64 {

@@ -226,8 +226,8 @@ impl Redis {
     /// which always uses RESP3 and sends without delay. The client is not changed.
     ///
     /// ```no_run
-    /// use lockset_api::Lock;
-    /// use lockset_remote::{Locks, redis::Redis};
+    /// use lockset::remote::redis::Redis;
+    /// use lockset::{Lock, Locks};
     ///
     /// let client = redis::Client::open("redis://app:password@127.0.0.1/3")?;
     /// let locks = Locks::new(Redis::from_client(&client));
@@ -247,8 +247,8 @@ impl Redis {
     /// connection, and subscribes to nothing.
     ///
     /// ```no_run
-    /// use lockset_api::AsyncLock;
-    /// use lockset_remote::{Locks, redis::Redis};
+    /// use lockset::remote::redis::Redis;
+    /// use lockset::{AsyncLock, Locks};
     ///
     /// # async fn run(client: redis::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let manager = client.get_connection_manager().await?;

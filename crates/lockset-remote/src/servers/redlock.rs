@@ -134,7 +134,10 @@ use quorum::{Asked, Node, Quorum, Round, Verdict};
 /// ```
 /// # #[cfg(feature = "sqlite")] {
 /// use std::sync::Arc;
-/// use lockset_remote::{LeaseStore, Locks, redlock::Redlock, sqlite::Sqlite};
+/// use lockset::remote::LeaseStore;
+/// use lockset::remote::redlock::Redlock;
+/// use lockset::remote::sqlite::Sqlite;
+/// use lockset::Locks;
 ///
 /// # let dir = tempfile::tempdir().unwrap();
 /// // Each file is on its own disk. The nodes could also be Redis servers on machines of their own.
@@ -147,7 +150,7 @@ use quorum::{Asked, Node, Quorum, Round, Verdict};
 /// let lease = Locks::new(quorum).lock("billing")?.lock()?;
 /// # drop(lease);
 /// # }
-/// # Ok::<(), lockset_api::Error>(())
+/// # Ok::<(), lockset::Error>(())
 /// ```
 pub struct Redlock {
     label: String,

@@ -37,7 +37,7 @@
 //! linked with glibc 2.0 (`__old_sem_post` in `nptl/sem_post.c`).
 //!
 //! ```
-//! use lockset_semaphore::ladder::{CountFutex, RawSemaphore};
+//! use lockset::semaphore::ladder::{CountFutex, RawSemaphore};
 //!
 //! let semaphore = CountFutex::new(1);
 //! let held = semaphore.acquire(1);

@@ -34,7 +34,7 @@
 //! happens-before edge.
 //!
 //! ```
-//! use lockset_semaphore::ladder::{FifoQueue, RawSemaphore};
+//! use lockset::semaphore::ladder::{FifoQueue, RawSemaphore};
 //!
 //! let semaphore = FifoQueue::new(1);
 //! let held = semaphore.acquire(1);

@@ -35,8 +35,8 @@
 //! waiter, the call that unparks the waiter provides this order.
 //!
 //! ```
-//! use lockset_api::Deadline;
-//! use lockset_semaphore::ladder::{GivingUp, RawSemaphore, TimedSemaphore};
+//! use lockset::semaphore::ladder::{GivingUp, RawSemaphore, TimedSemaphore};
+//! use lockset::Deadline;
 //! use std::time::Duration;
 //!
 //! let semaphore = GivingUp::new(1);

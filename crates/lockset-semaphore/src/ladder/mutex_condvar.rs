@@ -30,7 +30,7 @@
 //! Structuring Concept* (1974).
 //!
 //! ```
-//! use lockset_semaphore::ladder::{MutexCondvar, RawSemaphore};
+//! use lockset::semaphore::ladder::{MutexCondvar, RawSemaphore};
 //!
 //! let semaphore = MutexCondvar::new(1);
 //! let held = semaphore.acquire(1);

@@ -40,7 +40,7 @@
 //! one word (`nptl/sem_waitcommon.c`).
 //!
 //! ```
-//! use lockset_semaphore::ladder::{Calls, RawSemaphore, WaitersFlag};
+//! use lockset::semaphore::ladder::{Calls, RawSemaphore, WaitersFlag};
 //!
 //! let (semaphore, calls) = (WaitersFlag::new(1), Calls::of_this_thread());
 //! drop(semaphore.acquire(1));

@@ -37,12 +37,12 @@
 //! too, at each poll.
 //!
 //! ```
-//! use lockset_semaphore::ladder::{AsyncSemaphore, RawSemaphore, Wakers};
+//! use lockset::semaphore::ladder::{AsyncSemaphore, RawSemaphore, Wakers};
 //!
 //! let semaphore = Wakers::new(1);
 //! let held = semaphore.acquire(1);
 //! std::thread::scope(|scope| {
-//!     scope.spawn(|| drop(lockset_api::block_on(semaphore.acquire_async(1))));
+//!     scope.spawn(|| drop(lockset::block_on(semaphore.acquire_async(1))));
 //!     drop(held);
 //! });
 //! ```

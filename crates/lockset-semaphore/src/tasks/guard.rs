@@ -18,7 +18,7 @@ use crate::{Fifo, Handle, Permit, Semaphore};
 /// sealed, and gives no access to the lock's permits:
 ///
 /// ```compile_fail,E0061
-/// use lockset_semaphore::tasks::{DataHandle, Mutex};
+/// use lockset::tasks::{DataHandle, Mutex};
 ///
 /// (&Mutex::new(())).for_part().add_permits(1);
 /// ```
@@ -41,7 +41,7 @@ pub trait DataHandle: Handle {
 /// anything that lives as long as that type, and the new guard's type would not show that limit:
 ///
 /// ```compile_fail
-/// use lockset_semaphore::tasks::RwLockReadGuard as Guard;
+/// use lockset::tasks::RwLockReadGuard as Guard;
 ///
 /// fn extend<'a, 'b>(guard: Guard<'a, &'b str>, brief: &'b str) -> Guard<'a, str> {
 ///     Guard::map(guard, move |_| brief)
@@ -49,7 +49,7 @@ pub trait DataHandle: Handle {
 /// ```
 ///
 /// ```compile_fail
-/// use lockset_semaphore::tasks::MappedMutexGuard as Guard;
+/// use lockset::tasks::MappedMutexGuard as Guard;
 ///
 /// fn extend<'a, 'b>(guard: Guard<'a, &'b ()>, brief: &'b mut u8) -> Guard<'a, u8> {
 ///     Guard::map(guard, move |_| brief)
@@ -57,7 +57,7 @@ pub trait DataHandle: Handle {
 /// ```
 ///
 /// ```compile_fail
-/// use lockset_semaphore::tasks::OwnedRwLockReadGuard as Guard;
+/// use lockset::tasks::OwnedRwLockReadGuard as Guard;
 ///
 /// fn extend<'b>(guard: Guard<(), &'b str>, brief: &'b str) -> Guard<(), str> {
 ///     Guard::map(guard, move |_| brief)

@@ -16,11 +16,11 @@ use crate::Semaphore;
 /// may leave the data half changed. If no section awaits, a mutex for threads is faster.
 ///
 /// ```
-/// use lockset_semaphore::tasks::Mutex;
+/// use lockset::tasks::Mutex;
 ///
 /// static VISITS: Mutex<u32> = Mutex::new(0);
 ///
-/// lockset_api::block_on(async {
+/// lockset::block_on(async {
 ///     let mut visits = VISITS.lock().await;
 ///     *visits += 1;
 ///     assert!(VISITS.try_lock().is_err());
@@ -32,7 +32,7 @@ use crate::Semaphore;
 ///
 /// ```compile_fail,E0277
 /// fn shared<T: Sync>(_: T) {}
-/// shared(lockset_semaphore::tasks::Mutex::new(std::cell::Cell::new(0)).blocking_lock());
+/// shared(lockset::tasks::Mutex::new(std::cell::Cell::new(0)).blocking_lock());
 /// ```
 pub struct Mutex<T: ?Sized> {
     pub(super) permits: Semaphore,
@@ -73,6 +73,17 @@ impl<T: ?Sized> Mutex<T> {
     }
 
     /// Like [`lock`](Self::lock), but returns `None` once `deadline` has passed.
+    ///
+    /// ```
+    /// use lockset::{AsyncMutex, Deadline, block_on};
+    /// use std::time::Duration;
+    ///
+    /// let log = AsyncMutex::new(());
+    /// block_on(async {
+    ///     let _held = log.lock().await;
+    ///     assert!(log.lock_until(Deadline::after(Duration::from_millis(10))).await.is_none());
+    /// });
+    /// ```
     pub async fn lock_until(&self, deadline: Deadline) -> Option<MutexGuard<'_, T>>
     where
         T: Send,

@@ -24,21 +24,21 @@ use crate::{MAX_PERMITS, Permit, Semaphore};
 /// not keep readers out yet.
 ///
 /// ```
-/// use lockset_semaphore::tasks::RwLock;
+/// use lockset::tasks::RwLock;
 ///
-/// # lockset_api::block_on(async {
-/// let names = RwLock::new(vec!["ada"]);
-/// let (one, other) = (names.read().await, names.read().await);
-/// assert_eq!((one.len(), other.len()), (1, 1));
-/// drop((one, other));
+/// lockset::block_on(async {
+///     let names = RwLock::new(vec!["ada"]);
+///     let (one, other) = (names.read().await, names.read().await);
+///     assert_eq!((one.len(), other.len()), (1, 1));
+///     drop((one, other));
 ///
-/// // No writer can get in between the check and the change.
-/// let checked = names.upgradable_read().await;
-/// if !checked.contains(&"bob") {
-///     checked.upgrade().await.push("bob");
-/// }
-/// assert_eq!(*names.read().await, ["ada", "bob"]);
-/// # });
+///     // No writer can get in between the check and the change.
+///     let checked = names.upgradable_read().await;
+///     if !checked.contains(&"bob") {
+///         checked.upgrade().await.push("bob");
+///     }
+///     assert_eq!(*names.read().await, ["ada", "bob"]);
+/// });
 /// ```
 pub struct RwLock<T: ?Sized> {
     pub(super) permits: Semaphore,
@@ -152,6 +152,18 @@ impl<T: ?Sized> RwLock<T> {
     }
 
     /// Like [`write`](Self::write), but returns `None` once `deadline` has passed.
+    ///
+    /// ```
+    /// use lockset::{AsyncRwLock, Deadline, block_on};
+    /// use std::time::Duration;
+    ///
+    /// let names = AsyncRwLock::new(());
+    /// block_on(async {
+    ///     let soon = Deadline::after(Duration::from_millis(10));
+    ///     let _reader = names.read_until(soon).await.expect("the lock is free");
+    ///     assert!(names.write_until(soon).await.is_none());
+    /// });
+    /// ```
     pub async fn write_until(&self, deadline: Deadline) -> Option<RwLockWriteGuard<'_, T>>
     where
         T: Send + Sync,

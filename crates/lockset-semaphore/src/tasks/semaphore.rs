@@ -16,9 +16,9 @@ use crate::{Acquire, AcquireError, Deadline, Fifo, Handle, Permit, acquire};
 /// which also has deadlines and `set_limit`.
 ///
 /// ```
-/// use lockset_semaphore::tasks::{Semaphore, TryAcquireError};
+/// use lockset::tasks::{Semaphore, TryAcquireError};
 ///
-/// # lockset_api::block_on(async {
+/// # lockset::block_on(async {
 /// let downloads = Semaphore::new(3);
 /// let _one = downloads.acquire().await.unwrap();
 /// let _two = downloads.acquire_many(2).await.unwrap();

@@ -9,9 +9,9 @@ use lockset_remote::{Observer, RemoteLease, RemoteLock, Status};
 ///
 /// If the server keeps a queue of waiters, candidates usually lead in the order in which they have
 /// campaigned. If the leader resigns, the next candidate leads at once. If the leader dies, the
-/// next candidate has to wait until the leader's lease ends. With SQLite on Linux, the lease ends
-/// with the leader's process. With PostgreSQL, the lease ends when the connection breaks. With
-/// other servers, the lease lasts until it expires.
+/// next candidate has to wait until the leader's lease ends. With SQLite on Linux and Windows, the
+/// lease ends with the leader's process. With PostgreSQL, the lease ends when the connection
+/// breaks. With other servers, the lease lasts until it expires.
 ///
 /// A leader has to stop *before* its lease can end. Otherwise there are two leaders for a moment.
 /// So set a [margin](RemoteLock::with_margin) on the lock that is long enough for the leader to
