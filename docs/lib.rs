@@ -97,10 +97,6 @@ mod tasks {}
 mod testing {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/which-lock.md")]
-mod which_lock {}
-
-#[cfg(doctest)]
 #[doc = include_str!("src/lock-order.md")]
 mod lock_order {}
 

@@ -1,11 +1,14 @@
-//! Checks the book: its quotes and pictures, and the names of tests and mutants in it. The package
-//! `book` checks its links.
+//! Checks the book: its quotes and pictures, and the names of tests and mutants in it and in the
+//! evidence. The package `book` checks their links.
 
 use std::collections::HashMap;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, thread};
 
-use lockset_trace::{History, SvgOptions};
+use lockset::remote::sqlite::Sqlite;
+use lockset::{Fenced, Locks, Renewal};
+use lockset_trace::{History, Recorder, Stamp, SvgOptions};
 
 /// Marks a block that quotes a file of the workspace. The file's path follows this marker.
 const QUOTED: &str = "<!-- quoted from ";
@@ -17,14 +20,22 @@ fn is_quote(language: &str) -> bool {
 
 /// Returns the path below `src` and the text of each page.
 fn pages() -> Vec<(String, String)> {
+    let book = docs().join("src");
+    [pages_in(&book, ""), pages_in(&book, CHAPTERS)].concat()
+}
+
+/// Returns the pages for maintainers, which name most of the tests.
+fn evidence() -> Vec<(String, String)> {
+    pages_in(&workspace(), "crates/dev/evidence/")
+}
+
+fn pages_in(base: &Path, folder: &str) -> Vec<(String, String)> {
     let mut pages = Vec::new();
-    for folder in ["", CHAPTERS] {
-        let entries = fs::read_dir(docs().join("src").join(folder)).expect("the book has pages");
-        for path in entries.map(|entry| entry.expect("a readable folder").path()) {
-            if path.extension().is_some_and(|extension| extension == "md") {
-                let name = path.file_name().unwrap_or_default().to_string_lossy();
-                pages.push((format!("{folder}{name}"), read(&path)));
-            }
+    let entries = fs::read_dir(base.join(folder)).expect("a folder of pages");
+    for path in entries.map(|entry| entry.expect("a readable folder").path()) {
+        if path.extension().is_some_and(|extension| extension == "md") {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            pages.push((format!("{folder}{name}"), read(&path)));
         }
     }
     pages
@@ -122,7 +133,7 @@ fn every_quote_is_in_the_code() {
 fn every_test_that_a_page_names_exists() {
     let mut sources = HashMap::new();
     let (mut tests, mut missing) = (0, Vec::new());
-    for (name, page) in pages() {
+    for (name, page) in [pages(), evidence()].concat() {
         for (package, test) in page.split('`').filter_map(|span| span.split_once("::")) {
             let folder = match package {
                 "protocols" | "simulation" => workspace().join("crates/dev").join(package),
@@ -149,7 +160,7 @@ fn every_mutant_that_a_page_names_exists() {
     let crates = crates.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder of crates"));
     let folders: Vec<_> = crates.flatten().map(|entry| entry.path().join("mutants")).collect();
     let mut mutants = 0;
-    for (name, page) in pages() {
+    for (name, page) in [pages(), evidence()].concat() {
         for mutant in page.split('`').filter(|span| span.ends_with(".patch") && !span.contains('*'))
         {
             let is_there = folders.iter().any(|folder| folder.join(mutant).exists());
@@ -209,4 +220,73 @@ fn every_picture_shows_its_log() {
         pictures += 1;
     }
     assert!(pictures > 0, "found no pictures: are they still in docs/src/lanes?");
+}
+
+/// Records the run that `lanes/lease.svg` shows. To replace its log, set `LOCKSET_LOG` to the log's
+/// path, and then draw the picture again.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the picture shows how time passes")]
+fn the_late_write_of_the_pictured_lease_is_refused() -> Result<(), lockset::Error> {
+    const TTL: Duration = Duration::from_secs(1);
+    let dir = tempfile::tempdir().unwrap();
+    let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+    let lock = locks.lock("account")?.with_ttl(TTL)?.with_renewal(Renewal::Never);
+    let account = Fenced::new(100);
+    let recorder = Recorder::new();
+    let mut ada = recorder.actor("Ada", "account");
+    let mut ben = recorder.actor("Ben", "account");
+
+    ada.want();
+    let first = lock.lock()?;
+    ada.got_fenced(first.fence().value());
+    ada.expired_at(Stamp::now() + first.remaining());
+
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            ben.want();
+            let second = lock.lock().unwrap();
+            ben.got_fenced(second.fence().value());
+            let sent = Stamp::now();
+            account.write(second.fence(), |cents| *cents += 5).unwrap();
+            ben.wrote(sent, Some(second.fence().value()));
+            thread::sleep(TTL / 2);
+            ben.released();
+            ben.flush();
+        });
+
+        // Ada is busy with something else, for too long. Then she goes on as if nothing had happened.
+        thread::sleep(TTL + TTL / 5);
+        while account.read(|cents| *cents) == 100 {
+            thread::yield_now();
+        }
+        let late = account.write(first.fence(), |cents| *cents = 0);
+        assert!(late.is_err());
+        ada.refused(Some(first.fence().value()));
+        ada.flush();
+    });
+
+    let history = recorder.finish();
+    let verdict = history.check(1);
+    assert!(verdict.is_ok(), "{verdict}");
+    assert_eq!(verdict.headline(), "held: 2 grants, at most 1 at a time, 1 write refused");
+    if let Some(path) = std::env::var_os("LOCKSET_LOG") {
+        fs::write(path, history.to_jsonl()).unwrap();
+    }
+    Ok(())
+}
+
+/// The page of `lockset::remote` cannot link to the book, so it repeats one column.
+#[test]
+fn the_api_docs_agree_with_the_guarantees() {
+    let cells = |row: &str| row.split('|').map(|cell| cell.trim().to_owned()).collect::<Vec<_>>();
+    let overview = read(&workspace().join("crates/lockset-remote/src/overview.md"));
+    let guarantees = read(&docs().join("src/guarantees.md"));
+    let table = guarantees.split("| server | kinds of locks |").nth(1).expect("the table");
+    let rows: Vec<_> = table.lines().skip(2).take_while(|row| !row.is_empty()).map(cells).collect();
+    assert_eq!(rows.len(), 7);
+    for row in rows {
+        let mut repeated = overview.lines().filter(|line| line.starts_with('|')).map(cells);
+        let repeated = repeated.find(|other| other[1].contains(&row[1])).expect("a row");
+        assert_eq!(repeated[3], row[2], "{}", row[1]);
+    }
 }

@@ -8,12 +8,12 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::entry::{Entry, Origin, Primitive, is_called};
-use crate::report::Report;
+use crate::report::{Machine, Report};
 use crate::run::{Entries, Progress, run};
 use crate::scenario::{Scenario, TABLE};
 use crate::table::results;
 use crate::verdict::{Agreement, Changes};
-use crate::{Result, Server, goals, page, table};
+use crate::{Result, Server, goals, page, plots, table};
 
 /// The arguments on the command line.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -51,8 +51,8 @@ pub struct Options {
 }
 
 /// Runs the comparison that the options describe. Writes progress to stderr, and the tables to the
-/// writer `out`. Also writes files to the directory [`Options::out`]: the page, the tables and the
-/// raw figures. With [`Options::agree`], compares two finished runs instead of measuring.
+/// writer `out`. Also writes files to the directory [`Options::out`]: the page, the tables, their
+/// plots and the raw figures. With [`Options::agree`], compares two finished runs instead of measuring.
 /// `entries`, `servers` and `command` are as for [`run`].
 ///
 /// # Errors
@@ -86,8 +86,13 @@ pub fn compare(
     let path = options.out.join("table.txt");
     fs::write(&path, tables).map_err(cannot_write(&path))?;
     let path = options.out.join("results.md");
-    let results = results(&report).into_iter().map(|(name, text)| block(name, &report, &text));
-    fs::write(&path, results.collect::<String>()).map_err(cannot_write(&path))?;
+    let mut blocks = about(&report);
+    blocks.extend(results(&report).into_iter().map(|(name, text)| block(name, &text)));
+    fs::write(&path, blocks).map_err(cannot_write(&path))?;
+    for (name, plot) in plots(&report) {
+        let path = options.out.join(name);
+        fs::write(&path, plot).map_err(cannot_write(&path))?;
+    }
     let path = options.out.join("index.html");
     fs::write(&path, page(&report, against)).map_err(cannot_write(&path))?;
     // On Windows, a canonical path begins with `\\?\`, which browsers do not accept.
@@ -137,7 +142,7 @@ pub fn compare_with_goals(
     let ((table, disputed), cells) = (goals::table(&runs), goals::cells(&runs));
     write!(out, "\n{cells}\n{table}")?;
     let path = options.out.join("results.md");
-    let blocks = block("goals", &runs[0], &table) + &block("cells", &runs[0], &cells);
+    let blocks = about(&runs[0]) + &block("goals", &table) + &block("cells", &cells);
     fs::write(&path, blocks).map_err(cannot_write(&path))?;
     if !disputed.is_empty() {
         let goals = disputed.join("; ");
@@ -223,18 +228,17 @@ impl Options {
     }
 }
 
-/// Returns a table as a named block for the book.
-fn block(name: &str, report: &Report, table: &str) -> String {
-    format!("<!-- figures: {name} -->\n{}\n\n{table}<!-- end of figures -->\n", about(report))
+/// Returns a text as a named block for the book.
+fn block(name: &str, text: &str) -> String {
+    format!("<!-- figures: {name} -->\n{text}<!-- end of figures -->\n")
 }
 
-/// Describes in a sentence how the figures were measured.
+/// Returns the block that says how the figures were measured.
 fn about(report: &Report) -> String {
-    let (machine, rounds) = (&report.machine, report.rounds);
-    let (processors, processor, kernel) = (machine.processors, &machine.processor, &machine.kernel);
-    format!(
-        "Medians of {rounds} interleaved rounds on {processors} processors ({processor}, {kernel})."
-    )
+    let Machine { processors, processor, kernel, .. } = &report.machine;
+    let rounds = report.rounds;
+    let machine = format!("{processors} processors ({processor}, {kernel})");
+    block("about", &format!("Medians of {rounds} interleaved rounds on {machine}.\n"))
 }
 
 fn agree(one: &Report, other: &Report, out: &mut impl Write) -> Result<()> {

@@ -268,9 +268,6 @@ impl Rival for TwoUnsyncedWrites {
 /// a socket without a client library.
 struct Ping(TcpStream, String);
 
-/// The port of a Redis URL that names none.
-const REDIS_PORT: u16 = 6379;
-
 impl Ping {
     fn at(address: &str) -> Self {
         let stream = TcpStream::connect(address).expect(THERE);
@@ -281,9 +278,7 @@ impl Ping {
 
 impl Rival for Ping {
     fn open(place: &Place) -> Self {
-        let address = Server::address(&place.url);
-        let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
-        if has_port { Self::at(address) } else { Self::at(&format!("{address}:{REDIS_PORT}")) }
+        Self::at(&redis_address(&place.url))
     }
     fn another(&self) -> Self {
         Self::at(&self.1)
@@ -294,5 +289,25 @@ impl Rival for Ping {
         let mut answer = [0; 64];
         assert!(self.0.read(&mut answer).expect(THERE) > 0, "the server hung up");
         inside()
+    }
+}
+
+/// Returns `HOST:PORT` of a Redis URL, which need not name its port.
+fn redis_address(url: &str) -> String {
+    let address = Server::address(url);
+    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
+    if has_port { address.to_owned() } else { format!("{address}:6379") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::redis_address;
+
+    #[test]
+    fn a_url_without_a_port_has_that_of_redis() {
+        assert_eq!(redis_address("redis://:secret@cache.example/1"), "cache.example:6379");
+        assert_eq!(redis_address("redis://cache.example:7000"), "cache.example:7000");
+        assert_eq!(redis_address("redis://[::1]"), "[::1]:6379");
+        assert_eq!(redis_address("redis://[::1]:7000?eviction=allow"), "[::1]:7000");
     }
 }

@@ -77,6 +77,7 @@ mod rwlocks;
 mod scenario;
 pub mod semaphores;
 pub mod stats;
+mod summary;
 mod system;
 mod table;
 mod verdict;
@@ -96,6 +97,7 @@ pub use run::{Entries, Progress, round, run};
 pub use rwlocks::rwlocks;
 pub use scenario::{ALONE, CROWD, Group, HANDED_OVER, Scenario, TABLE};
 pub use semaphores::semaphores;
+pub use summary::plots;
 pub use table::{results, table};
 pub use verdict::{Agreement, Called, Change, Changes};
 

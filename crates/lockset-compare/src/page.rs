@@ -258,6 +258,6 @@ fn versions(report: &Report) -> String {
 }
 
 /// Escapes text for the content of an element.
-fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

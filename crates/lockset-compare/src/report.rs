@@ -109,6 +109,13 @@ impl LockReport {
         format!("{}/{}", self.primitive, self.name)
     }
 
+    /// Returns whether this is one of the locks that Lockset recommends, if it is Lockset's at all.
+    /// The other policies of a lock are not.
+    pub(crate) fn is_recommended(&self) -> bool {
+        self.primitive == Primitive::Lease
+            || ["Mutex", "RwLock", "AsyncMutex", "Semaphore", "FileLock"].contains(&&*self.name)
+    }
+
     /// Adds an outcome, unless the lock has a fault.
     pub(crate) fn add(&mut self, scenario: &str, outcome: Outcome) {
         if self.fault.is_some() {

@@ -11,7 +11,7 @@ use crate::scenario::{
     READING, REAL, SEVERAL, Scenario, TABLE, TASKS, TWO_TASKS, mixed,
 };
 use crate::stats::median;
-use crate::verdict::{Yardsticks, base_of, compare, comparisons};
+use crate::verdict::{Yardsticks, base_of, compare, standings};
 
 /// Returns a table for each kind of lock, followed by a list called the progression. That list
 /// orders the locks by their speed without contention, fastest first.
@@ -54,10 +54,11 @@ pub fn results(report: &Report) -> Vec<(&'static str, String)> {
     let mut all = Vec::new();
     if Primitive::ALL.iter().all(|primitive| report.of(*primitive).next().is_some()) {
         all.push(("losses", losses(report)));
-        all.push(("progression", progression_in_book(report, &yardsticks)));
     }
     for Block { name, primitive, has, columns } in BLOCKS {
         let mut locks: Vec<&LockReport> = report.of(*primitive).filter(|lock| has(lock)).collect();
+        // The marks of the ratios already say which differences are more than noise.
+        locks.retain(|lock| lock.origin != Origin::Twin);
         // Locks on the same server are listed together.
         locks.sort_by_key(|lock| report.locks.iter().position(|other| other.server == lock.server));
         let cells = |lock| Cells {
@@ -262,7 +263,7 @@ const BLOCKS: &[Block] = &[
     Block {
         name: "mutex-ladder",
         primitive: Primitive::Mutex,
-        has: |lock| lock.origin == Origin::Stage || ["Mutex", "parking_lot"].contains(&&*lock.name),
+        has: |lock| lock.origin == Origin::Stage,
         columns: &[PAIR, PAIR_X, EIGHT, JAIN, LONGEST, CPU],
     },
     Block {
@@ -335,7 +336,7 @@ const BLOCKS: &[Block] = &[
     Block {
         name: "semaphore-ladder",
         primitive: Primitive::Semaphore,
-        has: |lock| lock.origin == Origin::Stage || ["Semaphore", "tokio"].contains(&&*lock.name),
+        has: |lock| lock.origin == Origin::Stage,
         columns: &[PAIR, PAIR_X, EIGHT, JAIN, LONGEST, CPU],
     },
     Block {
@@ -401,32 +402,10 @@ fn name_of(lock: &LockReport) -> String {
     }
 }
 
-/// Returns the same list as [`progression`], for the book.
-fn progression_in_book(report: &Report, yardsticks: &Yardsticks) -> String {
-    let mut text = String::from("| | pair | mutexes | round trips |\n|---|---|---|---|\n");
-    for (lock, ns) in pairs(report) {
-        let or_nothing = |figure: Option<f64>| figure.map_or_else(String::new, digits);
-        let mutexes = or_nothing(yardsticks.mutexes(ns));
-        let trips = or_nothing(yardsticks.round_trips(lock, ns));
-        let (kind, name, time) = (lock.primitive, name_of(lock), time(ns));
-        let _ = writeln!(text, "| {kind}: {name} | {time} | {mutexes} | {trips} |");
-    }
-    text
-}
-
 /// Compares the locks that Lockset recommends with their rivals. Counts the wins and losses, and
 /// lists the losses.
 fn losses(report: &Report) -> String {
-    let find = |id: &str| report.locks.iter().find(|lock| lock.id() == id);
-    let is_used = |lock: &LockReport| {
-        lock.primitive == Primitive::Lease
-            || ["Mutex", "RwLock", "AsyncMutex", "Semaphore", "FileLock"].contains(&&*lock.name)
-    };
-    let mut compared = comparisons(report);
-    compared.retain(|compared| {
-        find(&compared.ours).is_some_and(is_used)
-            && find(&compared.rival).is_some_and(|rival| rival.origin == Origin::Rival)
-    });
+    let compared = standings(report);
     let count = |is_meant: fn(f64) -> bool| {
         compared.iter().filter(|c| c.is_significant && is_meant(c.log_ratio)).count()
     };

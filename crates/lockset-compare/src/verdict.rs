@@ -288,6 +288,17 @@ pub(crate) fn comparisons(report: &Report) -> Vec<Comparison> {
     all
 }
 
+/// Compares the locks that Lockset recommends with their rivals. Bare calls are left out.
+pub(crate) fn standings(report: &Report) -> Vec<Comparison> {
+    let find = |id: &str| report.locks.iter().find(|lock| lock.id() == id);
+    let mut all = comparisons(report);
+    all.retain(|compared| {
+        find(&compared.ours).is_some_and(LockReport::is_recommended)
+            && find(&compared.rival).is_some_and(|rival| rival.origin == Origin::Rival)
+    });
+    all
+}
+
 /// Returns whether `lock` is an alternative to `ours`. An alternative uses the same server, and is
 /// either a rival lock or a bare operation such as a round trip.
 fn is_rival(lock: &LockReport, ours: &LockReport) -> bool {

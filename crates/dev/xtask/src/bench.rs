@@ -5,6 +5,7 @@
 //! The package [`PACKAGE`] measures the locks. This module installs the servers that the package
 //! needs, and writes the figures into the book (`docs/src/results.md`) if `--write` is given.
 
+mod criterion;
 mod instructions;
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 use clap::{Args, ValueEnum};
+pub(crate) use criterion::prove as prove_criterion;
 pub(crate) use instructions::{inputs as inputs_of_instructions, prove as prove_instructions};
 
 use crate::Result;
@@ -23,18 +25,26 @@ use crate::report::Tally;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    /// All six kinds of lock.
+    Locks,
     Mutex,
     Rwlock,
     AsyncMutex,
     Semaphore,
     File,
     Lease,
+    /// Deprecated: the goals for speed.
+    #[value(hide = true)]
+    Goals,
     /// The instructions of uncontended locks, counted by callgrind and compared with
-    /// `docs/src/results.md`.
+    /// `benches/instructions/README.md`.
     Instructions,
     /// What each feature adds to a build.
     BuildCost,
 }
+
+const KINDS: [Part; 6] =
+    [Part::Mutex, Part::Rwlock, Part::AsyncMutex, Part::Semaphore, Part::File, Part::Lease];
 
 /// Compares every lock with its rivals.
 #[derive(Args)]
@@ -69,17 +79,20 @@ pub(crate) struct Bench {
     /// The directory for the Markdown page and the raw figures [default: target/lockset-compare]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Writes the measured figures into `docs/src/results.md`.
-    #[arg(long)]
+    /// Writes the measured figures into `docs/src/results.md`, and the counted instructions into
+    /// their own page. The locks can only be written all together.
+    #[arg(long, conflicts_with_all = ["quick", "scenario", "against", "agree", "planted"])]
     write: bool,
 }
 
 /// The package that measures the locks. Its manifest says why other builds exclude the package.
 pub(crate) const PACKAGE: &str = "lockset-bench-leases";
 
-/// The page of the book with all figures.
+/// The page of the book with all measured figures.
 const PAGE: &str = "docs/src/results.md";
-/// The raw figures of the locks, from the last complete run with `--write`.
+/// The folder of that page's plots.
+const PLOTS: &str = "docs/src/plots";
+/// The raw figures from which the page's tables of locks and its plots are made.
 const FIGURES: &str = "docs/comparison/figures.json";
 
 /// Begins a block of figures on the page. The block's name follows.
@@ -88,10 +101,8 @@ const BLOCK: &str = "<!-- figures: ";
 const END: &str = "<!-- end of figures -->\n";
 
 pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
-    let locks =
-        [Part::Mutex, Part::Rwlock, Part::AsyncMutex, Part::Semaphore, Part::File, Part::Lease];
     let is_asked = |part: &Part| args.only.contains(part);
-    let (mut tally, mut blocks) = (Tally::default(), String::new());
+    let mut tally = Tally::default();
     if args.planted {
         tally = match args.only[..] {
             [Part::Instructions] => instructions::planted()?,
@@ -107,35 +118,41 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
         && args.scenario.is_none()
         && args.against.is_none()
         && args.agree.is_empty();
-    if args.only.is_empty() || locks.iter().any(is_asked) {
-        blocks += &compare(args, locks.iter().filter(|part| is_asked(part)), is_whole)?;
+    let kinds: Vec<Part> = KINDS.into_iter().filter(is_asked).collect();
+    let is_all = args.only.is_empty() || is_asked(&Part::Locks) || kinds == KINDS;
+    if is_all {
+        compare(args, &[])?;
+    } else if !kinds.is_empty() {
+        if args.write {
+            let why =
+                "the page shows one run of all locks: use `--only locks`, or leave out `--write`";
+            return Err(why.into());
+        }
+        compare(args, &kinds)?;
+    }
+    if is_asked(&Part::Goals) {
+        goals(args)?;
     }
     if is_whole || is_asked(&Part::Instructions) {
         let counted = instructions::count_all()?;
-        blocks += &counted;
-        if !args.write {
-            tally += instructions::compare(&fs::read_to_string(PAGE)?, &counted);
+        if args.write {
+            write(instructions::PAGE, &counted)?;
+        } else {
+            tally += instructions::compare(&fs::read_to_string(instructions::PAGE)?, &counted);
         }
     }
     if is_whole || is_asked(&Part::BuildCost) {
-        blocks += &build_costs()?;
-    }
-    if args.write {
-        let page = with_blocks(&fs::read_to_string(PAGE)?, &blocks, &how()?)?;
-        fs::write(PAGE, page)?;
-        println!("\nThe page: {PAGE}");
+        let costs = build_costs()?;
+        if args.write {
+            write(PAGE, &costs)?;
+        }
     }
     Ok(if tally.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-fn compare<'p>(
-    args: &Bench,
-    only: impl Iterator<Item = &'p Part>,
-    is_whole: bool,
-) -> Result<String> {
-    let only: Vec<&Part> = only.collect();
-    let has_leases = args.agree.is_empty() && (only.is_empty() || only.contains(&&Part::Lease));
+/// Compares the locks of these kinds, or all locks if `only` is empty.
+fn compare(args: &Bench, only: &[Part]) -> Result<()> {
+    let has_leases = args.agree.is_empty() && (only.is_empty() || only.contains(&Part::Lease));
     let is_full = has_leases && !args.quick;
     if is_full {
         ensure(packages::FOR_BUILDS)?;
@@ -167,13 +184,31 @@ fn compare<'p>(
         program.args((!paths.is_empty()).then_some(flag)).args(paths);
     }
     run_command(&mut program)?;
-    if !args.agree.is_empty() {
-        return Ok(String::new());
-    }
-    if args.write && is_whole {
+    if args.write {
         fs::copy(out.join("figures.json"), FIGURES)?;
+        for plot in fs::read_dir(PLOTS)? {
+            let plot = plot?;
+            fs::copy(out.join(plot.file_name()), plot.path())?;
+        }
+        write(PAGE, &fs::read_to_string(out.join("results.md"))?)?;
     }
-    Ok(fs::read_to_string(out.join("results.md"))?)
+    Ok(())
+}
+
+/// Replaces the blocks of these names in the file `page`.
+fn write(page: &str, blocks: &str) -> Result<()> {
+    let text = with_blocks(&fs::read_to_string(page)?, blocks, &how()?);
+    fs::write(page, text.map_err(|error| format!("{page}: {error}"))?)?;
+    println!("\nThe page: {page}");
+    Ok(())
+}
+
+fn goals(args: &Bench) -> Result<()> {
+    eprintln!("xtask: `--only goals` is deprecated and writes no page; use `--only locks`");
+    ensure(packages::REDIS)?;
+    let mut program = cargo(&["run", "--release", "--package", PACKAGE, "--features=redis", "--"]);
+    program.args(args.seed.map(|seed| format!("--seed={seed}")));
+    run_command(program.args(["--goals", "--out"]).arg(out_dir(args)?.join("goals")))
 }
 
 fn out_dir(args: &Bench) -> Result<PathBuf> {
@@ -226,15 +261,15 @@ fn how() -> Result<String> {
     Ok(format!("Measured by `cargo xtask {}` on {}.", words.join(" "), date.trim()))
 }
 
-/// Returns the page with each of `blocks` replacing the old block of the same name. Each new block
-/// begins with the sentence `how`.
+/// Returns the page with each of `blocks` replacing the old block of the same name. The first new
+/// block begins with the sentence `how`.
 fn with_blocks(page: &str, blocks: &str, how: &str) -> Result<String> {
     let mut page = page.to_owned();
-    for block in blocks.split_inclusive(END) {
-        let (head, text) = block.split_once('\n').ok_or("a block without a name")?;
-        let begin = page.find(head).ok_or_else(|| format!("{PAGE} has no place for {head}"))?;
+    for block in blocks.replacen('\n', &format!("\n{how} "), 1).split_inclusive(END) {
+        let head = block.lines().next().unwrap_or_default();
+        let begin = page.find(head).ok_or_else(|| format!("it has no place for {head}"))?;
         let length = page[begin..].find(END).ok_or_else(|| format!("{head} has no end"))?;
-        page.replace_range(begin..begin + length + END.len(), &format!("{head}\n{how} {text}"));
+        page.replace_range(begin..begin + length + END.len(), block);
     }
     Ok(page)
 }

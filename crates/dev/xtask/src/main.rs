@@ -31,6 +31,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+use crate::programs::Selection;
 use crate::report::{Report, Tally};
 
 /// Errors are only shown to people, so any error with a message will do.
@@ -51,7 +52,11 @@ enum Verb {
     /// Checks only the house rules.
     Tidy,
     /// Runs the tests, with the servers that they need.
-    Test,
+    Test {
+        /// Runs only the loom models, including the larger ones of `prove`. Needs no server.
+        #[arg(long)]
+        loom: bool,
+    },
     /// Runs the longer proofs: models, mutants, sanitizers, long-running fault tests.
     Prove(prove::Prove),
     /// Tests the crates for Windows under Wine, and checks their types for macOS. Needs root.
@@ -83,7 +88,7 @@ const NARROWING: &[&str] = &[
 ];
 
 fn run(verb: &Verb) -> Result<ExitCode> {
-    if matches!(verb, Verb::Test | Verb::Prove(_))
+    if matches!(verb, Verb::Test { .. } | Verb::Prove(_))
         && let Some(name) = NARROWING.iter().find(|name| env::var_os(name).is_some())
     {
         return Err(format!("{name} is set, so a check could pass on fewer cases; unset it").into());
@@ -91,7 +96,10 @@ fn run(verb: &Verb) -> Result<ExitCode> {
     match verb {
         Verb::Check => check::run(),
         Verb::Tidy => Ok(alone("house rules", tidy::run)),
-        Verb::Test => test::run(),
+        Verb::Test { loom: false } => test::run(),
+        Verb::Test { loom: true } => {
+            Ok(alone("loom models", || models::run_all(Selection::All, 0)))
+        }
         Verb::Prove(args) => prove::run(args),
         Verb::Platforms => Ok(alone("platforms", || platforms::prove(platforms::ALL))),
         Verb::Bench(args) => bench::run(args),

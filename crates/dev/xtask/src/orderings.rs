@@ -352,7 +352,7 @@ fn is_name(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-const PAGE: &str = "docs/src/orderings.md";
+const PAGE: &str = "crates/dev/evidence/orderings.md";
 const REMEDY: &str = "cargo xtask prove --only orderings --write";
 
 /// Each section of the page starts with this text and the path of its source file.

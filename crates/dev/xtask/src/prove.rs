@@ -33,7 +33,7 @@ pub(crate) struct Prove {
     /// Limits the parts `mutants`, `orderings` and `survivors` to files whose path contains this.
     #[arg(long, value_name = "PART-OF-PATH", default_value = "")]
     file: String,
-    /// Updates the book's table of orderings instead of checking it.
+    /// Updates the table of orderings instead of checking it.
     #[arg(long)]
     write: bool,
 }
@@ -126,9 +126,11 @@ enum Part {
     Dependencies,
     /// The workflows in `.github/`, checked by actionlint.
     Workflows,
-    /// The number of instructions of uncontended locks: the same as in the book, and higher with
+    /// The number of instructions of uncontended locks: the same as in their table, and higher with
     /// planted regressions.
     Instructions,
+    /// `cargo bench`, briefly: every benchmark runs, the report has its plots, and a baseline works.
+    Benches,
     /// Windows under Wine, and the types for macOS: `cargo xtask platforms`. Only with `--deep`
     /// does it include TLS and the clients of etcd, ZooKeeper and sqlx.
     Platforms,
@@ -183,23 +185,24 @@ impl Part {
             Self::Dependencies => Inputs::new(&[], &["deny.toml", "*Cargo.toml"]),
             Self::Workflows => Inputs::new(&[], &[".github"]),
             Self::Instructions => bench::inputs_of_instructions(),
+            Self::Benches => Inputs::new(&["lockset-bench"], &["*Cargo.toml"]),
             Self::Platforms => Inputs::new(platforms::TESTED, &[]),
             Self::Book => Inputs::new(&["book"], &["docs", "*.md"]),
-            Self::Orderings => {
-                Inputs::new(PACKAGES, &["docs/src/orderings.md"]).map(Inputs::with_mutants)
-            }
+            Self::Orderings => Inputs::new(PACKAGES, &["crates/dev/evidence/orderings.md"])
+                .map(Inputs::with_mutants),
             Self::Survivors => Inputs::new(survivors::PACKAGES, &[]).map(Inputs::with_mutants),
         }
     }
 
     /// Returns the Debian packages that the part needs.
     fn requirements(self) -> &'static [&'static [Requirement]] {
-        use packages::{BROWSER, FOR_BUILDS, FOR_PROMISES, FOR_TESTS, SERVERS};
+        use packages::{BROWSER, FOR_BUILDS, FOR_PROMISES, FOR_TESTS, REDIS, SERVERS};
         match self {
             Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER],
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
             Self::Semver | Self::Features => &[FOR_BUILDS],
+            Self::Benches => &[REDIS],
             Self::Book => &[BROWSER],
             _ => &[],
         }
@@ -224,6 +227,7 @@ impl Part {
             Self::Dependencies => tools::dependencies(),
             Self::Workflows => tools::workflows(),
             Self::Instructions => bench::prove_instructions(),
+            Self::Benches => bench::prove_criterion(),
             Self::Platforms if args.deep => platforms::prove(platforms::ALL),
             Self::Platforms => platforms::prove(platforms::CHEAP),
             Self::Book => count(&["--package", "book", "--test", "built"], &[]),
@@ -285,19 +289,19 @@ mod tests {
             (
                 "crates/lockset-mutex/src/mutex.rs",
                 "slow portable models shuttle tsan learn mutants promises upgrade semver packages \
-                 features instructions platforms",
+                 features instructions benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
-                "slow promises upgrade semver packages features platforms",
+                "slow promises upgrade semver packages features benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redlock.rs",
-                "slow seeds mutants promises upgrade semver packages features platforms",
+                "slow seeds mutants promises upgrade semver packages features benches platforms",
             ),
             ("docs/src/learn/01-a-counter-that-forgets.md", "learn book"),
             ("crates/dev/protocols/src/lib.rs", "protocols"),
-            ("crates/dev/protocols/Cargo.toml", "protocols dependencies"),
+            ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches"),
             (".github/workflows/gate.yml", "workflows"),
             ("crates/lockset-mutex/mutants/a.patch", "mutants"),
             (".clippy.toml", "features"),

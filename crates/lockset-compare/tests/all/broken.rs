@@ -219,3 +219,15 @@ fn a_sound_lock_passes_all_scenarios() {
         }
     }
 }
+
+#[test]
+fn a_run_for_another_harness_measures_only_throughput_and_only_what_a_lock_supports() {
+    let span = Duration::from_millis(20);
+    let ours = mutexes().remove(0);
+    let sample = ours.run_for(&CROWD, Path::new(""), String::new(), span).unwrap().unwrap();
+    assert_eq!(sample.waits.longest(), 0);
+
+    let alone = ours.without_waiting();
+    assert!(!alone.supports(&CROWD));
+    assert!(alone.run_for(&CROWD, Path::new(""), String::new(), span).is_none());
+}

@@ -1,14 +1,38 @@
 //! Tests the HTML page that plots the figures of a run. A browser renders the page, and every plot
-//! must be present and readable.
+//! must be present and readable. Also tests that the book shows the same figures.
 
 use std::fs;
 use std::path::Path;
 
-use lockset_compare::{CROWD, Group, Origin, Primitive, Report, TABLE, page};
+use lockset_compare::{CROWD, Group, Origin, Primitive, Report, TABLE, page, plots, results};
 use testbed::Chromium;
 
 /// The stored figures of a run with all locks and servers.
 const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/comparison/figures.json");
+
+/// If the code that formats or draws has changed, set `LOCKSET_REDRAW` to write the page and its
+/// plots again.
+#[test]
+fn the_book_shows_the_stored_figures() {
+    let report = Report::load(Path::new(FIGURES)).unwrap();
+    let book = Path::new(FIGURES).with_file_name("../src");
+    let page = book.join("results.md");
+    let mut text = fs::read_to_string(&page).unwrap();
+    for (name, table) in results(&report) {
+        let head = format!("<!-- figures: {name} -->\n");
+        let begin = text.find(&head).unwrap_or_else(|| panic!("no place for {head}")) + head.len();
+        let length = text[begin..].find("<!-- end of figures -->").unwrap();
+        text.replace_range(begin..begin + length, &table);
+    }
+    let plots = plots(&report).into_iter().map(|(name, svg)| (book.join("plots").join(name), svg));
+    for (path, made) in plots.chain([(page, text)]) {
+        if std::env::var_os("LOCKSET_REDRAW").is_some() {
+            fs::write(&path, &made).unwrap();
+        }
+        let is_current = fs::read_to_string(&path).unwrap() == made;
+        assert!(is_current, "{} does not show the figures: set LOCKSET_REDRAW=1", path.display());
+    }
+}
 
 /// A script that records which texts are too small, cut off or covered by another text. It also
 /// records the lowest contrast of a text, and whether the background is dark or light. The test

@@ -5,7 +5,7 @@
 //! counts the instructions of our locks and of other projects' locks. It counts each *path*
 //! separately. A path is an operation on one lock, such as locking and unlocking a mutex.
 //!
-//! The counts are compared with the table in `docs/src/results.md`. Each row that differs is a
+//! The counts are compared with the table in [`PAGE`]. Each row that differs is a
 //! failure; if the change is intended, the table must be updated. If the table was made with
 //! another version of the compiler, libc or valgrind, nothing is compared, and the proof fails.
 
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{array, fs};
 
-use super::{PAGE, block, build};
+use super::{block, build};
 use crate::Result;
 use crate::inputs::Inputs;
 use crate::mutants::Copy;
@@ -21,6 +21,9 @@ use crate::packages::{self, ensure};
 use crate::process::{output_of, target_dir};
 use crate::programs::{processors, side_by_side};
 use crate::report::Tally;
+
+/// The page with the table of counts.
+pub(super) const PAGE: &str = "benches/instructions/README.md";
 
 const PACKAGE: &str = "lockset-bench-instructions";
 const PROGRAM: &str = "instructions";
@@ -54,10 +57,10 @@ pub(crate) fn prove() -> Result<Tally> {
 }
 
 pub(crate) fn inputs() -> Result<Inputs> {
-    Inputs::new(&[PACKAGE], &[PAGE])
+    Inputs::new(&[PACKAGE], &[])
 }
 
-/// Counts all paths, and returns the table of counts for the results page.
+/// Counts all paths, and returns the table of counts for the page.
 pub(super) fn count_all() -> Result<String> {
     ensure(packages::FOR_INSTRUCTIONS)?;
     let program = Program::build(Path::new("."), &target_dir()?)?;
@@ -112,7 +115,7 @@ pub(super) fn compare(page: &str, counted: &str) -> Tally {
     let (kept, counted) = (rows(kept), rows(counted));
     let new: Vec<_> = counted.iter().filter(|row| !kept.contains(row)).collect();
     let gone: Vec<_> = kept.iter().filter(|row| !counted.contains(row)).collect();
-    gone.iter().for_each(|row| println!("instructions: the book has {row}"));
+    gone.iter().for_each(|row| println!("instructions: the page has {row}"));
     new.iter().for_each(|row| println!("instructions: counted      {row}"));
     let failed = new.len().max(gone.len());
     if failed > 0 {

@@ -1,0 +1,71 @@
+//! Checks `cargo bench` as users run it: at the root, and with criterion's options. The samples are
+//! far too short for figures.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use crate::Result;
+use crate::process::{cargo, output_of, target_dir};
+use crate::report::Tally;
+
+const BRIEF: &[&str] = &["--sample-size=10", "--warm-up-time=0.001", "--measurement-time=0.01"];
+
+/// A benchmark of each target, and of each kind of server.
+const EXPECTED: &[&str] = &[
+    "mutex/uncontended/Lockset Mutex",
+    "mutex-ladder/8 threads/Stage 12 asymmetric",
+    "rwlock/2 threads, 1 write in 10/parking_lot",
+    "async-mutex/8 tasks/tokio",
+    "semaphore/2 threads/crossbeam channel",
+    "file/8 threads/Lockset FileLock",
+    "remote-sqlite/2 threads/Lockset sqlite",
+    "remote-redis/8 threads/redis-rs",
+    "remote-quorum/8 threads/Lockset quorum",
+    "all-kinds/uncontended/Lockset 4 RemoteLock in SQLite",
+];
+
+pub(crate) fn prove() -> Result<Tally> {
+    let home = target_dir()?.join("criterion-proof");
+    if home.exists() {
+        fs::remove_dir_all(&home)?;
+    }
+    let bench = |options: &[&str]| {
+        let mut bench = cargo(&["bench", "--quiet", "--"]);
+        bench.env("CRITERION_HOME", &home).env_remove("LOCKSET_BENCH_REDIS");
+        output_of(bench.args(options).args(BRIEF).arg("--plotting-backend=plotters"))
+    };
+    let mut tally = Tally::default();
+    let mut expect = |what: &str, found: Option<()>| {
+        if found.is_none() {
+            println!("cargo bench: NOT TRUE: {what}");
+        }
+        tally += found.map_or(Tally::FAILED, |()| Tally::PASSED);
+    };
+
+    let list = bench(&["--list"])?;
+    let names: Vec<_> = list.lines().filter_map(|line| line.strip_suffix(": benchmark")).collect();
+    for name in EXPECTED {
+        expect(&format!("it has {name:?}"), names.contains(name).then_some(()));
+    }
+
+    let output = bench(&["--save-baseline=proof"])?;
+    let index = home.join("report/index.html");
+    let last = output.lines().last().unwrap_or_default();
+    expect("its last line names the report", last.find(&*index.to_string_lossy()).map(drop));
+    let page = fs::read_to_string(&index)?;
+    let benchmarks: Vec<_> = names.iter().filter_map(|name| name.rsplit_once('/')).collect();
+    for group in benchmarks.iter().map(|(group, _)| *group).collect::<BTreeSet<_>>() {
+        let plot = format!("{}/report/violin.svg", group.replace('/', "_"));
+        expect(&format!("the report shows {plot}"), page.find(&plot).map(drop));
+        let svg = fs::read_to_string(home.join(&plot)).unwrap_or_default();
+        for (_, lock) in benchmarks.iter().filter(|(other, _)| *other == group) {
+            let label = svg.lines().find(|line| line == lock);
+            expect(&format!("{plot} has the label {lock:?}"), label.map(drop));
+        }
+    }
+
+    let output = bench(&["--exact", EXPECTED[0], "--baseline=proof"])?;
+    let changes = output.matches("change:").count();
+    expect("a filter and a baseline give one change", (changes == 1).then_some(()));
+    Ok(tally)
+}
