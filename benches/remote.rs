@@ -24,7 +24,7 @@ const QUORUM: usize = 3;
 
 fn main() -> ExitCode {
     // A lease takes a thousand times as long as a mutex, so its samples are longer.
-    let mut bench = Bench::with_samples(10, Duration::from_millis(80));
+    let mut bench = Bench::with_samples(10, Duration::from_millis(60));
     let (urls, _servers) = match servers() {
         Ok(servers) => servers,
         Err(error) => {

@@ -33,9 +33,9 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    /// Takes 20 samples of 20 ms for each lock, unless the command line says otherwise.
+    /// Takes 12 samples of 20 ms for each lock, unless the command line says otherwise.
     pub(crate) fn new() -> Self {
-        Self::with_samples(20, Duration::from_millis(20))
+        Self::with_samples(12, Duration::from_millis(20))
     }
 
     /// Takes `samples` samples of length `span` for each lock, unless the command line says
