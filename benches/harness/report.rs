@@ -11,9 +11,9 @@ const HOME: &str = "CRITERION_HOME";
 
 /// The sentence that introduces the list of benchmarks in criterion's index.
 const LIST: &str = "See individual benchmark pages";
-const INTRODUCTION: &str = "<p>Each plot shows the time to lock and unlock once. Further left is \
-    faster, and some axes are logarithmic. With several threads or tasks, the time \
-    is that of the whole run, divided by their sections.</p>";
+const INTRODUCTION: &str = "<p>Each plot shows the time to lock and unlock once. A label has the \
+    mean, and a shape shows how the samples spread. Some axes are logarithmic. With several \
+    threads or tasks, the time is that of the whole run, divided by their sections.</p>";
 
 pub(super) struct Report {
     home: PathBuf,
@@ -56,7 +56,7 @@ impl Report {
         for group in groups {
             let plot = group.path().join("report/violin.svg");
             let Ok(svg) = fs::read_to_string(&plot) else { continue };
-            if let Some(svg) = with_whole_labels(&svg) {
+            if let Some(svg) = legible(&svg, &group.path()) {
                 fs::write(plot, svg)?;
             }
             let name = group.file_name();
@@ -78,13 +78,32 @@ fn written(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|file| file.modified()).ok()
 }
 
-/// Criterion leaves 60 pixels for the labels of a plot, and cuts off the rest. This adds room, and
-/// drops the group's name from each label. Returns `None` for a plot that has been changed already,
-/// or that gnuplot has drawn.
-fn with_whole_labels(svg: &str) -> Option<String> {
+/// Mends the plot of the group in `folder`. Criterion cuts off labels after 60 pixels, and draws
+/// nothing for a lock whose samples are all alike. Returns `None` for a plot that has been mended
+/// already, or that gnuplot has drawn.
+fn legible(svg: &str, folder: &Path) -> Option<String> {
     let (before, after) = svg.split_once("viewBox=\"0 0 960 ")?;
     let group = svg.lines().find_map(|line| line.strip_suffix(": Violin plot"))?;
-    let after = after.replace(&format!("\n{group}/"), "\n").replace("\nInput\n", "\n");
-    let after = after.replace("font-size=\"8.064516129032258\"", "font-size=\"13\"");
-    Some(format!("{before}viewBox=\"-200 0 1160 {after}"))
+    let mut svg = format!("{before}viewBox=\"-260 0 1220 ");
+    for line in after.lines().filter(|line| *line != "Input") {
+        svg += &match line.strip_prefix(&format!("{group}/")) {
+            Some(lock) => format!("{lock}: {}", mean(&folder.join(lock)).unwrap_or_default()),
+            None => line
+                .replace("font-size=\"8.064516129032258\"", "font-size=\"13\"")
+                .replace("<polygon ", "<polygon stroke=\"#1f78b4\" "),
+        };
+        svg.push('\n');
+    }
+    Some(svg)
+}
+
+/// Returns the mean time of the benchmark in `folder`, as text.
+fn mean(folder: &Path) -> Option<String> {
+    let estimates = fs::read(folder.join("new/estimates.json")).ok()?;
+    let estimates: serde_json::Value = serde_json::from_slice(&estimates).ok()?;
+    let nanoseconds = estimates["mean"]["point_estimate"].as_f64()?;
+    Some(match nanoseconds {
+        ..1e3 => format!("{nanoseconds:.1} ns"),
+        _ => format!("{:.1} µs", nanoseconds / 1e3),
+    })
 }

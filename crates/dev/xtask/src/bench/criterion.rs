@@ -59,8 +59,9 @@ pub(crate) fn prove() -> Result<Tally> {
         expect(&format!("the report shows {plot}"), page.find(&plot).map(drop));
         let svg = fs::read_to_string(home.join(&plot)).unwrap_or_default();
         for (_, lock) in benchmarks.iter().filter(|(other, _)| *other == group) {
-            let label = svg.lines().find(|line| line == lock);
-            expect(&format!("{plot} has the label {lock:?}"), label.map(drop));
+            let label = svg.lines().find(|line| line.starts_with(&format!("{lock}: ")));
+            let label = label.filter(|label| label.ends_with('s'));
+            expect(&format!("{plot} has a label with a time for {lock:?}"), label.map(drop));
         }
     }
 
