@@ -80,7 +80,17 @@ fn servers() -> Result<(Vec<String>, Option<impl Sized>)> {
         return start().map(|(urls, servers)| (urls, Some(servers)));
     }
     for (url, nth) in urls.iter().zip(1..) {
+        if !url.starts_with("redis://") {
+            let why = "has to begin with redis://; in a password, write a comma as %2C";
+            return Err(format!("URL {nth} of {URLS} {why}").into());
+        }
+    }
+    for (url, nth) in urls.iter().zip(1..) {
         try_out(url).map_err(|error| format!("URL {nth} of {URLS}: {error}"))?;
+    }
+    if urls.len() >= QUORUM {
+        let quorum = format!("redlock:{}", urls.join(","));
+        try_out(&quorum).map_err(|error| format!("the quorum of {URLS}: {error}"))?;
     }
     Ok((urls, None))
 }
@@ -88,9 +98,6 @@ fn servers() -> Result<(Vec<String>, Option<impl Sized>)> {
 /// Takes a lease on the server, so that a wrong URL is reported in one line and before any
 /// measurement.
 fn try_out(url: &str) -> Result<()> {
-    if !url.starts_with("redis://") {
-        return Err("it has to begin with redis://, and name one server".into());
-    }
     lockset::open_server(url)?.lock("lockset-bench")?.lock()?.release()?;
     Ok(())
 }
