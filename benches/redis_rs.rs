@@ -16,7 +16,7 @@ use redis::{Client, Cmd, Connection, Script, Value};
 use tokio::runtime::{Builder, Runtime};
 
 pub(crate) const TTL: Duration = Duration::from_secs(10);
-pub(crate) const THERE: &str = "the server answers";
+pub(crate) const THERE: &str = "the server should answer";
 
 /// The lock on one server, with the async client. This lock cannot wait.
 pub(crate) struct SetAndEval {

@@ -8,11 +8,10 @@ mod harness;
 mod redis_rs;
 
 use std::env;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use criterion::AxisScale;
-use harness::{Bench, THREADS};
+use harness::{Bench, THREADS, fail};
 use lockset_compare::{Entry, Origin, Primitive, Result, Server, leases};
 use redis_rs::{BlockingSetAndEval, SetAndEval};
 
@@ -22,27 +21,20 @@ const URLS: &str = "LOCKSET_BENCH_REDIS";
 /// The number of servers of the smallest quorum, and of the quorum that this program starts.
 const QUORUM: usize = 3;
 
-fn main() -> ExitCode {
+fn main() {
     // A lease takes a thousand times as long as a mutex, so its samples are longer.
     let mut bench = Bench::with_samples(10, Duration::from_millis(60));
-    let (urls, _servers) = match servers() {
-        Ok(servers) => servers,
-        Err(error) => {
-            eprintln!("error: {error}");
-            return ExitCode::FAILURE;
-        }
-    };
     bench.compare("remote-sqlite", &leases(&[]), THREADS, AxisScale::Linear);
+
+    let (urls, _servers) = servers().unwrap_or_else(|error| fail(&error));
+    let given = urls.clone();
+    bench.require(move || try_out(&given));
     if let Some(first) = urls.first() {
         bench.compare("remote-redis", &locks("redis", first), THREADS, AxisScale::Linear);
     }
     if urls.len() >= QUORUM {
-        bench.compare(
-            "remote-quorum",
-            &locks("quorum", &urls.join(",")),
-            THREADS,
-            AxisScale::Linear,
-        );
+        let quorum = locks("quorum", &urls.join(","));
+        bench.compare("remote-quorum", &quorum, THREADS, AxisScale::Linear);
     } else if urls.is_empty() {
         eprintln!(
             "Redis and the quorum are left out: install redis-server (Linux; on Debian: apt install \
@@ -52,7 +44,6 @@ fn main() -> ExitCode {
         eprintln!("The quorum is left out: give {URLS} {QUORUM} URLs, with commas between them");
     }
     bench.finish();
-    ExitCode::SUCCESS
 }
 
 /// Returns the locks on one Redis server or on a quorum: Lockset's, and those of redis-rs.
@@ -79,27 +70,39 @@ fn servers() -> Result<(Vec<String>, Option<impl Sized>)> {
     if urls.is_empty() {
         return start().map(|(urls, servers)| (urls, Some(servers)));
     }
-    for (url, nth) in urls.iter().zip(1..) {
-        if !url.starts_with("redis://") {
-            let why = "has to begin with redis://; in a password, write a comma as %2C";
-            return Err(format!("URL {nth} of {URLS} {why}").into());
-        }
-    }
-    for (url, nth) in urls.iter().zip(1..) {
-        try_out(url).map_err(|error| format!("URL {nth} of {URLS}: {error}"))?;
-    }
-    if urls.len() >= QUORUM {
-        let quorum = format!("redlock:{}", urls.join(","));
-        try_out(&quorum).map_err(|error| format!("the quorum of {URLS}: {error}"))?;
-    }
     Ok((urls, None))
 }
 
-/// Takes a lease on the server, so that a wrong URL is reported in one line and before any
-/// measurement.
-fn try_out(url: &str) -> Result<()> {
+/// Uses each server and their quorum once, so that a wrong URL is reported in one line.
+fn try_out(urls: &[String]) -> Result<()> {
+    let is_plain = |url: &String| url.starts_with("redis://") && !url.contains([' ', ';', '#']);
+    if !urls.iter().all(is_plain) {
+        return Err(format!(
+            "{URLS} takes URLs like redis://:PASSWORD@HOST:PORT, without TLS and #NAME, and with \
+             commas between them; percent-encode the password"
+        )
+        .into());
+    }
+    for (url, nth) in urls.iter().zip(1..) {
+        let works = take_a_lease(url).and_then(|()| ping(url));
+        works.map_err(|error| format!("URL {nth} of {URLS}: {error}"))?;
+    }
+    if urls.len() >= QUORUM {
+        let quorum = format!("redlock:{}", urls.join(","));
+        take_a_lease(&quorum).map_err(|error| format!("the quorum of {URLS}: {error}"))?;
+    }
+    Ok(())
+}
+
+fn take_a_lease(url: &str) -> Result<()> {
     lockset::open_server(url)?.lock("lockset-bench")?.lock()?.release()?;
     Ok(())
+}
+
+/// redis-rs reads fewer forms of URLs than Lockset does.
+fn ping(url: &str) -> Result<()> {
+    let ping = || redis::cmd("PING").exec(&mut redis::Client::open(url)?.get_connection()?);
+    Ok(ping().map_err(|error| format!("redis-rs cannot use it: {error}"))?)
 }
 
 /// Starts the servers of a quorum, or none if `redis-server` is not installed.

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use criterion::{AxisScale, Criterion, PlotConfiguration, SamplingMode};
-use lockset_compare::{ALONE, CROWD, Entry, Group, Origin, Scenario};
+use lockset_compare::{ALONE, CROWD, Entry, Group, Origin, Result, Scenario};
 use report::Report;
 use tempfile::TempDir;
 
@@ -30,6 +30,7 @@ pub(crate) struct Bench {
     criterion: Criterion,
     dir: TempDir,
     report: Report,
+    requirement: Option<Box<dyn FnOnce() -> Result<()>>>,
 }
 
 impl Bench {
@@ -54,7 +55,13 @@ impl Bench {
         // The system's temporary folder may be in memory, where lock files and databases would be
         // unrealistically fast.
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder in `target`");
-        Self { criterion, dir, report }
+        Self { criterion, dir, report, requirement: None }
+    }
+
+    /// Runs `check` before the next benchmark that the command line selects, and ends the program
+    /// with its error.
+    pub(crate) fn require(&mut self, check: impl FnOnce() -> Result<()> + 'static) {
+        self.requirement = Some(Box::new(check));
     }
 
     /// Measures the locks side by side, in one group for each load. Leaves out the locks that do
@@ -66,6 +73,9 @@ impl Bench {
             group.sampling_mode(SamplingMode::Flat);
             for (name, lock) in named(locks).filter(|(_, lock)| lock.supports(&load.scenario())) {
                 group.bench_function(name, |bencher| {
+                    if let Some(check) = self.requirement.take() {
+                        check().unwrap_or_else(|error| fail(&error));
+                    }
                     // Criterion divides the result by `iterations`, and so reports one section.
                     bencher.iter_custom(|iterations| {
                         let span = ITERATION.mul_f64(iterations as f64).max(SHORTEST);
@@ -181,10 +191,16 @@ const SHORTEST: Duration = Duration::from_millis(10);
 fn seconds_per_section(lock: &Entry, load: Load, dir: &Path, span: Duration) -> f64 {
     let name = format!("lockset-bench-{:016x}", fastrand::u64(..));
     let outcome = lock.run_for(&load.scenario(), dir, name, span).expect("a supported load");
-    let sample = outcome.unwrap_or_else(|fault| panic!("{}, {load}: {fault}", lock.id()));
+    let sample = outcome.unwrap_or_else(|fault| fail(&format!("{}, {load}: {fault}", lock.id())));
     if sample.operations == 0 {
         // On a busy machine, the time may be over before any contender has run.
         return seconds_per_section(lock, load, dir, 2 * span);
     }
     1.0 / sample.rate()
+}
+
+/// Ends the program with one line. It unwinds, so that the temporary folder is removed.
+pub(crate) fn fail(error: &dyn fmt::Display) -> ! {
+    eprintln!("\nerror: {error}");
+    std::panic::resume_unwind(Box::new(()))
 }

@@ -11,9 +11,11 @@ const HOME: &str = "CRITERION_HOME";
 
 /// The sentence that introduces the list of benchmarks in criterion's index.
 const LIST: &str = "See individual benchmark pages";
-const INTRODUCTION: &str = "<p>Each plot shows the time to lock and unlock once. A label has the \
-    mean, and a shape shows how the samples spread. Some axes are logarithmic. With several \
-    threads or tasks, the time is that of the whole run, divided by their sections.</p>";
+const INTRODUCTION: &str = "<p>Each plot shows the time to lock and unlock once, and each label \
+    has the mean. With several threads or tasks, the time is that of the whole run, divided by \
+    their sections. Criterion smooths the samples into a shape, which reaches beyond them: on a \
+    logarithmic axis, a long tail to the left means only that the samples vary widely. A lock that \
+    the latest run left out shows its earlier samples.</p>";
 
 pub(super) struct Report {
     home: PathBuf,

@@ -62,7 +62,7 @@ fn ours(name: &str, origin: Origin) -> Entry {
     entry::<Ours>(name, origin).timed::<Ours>().cancelled::<Ours>().tasks::<Ours>()
 }
 
-const THERE: &str = "the server is there";
+const THERE: &str = "the server should answer";
 
 /// Lockset's lease. Each contender has its own client, as on a separate machine.
 struct Ours {

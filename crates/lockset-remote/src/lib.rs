@@ -47,13 +47,11 @@ pub use servers::sqlite;
 #[cfg(feature = "zookeeper")]
 pub use servers::zookeeper;
 pub use store::{LeaseStore, Party, SlotState, Status, Withdrawn};
-// Programs may still use these paths. The docs show the items in `backend`.
-#[doc(hidden)]
-pub use {
-    request::{Mode, Request},
-    store::{
-        Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Raised, Renewed, StoreError, Wake,
-    },
+// Programs may still use these paths. `lockset::remote` hides them.
+#[doc(no_inline)]
+pub use backend::{
+    Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Mode, Op, Raised, Renewed, Request,
+    StoreError, Wake,
 };
 
 pub mod backend {

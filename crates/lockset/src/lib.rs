@@ -35,7 +35,7 @@
 //!
 //! # Ways to wait with a limit
 //!
-//! A [`Deadline`] is made from a `Duration` or an `Instant`. Unless the table says otherwise, a
+//! Make a deadline with [`Deadline::after`] or [`Deadline::at`]. Unless the table says otherwise, a
 //! wait that reaches its limit returns `None`, or `Ok(None)` if the lock can fail.
 //!
 //! | lock | not at all | in a thread | in a task |
@@ -49,7 +49,7 @@
 //! | [`Keyed`] | `try_lock(key)` | `lock_until(key, deadline)` | `lock_until_async` |
 //! | [`FileLock`] | `try_lock`, `try_read` | `lock_until`, `read_until`; [`lock_within(duration)`](FileLock::lock_within) returns an error that names the holder | `lock_until_async`, `read_until_async` |
 //! | [`RemoteLock`], [`RemoteRwLock`] | `try_lock`, `try_read` | `lock_until`, `read_until` | `lock_until_async`, `read_until_async`; [`acquire(deadline)`](RemoteLock::acquire) returns a future that borrows nothing |
-//! | [`RemoteSemaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async`; `acquire_by` borrows nothing |
+//! | [`RemoteSemaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async`; `acquire_by(n, deadline)` returns a future that borrows nothing |
 //! | any [`Lock`], any [`AsyncLock`] | `try_lock`, `try_lock_async` | `lock_until(deadline)` | `lock_until_async` |
 //!
 //! Every async wait is cancel-safe, so your runtime's `timeout` and `select!` work as well.
@@ -127,7 +127,7 @@ pub use lockset_api::{
     StaleFence, block_on,
 };
 #[doc(inline)]
-pub use lockset_checked::{self as checked, Checked};
+pub use lockset_checked::Checked;
 #[doc(inline)]
 pub use lockset_file::{self as file, FileGuard, FileLock};
 /// The result of a wait on a [`Condvar`] with a limit.
@@ -160,6 +160,15 @@ pub use lockset_semaphore::{
 };
 pub use open::{open, open_server};
 pub use opened::{Opened, OpenedGuard};
+
+pub mod checked {
+    //! A wrapper for any lock. The wrapper reports deadlocks before they happen.
+    //!
+    #![doc = include_str!("checked.md")]
+
+    #[doc(inline)]
+    pub use lockset_checked::*;
+}
 
 pub mod recipes {
     //! Common patterns built on a lease, for any server.

@@ -2,8 +2,8 @@
 //!
 #![doc = include_str!("remote.md")]
 
-// This module has all of `lockset-remote`. It lists the items to show, because rustdoc would also
-// show those that the crate hides.
+// This module has all of `lockset-remote`. It lists the items to show, which leaves out the second
+// paths of the items in `backend`.
 #[cfg(feature = "etcd")]
 #[doc(inline)]
 pub use lockset_remote::etcd;

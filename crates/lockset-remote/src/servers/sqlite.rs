@@ -53,9 +53,10 @@
 //! On Linux, the lock is free at once, and a waiter gets it within about 100 ms. The address in the
 //! holder's row belongs to a socket, which disappears with its process. In three cases, the socket
 //! cannot show that the process has ended, so the lock is free only when the lease expires: the
-//! system is not Linux, the processes are in different network namespaces, or a forked child that
-//! has inherited the socket still runs. On Windows, the address names the process itself, and the
-//! lock is free at once for the processes of the same session that may inspect that process.
+//! system is neither Linux nor Windows, the processes are in different network namespaces, or a
+//! forked child that has inherited the socket still runs. On Windows, the address names the process
+//! itself, and the lock is free at once for the processes of the same session that may inspect that
+//! process.
 //!
 //! A lease in a [`Ticket`](crate::Ticket) belongs to no process until it is resumed.
 //!
