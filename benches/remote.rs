@@ -37,8 +37,9 @@ fn main() {
         bench.compare("remote-quorum", &quorum, THREADS, AxisScale::Linear);
     } else if urls.is_empty() {
         eprintln!(
-            "Redis and the quorum are left out: install redis-server (Linux; on Debian: apt install \
-             redis-server), or set {URLS}=redis://HOST:PORT, with {QUORUM} URLs and commas for a quorum"
+            "Redis and the quorum are left out: install redis-server (Linux; on Debian: apt \
+             install redis-server), or set {URLS}=redis://HOST:PORT, with {QUORUM} URLs and commas \
+             for a quorum"
         );
     } else {
         eprintln!("The quorum is left out: give {URLS} {QUORUM} URLs, with commas between them");

@@ -17,7 +17,7 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use criterion::{AxisScale, Criterion, PlotConfiguration, SamplingMode};
+use criterion::{AxisScale, Criterion, PlotConfiguration, PlottingBackend, SamplingMode};
 use lockset_compare::{ALONE, CROWD, Entry, Group, Origin, Result, Scenario};
 use report::Report;
 use tempfile::TempDir;
@@ -51,6 +51,8 @@ impl Bench {
             .nresamples(2_000)
             // Two runs of the same lock differ by several percent.
             .noise_threshold(0.1)
+            // `Report` mends the plots of this backend, which every machine has.
+            .plotting_backend(PlottingBackend::Plotters)
             .configure_from_args();
         // The system's temporary folder may be in memory, where lock files and databases would be
         // unrealistically fast.

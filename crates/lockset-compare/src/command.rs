@@ -52,8 +52,8 @@ pub struct Options {
 
 /// Runs the comparison that the options describe. Writes progress to stderr, and the tables to the
 /// writer `out`. Also writes files to the directory [`Options::out`]: the page, the tables, their
-/// plots and the raw figures. With [`Options::agree`], compares two finished runs instead of measuring.
-/// `entries`, `servers` and `command` are as for [`run`].
+/// plots and the raw figures. With [`Options::agree`], compares two finished runs instead of
+/// measuring. `entries`, `servers` and `command` are as for [`run`].
 ///
 /// # Errors
 ///

@@ -129,7 +129,7 @@ enum Part {
     /// The number of instructions of uncontended locks: the same as in their table, and higher with
     /// planted regressions.
     Instructions,
-    /// `cargo bench`, briefly: every benchmark runs, the report has its plots, and a baseline works.
+    /// `cargo bench`, briefly: every benchmark, the plots of the report, and a baseline.
     Benches,
     /// Windows under Wine, and the types for macOS: `cargo xtask platforms`. Only with `--deep`
     /// does it include TLS and the clients of etcd, ZooKeeper and sqlx.

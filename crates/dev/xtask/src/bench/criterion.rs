@@ -32,7 +32,7 @@ pub(crate) fn prove() -> Result<Tally> {
     let bench = |options: &[&str]| {
         let mut bench = cargo(&["bench", "--quiet", "--"]);
         bench.env("CRITERION_HOME", &home).env_remove("LOCKSET_BENCH_REDIS");
-        output_of(bench.args(options).args(BRIEF).arg("--plotting-backend=plotters"))
+        output_of(bench.args(options).args(BRIEF))
     };
     let mut tally = Tally::default();
     let mut expect = |what: &str, found: Option<()>| {
