@@ -17,14 +17,17 @@
 mod files;
 mod mutexes;
 mod path;
+mod rwlocks;
 mod semaphores;
+mod tasks;
 
 use std::env;
 use std::process::ExitCode;
 
 use path::{Group, NOTHING, Path};
 
-const GROUPS: &[&[Group]] = &[mutexes::GROUPS, semaphores::GROUPS, files::GROUPS];
+const GROUPS: &[&[Group]] =
+    &[mutexes::GROUPS, rwlocks::GROUPS, semaphores::GROUPS, tasks::GROUPS, files::GROUPS];
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();

@@ -2,6 +2,8 @@
 //! the loop that repeats the operation.
 
 use std::hint::black_box;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 
 /// The same operation on several locks.
 pub(crate) struct Group {
@@ -55,6 +57,15 @@ pub(crate) fn repeat_mut<L>(times: u32, lock: &mut L, path: impl Fn(&mut L) + Co
     for _ in 0..times {
         once_mut(black_box(&mut *lock), path);
     }
+}
+
+/// Polls the future once, without a runtime. A runtime would add its own instructions to the count.
+#[inline]
+pub(crate) fn ready<T>(future: impl Future<Output = T>) -> T {
+    let Poll::Ready(done) = pin!(future).poll(&mut Context::from_waker(Waker::noop())) else {
+        panic!("the lock is free");
+    };
+    done
 }
 
 #[inline(never)]

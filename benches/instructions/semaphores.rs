@@ -3,14 +3,12 @@
 //! permit is taken.
 
 use std::hint::black_box;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use lockset_api::Deadline;
 use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
 
-use crate::path::{Group, Path, pair, repeat};
+use crate::path::{Group, Path, pair, ready, repeat};
 
 const TOKIO: &str = "tokio";
 const OPEN: &str = "never closed";
@@ -102,14 +100,6 @@ fn by_blocking<P: Policy>(times: u32) {
         let _permit = semaphore.acquire(1).expect(OPEN);
         black_box(());
     });
-}
-
-/// Polls the future once, without a runtime. A runtime would add its own instructions to the count.
-fn ready<T>(future: impl Future<Output = T>) -> T {
-    let Poll::Ready(done) = pin!(future).poll(&mut Context::from_waker(Waker::noop())) else {
-        panic!("{FREE}");
-    };
-    done
 }
 
 fn tokios() -> tokio::sync::Semaphore {
