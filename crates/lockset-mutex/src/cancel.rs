@@ -2,6 +2,7 @@
 
 use core::ptr::NonNull;
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::collections::btree_map::{BTreeMap, Entry};
 
 use crate::ladder::ThreeState;
 use crate::mutex::stir;
@@ -29,8 +30,8 @@ use crate::{MutexGuardWith, MutexWith, Policy};
 pub struct Cancel {
     /// The flag [`CANCELLED`], plus [`WAIT`] for each wait that has not ended.
     state: Word,
-    /// One entry for each wait that this switch can cancel: the word on which the waiter may sleep.
-    waits: lock_api::Mutex<ThreeState, Vec<Wait>>,
+    /// The words on which waiters with this switch may sleep, and the number of waiters on each.
+    waits: lock_api::Mutex<ThreeState, BTreeMap<Wait, usize>>,
 }
 
 const CANCELLED: u32 = 1;
@@ -40,7 +41,7 @@ impl Cancel {
     /// Creates a switch that cancels nothing yet.
     #[must_use]
     pub const fn new() -> Self {
-        Self { state: Word::new(0), waits: lock_api::Mutex::new(Vec::new()) }
+        Self { state: Word::new(0), waits: lock_api::Mutex::new(BTreeMap::new()) }
     }
 
     /// Returns whether [`cancel`](Self::cancel) was called.
@@ -65,24 +66,23 @@ impl Cancel {
             // after each read of the word, before it sleeps. But another cancellation may flip the
             // bit back between that check and the sleep. Then the waiter sleeps although it is
             // cancelled. So `stir` is repeated until no waiter is left.
-            self.waits.lock().iter().for_each(|Wait(word)| {
-                // SAFETY: A `Waiting` borrows the word, and removes it from the list before that
-                // borrow ends. The list is locked during this call, so the word is still borrowed.
+            self.waits.lock().keys().for_each(|Wait(word)| {
+                // SAFETY: Each `Waiting` borrows its word, and the last one removes the word from
+                // the list. The list is locked during this call, so the word is still borrowed.
                 stir(unsafe { word.as_ref() });
             });
             // Relaxed: the count of waits carries no data.
             match self.state.load(Relaxed) {
                 CANCELLED => return,
-                waiting => self.state.pause(waiting, 16),
+                waiting => self.state.doze(waiting),
             }
         }
     }
 
-    /// Adds `word`, on which the caller may sleep, to the list. Dropping the result removes `word`
-    /// from the list.
+    /// Adds `word`, on which the caller may sleep, to the list, for as long as the result lives.
     pub(crate) fn attend<'a>(&'a self, word: &'a Word) -> Waiting<'a> {
         let mut waits = self.waits.lock();
-        waits.push(Wait(NonNull::from(word)));
+        *waits.entry(Wait(NonNull::from(word))).or_default() += 1;
         // Relaxed: the count of waits carries no data.
         self.state.fetch_add(WAIT, Relaxed);
         Waiting { cancel: self, word }
@@ -115,13 +115,13 @@ impl<P: Policy, T: ?Sized> LockUnless<P, T> for MutexWith<P, T> {
 
 /// A word in the list. A [`Waiting`] borrows the word as long as the word is listed, so the pointer
 /// is valid.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Wait(NonNull<Word>);
 
 // SAFETY: A `Wait` stands for a `&Word`, which may be sent to any thread.
 unsafe impl Send for Wait {}
 
-/// Keeps a word in the list. Dropping the `Waiting` removes the word.
+/// Keeps a word in the list. Dropping the last `Waiting` of a word removes that word.
 pub(crate) struct Waiting<'a> {
     cancel: &'a Cancel,
     word: &'a Word,
@@ -130,11 +130,46 @@ pub(crate) struct Waiting<'a> {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         let mut waits = self.cancel.waits.lock();
-        let mine = waits.iter().position(|wait| *wait == Wait(NonNull::from(self.word)));
-        // Two waits on one word are equal, so it does not matter which one is removed.
-        mine.map(|mine| waits.swap_remove(mine));
+        if let Entry::Occupied(mut waiters) = waits.entry(Wait(NonNull::from(self.word))) {
+            *waiters.get_mut() -= 1;
+            if *waiters.get() == 0 {
+                waiters.remove();
+            }
+        }
         drop(waits);
         // Relaxed: as in `attend`.
-        self.cancel.state.fetch_sub(WAIT, Relaxed);
+        if self.cancel.state.fetch_sub(WAIT, Relaxed) == WAIT | CANCELLED {
+            self.cancel.state.wake(u32::MAX);
+        }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::{Duration, Instant};
+    use std::{fs, thread};
+
+    use super::*;
+
+    /// A thread that spun instead would keep a waiter of a lower real-time priority from running.
+    #[test]
+    fn cancel_sleeps_until_the_waits_have_ended() {
+        let cancel = Cancel::new();
+        let word = Word::new(0);
+        thread::scope(|scope| {
+            let _waiting = cancel.attend(&word);
+            let (send, receive) = mpsc::channel();
+            let cancel = &cancel;
+            scope.spawn(move || {
+                send.send(fs::canonicalize("/proc/thread-self/status").unwrap()).unwrap();
+                cancel.cancel();
+            });
+            let status = receive.recv().unwrap();
+            let end = Instant::now() + Duration::from_secs(60);
+            while !fs::read_to_string(&status).unwrap().contains("(sleeping)") {
+                assert!(Instant::now() < end, "`cancel` never sleeps");
+            }
+        });
     }
 }

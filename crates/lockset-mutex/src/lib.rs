@@ -28,7 +28,8 @@
 //! | end a wait from another thread | [`LockUnless`] and [`Cancel`] |
 //! | wait for a change of the data | [`Condvar`] |
 //! | notice that a holder has panicked | [`Poison`] around the data |
-//! | serve threads strictly in order | [`MutexWith`], with the policy [`Fifo`] |
+//! | lock again in the thread that holds the lock | [`ReentrantMutex`] |
+//! | serve threads strictly in order | [`FairMutex`]: [`MutexWith`], with the policy [`Fifo`] |
 //! | change who may overtake a waiter, or how a mutex is unlocked | [`MutexWith`], with another [`Policy`] |
 //! | send a guard to another thread | [`MutexWith`], with the policy [`Sendable`] |
 //! | count how often threads wait | [`MutexWith`], with the policy [`Counted`] |
@@ -43,6 +44,9 @@
 //! - Do not hold it across an `.await`: another task that waits for the lock blocks its thread.
 //!   That stops all tasks of the thread, perhaps including the task that holds the lock.
 //! - A panic of the holder releases the lock, and may leave the data half changed.
+//! - At most 2¹⁹ threads may wait for one mutex.
+//! - A forked child can use a mutex, unless a thread other than the forking one held it. It cannot
+//!   use an [`RwLock`] or a [`Cancel`] with which another thread was waiting.
 //!
 //! # How it works
 //!
@@ -69,23 +73,28 @@ mod policy;
 mod rwlock;
 #[doc(hidden)]
 pub mod sync;
+mod thread_id;
 mod waiters;
 
 pub use cancel::{Cancel, LockUnless};
 pub use condvar::RawCondvar;
-pub use lock_api::WaitTimeoutResult;
+pub use lock_api::{self, WaitTimeoutResult};
 pub use lockset_api::{Poison, PoisonGuard, Poisoned};
 pub use mutex::RawMutex;
 pub use policy::{
     Asymmetric, Barging, Bounded, Counted, Counts, Fifo, HasCounts, Policy, Sendable,
 };
 pub use rwlock::RawRwLock;
+pub use thread_id::RawThreadId;
 
 /// A mutex of 8 bytes and its data, for threads of one process.
 ///
 /// A running thread may overtake a waiter, but only for some microseconds, so no thread starves. A
 /// panic releases the mutex, and does not poison it: for that, put the data into a [`Poison`].
 /// A thread that locks it twice waits forever. Do not hold the guard across an `.await`.
+///
+/// Like std's mutex, it never allocates, so a global allocator can use it. It also works across a
+/// fork, and with real-time priorities.
 ///
 /// This is [`lock_api::Mutex`] over [`RawMutex`], so it has the methods of parking_lot's `Mutex`.
 /// It also implements [`Lock`](lockset_api::Lock).
@@ -146,6 +155,80 @@ pub type MappedMutexGuard<'a, T> = lock_api::MappedMutexGuard<'a, RawMutex<Bound
 /// Holds a [`Mutex`] in an `Arc`, without borrowing it; dropping it unlocks.
 pub type ArcMutexGuard<T> = lock_api::ArcMutexGuard<RawMutex<Bounded>, T>;
 
+/// A mutex that serves threads strictly in order, by the policy [`Fifo`]. Under contention, it is
+/// far slower than a [`Mutex`]. Its condition variable is `CondvarWith<Fifo>`.
+///
+/// ```
+/// let tickets = lockset::FairMutex::new(0);
+/// *tickets.lock() += 1;
+/// ```
+pub type FairMutex<T> = MutexWith<Fifo, T>;
+
+/// Holds a [`FairMutex`]; dropping it unlocks.
+///
+/// ```
+/// use lockset::{FairMutex, FairMutexGuard};
+///
+/// let tickets = FairMutex::new(0);
+/// let mut guard: FairMutexGuard<'_, u32> = tickets.lock();
+/// *guard += 1;
+/// ```
+pub type FairMutexGuard<'a, T> = MutexGuardWith<'a, Fifo, T>;
+
+/// Holds a [`FairMutex`], and gives access to a part of its data; dropping it unlocks.
+///
+/// ```
+/// use lockset::{FairMutex, FairMutexGuard, MappedFairMutexGuard};
+///
+/// let account = FairMutex::new(("ada", 100));
+/// let mut cents: MappedFairMutexGuard<'_, i32> =
+///     FairMutexGuard::map(account.lock(), |all| &mut all.1);
+/// *cents += 5;
+/// ```
+pub type MappedFairMutexGuard<'a, T> = lock_api::MappedMutexGuard<'a, RawMutex<Fifo>, T>;
+
+/// A mutex that the thread which holds it may lock again. The last guard unlocks it.
+///
+/// Several guards may exist at once, so they give only shared access. To change the data, put them
+/// into a `RefCell`.
+///
+/// ```
+/// use lockset::ReentrantMutex;
+/// use std::cell::RefCell;
+///
+/// let log = ReentrantMutex::new(RefCell::new(Vec::new()));
+/// let outer = log.lock();
+/// log.lock().borrow_mut().push("inner");
+/// outer.borrow_mut().push("outer");
+/// ```
+pub type ReentrantMutex<T> = lock_api::ReentrantMutex<RawMutex<Bounded>, RawThreadId, T>;
+
+/// Holds a [`ReentrantMutex`]; dropping a thread's last guard unlocks.
+///
+/// ```
+/// use lockset::{ReentrantMutex, ReentrantMutexGuard};
+///
+/// let name = ReentrantMutex::new("ada");
+/// let outer: ReentrantMutexGuard<'_, &str> = name.lock();
+/// drop(name.lock());
+/// assert!(name.is_owned_by_current_thread());
+/// ```
+pub type ReentrantMutexGuard<'a, T> =
+    lock_api::ReentrantMutexGuard<'a, RawMutex<Bounded>, RawThreadId, T>;
+
+/// Holds a [`ReentrantMutex`], and gives access to a part of its data.
+///
+/// ```
+/// use lockset::{MappedReentrantMutexGuard, ReentrantMutex, ReentrantMutexGuard};
+///
+/// let account = ReentrantMutex::new(("ada", 100));
+/// let cents: MappedReentrantMutexGuard<'_, i32> =
+///     ReentrantMutexGuard::map(account.lock(), |all| &all.1);
+/// assert_eq!(*cents, 100);
+/// ```
+pub type MappedReentrantMutexGuard<'a, T> =
+    lock_api::MappedReentrantMutexGuard<'a, RawMutex<Bounded>, RawThreadId, T>;
+
 /// A mutex with a [`Policy`] of your choice.
 pub type MutexWith<P, T> = lock_api::Mutex<RawMutex<P>, T>;
 
@@ -182,7 +265,8 @@ pub type CondvarWith<P> = lock_api::Condvar<RawCondvar<P>>;
 ///
 /// Neither side starves: a waiting writer keeps new readers out, and a waiting reader keeps new
 /// writers out. So a thread that holds a read guard must not read again: if a writer arrives in
-/// between, each of the two threads waits for the other. A panic releases the lock.
+/// between, each of the two threads waits for the other. While an upgradable reader holds the lock,
+/// a waiting writer does not keep readers out yet. A panic releases the lock.
 ///
 /// This is lock_api's generic lock over [`RawRwLock`], so it has the methods of parking_lot's
 /// `RwLock`. It also implements [`SharedLock`](lockset_api::SharedLock).
@@ -221,7 +305,7 @@ pub type CondvarWith<P> = lock_api::Condvar<RawCondvar<P>>;
 ///
 /// # Panics
 ///
-/// Reading panics if the lock has 2²⁶ readers, which takes leaked guards.
+/// Reading panics if the lock has 2²⁴ readers, which takes leaked guards.
 pub type RwLock<T> = lock_api::RwLock<RawRwLock, T>;
 
 /// Shares an [`RwLock`]; dropping it unlocks.
@@ -291,6 +375,9 @@ pub type ArcRwLockReadGuard<T> = lock_api::ArcRwLockReadGuard<RawRwLock, T>;
 
 /// Holds an [`RwLock`] in an `Arc` alone, without borrowing it; dropping it unlocks.
 pub type ArcRwLockWriteGuard<T> = lock_api::ArcRwLockWriteGuard<RawRwLock, T>;
+
+/// Shares an [`RwLock`] in an `Arc` with plain readers, and can become its writer.
+pub type ArcRwLockUpgradableReadGuard<T> = lock_api::ArcRwLockUpgradableReadGuard<RawRwLock, T>;
 
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]

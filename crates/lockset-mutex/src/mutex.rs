@@ -10,7 +10,9 @@ use lock_api::{RawMutex as _, RawMutexFair, RawMutexTimed};
 
 use crate::cancel::Cancel;
 use crate::policy::{Counters, GuardMarker, Policy};
-use crate::sync::{History, Word, has_passed, heavy_fence, light_fence, turns, yield_now};
+use crate::sync::{
+    History, Word, generation, has_passed, heavy_fence, light_fence, turns, yield_now,
+};
 use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 
 /// The state behind [`Mutex`](crate::Mutex), in 8 bytes. [`Policy`] describes the choices for `P`.
@@ -53,6 +55,9 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 ///    for the role picks up the token first, even if its deadline has passed or its wait is
 ///    cancelled. The reservation is not passed on, because it was made for the old contender, which
 ///    had waited for a long time.
+/// 9. `waiters` names the *generation* of the process whose threads it describes. A forked child
+///    has another generation, and treats an inherited value like 0. So a child never waits for a
+///    thread that exists only in its parent.
 ///
 /// # Notes about memory ordering
 ///
@@ -62,9 +67,9 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 ///
 /// `waiters` carries no data, so its orderings are Relaxed. Each change of `waiters` is an
 /// exchange, so no change is based on an old value. A thread that reads the word again sees its own
-/// change or a later change. Invariants 2 to 5, 7 and 8 rely on nothing else. Invariant 6 relies on
-/// `Unlock`, which orders both words on both sides. The read of `waiters` in `lock` may be stale,
-/// which lets one more thread overtake.
+/// change or a later change. Invariants 2 to 5 and 7 to 9 rely on nothing else. Invariant 6 relies
+/// on `Unlock`, which orders both words on both sides. The read of `waiters` in `lock` may be
+/// stale, which lets one more thread overtake.
 ///
 /// One change of `waiters` does need an order: `stir` announces a cancellation by a Release. A
 /// thread that is about to sleep performs the matching Acquire when it announces itself, reads
@@ -94,12 +99,7 @@ const HELD: u32 = 1;
 // nothing, and no thread waits then, since a waiter would borrow the mutex. No method unwinds
 // between taking the lock and returning the guard.
 unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
-    const INIT: Self = Self {
-        held: Word::new(FREE),
-        waiters: Word::new(0),
-        counters: P::Counters::NEW,
-        policy: PhantomData,
-    };
+    const INIT: Self = Self::with_waiters(0);
 
     type Guard = P::Guard;
 
@@ -113,7 +113,10 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
 
     #[inline]
     fn try_lock(&self) -> Option<P::Guard> {
-        self.take_unless_owed().then_some(P::Guard::NEW)
+        if self.is_owed() && !self.forget_inherited_waiters() {
+            return None;
+        }
+        self.take().then_some(P::Guard::NEW)
     }
 
     // SAFETY: the caller owns the acquisition that `_guard` stands for, so the lock is held, and no
@@ -168,6 +171,16 @@ unsafe impl<P: Policy> RawMutexTimed for RawMutex<P> {
 }
 
 impl<P: Policy> RawMutex<P> {
+    /// Creates a free mutex with this value of `waiters`.
+    pub(crate) const fn with_waiters(waiters: u32) -> Self {
+        Self {
+            held: Word::new(FREE),
+            waiters: Word::new(waiters),
+            counters: P::Counters::NEW,
+            policy: PhantomData,
+        }
+    }
+
     /// Waits for the lock, or returns `None` when `cancel` is cancelled.
     pub(crate) fn lock_unless(&self, cancel: &Cancel) -> Option<P::Guard> {
         if self.take_unless_owed() {
@@ -186,9 +199,22 @@ impl<P: Policy> RawMutex<P> {
     /// Takes the lock if it is free and not owed to a waiter.
     #[inline]
     fn take_unless_owed(&self) -> bool {
+        !self.is_owed() && self.take()
+    }
+
+    #[inline]
+    fn is_owed(&self) -> bool {
         let owed = if P::FAIRNESS.is_strict { u32::MAX } else { RESERVED };
         // Relaxed: it only decides whether to try; see the notes above.
-        self.waiters.load(Relaxed) & owed == 0 && self.take()
+        self.waiters.load(Relaxed) & owed != 0
+    }
+
+    /// Clears `waiters` if the lock is free, and only threads of a parent process wait for it.
+    /// Returns whether it did so.
+    #[cold]
+    fn forget_inherited_waiters(&self) -> bool {
+        let forget = |state| waiters::is_inherited(state, generation()).then_some(0);
+        !self.is_locked() && self.change(forget).is_some()
     }
 
     #[inline]
@@ -303,10 +329,12 @@ impl<P: Policy> RawMutex<P> {
     }
 
     fn wait(&self, limit: Limit<'_>) -> Result<(), GaveUp> {
+        let generation = generation();
         // Relaxed: the exchange below detects a stale value.
         let mut state = self.waiters.load(Relaxed);
         loop {
-            let (next, place) = waiters::announce(state, P::FAIRNESS.skips);
+            let own = waiters::adopt(state, generation);
+            let (next, place) = waiters::announce(own, P::FAIRNESS.skips);
             // Acquire: a sleeper may fall asleep without reading the word again, so this exchange
             // has to see an earlier `stir`. Relaxed: a failed exchange learns only the value.
             match self.waiters.compare_exchange_weak(state, next, Acquire, Relaxed) {
@@ -340,8 +368,8 @@ impl<P: Policy> RawMutex<P> {
                 }
             } else {
                 self.counters.parked();
-                let role = Role::Sleeper as u32;
-                is_called = self.waiters.wait_among(role, state, limit.deadline);
+                let mask = limit.mask(Role::Sleeper);
+                is_called = self.waiters.wait_among(mask, state, limit.deadline);
             }
             // Acquire: a thread that sees the change by `stir` also sees the cancellation.
             state = self.waiters.load(Acquire);
@@ -399,11 +427,11 @@ impl<P: Policy> RawMutex<P> {
         match P::Unlock::look(&self.held) {
             Some(HELD) => {
                 self.counters.parked();
-                self.waiters.wait_among(Role::Contender as u32, state, limit.deadline);
+                self.waiters.wait_among(limit.mask(Role::Contender), state, limit.deadline);
             }
             Some(_) => {}
             // An unlock may have missed this thread, which would then sleep forever.
-            None => yield_now(),
+            None => self.waiters.doze(state),
         }
     }
 
@@ -496,14 +524,15 @@ fn change(waiters: &Word, order: Ordering, step: impl Fn(u32) -> Option<u32>) ->
     }
 }
 
-/// Makes all threads that wait on a lock's `waiters` check whether their wait has to end.
+/// Makes the threads that wait with a [`Cancel`] on a lock's `waiters` check whether their wait has
+/// to end.
 ///
 /// This exchanges the value even if no thread waits. So a thread that announces itself later sees
 /// the cancellation when it checks before its sleep.
 pub(crate) fn stir(waiters: &Word) {
     // Release: pairs with the Acquire of a thread that is about to sleep.
     change(waiters, Release, |state| Some(waiters::stir(state)));
-    waiters.wake(u32::MAX);
+    waiters.wake_among(CANCELLABLE, u32::MAX);
 }
 
 /// The role in which a thread sleeps on `waiters`. The value is a futex bit mask, so an unlock can
@@ -513,6 +542,9 @@ enum Role {
     Contender = 1,
     Sleeper = 2,
 }
+
+/// A further bit in the mask of a thread whose wait can be cancelled.
+const CANCELLABLE: u32 = 4;
 
 /// What ends a wait before the lock is taken.
 #[derive(Clone, Copy, Debug)]
@@ -534,6 +566,11 @@ impl<'a> Limit<'a> {
 
     const fn is_never(&self) -> bool {
         self.deadline.is_none() && self.cancel.is_none()
+    }
+
+    /// Returns the mask with which a thread in this role sleeps.
+    const fn mask(&self, role: Role) -> u32 {
+        if self.cancel.is_some() { role as u32 | CANCELLABLE } else { role as u32 }
     }
 
     fn is_over(&self) -> bool {

@@ -63,8 +63,8 @@ pub enum Barging {}
 /// This costs a thread switch for nearly every contended critical section, so it is by far the
 /// slowest policy under contention. On Linux, waiters of equal priority are served in the order in
 /// which they went to sleep. Other systems may serve them in another order. A
-/// [`Cancel`](crate::Cancel) wakes all waiters of the lock. The waiters that were not cancelled
-/// then go to sleep again, perhaps in another order.
+/// [`Cancel`](crate::Cancel) also wakes the waiters of the lock that have another `Cancel`. They
+/// then go to sleep again, behind the other waiters.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Fifo {}

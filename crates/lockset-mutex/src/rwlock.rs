@@ -15,16 +15,22 @@ use crate::{Mutex, MutexGuard};
 ///
 /// A thread takes the lock by one atomic operation on the word `state`. If that fails, the thread
 /// yields a few times and then locks the mutex `line`. The holder of that mutex is the **head**.
-/// The head reserves the lock, so that no other thread can take it, and waits for the holders to
-/// leave. Then it takes the lock and unlocks `line`. The mutex starves no thread, and a head waits
-/// only for threads that already hold the lock. So neither readers nor writers starve.
+/// The head reserves the lock against the threads that it would have to wait for, and waits for the
+/// holders to leave. Then it takes the lock and unlocks `line`. The mutex starves no thread, and a
+/// head waits only for threads that already hold the lock. So neither readers nor writers starve.
+///
+/// An upgradable reader shares the lock with plain readers, and may be waiting for one. So a thread
+/// that has to wait for the upgradable reader must not hold up `line`. It waits in a second mutex,
+/// `aside`. The holder of that mutex is the **successor**.
 ///
 /// | bits of `state` | meaning |
 /// |---|---|
 /// | `WRITER` | a writer holds the lock |
 /// | `UPGRADABLE` | an upgradable reader holds the lock |
 /// | `UPGRADING` | that reader waits to become the writer, so no new reader may enter |
-/// | `RESERVED` | the head waits, so no other thread may take the lock |
+/// | `FOR_WRITER` | the head is a writer, so no other thread may take the lock |
+/// | `FOR_READER` | the head is a reader, so no writer may enter, and no upgrade may begin |
+/// | `FOR_SUCCESSOR` | the successor waits, so new writers and upgradable readers go to `aside` |
 /// | `ASLEEP` | a thread may be asleep on `state` |
 /// | the others | the number of plain readers |
 ///
@@ -33,11 +39,22 @@ use crate::{Mutex, MutexGuard};
 ///    upgradable reader.
 /// 2. The number of readers may be too high for a moment: a reader counts itself first, and leaves
 ///    again if it finds an obstacle. It leaves like a reader that has held the lock.
-/// 3. Only the head sets and clears `RESERVED`. An upgrade ignores the flag and does not lock
-///    `line`, since the head may be waiting for the upgradable reader.
-/// 4. A thread sleeps only on a value that has `ASLEEP`. A thread that removes an obstacle and sees
-///    the flag clears it, and then wakes all sleepers. At most three threads sleep on `state`: the
-///    head, the upgrading reader, and the next upgradable reader.
+/// 3. Only the head sets and clears `FOR_WRITER` and `FOR_READER`. Only the successor sets and
+///    clears `FOR_SUCCESSOR`.
+/// 4. An upgradable reader keeps no reader out until it upgrades. A writer that finds one stops
+///    being the head, and until then readers ignore `FOR_WRITER`.
+/// 5. A thread sleeps only on a value that has `ASLEEP`. A thread that ends the reason for a sleep
+///    and sees the flag clears it, and then wakes all sleepers. At most three threads sleep on
+///    `state`: the head, the upgrading reader, and the successor.
+///
+/// # Examples
+///
+/// ```
+/// use lockset::{RawRwLock, RwLock, lock_api};
+///
+/// let names: RwLock<Vec<&str>> = lock_api::RwLock::<RawRwLock, _>::new(vec!["ada"]);
+/// assert_eq!(names.read().len(), 1);
+/// ```
 ///
 /// # Notes about memory ordering
 ///
@@ -54,20 +71,21 @@ use crate::{Mutex, MutexGuard};
 pub struct RawRwLock {
     state: Word,
     line: Mutex<()>,
-    /// Lines up the threads that want an upgradable read. In `line`, they would hold up plain
-    /// readers for as long as another upgradable reader has the lock.
-    upgraders: Mutex<()>,
+    aside: Mutex<()>,
 }
 
 const WRITER: u32 = 1;
 const UPGRADABLE: u32 = 1 << 1;
 const UPGRADING: u32 = 1 << 2;
-const RESERVED: u32 = 1 << 3;
-const ASLEEP: u32 = 1 << 4;
-const READER: u32 = 1 << 5;
+const FOR_WRITER: u32 = 1 << 3;
+const FOR_READER: u32 = 1 << 4;
+const FOR_SUCCESSOR: u32 = 1 << 5;
+const ASLEEP: u32 = 1 << 6;
+const READER: u32 = 1 << 7;
 const READERS: u32 = !(READER - 1);
-/// The highest bit of the number of readers. No reader enters while it is set, so the number cannot
-/// overflow, even if a program leaks its guards.
+/// The highest bit of the number of readers. While it is set, no reader enters, and no upgradable
+/// reader, which could become a plain one. So the number cannot overflow, even if a program leaks
+/// its guards.
 const FULL: u32 = 1 << 31;
 
 /// A way to hold the lock.
@@ -77,19 +95,37 @@ struct Mode {
     unit: u32,
     /// The bits of `state` that must be clear before that.
     obstacles: u32,
+    /// The reservations that a newcomer has to respect.
+    reservations: u32,
 }
 
-const READ: Mode = Mode { unit: READER, obstacles: WRITER | UPGRADING | FULL };
-const READ_UPGRADABLE: Mode = Mode { unit: UPGRADABLE, obstacles: WRITER | UPGRADABLE };
-const WRITE: Mode = Mode { unit: WRITER, obstacles: WRITER | UPGRADABLE | READERS };
+const READ: Mode =
+    Mode { unit: READER, obstacles: WRITER | UPGRADING | FULL, reservations: FOR_WRITER };
+const READ_UPGRADABLE: Mode = Mode {
+    unit: UPGRADABLE,
+    obstacles: WRITER | UPGRADABLE | FULL,
+    reservations: FOR_WRITER | FOR_SUCCESSOR,
+};
+const WRITE: Mode = Mode {
+    unit: WRITER,
+    obstacles: WRITER | UPGRADABLE | READERS,
+    reservations: FOR_WRITER | FOR_READER | FOR_SUCCESSOR,
+};
+
+impl Mode {
+    /// Returns whether a newcomer may take the lock in this state.
+    #[inline]
+    const fn admits(self, state: u32) -> bool {
+        state & (self.obstacles | self.reservations) == 0
+    }
+}
 
 // SAFETY: Invariant 1 is the exclusion that the trait demands: a thread adds its unit to `state`
 // only if the obstacles of its mode are absent, or takes the unit back at once. The orderings are
 // those of the notes above. A locked lock owns nothing, so it may be moved or dropped. The only
 // panic, for too many readers, happens while the caller holds nothing.
 unsafe impl lock_api::RawRwLock for RawRwLock {
-    const INIT: Self =
-        Self { state: Word::new(0), line: Mutex::new(()), upgraders: Mutex::new(()) };
+    const INIT: Self = Self { state: Word::new(0), line: Mutex::new(()), aside: Mutex::new(()) };
 
     type SharedGuard = GuardNoSend;
     type ExclusiveGuard = GuardNoSend;
@@ -97,15 +133,15 @@ unsafe impl lock_api::RawRwLock for RawRwLock {
     #[inline]
     fn lock_shared(&self) -> GuardNoSend {
         // Unlike an exchange, an addition never has to be repeated because of other readers.
-        if self.state.fetch_add(READER, Acquire) & (READ.obstacles | RESERVED) != 0 {
-            self.read_contended();
+        if !READ.admits(self.state.fetch_add(READER, Acquire)) {
+            self.read_again();
         }
         GuardNoSend::new()
     }
 
     #[inline]
     fn try_lock_shared(&self) -> Option<GuardNoSend> {
-        self.try_take(READ)
+        self.try_read()
     }
 
     // SAFETY: the caller holds the lock as a reader.
@@ -117,7 +153,7 @@ unsafe impl lock_api::RawRwLock for RawRwLock {
     #[inline]
     fn lock_exclusive(&self) -> GuardNoSend {
         if self.state.compare_exchange_weak(0, WRITER, Acquire, Relaxed).is_err() {
-            self.take_contended(WRITE, None);
+            self.write_contended(None);
         }
         GuardNoSend::new()
     }
@@ -170,19 +206,19 @@ unsafe impl RawRwLockTimed for RawRwLock {
     type Instant = Instant;
 
     fn try_lock_shared_for(&self, timeout: Duration) -> Option<GuardNoSend> {
-        self.try_take(READ).or_else(|| self.take_contended(READ, after(timeout)))
+        self.try_read().or_else(|| self.read_contended(after(timeout)))
     }
 
     fn try_lock_shared_until(&self, deadline: Instant) -> Option<GuardNoSend> {
-        self.try_take(READ).or_else(|| self.take_contended(READ, Some(deadline)))
+        self.try_read().or_else(|| self.read_contended(Some(deadline)))
     }
 
     fn try_lock_exclusive_for(&self, timeout: Duration) -> Option<GuardNoSend> {
-        self.try_take(WRITE).or_else(|| self.take_contended(WRITE, after(timeout)))
+        self.try_take(WRITE).or_else(|| self.write_contended(after(timeout)))
     }
 
     fn try_lock_exclusive_until(&self, deadline: Instant) -> Option<GuardNoSend> {
-        self.try_take(WRITE).or_else(|| self.take_contended(WRITE, Some(deadline)))
+        self.try_take(WRITE).or_else(|| self.write_contended(Some(deadline)))
     }
 }
 
@@ -191,8 +227,9 @@ unsafe impl RawRwLockTimed for RawRwLock {
 unsafe impl RawRwLockUpgrade for RawRwLock {
     type UpgradableGuard = GuardNoSend;
 
+    #[inline]
     fn lock_upgradable(&self) -> GuardNoSend {
-        self.take_upgradable(None);
+        self.try_take(READ_UPGRADABLE).or_else(|| self.upgradable_contended(None));
         GuardNoSend::new()
     }
 
@@ -212,7 +249,7 @@ unsafe impl RawRwLockUpgrade for RawRwLock {
 
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn try_upgrade(&self, guard: GuardNoSend) -> Result<GuardNoSend, GuardNoSend> {
-        if self.exchange(READERS, upgraded).is_ok() { Ok(guard) } else { Err(guard) }
+        if self.upgrade_at_once() { Ok(guard) } else { Err(guard) }
     }
 }
 
@@ -242,11 +279,11 @@ unsafe impl RawRwLockUpgradeDowngrade for RawRwLock {
 // SAFETY: as for `RawRwLockTimed`. After a failed upgrade, `UPGRADABLE` is still set.
 unsafe impl RawRwLockUpgradeTimed for RawRwLock {
     fn try_lock_upgradable_for(&self, timeout: Duration) -> Option<GuardNoSend> {
-        self.take_upgradable(after(timeout))
+        self.try_take(READ_UPGRADABLE).or_else(|| self.upgradable_contended(after(timeout)))
     }
 
     fn try_lock_upgradable_until(&self, deadline: Instant) -> Option<GuardNoSend> {
-        self.take_upgradable(Some(deadline))
+        self.try_take(READ_UPGRADABLE).or_else(|| self.upgradable_contended(Some(deadline)))
     }
 
     // SAFETY: the caller holds the lock as the upgradable reader.
@@ -279,17 +316,31 @@ impl RawRwLock {
     /// Takes the lock if that needs no waiting, and the lock is not reserved.
     #[inline]
     fn try_take(&self, mode: Mode) -> Option<GuardNoSend> {
-        let taken = self.exchange(mode.obstacles | RESERVED, |state| state + mode.unit);
-        taken.ok().map(|()| GuardNoSend::new())
+        let taken = self.exchange(|state| mode.admits(state).then(|| state + mode.unit));
+        taken.ok().map(|_| GuardNoSend::new())
     }
 
-    /// Applies `change` to `state`, unless one of `obstacles` is set. Then it returns the state.
     #[inline]
-    fn exchange(&self, obstacles: u32, change: impl Fn(u32) -> u32) -> Result<(), u32> {
+    fn try_read(&self) -> Option<GuardNoSend> {
+        self.try_take(READ).or_else(|| self.try_read_beside_upgradable())
+    }
+
+    /// Takes the lock as a reader if an upgradable reader holds it: see invariant 4.
+    #[cold]
+    fn try_read_beside_upgradable(&self) -> Option<GuardNoSend> {
+        let is_open = |state| state & (READ.obstacles | UPGRADABLE) == UPGRADABLE;
+        let taken = self.exchange(|state| is_open(state).then(|| state + READER));
+        taken.ok().map(|_| GuardNoSend::new())
+    }
+
+    /// Applies `change` to `state`, and returns the old value. If `change` refuses a value, returns
+    /// that value as the error.
+    #[inline]
+    fn exchange(&self, change: impl Fn(u32) -> Option<u32>) -> Result<u32, u32> {
         let mut state = self.state.load(Relaxed);
-        while state & obstacles == 0 {
-            match self.state.compare_exchange_weak(state, change(state), Acquire, Relaxed) {
-                Ok(_) => return Ok(()),
+        while let Some(next) = change(state) {
+            match self.state.compare_exchange_weak(state, next, Acquire, Relaxed) {
+                Ok(_) => return Ok(state),
                 Err(newer) => state = newer,
             }
         }
@@ -298,26 +349,62 @@ impl RawRwLock {
 
     /// Takes back the count of a reader that found an obstacle, and waits for the lock.
     #[cold]
-    fn read_contended(&self) {
+    fn read_again(&self) {
         self.leave_as_reader();
-        self.take_contended(READ, None);
+        self.read_contended(None);
     }
 
-    /// Waits for the lock. Returns `None` if the deadline passes first.
+    /// Waits for the lock as a reader. Like the methods below, returns `None` if the deadline
+    /// passes first.
     #[cold]
-    fn take_contended(&self, mode: Mode, deadline: Option<Instant>) -> Option<GuardNoSend> {
-        let is_full = mode.obstacles == READ.obstacles && self.state.load(Relaxed) & FULL != 0;
-        assert!(!is_full, "an `RwLock` has at most 2^26 readers; are guards being leaked?");
-        if let Some(guard) = self.try_for_a_moment(mode, deadline) {
+    fn read_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
+        self.require_room();
+        self.try_for_a_moment(READ, deadline).or_else(|| self.read_in_line(deadline))
+    }
+
+    #[cold]
+    fn write_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
+        if let Some(guard) = self.try_for_a_moment(WRITE, deadline) {
             return Some(guard);
         }
-        let _head = line_up(&self.line, deadline)?;
-        self.state.fetch_or(RESERVED, Relaxed);
-        let taken = self.wait(mode.obstacles, |state| (state & !RESERVED) + mode.unit, deadline);
-        if taken.is_none() {
-            self.state.fetch_and(!RESERVED, Relaxed);
+        let mut turn = match self.state.load(Relaxed) & (UPGRADABLE | FOR_SUCCESSOR) {
+            0 => self.write_in_line(deadline)?,
+            _ => Turn::Lost,
+        };
+        if turn == Turn::Lost {
+            // The writers that wait for one upgradable reader return to `line` together, so that
+            // they do not each have to wait for new readers.
+            self.as_successor(deadline, || Some(Turn::Won))?;
+            turn = self.write_in_line(deadline)?;
         }
-        taken.map(|()| GuardNoSend::new())
+        if turn == Turn::Lost {
+            self.as_successor(deadline, || self.write_in_line(deadline))?;
+        }
+        Some(GuardNoSend::new())
+    }
+
+    #[cold]
+    fn upgradable_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
+        self.require_room();
+        self.as_successor(deadline, || {
+            // The thread enters as a plain reader, so it never keeps readers out. A writer may have
+            // downgraded to an upgradable reader meanwhile.
+            self.try_for_a_moment(READ, deadline).or_else(|| self.read_in_line(deadline))?;
+            let promote = |state| (state & UPGRADABLE == 0).then(|| state - READER + UPGRADABLE);
+            let Ok(before) = self.exchange(promote) else {
+                self.leave_as_reader();
+                return Some(Turn::Lost);
+            };
+            // The head may be a writer by now, and has to resign.
+            self.wake_if_asleep(before);
+            Some(Turn::Won)
+        })?;
+        Some(GuardNoSend::new())
+    }
+
+    fn require_room(&self) {
+        let has_room = self.state.load(Relaxed) & FULL == 0;
+        assert!(has_room, "an `RwLock` has at most 2^24 readers; are guards being leaked?");
     }
 
     /// Yields the processor a few times, and tries to take the lock after each yield. The holder
@@ -327,8 +414,8 @@ impl RawRwLock {
         for _ in YIELDS {
             // If only readers are in a writer's way, new readers would keep coming. So the writer
             // lines up at once, and reserves the lock.
-            let is_read = self.state.load(Relaxed) & (WRITER | RESERVED) == 0;
-            if mode.unit == WRITER && is_read || deadline.is_some_and(has_passed) {
+            let is_read = || self.state.load(Relaxed) & (WRITER | FOR_WRITER | FOR_READER) == 0;
+            if mode.unit == WRITER && is_read() || deadline.is_some_and(has_passed) {
                 break;
             }
             step_aside();
@@ -339,62 +426,110 @@ impl RawRwLock {
         None
     }
 
-    fn take_upgradable(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
-        let _next = line_up(&self.upgraders, deadline)?;
-        let mut taken = self.try_take(READ_UPGRADABLE);
-        while taken.is_none() {
-            self.wait(UPGRADABLE, |state| state, deadline)?;
-            // The thread enters as a plain reader, so it never reserves the lock against an
-            // upgradable reader. A writer may have downgraded to one meanwhile.
-            let guard = self.take_contended(READ, deadline)?;
-            match self.exchange(UPGRADABLE, |state| state - READER + UPGRADABLE) {
-                Ok(()) => taken = Some(guard),
-                Err(_) => self.leave_as_reader(),
-            }
+    fn read_in_line(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
+        let _head = line_up(&self.line, deadline)?;
+        self.state.fetch_or(FOR_READER, Relaxed);
+        let enter = |state| (state & READ.obstacles == 0).then(|| state - FOR_READER + READER);
+        // Either way, an upgrade may be waiting for the end of the reservation.
+        let Some(before) = self.wait(enter, deadline) else {
+            self.step_down(FOR_READER, 0);
+            return None;
+        };
+        self.wake_if_asleep(before);
+        Some(GuardNoSend::new())
+    }
+
+    /// Waits in `line` as a writer, unless an upgradable reader gets the lock first.
+    fn write_in_line(&self, deadline: Option<Instant>) -> Option<Turn> {
+        let _head = line_up(&self.line, deadline)?;
+        self.state.fetch_or(FOR_WRITER, Relaxed);
+        let enter_or_resign = |state| match state & WRITE.obstacles {
+            0 => Some(state - FOR_WRITER + WRITER),
+            holders if holders & UPGRADABLE != 0 => Some(state - FOR_WRITER),
+            _ => None,
+        };
+        let Some(before) = self.wait(enter_or_resign, deadline) else {
+            self.state.fetch_and(!FOR_WRITER, Relaxed);
+            return None;
+        };
+        Some(if before & UPGRADABLE == 0 { Turn::Won } else { Turn::Lost })
+    }
+
+    /// Waits in `aside`. Then, until `take` wins, waits for the upgradable reader to leave and
+    /// calls `take`. Only threads that came earlier can make `take` lose.
+    fn as_successor(
+        &self,
+        deadline: Option<Instant>,
+        take: impl Fn() -> Option<Turn>,
+    ) -> Option<()> {
+        let _successor = line_up(&self.aside, deadline)?;
+        self.state.fetch_or(FOR_SUCCESSOR, Relaxed);
+        let mut turn = Some(Turn::Lost);
+        while turn == Some(Turn::Lost) {
+            let has_left = |state| (state & UPGRADABLE == 0).then_some(state);
+            turn = self.wait(has_left, deadline).and_then(|_| take());
         }
-        taken
+        self.state.fetch_and(!FOR_SUCCESSOR, Relaxed);
+        turn.map(drop)
+    }
+
+    #[inline]
+    fn upgrade_at_once(&self) -> bool {
+        self.exchange(|state| (state & (READERS | FOR_READER) == 0).then(|| upgraded(state)))
+            .is_ok()
     }
 
     /// Turns the upgradable reader into the writer. Fails if the deadline passes first.
+    #[inline]
     fn step_up(
         &self,
         guard: GuardNoSend,
         deadline: Option<Instant>,
     ) -> Result<GuardNoSend, GuardNoSend> {
-        if self.exchange(READERS, upgraded).is_ok() {
-            return Ok(guard);
-        }
-        self.state.fetch_or(UPGRADING, Relaxed);
-        if self.wait(READERS, upgraded, deadline).is_some() {
-            return Ok(guard);
-        }
-        // The head may be a reader that waits for this flag.
-        self.step_down(UPGRADING, 0);
-        Err(guard)
+        let is_upgraded = self.upgrade_at_once() || self.upgrade_contended(deadline).is_some();
+        if is_upgraded { Ok(guard) } else { Err(guard) }
     }
 
-    /// Like [`exchange`](Self::exchange), but waits until the obstacles are gone. Returns `None` if
-    /// the deadline passes first.
-    fn wait(
-        &self,
-        obstacles: u32,
-        change: impl Fn(u32) -> u32,
-        deadline: Option<Instant>,
-    ) -> Option<()> {
+    #[cold]
+    fn upgrade_contended(&self, deadline: Option<Instant>) -> Option<()> {
+        self.wait(|state| (state & FOR_READER == 0).then_some(state | UPGRADING), deadline)?;
+        if self.wait(|state| (state & READERS == 0).then(|| upgraded(state)), deadline).is_none() {
+            // The head may be a reader that waits for this flag.
+            self.step_down(UPGRADING, 0);
+            return None;
+        }
+        Some(())
+    }
+
+    /// Like [`exchange`](Self::exchange), but waits until `change` accepts the value. Returns
+    /// `None` if the deadline passes first.
+    fn wait(&self, change: impl Fn(u32) -> Option<u32>, deadline: Option<Instant>) -> Option<u32> {
         let mut spent = 0;
-        while let Err(state) = self.exchange(obstacles, &change) {
+        loop {
+            let state = match self.exchange(&change) {
+                Ok(before) => return Some(before),
+                Err(state) => state,
+            };
             if deadline.is_some_and(has_passed) {
                 return None;
             }
             if spent < turns(HEAD) {
-                self.state.pause(state, turns(HEAD_PAUSE));
-                spent += turns(HEAD_PAUSE);
+                let pause = turns(HEAD_PAUSE);
+                self.state.pause(state, pause);
+                spent += pause;
             } else if self.state.compare_exchange(state, state | ASLEEP, Relaxed, Relaxed).is_ok() {
                 self.state.wait(state | ASLEEP, deadline);
             }
         }
-        Some(())
     }
+}
+
+/// How a waiter's attempt has ended, if not at its deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Turn {
+    Won,
+    /// Another thread holds the lock as an upgradable reader.
+    Lost,
 }
 
 // Releasing the lock.
@@ -410,7 +545,13 @@ impl RawRwLock {
     /// Replaces the caller's part of `state`, `from`, with a part that excludes fewer threads.
     #[inline]
     fn step_down(&self, from: u32, to: u32) {
-        if self.state.fetch_add(to.wrapping_sub(from), Release) & ASLEEP != 0 {
+        self.wake_if_asleep(self.state.fetch_add(to.wrapping_sub(from), Release));
+    }
+
+    /// Wakes the sleepers after a change of `state`, whose old value is `before`.
+    #[inline]
+    fn wake_if_asleep(&self, before: u32) {
+        if before & ASLEEP != 0 {
             self.wake_sleepers();
         }
     }
@@ -441,17 +582,81 @@ fn after(timeout: Duration) -> Option<Instant> {
 
 #[cfg(test)]
 mod tests {
+    use std::thread;
+
     use super::*;
-    use crate::RwLock;
+    use crate::{RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard};
+
+    /// Waits until a waiter has set `reservation`, and is about to sleep.
+    fn until_asleep<T>(lock: &RwLock<T>, reservation: u32) {
+        // SAFETY: the state is only read. Relaxed: the flags publish no data.
+        let state = || unsafe { lock.raw() }.state.load(Relaxed);
+        while state() & (ASLEEP | reservation) != ASLEEP | reservation {
+            thread::yield_now();
+        }
+    }
 
     #[test]
-    #[should_panic(expected = "at most 2^26 readers")]
-    fn leaked_guards_do_not_overflow_the_number_of_readers() {
+    fn readers_and_an_upgrade_go_ahead_of_a_writer_that_waits_for_the_upgradable_reader() {
+        let log = RwLock::new(Vec::new());
+        thread::scope(|scope| {
+            let upgradable = log.upgradable_read();
+            scope.spawn(|| log.write().push("writer"));
+            until_asleep(&log, FOR_SUCCESSOR);
+            assert!(log.try_read().is_some());
+            assert!(log.read().is_empty());
+            RwLockUpgradableReadGuard::upgrade(upgradable).push("upgraded");
+        });
+        assert_eq!(*log.read(), ["upgraded", "writer"]);
+    }
+
+    #[test]
+    fn a_downgrade_to_an_upgradable_reader_admits_readers_at_once() {
+        let lock = RwLock::new(());
+        thread::scope(|scope| {
+            let writer = lock.write();
+            scope.spawn(|| drop(lock.write()));
+            until_asleep(&lock, FOR_WRITER);
+            let _upgradable = RwLockWriteGuard::downgrade_to_upgradable(writer);
+            assert!(lock.try_read().is_some());
+        });
+    }
+
+    #[test]
+    fn a_reader_that_is_about_to_wake_up_keeps_no_reader_out() {
+        let lock = RwLock::new(());
+        thread::scope(|scope| {
+            let writer = lock.write();
+            scope.spawn(|| drop(lock.read()));
+            until_asleep(&lock, FOR_READER);
+            drop(writer);
+            assert!(lock.try_read().is_some());
+            assert!(lock.try_upgradable_read().is_some());
+        });
+    }
+
+    fn with_room_for_one_reader() -> RwLock<()> {
         let lock = RwLock::new(());
         // SAFETY: this adds readers, as leaked guards would. Relaxed: there is one thread.
         unsafe { lock.raw() }.state.store(FULL - READER, Relaxed);
+        lock
+    }
+
+    #[test]
+    #[should_panic(expected = "at most 2^24 readers")]
+    fn leaked_guards_do_not_overflow_the_number_of_readers() {
+        let lock = with_room_for_one_reader();
         let _last = lock.read();
         assert!(lock.try_read().is_none() && lock.try_write().is_none());
         drop(lock.read());
+    }
+
+    #[test]
+    #[should_panic(expected = "at most 2^24 readers")]
+    fn downgraded_guards_do_not_overflow_the_number_of_readers() {
+        let lock = with_room_for_one_reader();
+        let _last = RwLockUpgradableReadGuard::downgrade(lock.upgradable_read());
+        assert!(lock.try_upgradable_read().is_none());
+        drop(lock.upgradable_read());
     }
 }

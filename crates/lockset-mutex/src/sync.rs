@@ -1,6 +1,6 @@
 //! The crate's interface to the system. Most of it comes from `lockset-sync`, which all of
 //! Lockset's in-process locks share. This module adds what only the mutexes need: limits on
-//! spinning, static variables, and two fences.
+//! spinning, static variables, the generation of a forked process, and two fences.
 //!
 //! The locks decide *when* to spin, sleep and wake. In this crate, only this module knows whether
 //! that happens on a real machine or under a model checker.
@@ -21,10 +21,12 @@ use lockset_sync::fence;
 #[cfg(any(lockset_loom, lockset_shuttle))]
 pub(crate) use lockset_sync::checker;
 #[cfg(any(lockset_loom, lockset_shuttle))]
-pub use lockset_sync::expire_deadlines;
+pub use {imp::inherited, lockset_sync::expire_deadlines};
 
-pub(crate) use imp::{BUCKETS, History, SPINS, YIELDS, global, local, step_aside, turns};
-pub(crate) use lockset_sync::{Parker, Pointer, Waited, Word, has_passed, spin_hint, yield_now};
+pub(crate) use imp::{BUCKETS, History, SPINS, YIELDS, generation, global, local, step_aside};
+pub(crate) use lockset_sync::{
+    Parker, Pointer, Waited, Word, has_passed, spin_hint, turns, yield_now,
+};
 
 /// The fence for an unlock, which has to be fast. If the kernel supports membarrier(2), this fence
 /// costs next to nothing.

@@ -2,10 +2,10 @@
 //! the word's bits, and the transitions between its values.
 //!
 //! ```text
-//!  31       10  9      8  7   6   5      4       3          2         1         0
-//! +-----------+----------+-------+------+-------+----------+---------+-------+-----------+
-//! | SLEEPERS  | COURTESY | SKIPS | STIR | STRAY | RESERVED | NAPPING | TOKEN | CONTENDER |
-//! +-----------+----------+-------+------+-------+----------+---------+-------+-----------+
+//!  31    13 12      10 9      8 7   6  5     4       3        2      1       0
+//! +--------+----------+--------+-----+----+-----+--------+-------+-----+---------+
+//! |SLEEPERS|GENERATION|COURTESY|SKIPS|STIR|STRAY|RESERVED|NAPPING|TOKEN|CONTENDER|
+//! +--------+----------+--------+-----+----+-----+--------+-------+-----+---------+
 //! ```
 //!
 //! The whole word is 0 exactly while no thread waits. The transitions are pure functions from one
@@ -41,16 +41,36 @@ const COURTESIES: u32 = 0b11 * COURTESY;
 /// waiting to run on a different processor. Yielding more than a few times costs more than it
 /// gains.
 const COURTESIES_DUE: u32 = 3 * COURTESY;
+/// The unit of the *generation* of the process whose threads wait. A forked child has another
+/// generation than its parent, and none of the parent's threads.
+const GENERATION: u32 = 1 << 10;
+/// How many generations the word can tell apart.
+pub(crate) const GENERATIONS: u32 = SLEEPER / GENERATION;
 /// One *sleeper*: a thread that sleeps, or is about to, and is not the contender. While `TOKEN` is
-/// set, the sleeper that will pick it up is not counted. There is room for 2²² - 1 sleepers, and
-/// Linux cannot have more threads.
-pub(crate) const SLEEPER: u32 = 1 << 10;
+/// set, the sleeper that will pick it up is not counted. There is room for 2¹⁹ - 1 sleepers.
+pub(crate) const SLEEPER: u32 = 1 << 13;
+
+/// Whether the word describes the threads of another process, from which this one was forked.
+pub(crate) const fn is_inherited(state: u32, generation: u32) -> bool {
+    state != 0 && state % SLEEPER / GENERATION != generation
+}
+
+/// Returns the value in which a thread of this `generation` announces itself: `state`, or a value
+/// without waiters if `state` has none of this process.
+pub(crate) const fn adopt(state: u32, generation: u32) -> u32 {
+    if state == 0 || is_inherited(state, generation) { generation * GENERATION } else { state }
+}
 
 /// Whether an unlock has to attend to the waiters. It has nothing to do if no thread waits, or if
 /// the contender is awake and will find the free lock by itself.
 #[inline]
 pub(crate) const fn needs_attention(state: u32) -> bool {
-    state != 0 && state & (CONTENDER | TOKEN | NAPPING) != CONTENDER
+    if state == 0 {
+        return false;
+    }
+    // Without this hint, an uncontended unlock would compute the second condition, too.
+    core::hint::cold_path();
+    state & (CONTENDER | TOKEN | NAPPING) != CONTENDER
 }
 
 /// Whether there are sleepers but no contender.
@@ -145,6 +165,8 @@ mod tests {
 
     /// The most threads that wait at once.
     const THREADS: u32 = 4;
+    /// The generation that has all bits set.
+    const LAST: u32 = GENERATIONS - 1;
 
     /// The word, together with the actual state of the threads whose steps changed it.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -167,7 +189,7 @@ mod tests {
         fn next(self, skips: u32) -> Vec<Self> {
             let mut next = Vec::new();
             if self.sleepers + u32::from(self.contends) < THREADS {
-                next.push(match announce(self.state, skips) {
+                next.push(match announce(adopt(self.state, LAST), skips) {
                     (state, Place::Contender) => Self { state, contends: true, ..self },
                     (state, Place::Sleeper) => Self { state, sleepers: self.sleepers + 1, ..self },
                 });
@@ -209,6 +231,7 @@ mod tests {
             let Self { state, sleepers, contends, owes_an_unlock, .. } = self;
             let has = |bit| state & bit != 0;
             assert_eq!(state == 0, !contends && sleepers == 0, "must be 0 iff no thread waits");
+            assert!(!is_inherited(state, LAST), "the generation is lost");
             assert_eq!(state / SLEEPER + u32::from(has(TOKEN)), sleepers, "wrong count");
             assert_eq!(has(CONTENDER), contends || has(TOKEN), "wrong flag `CONTENDER`");
             assert!(!(contends && has(TOKEN)), "a token beside a contender");
@@ -302,6 +325,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_waiters_of_another_generation_are_forgotten() {
+        let parents = announce(adopt(0, 1), 0).0 | RESERVED | (3 * SLEEPER);
+        assert_eq!(adopt(parents, 1), parents);
+        for child in (0..GENERATIONS).filter(|generation| *generation != 1) {
+            assert_eq!(adopt(parents, child), adopt(0, child));
+        }
+    }
+
+    #[test]
     fn a_stir_changes_the_value_but_not_its_meaning() {
         for state in [CONTENDER, SLEEPER, CONTENDER | TOKEN | RESERVED | SKIPS | STIR] {
             assert_ne!(stir(state), state);
@@ -311,9 +343,9 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_all_threads() {
+    fn there_is_room_for_half_a_million_threads() {
         let full = u32::MAX / SLEEPER * SLEEPER;
-        assert_eq!(full / SLEEPER + 1, 1 << 22);
+        assert_eq!(full / SLEEPER + 1, 1 << 19);
         assert_eq!(withdraw(full) + SLEEPER, full);
     }
 }

@@ -58,9 +58,12 @@
 //!
 //! # How it works
 //!
-//! `system.rs` has the real atomics, and `model.rs` has the same items for the checkers.
+//! `system.rs` has the real atomics, and `model.rs` has the same items for the checkers. On the
+//! real machine, a parked thread sleeps on a [`Bell`], which has a model of its own.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod bell;
 
 #[cfg(not(any(lockset_loom, lockset_shuttle)))]
 #[path = "system.rs"]
@@ -80,8 +83,10 @@ pub use loom as checker;
 #[cfg(all(lockset_shuttle, not(lockset_loom)))]
 pub use shuttle as checker;
 
+pub use bell::Bell;
 pub use imp::{
-    Parker, Pointer, Thread, Word, current, fence, has_passed, park, spin_hint, yield_now,
+    Parker, Pointer, Thread, Word, current, fence, has_passed, may_spin, park, spin_hint, turns,
+    yield_now,
 };
 #[cfg(any(lockset_loom, lockset_shuttle))]
 pub use imp::{expire_deadlines, explore};

@@ -95,6 +95,15 @@ pub fn has_passed(_deadline: Instant) -> bool {
 /// which this thread falls asleep before anything has changed.
 pub fn spin_hint() {}
 
+/// Returns 0: spinning would only add equivalent interleavings.
+pub fn turns(_nanoseconds: u32) -> u32 {
+    0
+}
+
+pub fn may_spin() -> bool {
+    false
+}
+
 /// Sleeps until this thread is unparked or deadlines expire; may also return spuriously.
 pub fn park(deadline: Option<Instant>) {
     let has_expired = || !clock().admit(&Arc::new(Sleeper::new()));
@@ -199,6 +208,11 @@ impl Word {
 
     pub fn wait(&self, expected: u32, deadline: Option<Instant>) -> Waited {
         self.sleep(u32::MAX, expected, deadline).unwrap_or(Waited::Woken)
+    }
+
+    /// Sleeps until woken, since time does not pass in a model.
+    pub fn doze(&self, expected: u32) {
+        self.wait(expected, None);
     }
 
     pub fn wake(&self, count: u32) {

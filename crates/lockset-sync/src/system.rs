@@ -1,17 +1,21 @@
 //! The atomics of the standard library, and a way to sleep on an atomic word. This module is used
 //! unless the code runs under a model checker.
 
-#![allow(clippy::disallowed_methods, reason = "this is how a waiter sleeps until its deadline")]
-
 use core::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32, Ordering};
-use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::Waited;
 
 pub use core::hint::spin_loop as spin_hint;
 pub use core::sync::atomic::fence;
-pub use std::thread::{Thread, current, yield_now};
+pub use pace::{may_spin, turns};
+pub use std::thread::yield_now;
+pub use thread::{Thread, current, park};
+
+#[path = "system/pace.rs"]
+mod pace;
+#[path = "system/thread.rs"]
+mod thread;
 
 #[cfg(all(target_os = "linux", not(lockset_portable)))]
 #[path = "system/linux.rs"]
@@ -37,15 +41,6 @@ mod sleep;
 #[must_use]
 pub fn has_passed(deadline: Instant) -> bool {
     Instant::now() >= deadline
-}
-
-/// Sleeps until this thread is unparked or the deadline has passed; may also return spuriously. If
-/// the thread was unparked before the call, returns at once.
-pub fn park(deadline: Option<Instant>) {
-    match deadline {
-        None => thread::park(),
-        Some(at) => thread::park_timeout(at.saturating_duration_since(Instant::now())),
-    }
 }
 
 /// The operations that all atomics here have: those of the standard library, and `pause`.
@@ -153,6 +148,12 @@ impl Word {
     /// `expected`; the comparison and falling asleep are one step.
     pub fn wait(&self, expected: u32, deadline: Option<Instant>) -> Waited {
         sleep::wait(&self.0, expected, deadline)
+    }
+
+    /// Like [`wait`](Self::wait), for a thread whose wake-up may fail to come: sleeps for a
+    /// millisecond at most. Unlike spinning or yielding, that lets threads of a lower priority run.
+    pub fn doze(&self, expected: u32) {
+        self.wait(expected, Some(Instant::now() + Duration::from_millis(1)));
     }
 
     /// Wakes up to `count` threads that sleep on this word. Systems other than Linux may wake more.

@@ -2,6 +2,9 @@
 
 use core::ops::Range;
 
+use crate::waiters::{CONTENDER, RESERVED, SLEEPER, adopt};
+use crate::{Policy, RawMutex};
+
 /// A waiter checks the lock only once before it sleeps. More checks would add no new case to a
 /// model.
 pub(crate) const SPINS: Range<u32> = 0..1;
@@ -12,9 +15,15 @@ pub(crate) const YIELDS: Range<u32> = 0..1;
 /// which this thread falls asleep at once.
 pub(crate) fn step_aside() {}
 
-/// Returns 0: spinning would only add equivalent interleavings.
-pub(crate) fn turns(_nanoseconds: u32) -> u32 {
+/// Returns 0: a model does not fork.
+pub(crate) fn generation() -> u32 {
     0
+}
+
+/// Returns a free mutex as a forked child may inherit it: reserved for a thread of the parent, with
+/// another thread of the parent asleep.
+pub fn inherited<P: Policy>() -> RawMutex<P> {
+    RawMutex::with_waiters(adopt(0, 1) | CONTENDER | RESERVED | SLEEPER)
 }
 
 /// Records nothing, since a thread neither spins nor yields in a model.

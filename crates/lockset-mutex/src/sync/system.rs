@@ -2,11 +2,11 @@
 //! machine, as opposed to a model checker.
 
 use core::cell::Cell;
-use core::hint::spin_loop;
 use core::ops::Range;
-use core::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::thread;
 use std::time::{Duration, Instant};
+
+#[cfg(unix)]
+use crate::waiters::GENERATIONS;
 
 /// How often a waiter checks the lock before it sleeps, in stages 9 to 11 of the ladder (this
 /// crate's series of mutexes). These checks take no longer than going to sleep and waking up. std's
@@ -43,48 +43,31 @@ macro_rules! local {
 }
 pub(crate) use local;
 
-/// Converts `nanoseconds` to the number of turns of spinning that take about as long. Returns 0 if
-/// spinning cannot help, and at least 1 otherwise. A turn is one execution of the processor's spin
-/// hint.
-///
-/// A turn takes 10 cycles on one processor model and 140 cycles on another. So the limits for
-/// spinning are given as times, and the rate of turns is measured once.
-pub(crate) fn turns(nanoseconds: u32) -> u32 {
-    // Relaxed: all threads measure about the same rate, and the rate publishes no other data.
-    match RATE.load(Relaxed) {
-        NEVER => 0,
-        UNKNOWN => {
-            // Relaxed: as above.
-            RATE.store(measure(), Relaxed);
-            turns(nanoseconds)
-        }
-        rate => ((u64::from(nanoseconds) * u64::from(rate)) >> 10).max(1) as u32,
+/// Returns the *generation* of this process, a number below [`GENERATIONS`]. If a forked child
+/// inherits a lock for which threads waited, the child has another number than those threads had.
+#[cfg(unix)]
+pub(crate) fn generation() -> u32 {
+    use core::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+    /// The id of the latest process that asked, and its generation in the lowest bits.
+    static LATEST: AtomicU32 = AtomicU32::new(0);
+
+    // A handler of `pthread_atfork` would save this system call. But the program's own handlers
+    // might lock a mutex before that handler has run.
+    let process = std::process::id().wrapping_mul(GENERATIONS);
+    let is_inherited = |latest: u32| latest - latest % GENERATIONS != process;
+    let next = |latest: u32| process + latest.wrapping_add(1) % GENERATIONS;
+    // Relaxed, both: the value changes once in each process, and publishes no other data.
+    match LATEST.try_update(Relaxed, Relaxed, |latest| is_inherited(latest).then(|| next(latest))) {
+        Ok(inherited) => next(inherited) % GENERATIONS,
+        Err(own) => own % GENERATIONS,
     }
 }
 
-/// The number of turns in 1024 nanoseconds, or [`UNKNOWN`] until that number is measured.
-static RATE: AtomicU32 = AtomicU32::new(UNKNOWN);
-
-const UNKNOWN: u32 = u32::MAX;
-/// The rate that stands for "do not spin": there is only one processor, so the holder cannot run
-/// while another thread spins.
-const NEVER: u32 = 0;
-
-/// Measures the rate, in less than a millisecond. Returns the best of a few tries, since this
-/// thread may be preempted during a try.
-fn measure() -> u32 {
-    const TURNS: u32 = 64;
-    if thread::available_parallelism().is_ok_and(|processors| processors.get() == 1) {
-        return NEVER;
-    }
-    let once = || {
-        let start = Instant::now();
-        (0..TURNS).for_each(|_| spin_loop());
-        start.elapsed().as_nanos().max(1)
-    };
-    let best = (0..3).map(|_| once()).min().unwrap_or(1);
-    // The limits stand for a turn of 1024 ns and a turn of a quarter of a nanosecond.
-    (u128::from(TURNS) * 1024 / best).clamp(1, 4096) as u32
+/// Returns 0, because this system cannot fork.
+#[cfg(not(unix))]
+pub(crate) fn generation() -> u32 {
+    0
 }
 
 /// What a thread has learned from its latest waits for one lock. A lock has no room for this, so it

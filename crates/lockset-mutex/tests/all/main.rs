@@ -14,6 +14,7 @@ macro_rules! tests {
     )*};
 }
 
+mod anywhere;
 mod condvar;
 mod ladder;
 mod rwlock;

@@ -77,20 +77,6 @@ fn a_writer_that_gives_up_lets_readers_in_again() {
 }
 
 #[test]
-fn an_upgrade_goes_ahead_of_a_waiting_writer() {
-    let log = RwLock::new(Vec::new());
-    thread::scope(|scope| {
-        let reader = log.upgradable_read();
-        scope.spawn(|| log.write().push("writer"));
-        until_readers_are_refused(&log);
-        let mut upgraded = RwLockUpgradableReadGuard::upgrade(reader);
-        upgraded.push("upgraded");
-        assert_eq!(*RwLockWriteGuard::downgrade(upgraded), ["upgraded"]);
-    });
-    assert_eq!(*log.read(), ["upgraded", "writer"]);
-}
-
-#[test]
 fn a_failed_upgrade_keeps_the_lock_and_lets_readers_in_again() {
     let lock = RwLock::new(());
     let (reader, upgradable) = (lock.read(), lock.upgradable_read());

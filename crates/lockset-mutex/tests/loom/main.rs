@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_api::{Mutex, MutexGuard, RawMutex as Raw, RawMutexTimed};
-use lockset_mutex::sync::expire_deadlines;
+use lockset_mutex::sync::{expire_deadlines, inherited};
 use lockset_mutex::{
     Asymmetric, Barging, Bounded, Cancel, Counted, Fifo, HasCounts, LockUnless, MutexGuardWith,
     Policy, RawMutex,
@@ -346,6 +346,25 @@ fn a_fair_unlock_serves_two_waiters<P: Policy>() {
     assert_eq!(count(&counter), 2);
 }
 
+// The threads of a forked child.
+
+fn inherited_counter<P: Policy>() -> Arc<Counter<RawMutex<P>>> {
+    let raw = inherited();
+    // Printing uses every atomic, and leaves the inherited waiters alone.
+    assert!(!format!("{raw:?}").is_empty());
+    Arc::new(Counter::from_raw(raw, UnsafeCell::new(0)))
+}
+
+fn a_child_does_not_wait_for_its_parents_threads<P: Policy>() {
+    assert!(inherited_counter::<P>().try_lock().is_some(), "the lock is still reserved");
+
+    let counter = inherited_counter::<P>();
+    let other = lock_times(&counter, 1);
+    add_one(&counter.try_lock().unwrap_or_else(|| counter.lock()));
+    other.join().unwrap();
+    assert_eq!(count(&counter), 2);
+}
+
 /// Defines a test for each entry `name(bound)`. The test runs the model `name` with the mutex or
 /// policy `$Type`. `bound` limits the number of preemptions.
 macro_rules! models {
@@ -375,6 +394,7 @@ macro_rules! model_policy {
             }
             crate::models! { $Policy;
                 every_method_takes_only_a_free_lock(None),
+                a_child_does_not_wait_for_its_parents_threads(Some(3)),
                 #[ignore = "slow: cargo xtask prove"]
                 a_waiter_with_time_left_gets_the_lock(Some(2)),
                 a_switch_still_cancels_after_another_wait_has_ended(Some(2)),

@@ -1,7 +1,7 @@
 //! Models of the reader-writer locks: the shipped `RwLock`, and the three stages of the ladder.
 //!
 //! Of the threads that wait for the shipped lock, the first is the *head*, which reserves the lock.
-//! The others wait in a mutex behind it.
+//! The others wait in a mutex behind it. The *successor* waits for an upgradable reader to leave.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -259,5 +259,139 @@ fn a_waiting_upgradable_reader_does_not_hold_up_plain_readers() {
         drop(counter.read());
         drop(upgradable);
         assert_eq!((other.join().unwrap(), count(&counter)), (1, 1));
+    });
+}
+
+/// The upgradable reader leaves only after the plain reader.
+#[test]
+fn a_writer_behind_an_upgradable_reader_keeps_no_reader_out() {
+    model(Some(2), || {
+        let counter = counter::<RawRwLock>();
+        let upgradable = counter.upgradable_read();
+        let writer = spawn(&counter, |counter| add_one(&counter.write()));
+        assert_eq!(spawn(&counter, |counter| read(&counter.read())).join().unwrap(), 0);
+        drop(upgradable);
+        writer.join().unwrap();
+        assert_eq!(count(&counter), 1);
+    });
+}
+
+/// The reader may already wait behind the head, which then has to resign.
+#[test]
+fn a_downgrade_to_an_upgradable_reader_lets_a_reader_pass_the_head() {
+    model(Some(1), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.write();
+        let writer = spawn(&counter, |counter| add_one(&counter.write()));
+        let reader = spawn(&counter, |counter| read(&counter.read()));
+        let_the_waiter_fall_asleep();
+        let upgradable = RwLockWriteGuard::downgrade_to_upgradable(held);
+        assert!(counter.try_read().is_some());
+        assert_eq!(reader.join().unwrap(), 0);
+        drop(upgradable);
+        writer.join().unwrap();
+        assert_eq!(count(&counter), 1);
+    });
+}
+
+/// The successor enters as a plain reader, and a writer may become the head behind it.
+#[test]
+fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
+    model(Some(2), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.write();
+        let successor = spawn(&counter, |counter| {
+            let _upgradable = counter.upgradable_read();
+            read(&counter.read())
+        });
+        let_the_waiter_fall_asleep();
+        drop(held);
+        add_one(&counter.write());
+        successor.join().unwrap();
+        assert_eq!(count(&counter), 1);
+    });
+}
+
+#[test]
+fn no_newcomer_overtakes_the_successor() {
+    model(Some(0), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.upgradable_read();
+        let successor = spawn(&counter, |counter| read(&counter.upgradable_read()));
+        let_the_waiter_fall_asleep();
+        drop(held);
+        add_one(&counter.write());
+        assert_eq!(successor.join().unwrap(), 0, "the writer overtook the successor");
+    });
+}
+
+/// The writer may lose its turn twice, and then waits in every way that it has.
+#[test]
+fn a_writer_gets_in_between_upgradable_readers() {
+    model(Some(3), || {
+        let counter = counter::<RawRwLock>();
+        let first = counter.upgradable_read();
+        let writer = spawn(&counter, |counter| add_one(&counter.write()));
+        let_the_waiter_fall_asleep();
+        drop(first);
+        read(&counter.upgradable_read());
+        writer.join().unwrap();
+        assert_eq!(count(&counter), 1);
+    });
+}
+
+#[test]
+fn a_successor_that_gives_up_leaves_no_reservation() {
+    model(Some(2), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.upgradable_read();
+        let writer = spawn(&counter, |counter| {
+            counter.try_write_until(Instant::now()).map(|count| add_one(&count)).is_some()
+        });
+        expire_deadlines();
+        drop(held);
+        let granted = writer.join().unwrap();
+        assert_eq!(count(&counter), usize::from(granted));
+    });
+}
+
+#[test]
+fn a_waiting_reader_keeps_no_reader_out() {
+    model(Some(3), || {
+        let counter = counter::<RawRwLock>();
+        let writer = counter.write();
+        let reader = spawn(&counter, |counter| read(&counter.read()));
+        let_the_waiter_fall_asleep();
+        let _downgraded = RwLockWriteGuard::downgrade(writer);
+        assert!(counter.try_read().is_some());
+        assert!(counter.try_upgradable_read().is_some());
+        reader.join().unwrap();
+    });
+}
+
+#[test]
+fn no_upgrade_overtakes_a_waiting_reader() {
+    model(Some(0), || {
+        let counter = counter::<RawRwLock>();
+        let writer = counter.write();
+        let reader = spawn(&counter, |counter| read(&counter.read()));
+        let_the_waiter_fall_asleep();
+        let upgradable = RwLockWriteGuard::downgrade_to_upgradable(writer);
+        add_one(&RwLockUpgradableReadGuard::upgrade(upgradable));
+        assert_eq!(reader.join().unwrap(), 0, "the upgrade overtook the reader");
+    });
+}
+
+#[test]
+fn a_reader_that_gives_up_lets_an_upgrade_begin() {
+    model(Some(2), || {
+        let counter = counter::<RawRwLock>();
+        let writer = counter.write();
+        let reader = spawn(&counter, |counter| counter.try_read_until(Instant::now()).is_some());
+        expire_deadlines();
+        let upgradable = RwLockWriteGuard::downgrade_to_upgradable(writer);
+        add_one(&RwLockUpgradableReadGuard::upgrade(upgradable));
+        reader.join().unwrap();
+        assert_eq!(count(&counter), 1);
     });
 }

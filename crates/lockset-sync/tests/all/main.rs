@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_sync::{Parker, Waited, Word, has_passed, park};
+use lockset_sync::{Parker, Waited, Word, current, has_passed, park};
 
 /// Returns a deadline that is reached only if the test fails.
 fn far() -> Option<Instant> {
@@ -78,4 +78,32 @@ fn another_thread_can_unpark_a_parker() {
         send.send(Arc::clone(&parker)).unwrap();
         assert_eq!(parker.park(far()), Waited::Woken);
     });
+}
+
+#[test]
+fn a_parked_thread_is_woken_even_if_the_unpark_comes_first() {
+    let me = current();
+    let deadline = far();
+    me.unpark();
+    park(deadline);
+    thread::spawn(move || me.unpark());
+    park(deadline);
+    assert!(!deadline.is_some_and(has_passed));
+}
+
+// Not on Windows: the test pins a thread by a system call of Linux.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_pinned_thread_spins_if_the_process_has_other_processors() {
+    use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+
+    let has_others = sched_getaffinity(None).unwrap().count() > 1;
+    let pinned = thread::spawn(|| {
+        let mut one = CpuSet::new();
+        one.set(sched_getcpu());
+        sched_setaffinity(None, &one).unwrap();
+        lockset_sync::may_spin()
+    });
+    assert_eq!(pinned.join().unwrap(), has_others);
+    assert_eq!(lockset_sync::may_spin(), has_others);
 }
