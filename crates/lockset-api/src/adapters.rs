@@ -1,52 +1,19 @@
 //! Adapters between blocking locks and async locks.
 
 use core::fmt;
-use core::task::{Context, Poll, Waker};
+use core::task::{Poll, Waker};
 use std::future::poll_fn;
-use std::pin::pin;
 use std::process;
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Wake;
-use std::thread::{self, Thread};
+use std::thread;
 use std::time::Duration;
 
-use crate::{AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, SharedLock};
-
-/// Blocks the calling thread until `future` is ready.
-///
-/// This function needs no async runtime. Inside a runtime, it blocks the runtime's thread, as any
-/// blocking call does. If `future` depends on other work of that thread, the call never returns.
-///
-/// Inside tokio, `block_on` can also wait forever for one of tokio's own futures. tokio gives each
-/// task a budget of work. Once the budget is used up, tokio's futures stay pending until the task
-/// yields to the runtime, and a task cannot yield inside `block_on`. Wrap such a future in
-/// `tokio::task::unconstrained`, which exempts it from the budget.
-///
-/// ```
-/// assert_eq!(lockset::block_on(async { 6 * 7 }), 42);
-/// ```
-pub fn block_on<F: Future>(future: F) -> F::Output {
-    let mut future = pin!(future);
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let mut context = Context::from_waker(&waker);
-    loop {
-        // No wake-up is missed: if the thread is unparked between `poll` and `park`, then `park`
-        // returns at once.
-        match future.as_mut().poll(&mut context) {
-            Poll::Ready(output) => return output,
-            Poll::Pending => thread::park(),
-        }
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
+use crate::block_on::{Signal, block_on};
+use crate::{
+    Admission, AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, SharedLock,
+};
 
 /// Turns an async lock into a blocking one: each method runs its future on the calling thread.
 ///
@@ -90,6 +57,10 @@ impl<L: AsyncLock> Lock for Blocking<L> {
     #[track_caller]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, Self::Error> {
         block_on(self.0.lock_until_async(deadline))
+    }
+
+    fn admission_rules(&self) -> Admission {
+        L::admission_rules(&self.0)
     }
 }
 
@@ -139,6 +110,10 @@ impl<L: AsyncPermits> Permits for Blocking<L> {
         deadline: Deadline,
     ) -> Result<Option<Self::Permit<'_>>, Self::Error> {
         block_on(self.0.acquire_until_async(n, deadline))
+    }
+
+    fn admission_rules(&self) -> Admission {
+        L::admission_rules(&self.0)
     }
 }
 
@@ -220,6 +195,10 @@ impl<L: Lock + Send + Sync + 'static> AsyncLock for OnThread<L> {
     async fn lock_until_async(&self, deadline: Deadline) -> Answer<L::Error> {
         self.wait(exclusive, deadline).await
     }
+
+    fn admission_rules(&self) -> Admission {
+        L::admission_rules(&self.0)
+    }
 }
 
 impl<L: SharedLock + Send + Sync + 'static> AsyncSharedLock for OnThread<L> {
@@ -253,7 +232,7 @@ impl<L: SharedLock + Send + Sync + 'static> AsyncSharedLock for OnThread<L> {
 #[must_use = "dropping the guard releases the lock"]
 pub struct OnThreadGuard {
     release: Option<Sender<()>>,
-    released: Receiver<()>,
+    released: Arc<Signal>,
     /// The id of the process in which the separate thread runs.
     process: u32,
 }
@@ -265,9 +244,7 @@ impl Drop for OnThreadGuard {
             return;
         }
         drop(self.release.take());
-        // Nothing is ever sent: the call returns when the thread has dropped its end of the
-        // channel.
-        let _ = self.released.recv();
+        self.released.wait();
     }
 }
 
@@ -286,7 +263,8 @@ fn hold<G, E>(granted: Result<Option<G>, E>, reply: &Reply<E>) {
         Err(error) => return drop(reply.send(Err(error))),
     };
     let (release, told) = mpsc::channel();
-    let (done, released) = mpsc::channel::<()>();
+    let released = Arc::new(Signal::default());
+    let done = WakeOnDrop(Arc::clone(&released));
     let handle = OnThreadGuard { release: Some(release), released, process: process::id() };
     let unwanted = reply.send(Ok(Some(handle)));
     if unwanted.is_none() {
@@ -298,6 +276,15 @@ fn hold<G, E>(granted: Result<Option<G>, E>, reply: &Reply<E>) {
     // dropped.
     drop(done);
     drop(unwanted);
+}
+
+/// Tells an [`OnThreadGuard`] that the lock is released, even if the release has panicked.
+struct WakeOnDrop(Arc<Signal>);
+
+impl Drop for WakeOnDrop {
+    fn drop(&mut self) {
+        self.0.wake_by_ref();
+    }
 }
 
 /// The future's side of a [`Reply`]. Dropping a `Wait` rejects the answer, unless the future has

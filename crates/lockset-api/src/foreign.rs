@@ -1,6 +1,7 @@
 //! Implements the lock traits for types of other crates: for pointers to locks, and for locks that
 //! are built on `lock_api` and support timeouts, such as parking_lot's locks.
 
+use core::any::type_name;
 use core::convert::Infallible;
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,7 +10,8 @@ use lock_api::{Mutex, MutexGuard, RawMutexTimed, RawRwLockTimed};
 use lock_api::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::{
-    AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, Released, SharedLock,
+    Admission, AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, Released,
+    SharedLock,
 };
 
 impl<R, T: ?Sized> Lock for Mutex<R, T>
@@ -61,6 +63,13 @@ where
             Some(instant) => self.try_write_until(instant),
             None => Some(self.write()),
         })
+    }
+
+    fn admission_rules(&self) -> Admission {
+        // This one implementation serves all raw locks, and stable Rust cannot specialize it. If
+        // the name ever differs, `Checked` only reports less, and one of its tests fails.
+        let is_ours = type_name::<R>().starts_with("lockset_mutex::");
+        if is_ours { Admission::WritersFirst } else { Admission::Unknown }
     }
 }
 
@@ -122,6 +131,10 @@ macro_rules! forward {
             {
                 L::release(guard)
             }
+
+            fn admission_rules(&self) -> Admission {
+                L::admission_rules(self)
+            }
         }
 
         impl<L: SharedLock + ?Sized> SharedLock for $pointer {
@@ -151,6 +164,10 @@ macro_rules! forward {
                 acquire_until(n: usize, deadline: Deadline)
                     -> Result<Option<Self::Permit<'_>>, Self::Error>;
             }
+
+            fn admission_rules(&self) -> Admission {
+                L::admission_rules(self)
+            }
         }
     };
 }
@@ -176,6 +193,10 @@ macro_rules! forward_async {
                     -> impl Future<Output = Result<Option<Self::Guard<'_>>, Self::Error>> + Send;
                 lock_until_async(deadline: Deadline)
                     -> impl Future<Output = Result<Option<Self::Guard<'_>>, Self::Error>> + Send;
+            }
+
+            fn admission_rules(&self) -> Admission {
+                L::admission_rules(self)
             }
         }
 
@@ -209,6 +230,10 @@ macro_rules! forward_async {
                     -> impl Future<Output = Result<Self::Permit<'_>, Self::Error>> + Send;
                 acquire_until_async(n: usize, deadline: Deadline)
                     -> impl Future<Output = Result<Option<Self::Permit<'_>>, Self::Error>> + Send;
+            }
+
+            fn admission_rules(&self) -> Admission {
+                L::admission_rules(self)
             }
         }
     };

@@ -71,6 +71,8 @@
 #![forbid(unsafe_code)]
 
 mod adapters;
+mod admission;
+mod block_on;
 mod dynamic;
 mod error;
 mod fence;
@@ -80,7 +82,10 @@ mod lock;
 mod poison;
 mod timer;
 
-pub use adapters::{Blocking, OnThread, OnThreadGuard, block_on};
+pub use adapters::{Blocking, OnThread, OnThreadGuard};
+#[doc(hidden)]
+pub use admission::Admission;
+pub use block_on::block_on;
 pub use dynamic::{DynGuard, DynLease, DynLeaseLock, DynLock};
 pub use error::{Error, ErrorKind};
 pub use fence::{Fence, Fenced, StaleFence};

@@ -8,8 +8,8 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use crate::Released;
 use crate::timer::Sleep;
+use crate::{Admission, Released};
 
 /// A lock that has one holder at a time. The lock is held as long as its guard lives.
 ///
@@ -44,7 +44,7 @@ use crate::timer::Sleep;
 /// }
 ///
 /// three_ways(&Mutex::new(()))?;
-/// three_ways(&Locks::in_memory().lock("report")?)?;
+/// three_ways(&Locks::in_memory().mutex("report")?)?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
 pub trait Lock {
@@ -96,12 +96,20 @@ pub trait Lock {
         drop(guard);
         Ok(Released::InTime)
     }
+
+    #[doc(hidden)]
+    fn admission_rules(&self) -> Admission {
+        Admission::Unknown
+    }
 }
 
 /// A lock that many readers or one writer can hold.
 ///
 /// The methods of [`Lock`] take the lock exclusively, and the methods of this trait share it. Each
 /// lock documents whether a waiting writer keeps new readers out.
+///
+/// The trait has no `write`, which is [`lock`](Lock::lock) here. With the trait in scope, such a
+/// method would replace the `write` of an `Arc<RwLock<T>>`.
 ///
 /// ```
 /// use lockset::{Deadline, RwLock};
@@ -195,6 +203,11 @@ pub trait Permits {
         n: usize,
         deadline: Deadline,
     ) -> Result<Option<Self::Permit<'_>>, Self::Error>;
+
+    #[doc(hidden)]
+    fn admission_rules(&self) -> Admission {
+        Admission::Unknown
+    }
 }
 
 /// [`Lock`] for tasks: a waiting task does not block its thread.
@@ -244,6 +257,11 @@ pub trait AsyncLock: Sync {
         deadline: Deadline,
     ) -> impl Future<Output = Result<Option<Self::Guard<'_>>, Self::Error>> + Send {
         until(deadline, self.lock_async())
+    }
+
+    #[doc(hidden)]
+    fn admission_rules(&self) -> Admission {
+        Admission::Unknown
     }
 }
 
@@ -336,6 +354,11 @@ pub trait AsyncPermits: Sync {
         deadline: Deadline,
     ) -> impl Future<Output = Result<Option<Self::Permit<'_>>, Self::Error>> + Send {
         until(deadline, self.acquire_async(n))
+    }
+
+    #[doc(hidden)]
+    fn admission_rules(&self) -> Admission {
+        Admission::Unknown
     }
 }
 
