@@ -335,6 +335,11 @@ fn wait<S: Handle>(
         let is_first = acquire.stage.get() == Stage::Queued(Place::First);
         let spins = is_first && !S::Policy::RULES.is_open;
         let is_over = || !acquire.node.still_waits();
+        // With an open policy, `advance` may have called a waker. If that waker has waited for a
+        // lock, it may have consumed this thread's wake-up.
+        if S::Policy::RULES.is_open && is_over() {
+            continue;
+        }
         if !spins || !(sync::spin(SPIN, is_over) || sync::spin_if_it_pays(SPIN_LONGER, is_over)) {
             sync::park(deadline);
         }

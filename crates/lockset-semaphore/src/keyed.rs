@@ -1,15 +1,19 @@
 //! One lock for each key: a table of semaphores, with entries only for the keys in use.
 
+mod table;
+
 use core::convert::Infallible;
 use core::fmt;
-use core::hash::Hash;
-use std::collections::HashMap;
+use core::hash::{BuildHasher, Hash};
+use std::hash::RandomState;
 use std::sync::Arc;
 
 use lockset_api::{AsyncLock, Deadline, Lock};
 
+use self::table::{Place, Table};
+use crate::permit::sealed::{Key, Sealed};
 use crate::tasks::{take, take_blocking, take_until, try_take};
-use crate::{Permit, Semaphore, sync};
+use crate::{Fifo, Handle, Permit, Semaphore, sync};
 
 /// One lock for each key, such as a user, a file or a row. Threads and tasks wait in the same
 /// queue, in the order of their arrival.
@@ -36,8 +40,14 @@ use crate::{Permit, Semaphore, sync};
 ///
 /// Locking and unlocking each use a hash table, under one mutex for all keys. That mutex is not
 /// held while a caller waits for its key. The first user of a key allocates its lock.
+///
+/// # Code of the keys
+///
+/// A key's `Hash`, `Clone` and `Drop` run under no internal lock, so they may block, panic, or use
+/// the same `Keyed`. So may `Eq`, but it holds up other requests with the same hash: keys need not
+/// be `Sync`, so only one thread at a time may look at a stored key.
 pub struct Keyed<K> {
-    table: Arc<sync::Mutex<HashMap<K, Entry>>>,
+    shared: Arc<Shared<K>>,
 }
 
 impl<K: Hash + Eq + Clone> Keyed<K> {
@@ -45,7 +55,8 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     /// [`LazyLock`](std::sync::LazyLock).
     #[must_use]
     pub fn new() -> Self {
-        Self { table: Arc::new(sync::Mutex::new(HashMap::new())) }
+        let table = sync::Mutex::new(Table::new());
+        Self { shared: Arc::new(Shared { hasher: RandomState::new(), table }) }
     }
 
     /// Blocks the thread until the lock of `key` is granted.
@@ -93,7 +104,6 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     }
 
     /// Returns the lock of one key, for code that takes any [`Lock`] or [`AsyncLock`].
-    #[must_use]
     pub fn key(&self, key: K) -> KeyLock<K> {
         KeyLock { locks: self.clone(), key }
     }
@@ -101,7 +111,7 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     /// Returns how many keys are held or waited for.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.table.lock().len()
+        self.shared.table.lock().len()
     }
 
     /// Returns whether no key is held or waited for.
@@ -111,20 +121,35 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     }
 
     /// Counts the caller as a user of `key`, and returns the key's lock.
-    fn join(&self, key: K) -> (User<K>, Arc<Semaphore>) {
+    fn join(&self, key: K) -> (Joined<K>, Arc<Entry<K>>) {
+        let hash = self.shared.hasher.hash_one(&key);
         let copy = key.clone();
-        let mut table = self.table.lock();
-        let entry = table.entry(copy).or_insert_with(Entry::new);
-        entry.users += 1;
-        let lock = Arc::clone(&entry.lock);
-        drop(table);
-        (User { locks: self.clone(), key }, lock)
+        // The entries with this hash are compared in the order of their creation, so an entry that
+        // is created during a comparison is not missed.
+        let mut untried = Place { hash, id: 0 };
+        loop {
+            let mut table = self.shared.table.lock();
+            let Some((place, row)) = table.first_from(untried) else {
+                let entry = Entry::new(copy);
+                let place = table.add(hash, Row { entry: Arc::clone(&entry), users: 1 });
+                drop(table);
+                return (Joined { _user: User { locks: self.clone(), place }, key }, entry);
+            };
+            row.users += 1;
+            let entry = Arc::clone(&row.entry);
+            drop(table);
+            let user = User { locks: self.clone(), place };
+            if *entry.key.lock() == key {
+                return (Joined { _user: user, key }, entry);
+            }
+            untried.id = place.id + 1;
+        }
     }
 }
 
 impl<K> Clone for Keyed<K> {
     fn clone(&self) -> Self {
-        Self { table: Arc::clone(&self.table) }
+        Self { shared: Arc::clone(&self.shared) }
     }
 }
 
@@ -136,7 +161,7 @@ impl<K: Hash + Eq + Clone> Default for Keyed<K> {
 
 impl<K> fmt::Debug for Keyed<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let keys = self.table.lock().len();
+        let keys = self.shared.table.lock().len();
         f.debug_struct("Keyed").field("keys", &keys).finish_non_exhaustive()
     }
 }
@@ -152,8 +177,8 @@ impl<K> fmt::Debug for Keyed<K> {
 /// ```
 #[must_use = "a dropped guard unlocks at once"]
 pub struct KeyedGuard<K: Hash + Eq> {
-    _permit: Permit<Arc<Semaphore>>,
-    user: User<K>,
+    _permit: Permit<Arc<Entry<K>>>,
+    user: Joined<K>,
 }
 
 impl<K: Hash + Eq> KeyedGuard<K> {
@@ -171,6 +196,7 @@ impl<K: Hash + Eq + fmt::Debug> fmt::Debug for KeyedGuard<K> {
 
 /// The lock of one key, from [`Keyed::key`].
 #[derive(Clone, Debug)]
+#[must_use = "this only names the lock; call `lock` on it"]
 pub struct KeyLock<K> {
     locks: Keyed<K>,
     key: K,
@@ -212,64 +238,67 @@ impl<K: Hash + Eq + Clone + Send + Sync> AsyncLock for KeyLock<K> {
     }
 }
 
-/// The lock of a key. It is in the table exactly while it has users, so all users of a key have the
-/// same lock.
-struct Entry {
-    lock: Arc<Semaphore>,
-    /// The holder and the waiters.
+struct Shared<K> {
+    hasher: RandomState,
+    table: sync::Mutex<Table<Row<K>>>,
+}
+
+/// A key in use. It is in the table exactly while it has users, so all users of a key have the same
+/// lock.
+struct Row<K> {
+    entry: Arc<Entry<K>>,
+    /// The holder, the waiters, and the callers that are comparing their key with this one.
     users: usize,
 }
 
-impl Entry {
-    fn new() -> Self {
-        let lock = Arc::new(Semaphore::new(1));
-        sync::before_sharing(|| _ = (lock.available(), lock.limit(), lock.waiting()));
-        Self { lock, users: 0 }
+struct Entry<K> {
+    lock: Semaphore,
+    key: sync::Mutex<K>,
+}
+
+impl<K> Entry<K> {
+    fn new(key: K) -> Arc<Self> {
+        let entry = Arc::new(Self { lock: Semaphore::new(1), key: sync::Mutex::new(key) });
+        let Self { lock, key } = &*entry;
+        sync::before_sharing(|| _ = (lock.available(), lock.limit(), lock.waiting(), key.lock()));
+        entry
     }
 }
 
-/// A holder or a waiter of a key. The last user that is dropped removes the key from the table.
-struct User<K: Hash + Eq> {
-    locks: Keyed<K>,
+impl<K> Sealed for Arc<Entry<K>> {}
+
+impl<K> Handle for Arc<Entry<K>> {
+    type Policy = Fifo;
+
+    #[inline]
+    fn semaphore_with(&self, _: Key) -> &Semaphore {
+        &self.lock
+    }
+}
+
+/// A holder or a waiter, and its own copy of the key.
+struct Joined<K> {
+    _user: User<K>,
     key: K,
 }
 
-/// A table with room for no more keys than this is not worth shrinking.
-const SMALL: usize = 64;
+/// A user of a row. The last user that is dropped removes the row from the table.
+struct User<K> {
+    locks: Keyed<K>,
+    place: Place,
+}
 
-impl<K: Hash + Eq> Drop for User<K> {
+impl<K> Drop for User<K> {
     fn drop(&mut self) {
-        let mut table = self.locks.table.lock();
-        // The entry is missing only if the key's `Hash` or `Eq` is inconsistent.
-        let Some(entry) = table.get_mut(&self.key) else { return };
-        entry.users -= 1;
-        if entry.users > 0 {
+        let mut table = self.locks.shared.table.lock();
+        let Some(row) = table.get_mut(self.place) else { return };
+        row.users -= 1;
+        if row.users > 0 {
             return;
         }
-        let removed = table.remove_entry(&self.key);
-        // Gives back the memory of a burst of keys. Half of the room stays free, so that keys that
-        // come and go do not resize the table each time.
-        let keys = table.len();
-        if table.capacity() > SMALL.max(8 * keys) {
-            table.shrink_to(2 * keys);
-        }
+        let removed = table.remove(self.place);
         // The key's destructor is foreign code, and runs with the table unlocked.
         drop(table);
         drop(removed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Keyed, SMALL};
-
-    #[test]
-    fn the_table_shrinks_after_a_burst_of_keys() {
-        let locks = Keyed::new();
-        let _stays = locks.lock(-1);
-        let burst: Vec<_> = (0..10_000).map(|key| locks.lock(key)).collect();
-        drop(burst);
-        assert!(locks.table.lock().capacity() <= 2 * SMALL);
-        assert!(locks.try_lock(-1).is_none());
     }
 }

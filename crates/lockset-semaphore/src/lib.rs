@@ -71,7 +71,7 @@
 //! tasks wait in the same queue. The models are tested, too. Patches in `mutants/` break the rules
 //! that the semaphore relies on, one rule at a time. Each memory ordering is also weakened in turn.
 //! After each such change, a model must fail. Another checker, shuttle, runs more threads, and
-//! ThreadSanitizer checks the compiled code.
+//! ThreadSanitizer and AddressSanitizer check the compiled code.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -83,6 +83,7 @@ mod permit;
 pub mod policy;
 mod queue;
 mod semaphore;
+mod sizes;
 #[doc(hidden)]
 pub mod sync;
 pub mod tasks;

@@ -14,9 +14,9 @@ use crate::sync::Word;
 use crate::{Policy, SemaphoreWith};
 
 /// The most permits that a semaphore can have.
-// Besides the flags, the word has a sign bit and a spare bit. The spare bit keeps the count from
-// overflowing.
-pub const MAX_PERMITS: usize = usize::MAX >> (FLAGS + 1 + 1);
+// Besides the flags, the word has a sign bit. The count cannot overflow: it is the limit minus the
+// permits in use, and neither is ever more than this.
+pub const MAX_PERMITS: usize = usize::MAX >> (FLAGS + 1);
 
 impl<P: Policy> SemaphoreWith<P> {
     /// Returns the total number of permits, including the permits that are held.
@@ -53,14 +53,13 @@ impl<P: Policy> SemaphoreWith<P> {
         if permits > MAX_PERMITS {
             return Err(LimitError { asked: permits });
         }
-        Ok(self.visit(|queue| {
+        Ok(self.visit(|_| {
             // Relaxed, both: the limit changes only with the queue locked.
             let old = self.limit.load(Relaxed);
             self.limit.store(permits, Relaxed);
             if permits < old {
                 // Relaxed: taking permits away publishes no other data.
                 self.word.fetch_sub(units(old - permits), Relaxed);
-                queue.note_lowered_limit();
             } else {
                 self.give_back(permits - old);
             }
@@ -100,7 +99,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// # drop(held);
     /// ```
     pub fn forget_permits(&self, n: usize) -> usize {
-        self.visit(|queue| {
+        self.visit(|_| {
             let forgotten = self.change_word(|free| {
                 let free = usize::try_from(free).unwrap_or(0);
                 -free.min(n).cast_signed()
@@ -108,7 +107,6 @@ impl<P: Policy> SemaphoreWith<P> {
             let forgotten = forgotten.unsigned_abs();
             // Relaxed: the limit changes only with the queue locked.
             self.limit.fetch_sub(forgotten, Relaxed);
-            queue.note_lowered_limit();
             forgotten
         })
     }
@@ -140,7 +138,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Removes `n` held permits. They first pay off the debt, if there is one. Each of the `n`
     /// permits that the debt does not use up lowers the limit by one.
     pub(crate) fn forget(&self, n: usize) {
-        self.visit(|queue| {
+        self.visit(|_| {
             let paid = self.change_word(|free| {
                 let debt = free.min(0).unsigned_abs();
                 debt.min(n).cast_signed()
@@ -148,7 +146,6 @@ impl<P: Policy> SemaphoreWith<P> {
             // Relaxed: the limit changes only with the queue locked. It does not fall below zero,
             // since the number of permits in use is at most the limit plus the debt.
             self.limit.fetch_sub(n - paid.unsigned_abs(), Relaxed);
-            queue.note_lowered_limit();
         });
     }
 

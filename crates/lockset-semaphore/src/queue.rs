@@ -2,6 +2,7 @@
 //! behind a lock. The free permits are counted elsewhere, in the semaphore's atomic word, which
 //! other threads may change while the queue is locked.
 
+use core::iter;
 use core::marker::PhantomPinned;
 use core::pin::Pin;
 use core::ptr::NonNull;
@@ -10,6 +11,7 @@ use core::task::Waker;
 
 use crate::limit::{WAITERS, has, is_closed, units};
 use crate::policy::Rules;
+use crate::sizes::Sizes;
 use crate::sync::{self, Atomic, Cell, Thread, Word};
 
 /// The waiters of a semaphore.
@@ -25,6 +27,8 @@ use crate::sync::{self, Atomic, Cell, Thread, Word};
 ///    let it pass the waiters ahead of it.
 /// 3. If the semaphore is closed, the queue is empty. No waiter requests more than
 ///    [`Context::most`].
+/// 4. `sizes` is told of each node that joins or leaves the list, so it returns only nodes of the
+///    list.
 ///
 /// The flag and the permits are in one word, so all threads see their changes in the same order.
 /// That proves that no wake-up is lost. If permits were added before the flag was set, the exchange
@@ -35,8 +39,7 @@ pub(crate) struct Queue {
     list: List,
     /// The waiter that was woken to take its permits itself, if there is one.
     called: Option<NonNull<Node>>,
-    /// Whether the limit was lowered since the waiters were last checked against it.
-    is_limit_lowered: bool,
+    sizes: Sizes<NonNull<Node>>,
 }
 
 // SAFETY: the nodes are `Sync`, and only the thread that has locked the queue accesses their
@@ -45,7 +48,7 @@ unsafe impl Send for Queue {}
 
 impl Queue {
     pub(crate) const fn new() -> Self {
-        Self { list: List::new(), called: None, is_limit_lowered: false }
+        Self { list: List::new(), called: None, sizes: Sizes::new() }
     }
 
     pub(crate) const fn len(&self) -> usize {
@@ -95,6 +98,7 @@ impl Queue {
         } else {
             // SAFETY: the caller's promise.
             unsafe { self.list.push(node) };
+            self.sizes.add(NonNull::from(node.get_ref()), node.wants);
             let node = NonNull::from(node.get_ref());
             // SAFETY: the node is in the list now.
             unsafe { self.list.entry(node, |entry| entry.wake = wake.take()) };
@@ -216,18 +220,9 @@ impl Queue {
                 self.dismiss(first, Fate::Closed, wake);
             }
         }
-        if self.is_limit_lowered {
-            let mut next = self.list.first();
-            while let Some(node) = next {
-                // SAFETY: nodes that the list returns are in it.
-                let (behind, wants) = unsafe { (self.list.behind(node), self.list.wants(node)) };
-                if wants > context.most {
-                    require_room(wake)?;
-                    self.dismiss(node, Fate::Refused, wake);
-                }
-                next = behind;
-            }
-            self.is_limit_lowered = false;
+        while let Some(node) = self.sizes.larger_than(context.most, self.list.requests()) {
+            require_room(wake)?;
+            self.dismiss(node, Fate::Refused, wake);
         }
         Ok(())
     }
@@ -303,10 +298,10 @@ impl Queue {
         }
         // SAFETY: the caller's promise.
         unsafe { self.list.remove(node) };
-    }
-
-    pub(crate) const fn note_lowered_limit(&mut self) {
-        self.is_limit_lowered = true;
+        self.sizes.remove(node);
+        if self.list.is_empty() {
+            self.sizes = Sizes::new();
+        }
     }
 }
 
@@ -380,6 +375,19 @@ impl List {
 
     fn first(&self) -> Option<NonNull<Node>> {
         self.first
+    }
+
+    /// Returns each node, with the number of permits that it wants.
+    fn requests(&mut self) -> impl Iterator<Item = (NonNull<Node>, usize)> {
+        let mut next = self.first;
+        iter::from_fn(move || {
+            let node = next?;
+            // SAFETY: the list has returned this node, and cannot change while it is borrowed.
+            unsafe {
+                next = self.behind(node);
+                Some((node, self.wants(node)))
+            }
+        })
     }
 
     /// # Safety

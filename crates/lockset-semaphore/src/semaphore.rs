@@ -6,7 +6,7 @@ use core::mem;
 use core::sync::atomic::Ordering::Release;
 use std::sync::Arc;
 
-use lockset_api::{AsyncLock, AsyncPermits, Deadline, Lock, Permits};
+use lockset_api::{Admission, AsyncLock, AsyncPermits, Deadline, Lock, Permits};
 
 use crate::acquire::{self, Acquire, AcquireError};
 use crate::limit::{self, CLOSED, MAX_PERMITS, Try, WAITERS};
@@ -28,7 +28,8 @@ use crate::{Permit, Policy};
 ///
 /// While no request waits, taking free permits is one atomic exchange, and releasing permits is one
 /// atomic addition. Neither takes a lock. Waiting allocates nothing: a waiter's place in the queue
-/// is in its future, or on its thread's stack.
+/// is in its future, or on its thread's stack. No operation searches the queue. To avoid that, the
+/// semaphore allocates an index if the limit falls below the size of a request that has waited.
 ///
 /// # Panics in wakers
 ///
@@ -80,6 +81,7 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// If `permits` is more than [`MAX_PERMITS`].
     #[must_use]
+    #[track_caller]
     pub const fn new(permits: usize) -> Self {
         assert!(permits <= MAX_PERMITS, "a semaphore has at most `MAX_PERMITS` permits");
         Self {
@@ -114,6 +116,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// # Ok::<(), lockset::semaphore::LimitError>(())
     /// ```
     #[must_use]
+    #[track_caller]
     pub const fn growing(permits: usize) -> Self {
         let mut semaphore = Self::new(permits);
         semaphore.is_growing = true;
@@ -385,6 +388,10 @@ impl<P: Policy> Permits for SemaphoreWith<P> {
     ) -> Result<Option<Permit<&Self>>, AcquireError> {
         self.acquire_until(n, deadline)
     }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.most())
+    }
 }
 
 impl<P: Policy> AsyncPermits for SemaphoreWith<P> {
@@ -393,6 +400,10 @@ impl<P: Policy> AsyncPermits for SemaphoreWith<P> {
 
     async fn acquire_async(&self, n: usize) -> Result<Permit<&Self>, AcquireError> {
         self.acquire_async(n).await
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.most())
     }
 }
 
@@ -412,6 +423,10 @@ impl<P: Policy> Lock for SemaphoreWith<P> {
     fn lock_until(&self, deadline: Deadline) -> Result<Option<Permit<&Self>>, AcquireError> {
         self.acquire_until(1, deadline)
     }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.most())
+    }
 }
 
 /// Locking takes one permit, as with [`Lock`].
@@ -425,6 +440,10 @@ impl<P: Policy> AsyncLock for SemaphoreWith<P> {
 
     async fn try_lock_async(&self) -> Result<Option<Permit<&Self>>, AcquireError> {
         self.try_acquire(1)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.most())
     }
 }
 

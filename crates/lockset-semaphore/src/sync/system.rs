@@ -2,10 +2,7 @@
 
 use core::cell::Cell;
 use core::hint::spin_loop;
-use core::num::NonZero;
-use core::sync::atomic::Ordering::Relaxed;
 use core::time::Duration;
-use std::thread;
 use std::time::Instant;
 
 pub(crate) use core::sync::atomic::{AtomicUsize as Atomic, AtomicUsize as Word};
@@ -15,7 +12,7 @@ pub(crate) use std::sync::{Condvar, Mutex as PlainMutex, MutexGuard as PlainGuar
 pub(crate) use watched_mutex::Mutex;
 
 /// The lock of the queue of waiters: std's mutex, without its poisoning. Poisoning would be of no
-/// use, because no foreign code, such as a waker that panics, runs while the queue is locked.
+/// use, because no foreign code, such as a waker that panics, changes the data.
 /// ThreadSanitizer does not understand std's mutex, so builds with the sanitizer use the mutex in
 /// `watched_mutex` instead.
 #[cfg(not(lockset_tsan))]
@@ -45,7 +42,7 @@ const PAUSES: (u32, u32) = (4, 64);
 /// Checks `is_over` repeatedly for up to `time`, and returns whether it became true. With a single
 /// processor, returns `false` at once, since no other thread could make `is_over` true meanwhile.
 pub(crate) fn spin(time: Duration, mut is_over: impl FnMut() -> bool) -> bool {
-    if processors() == 1 {
+    if !lockset_sync::may_spin() {
         return false;
     }
     let end = Instant::now() + time;
@@ -94,24 +91,6 @@ impl Skips {
         let failed = Self { left: next, after_next_failure: Self::MOST.min(2 * next + 1) };
         skips.set(if is_over { Self::NONE } else { failed });
         is_over
-    }
-}
-
-/// Returns how many processors this process can use. The first call asks the system, and stores the
-/// number.
-fn processors() -> usize {
-    static NUMBER: Atomic = Atomic::new(UNKNOWN);
-    const UNKNOWN: usize = 0;
-    // Relaxed: no other memory access depends on the number. A thread that does not see the stored
-    // number yet asks the system again.
-    match NUMBER.load(Relaxed) {
-        UNKNOWN => {
-            let number = thread::available_parallelism().map_or(1, NonZero::get);
-            // Relaxed: as above.
-            NUMBER.store(number, Relaxed);
-            number
-        }
-        number => number,
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Every `unsafe` here rests on one invariant. A [`WriteGuard`] or a [`MappedGuard`] holds all
 //! permits of its lock, and a [`ReadGuard`] holds at least one. The permits also keep the lock
-//! alive and in its place, by a borrow or an `Arc`.
+//! alive and in its place, by a borrow or an `Arc`. [`Outlives`] keeps a guard from outliving the
+//! part to which it was narrowed.
 
 use core::fmt;
 use core::marker::PhantomData;
@@ -37,8 +38,8 @@ pub trait DataHandle: Handle {
 /// Types that live at least as long as the handle `H`: as long as its borrow, or forever if it is
 /// an `Arc`.
 ///
-/// Only a guard for such a type can be narrowed. The function that selects the part may return
-/// anything that lives as long as that type, and the new guard's type would not show that limit:
+/// The function that narrows a guard may return anything that lives as long as the old type and the
+/// new type. The new guard's type would not show that limit:
 ///
 /// ```compile_fail
 /// use lockset::tasks::RwLockReadGuard as Guard;
@@ -48,21 +49,9 @@ pub trait DataHandle: Handle {
 /// }
 /// ```
 ///
-/// ```compile_fail
-/// use lockset::tasks::MappedMutexGuard as Guard;
-///
-/// fn extend<'a, 'b>(guard: Guard<'a, &'b ()>, brief: &'b mut u8) -> Guard<'a, u8> {
-///     Guard::map(guard, move |_| brief)
-/// }
-/// ```
-///
-/// ```compile_fail
-/// use lockset::tasks::OwnedRwLockReadGuard as Guard;
-///
-/// fn extend<'b>(guard: Guard<(), &'b str>, brief: &'b str) -> Guard<(), str> {
-///     Guard::map(guard, move |_| brief)
-/// }
-/// ```
+/// So the old type has to outlive the handle, unless it is the lock's own data. The new type of a
+/// [`ReadGuard`] has to do so as well, because that guard is covariant: a lifetime in its type may
+/// be replaced later. In generic code, write the bound as `T: 'a`, or `T: 'static` for an `Arc`.
 pub trait Outlives<H> {}
 
 // These two cover every handle of a part, so no other crate can add an implementation for one.
@@ -160,8 +149,9 @@ impl<T: ?Sized, H: DataHandle<Data = T> + Deref<Target = RwLock<T>>> WriteGuard<
     }
 
     /// Like [`downgrade`](Self::downgrade), and narrows the guard to a part of the data.
-    pub fn downgrade_map<U: ?Sized, F>(this: Self, part: F) -> ReadGuard<H::ForPart, U>
+    pub fn downgrade_map<U, F>(this: Self, part: F) -> ReadGuard<H::ForPart, U>
     where
+        U: ?Sized + Outlives<H::ForPart>,
         F: FnOnce(&T) -> &U,
     {
         let data = NonNull::from(part(&this));
@@ -173,11 +163,9 @@ impl<T: ?Sized, H: DataHandle<Data = T> + Deref<Target = RwLock<T>>> WriteGuard<
     /// # Errors
     ///
     /// Returns the guard, which still excludes readers, if `part` returns `None`.
-    pub fn try_downgrade_map<U: ?Sized, F>(
-        this: Self,
-        part: F,
-    ) -> Result<ReadGuard<H::ForPart, U>, Self>
+    pub fn try_downgrade_map<U, F>(this: Self, part: F) -> Result<ReadGuard<H::ForPart, U>, Self>
     where
+        U: ?Sized + Outlives<H::ForPart>,
         F: FnOnce(&T) -> Option<&U>,
     {
         match part(&this).map(NonNull::from) {
@@ -210,7 +198,8 @@ impl<H: DataHandle> DerefMut for WriteGuard<H> {
 pub struct MappedGuard<H: Handle, T: ?Sized> {
     permit: Permit<H>,
     data: NonNull<T>,
-    /// Makes the guard invariant in `T`, like `&mut T`.
+    /// Makes the guard invariant in `T`, like `&mut T`. So the guard cannot be used after a
+    /// lifetime in `T` has ended, and `T` need not outlive the handle.
     invariant: PhantomData<*mut T>,
 }
 
@@ -288,9 +277,10 @@ unsafe impl<H: Handle + Sync, T: ?Sized + Sync> Sync for ReadGuard<H, T> {}
 
 impl<H: Handle, T: ?Sized> ReadGuard<H, T> {
     /// Narrows the guard to the part of the data that `part` returns.
-    pub fn map<U: ?Sized, F>(this: Self, part: F) -> ReadGuard<H, U>
+    pub fn map<U, F>(this: Self, part: F) -> ReadGuard<H, U>
     where
         T: Outlives<H>,
+        U: ?Sized + Outlives<H>,
         F: FnOnce(&T) -> &U,
     {
         let data = NonNull::from(part(&this));
@@ -302,9 +292,10 @@ impl<H: Handle, T: ?Sized> ReadGuard<H, T> {
     /// # Errors
     ///
     /// Returns the guard if `part` returns `None`.
-    pub fn try_map<U: ?Sized, F>(this: Self, part: F) -> Result<ReadGuard<H, U>, Self>
+    pub fn try_map<U, F>(this: Self, part: F) -> Result<ReadGuard<H, U>, Self>
     where
         T: Outlives<H>,
+        U: ?Sized + Outlives<H>,
         F: FnOnce(&T) -> Option<&U>,
     {
         match part(&this).map(NonNull::from) {

@@ -7,7 +7,7 @@ use core::fmt;
 use core::ops::Deref;
 use std::sync::Arc;
 
-use lockset_api::{AsyncLock, AsyncSharedLock, Deadline};
+use lockset_api::{Admission, AsyncLock, AsyncSharedLock, Deadline};
 
 use super::{
     DataHandle, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, ReadGuard, RwLockReadGuard,
@@ -17,11 +17,10 @@ use crate::{MAX_PERMITS, Permit, Semaphore};
 
 /// A lock and its data, which many async tasks may read at once, or one task may change.
 ///
-/// Neither side starves. Writers get the lock in the order in which they began to wait. The first
-/// waiting writer keeps new readers out, and those readers get the lock right after that writer. So
-/// a task that holds a read guard must not read again: if a writer arrives in between, each of the
-/// two tasks waits for the other. While an upgradable reader holds the lock, a waiting writer does
-/// not keep readers out yet.
+/// Readers and writers get the lock in the order in which they began to wait, so neither side
+/// starves. A waiting writer keeps new readers out. So a task that holds a read guard must not read
+/// again: if a writer arrives in between, each of the two tasks waits for the other. Behind an
+/// upgradable reader, a waiting writer does not keep readers out yet.
 ///
 /// ```
 /// use lockset::tasks::RwLock;
@@ -42,8 +41,9 @@ use crate::{MAX_PERMITS, Permit, Semaphore};
 /// ```
 pub struct RwLock<T: ?Sized> {
     pub(super) permits: Semaphore,
-    /// One permit, which a writer holds while it waits for `permits`. An upgradable reader holds it
-    /// all the time, so no writer is ahead of the upgrade in the queue of `permits`.
+    /// A writer holds one of these permits while it waits for `permits`. An upgradable reader holds
+    /// all of them, all the time. So no writer is ahead of the upgrade in the queue of `permits`,
+    /// and writers do not wait here for each other.
     turn: Semaphore,
     /// The number of `permits`.
     readers: usize,
@@ -64,11 +64,12 @@ impl<T> RwLock<T> {
     /// # Panics
     ///
     /// If `readers` is 0.
+    #[track_caller]
     pub const fn with_max_readers(data: T, readers: u32) -> Self {
         assert!(readers > 0, "an `RwLock` must admit at least one reader");
         let readers = if (readers as usize) < MAX_PERMITS { readers as usize } else { MAX_PERMITS };
         let permits = Semaphore::new(readers);
-        Self { permits, turn: Semaphore::new(1), readers, data: UnsafeCell::new(data) }
+        Self { permits, turn: Semaphore::new(MAX_PERMITS), readers, data: UnsafeCell::new(data) }
     }
 
     /// The same as [`new`](Self::new), under tokio's name for a `const` constructor.
@@ -77,6 +78,7 @@ impl<T> RwLock<T> {
     }
 
     /// The same as [`with_max_readers`](Self::with_max_readers), under tokio's name.
+    #[track_caller]
     pub const fn const_with_max_readers(data: T, readers: u32) -> Self {
         Self::with_max_readers(data, readers)
     }
@@ -112,7 +114,7 @@ impl<T: ?Sized> RwLock<T> {
     ///
     /// # Errors
     ///
-    /// If a writer holds the lock, or is next.
+    /// If a writer holds the lock, or keeps readers out while it waits.
     pub fn try_read(&self) -> Result<RwLockReadGuard<'_, T>, TryLockError> {
         try_take(self, 1).map(ReadGuard::of)
     }
@@ -121,7 +123,7 @@ impl<T: ?Sized> RwLock<T> {
     ///
     /// # Errors
     ///
-    /// If a writer holds the lock, or is next.
+    /// If a writer holds the lock, or keeps readers out while it waits.
     pub fn try_read_owned(self: Arc<Self>) -> Result<OwnedRwLockReadGuard<T>, TryLockError> {
         try_take(self, 1).map(ReadGuard::of)
     }
@@ -134,7 +136,7 @@ impl<T: ?Sized> RwLock<T> {
     /// Waits until the lock can be shared with plain readers, but with no other upgradable reader.
     /// Cancel-safe.
     pub async fn upgradable_read(&self) -> RwLockUpgradableReadGuard<'_, T> {
-        let turn = take(&self.turn, 1).await;
+        let turn = take(&self.turn, MAX_PERMITS).await;
         RwLockUpgradableReadGuard { share: take(self, 1).await, _turn: turn }
     }
 
@@ -256,6 +258,10 @@ impl<T: ?Sized + Send + Sync> AsyncLock for RwLock<T> {
 
     async fn try_lock_async(&self) -> Result<Option<RwLockWriteGuard<'_, T>>, Infallible> {
         Ok(self.try_write().ok())
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
     }
 }
 

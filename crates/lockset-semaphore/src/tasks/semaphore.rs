@@ -39,12 +39,14 @@ impl Semaphore {
     ///
     /// If `permits` is more than [`MAX_PERMITS`](Self::MAX_PERMITS).
     #[must_use]
+    #[track_caller]
     pub const fn new(permits: usize) -> Self {
         Self(crate::Semaphore::growing(permits))
     }
 
     /// The same as [`new`](Self::new), under tokio's name for a `const` constructor.
     #[must_use]
+    #[track_caller]
     pub const fn const_new(permits: usize) -> Self {
         Self::new(permits)
     }
@@ -136,9 +138,13 @@ impl Semaphore {
     ///
     /// # Panics
     ///
-    /// If the semaphore would have more than [`MAX_PERMITS`](Self::MAX_PERMITS).
+    /// If the semaphore would have more than [`MAX_PERMITS`](Self::MAX_PERMITS), held permits
+    /// included.
+    #[track_caller]
     pub fn add_permits(&self, n: usize) {
-        self.0.add_permits(n).unwrap_or_else(|error| panic!("{error}"));
+        if let Err(error) = self.0.add_permits(n) {
+            panic!("{error}");
+        }
     }
 
     /// Removes up to `n` free permits, and returns how many it removed.
@@ -180,6 +186,7 @@ impl<H: Handle> TaskPermit<H> {
     /// # Panics
     ///
     /// If they belong to another semaphore.
+    #[track_caller]
     pub fn merge(&mut self, other: Self) {
         assert!(self.0.merge(other.0).is_ok(), "cannot merge permits of different semaphores");
     }

@@ -57,18 +57,55 @@ fn a_mutex_serves_tasks_in_order_and_skips_a_cancelled_task() {
 }
 
 #[test]
-fn readers_and_writers_take_turns() {
+fn readers_and_writers_are_served_in_order() {
     let lock = RwLock::new(());
     let held = lock.blocking_read();
-    let (mut writer, mut next_writer) = (pin!(lock.write()), pin!(lock.write()));
+    let mut writers = [(); 3].map(|()| Box::pin(lock.write()));
+    assert!(writers.iter_mut().all(|writer| poll(writer.as_mut()).is_none()));
     let mut reader = pin!(lock.read());
-    assert!(poll(writer.as_mut()).is_none() && poll(next_writer.as_mut()).is_none());
-    assert!(poll(reader.as_mut()).is_none(), "a reader overtook the writer");
+    assert!(poll(reader.as_mut()).is_none(), "a reader overtook the writers");
+    let mut last = pin!(lock.write());
+    assert!(poll(last.as_mut()).is_none());
+
+    let [gives_up, second, third] = writers;
+    drop(gives_up);
+    assert!(poll(reader.as_mut()).is_none(), "a reader took the place of the writer that gave up");
     drop(held);
-    drop(poll(writer).expect("the writer should be next"));
-    assert!(poll(next_writer.as_mut()).is_none(), "two writers overtook the reader");
+    for mut writer in [second, third] {
+        drop(poll(writer.as_mut()).expect("the writers should follow each other"));
+    }
+    assert!(poll(last.as_mut()).is_none(), "a writer overtook the reader");
     drop(poll(reader).expect("the reader should be next"));
-    assert!(poll(next_writer).is_some());
+    assert!(poll(last).is_some());
+}
+
+#[test]
+fn writers_behind_an_upgradable_reader_let_readers_in_and_stay_together() {
+    let lock = RwLock::new(());
+    let upgradable = block_on(lock.upgradable_read());
+    let mut writers = [(); 2].map(|()| Box::pin(lock.write()));
+    assert!(writers.iter_mut().all(|writer| poll(writer.as_mut()).is_none()));
+    let held = lock.try_read().expect("only an upgradable reader holds the lock");
+    drop(upgradable);
+    assert!(writers.iter_mut().all(|writer| poll(writer.as_mut()).is_none()));
+    let mut reader = pin!(lock.read());
+    assert!(poll(reader.as_mut()).is_none());
+    drop(held);
+    assert!(writers.iter_mut().all(|writer| poll(writer.as_mut()).is_some()));
+}
+
+/// A leaked future leaves its node in the queue. AddressSanitizer checks that the node stays valid.
+#[test]
+fn leaked_guards_and_futures_only_keep_the_lock() {
+    let mut mutex = Mutex::new(String::from("ada"));
+    let held = mutex.blocking_lock();
+    let mut leaked = Box::pin(mutex.lock());
+    assert!(poll(leaked.as_mut()).is_none());
+    std::mem::forget((leaked, held));
+    mutex.get_mut().push('m');
+    let moved = Box::new(mutex);
+    assert!(poll(pin!(moved.lock())).is_none());
+    assert_eq!(moved.into_inner(), "adam");
 }
 
 #[test]

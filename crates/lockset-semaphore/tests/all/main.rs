@@ -5,6 +5,7 @@
 //! Other tests in this file check the semaphore's methods and counts on a single thread, where
 //! every step is known. The last tests check that acquiring permits does not allocate.
 
+mod keys;
 mod ladder;
 mod locks;
 mod wakers;
@@ -219,7 +220,7 @@ fn a_static_can_hold_a_semaphore_and_a_struct_its_future() {
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 #[test]
 fn the_semaphore_and_its_future_are_small() {
-    assert_eq!(size_of::<Semaphore>(), 72);
+    assert_eq!(size_of::<Semaphore>(), 80);
     assert!(size_of::<Acquire<&Semaphore>>() <= 96, "{}", size_of::<Acquire<&Semaphore>>());
 }
 
@@ -298,8 +299,7 @@ fn a_request_may_be_as_large_as_the_semaphore() {
     assert_eq!((permit.count(), semaphore.available()), (large, 0));
 }
 
-// The remaining tests check that acquiring permits does not allocate, with or without waiting. The
-// only exception is the first wait in the whole process: see `wait_once`.
+// The remaining tests check that acquiring permits does not allocate, with or without waiting.
 
 thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
@@ -371,21 +371,6 @@ fn a_task_that_waits_allocates_nothing() {
     assert_eq!(count, 0);
 }
 
-/// Makes one thread wait for a permit. The first thread that waits in a process asks the system how
-/// many processors there are, which allocates. A test calls this function first, to keep that
-/// allocation out of its measured part.
-fn wait_once() {
-    let semaphore = SemaphoreWith::<Fifo>::new(1);
-    let held = semaphore.acquire(1).unwrap();
-    thread::scope(|scope| {
-        scope.spawn(|| drop(semaphore.acquire(1).unwrap()));
-        while semaphore.waiting() == 0 {
-            thread::yield_now();
-        }
-        drop(held);
-    });
-}
-
 #[test]
 fn threads_that_wait_allocate_nothing() {
     fn case<P: Policy>() -> u64 {
@@ -400,6 +385,5 @@ fn threads_that_wait_allocate_nothing() {
             workers.into_iter().map(|worker| worker.join().unwrap()).sum()
         })
     }
-    wait_once();
     assert_eq!((case::<Fifo>(), case::<Barging>()), (0, 0));
 }

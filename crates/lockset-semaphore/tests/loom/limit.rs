@@ -119,6 +119,27 @@ fn forgetting_a_permit_refuses_a_request_that_needs_it<P: Policy>() {
     require_idle(&semaphore, 1);
 }
 
+/// The first lowering makes the queue index its requests. The index has to follow the requests that
+/// join and leave afterwards.
+fn a_second_lowering_refuses_the_requests_that_still_wait<P: Policy>() {
+    let semaphore = shared::<P>(4);
+    let held = semaphore.acquire(4).unwrap();
+    let mut waiters = [1, 3, 4, 2].map(|n| Box::pin(semaphore.acquire_async(n)));
+    assert!(waiters[..3].iter_mut().all(|waiter| poll(waiter).is_pending()));
+    semaphore.set_limit(3).unwrap();
+    assert!(poll(&mut waiters[3]).is_pending());
+    let [small, leaves, first_refused, joined] = waiters;
+    drop(leaves);
+    assert_eq!(semaphore.waiting(), 2);
+    semaphore.set_limit(1).unwrap();
+    assert_eq!(semaphore.waiting(), 1);
+    for mut waiter in [first_refused, joined] {
+        assert!(matches!(poll(&mut waiter), Poll::Ready(Err(AcquireError::TooMany { .. }))));
+    }
+    drop((small, held));
+    require_idle(&semaphore, 1);
+}
+
 /// One permit is forgotten. The other is released, and goes to the waiter.
 fn forgetting_one_permit_leaves_the_other<P: Policy>() {
     let semaphore = shared::<P>(2);
@@ -244,7 +265,7 @@ fn more_than_the_limit_is_refused_at_once<P: Policy>() {
     assert!(matches!(poll(&mut waiter), Poll::Ready(answer) if refused(answer, 3, 2)));
     assert!(semaphore.try_acquire(2).unwrap().is_none(), "a held permit was granted again");
     drop(held);
-    assert_eq!(MAX_PERMITS, usize::MAX >> 4, "four bits: two flags, the sign, and one spare");
+    assert_eq!(MAX_PERMITS, usize::MAX >> 3, "three bits: two flags and the sign");
     let most = SemaphoreWith::<P>::new(MAX_PERMITS);
     assert_eq!(most.set_limit(MAX_PERMITS + 1).unwrap_err().asked, MAX_PERMITS + 1);
     assert_eq!((most.limit(), most.available()), (MAX_PERMITS, MAX_PERMITS));
@@ -408,6 +429,7 @@ model_each_policy! {
     adding_permits_publishes_earlier_changes(None),
     a_growing_semaphore_waits_for_more_permits(None),
     all_requests_beyond_the_limit_are_refused(None),
+    a_second_lowering_refuses_the_requests_that_still_wait(None),
     a_debt_is_paid_before_waiters_are_served(None),
     more_than_the_limit_is_refused_at_once(None),
     closing_wakes_a_waiter(None),

@@ -1,6 +1,7 @@
 //! Models of the locks that are built on the semaphore: the mutex and the reader-writer lock for
 //! tasks, and `Keyed`.
 
+use std::hash::{Hash, Hasher};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -51,7 +52,7 @@ fn rwlock() -> Arc<RwLock<Number>> {
     Arc::new(lock)
 }
 
-fn keyed() -> Arc<Guarded<Keyed<u8>>> {
+fn keyed<K: Hash + Eq + Clone>() -> Arc<Guarded<Keyed<K>>> {
     let semaphore = Keyed::new();
     assert!(semaphore.is_empty());
     Arc::new(Guarded { semaphore, number: UnsafeCell::new(0) })
@@ -124,6 +125,63 @@ fn no_writer_gets_in_during_an_upgrade_or_a_downgrade() {
         assert_eq!(read(&upgraded.downgrade()), before + 1);
         writer.join().unwrap();
         assert_eq!(read(&lock.try_write().unwrap()), 2);
+    });
+}
+
+/// The upgradable reader leaves only after the plain reader.
+#[test]
+fn a_writer_behind_an_upgradable_reader_keeps_no_reader_out() {
+    model(Some(2), || {
+        let lock = rwlock();
+        let upgradable = block_on(lock.upgradable_read());
+        let writer = spawn(&lock, |lock| add_one(&block_on(lock.write())));
+        assert_eq!(read(&block_on(lock.read())), 0);
+        drop(upgradable);
+        writer.join().unwrap();
+        assert_eq!(read(&lock.try_write().unwrap()), 1);
+    });
+}
+
+#[test]
+fn no_reader_passes_a_writer_when_the_writer_ahead_gives_up() {
+    model(Some(2), || {
+        let lock = rwlock();
+        let held = lock.blocking_read();
+        let mut writers = [(); 2].map(|()| Box::pin(lock.write()));
+        for writer in &mut writers {
+            assert!(writer.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        let reader = spawn(&lock, |lock| lock.try_read().is_ok());
+        let [first, second] = writers;
+        drop(first);
+        assert!(!reader.join().unwrap());
+        drop(held);
+        add_one(&block_on(second));
+    });
+}
+
+/// A key that has the same hash as every other.
+#[derive(Clone, PartialEq, Eq)]
+struct Collides(u8);
+
+impl Hash for Collides {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// Both threads first compare their key with another one, while the table is unlocked.
+#[test]
+fn a_key_that_is_added_during_a_comparison_has_one_holder() {
+    model(Some(2), || {
+        let shared = keyed();
+        let _other_key = shared.semaphore.lock(Collides(0));
+        let add_one = |shared: &Guarded<Keyed<Collides>>| {
+            let _guard = shared.semaphore.lock(Collides(7));
+            shared.add_one();
+        };
+        let other = spawn(&shared, move |shared| add_one(shared));
+        add_one(&shared);
+        other.join().unwrap();
+        assert_eq!(shared.number(), 2);
     });
 }
 

@@ -19,6 +19,7 @@
 
 #![cfg(lockset_loom)]
 
+mod bell;
 mod ladder;
 mod limit;
 mod locks;
