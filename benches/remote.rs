@@ -96,7 +96,7 @@ fn try_out(urls: &[String]) -> Result<()> {
 }
 
 fn take_a_lease(url: &str) -> Result<()> {
-    lockset::open_server(url)?.lock("lockset-bench")?.lock()?.release()?;
+    lockset::open_server(url)?.mutex("lockset-bench")?.lock()?.release()?;
     Ok(())
 }
 

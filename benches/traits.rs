@@ -72,6 +72,6 @@ impl Open for FileLock {
 impl Open for RemoteLock {
     fn at(place: &Place) -> Self {
         let database = Sqlite::open(place.dir.join("leases.db")).expect("the file can be opened");
-        Locks::new(database).lock(&place.name).expect("the name is valid")
+        Locks::new(database).mutex(&place.name).expect("the name is valid")
     }
 }

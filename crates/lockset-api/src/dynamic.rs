@@ -175,7 +175,7 @@ impl Lock for dyn DynLock {
 /// ```
 /// use lockset::{DynLeaseLock, Locks};
 ///
-/// let chosen: Box<dyn DynLeaseLock> = Box::new(Locks::in_memory().lock("report")?);
+/// let chosen: Box<dyn DynLeaseLock> = Box::new(Locks::in_memory().mutex("report")?);
 /// let lease = chosen.lock()?;
 /// assert!(chosen.try_lock()?.is_none());
 /// lease.release()?;
@@ -209,7 +209,7 @@ pub trait DynLeaseLock: Send + Sync {
 /// ```
 /// use lockset::{DynLease, DynLeaseLock, Locks};
 ///
-/// let chosen: Box<dyn DynLeaseLock> = Box::new(Locks::in_memory().lock("report")?);
+/// let chosen: Box<dyn DynLeaseLock> = Box::new(Locks::in_memory().mutex("report")?);
 /// let lease: DynLease<'_> = chosen.lock()?;
 /// println!("fence {}, certain for another {:?}", lease.fence(), lease.remaining());
 /// # Ok::<(), lockset::Error>(())

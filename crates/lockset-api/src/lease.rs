@@ -26,7 +26,7 @@ use crate::{Deadline, Error, ErrorKind, Fence, Lock};
 ///     lease.remaining() > needed
 /// }
 ///
-/// let lock = Locks::in_memory().lock("report")?.with_ttl(Duration::from_secs(600))?;
+/// let lock = Locks::in_memory().mutex("report")?.with_ttl(Duration::from_secs(600))?;
 /// let lease = lock.lock()?;
 /// assert!(has_time(&lease, Duration::from_secs(1)));
 /// assert!(!has_time(&lease, Duration::from_secs(600)));
@@ -78,7 +78,7 @@ pub trait Lease {
 /// ```
 /// use lockset::{Locks, Released};
 ///
-/// let lease = Locks::in_memory().lock("report")?.lock()?;
+/// let lease = Locks::in_memory().mutex("report")?.lock()?;
 /// if let Released::AlreadyLost(why) = lease.release()? {
 ///     eprintln!("another holder may have written the report, too: {why}");
 /// }
@@ -110,7 +110,7 @@ pub enum Released {
 /// }
 ///
 /// let account = Fenced::new(0);
-/// pay(&Locks::in_memory().lock("account")?, &account)?;
+/// pay(&Locks::in_memory().mutex("account")?, &account)?;
 /// assert_eq!(account.read(|cents| *cents), 100);
 /// # Ok::<(), lockset::Error>(())
 /// ```
@@ -211,7 +211,7 @@ impl From<Loss> for Error {
 /// ```
 /// use lockset::{Deadline, End, Locks};
 ///
-/// let lease = Locks::in_memory().lock("report")?.lock()?;
+/// let lease = Locks::in_memory().mutex("report")?.lock()?;
 /// let notice = lease.lost();
 /// lease.release()?;
 /// assert_eq!(notice.wait(Deadline::NEVER), Some(End::Released));
@@ -369,7 +369,7 @@ impl Term {
 /// use lockset::{Deadline, End, Locks, Loss, block_on};
 ///
 /// let locks = Locks::in_memory();
-/// let lease = locks.lock("report")?.lock()?;
+/// let lease = locks.mutex("report")?.lock()?;
 /// let notice = lease.lost();
 /// assert!(!notice.is_lost());
 ///

@@ -55,7 +55,7 @@ fn server(url: &str) -> Result<Server> {
     let url = &server.url;
     let whole = if server.is_quorum() { format!("redlock:{url}") } else { url.to_owned() };
     let locks = lockset::open_server(&whole)?;
-    drop(lockset::Lock::try_lock(&locks.lock("lockset-compare")?)?);
+    drop(lockset::Lock::try_lock(&locks.mutex("lockset-compare")?)?);
     let label = locks.label();
     server.name = if server.is_quorum() {
         let last = label.rsplit("://").next().unwrap_or(label);

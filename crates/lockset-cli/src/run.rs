@@ -253,10 +253,10 @@ impl<'j> Wrapper<'j> {
             }};
         }
         let request = match share {
-            Share::Whole => with_settings!(locks.lock_all(&names)).acquire(deadline),
-            Share::Shared => with_settings!(locks.rw_lock(names[0])).acquire_shared(deadline),
+            Share::Whole => with_settings!(locks.mutex_of_all(&names)).request(deadline),
+            Share::Shared => with_settings!(locks.rw_lock(names[0])).request_shared(deadline),
             Share::OnePermitOf(all) => {
-                with_settings!(locks.semaphore(names[0], all)).acquire_by(1, deadline)?
+                with_settings!(locks.semaphore(names[0], all)).request(1, deadline)?
             }
         };
         request.await

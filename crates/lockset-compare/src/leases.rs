@@ -81,7 +81,7 @@ impl Ours {
 }
 
 fn lock(locks: &Locks, name: &str) -> RemoteLock {
-    locks.lock(name).unwrap_or_else(|error| panic!("{error}"))
+    locks.mutex(name).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Returns the URL that Lockset opens. Without a server, the URL names a SQLite database in the

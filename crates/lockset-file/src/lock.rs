@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lockset_api::{AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock};
+use lockset_api::{
+    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock,
+};
 
 use crate::guard::FileGuard;
 use crate::handle::Handle;
@@ -71,6 +73,7 @@ use crate::waiter::Patience;
 /// - A thread that holds the lock and waits for it again may block forever, as with all of
 ///   Lockset's locks.
 #[derive(Clone)]
+#[must_use = "this only names the lock; call `lock` on it"]
 pub struct FileLock {
     handle: Arc<Handle>,
 }
@@ -361,6 +364,72 @@ impl FileLock {
     }
 }
 
+/// The exclusive methods, under the names that other reader-writer locks have for them.
+impl FileLock {
+    /// The same as [`lock`](Self::lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write(&self) -> Result<FileGuard, Error> {
+        self.lock()
+    }
+
+    /// The same as [`lock_async`](Self::lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_async(&self) -> Result<FileGuard, Error> {
+        self.lock_async().await
+    }
+
+    /// The same as [`try_lock`](Self::try_lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn try_write(&self) -> Result<Option<FileGuard>, Error> {
+        self.try_lock()
+    }
+
+    /// The same as [`try_lock_async`](Self::try_lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn try_write_async(&self) -> Result<Option<FileGuard>, Error> {
+        self.try_lock_async().await
+    }
+
+    /// The same as [`lock_until`](Self::lock_until).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write_until(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
+        self.lock_until(deadline)
+    }
+
+    /// The same as [`lock_until_async`](Self::lock_until_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_until_async(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
+        self.lock_until_async(deadline).await
+    }
+
+    /// The same as [`lock_within`](Self::lock_within).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_within`](Self::lock_within).
+    pub fn write_within(&self, timeout: Duration) -> Result<FileGuard, WaitError> {
+        self.lock_within(timeout)
+    }
+}
+
 impl Lock for FileLock {
     type Guard<'a> = FileGuard;
     type Error = Error;
@@ -378,6 +447,10 @@ impl Lock for FileLock {
     #[inline]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
         Self::lock_until(self, deadline)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
     }
 }
 
@@ -410,6 +483,10 @@ impl AsyncLock for FileLock {
 
     fn try_lock_async(&self) -> impl Future<Output = Result<Option<FileGuard>, Error>> + Send {
         Self::try_lock_async(self)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
     }
 }
 

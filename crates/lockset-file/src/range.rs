@@ -5,7 +5,9 @@ use std::ops::RangeBounds;
 use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 
-use lockset_api::{AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock};
+use lockset_api::{
+    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock,
+};
 
 use crate::guard::FileGuard;
 use crate::handle::Handle;
@@ -64,6 +66,7 @@ use crate::waiter::Patience;
 /// when the range is free. But abandoned waits for ten thousand different ranges leave ten thousand
 /// threads, because a wait in the kernel cannot be interrupted.
 #[derive(Clone, Debug)]
+#[must_use = "this only names the lock; call `lock` on it"]
 pub struct RangeLock {
     path: PathBuf,
 }
@@ -205,6 +208,7 @@ impl RangeLock {
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
+#[must_use = "this only names the lock; call `lock` on it"]
 pub struct Region {
     handle: Arc<Handle>,
     bytes: Bytes,
@@ -358,6 +362,63 @@ impl Region {
     }
 }
 
+/// The exclusive methods, under the names that other reader-writer locks have for them.
+impl Region {
+    /// The same as [`lock`](Self::lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write(&self) -> Result<RangeGuard, Error> {
+        self.lock()
+    }
+
+    /// The same as [`lock_async`](Self::lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_async(&self) -> Result<RangeGuard, Error> {
+        self.lock_async().await
+    }
+
+    /// The same as [`try_lock`](Self::try_lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn try_write(&self) -> Result<Option<RangeGuard>, Error> {
+        self.try_lock()
+    }
+
+    /// The same as [`try_lock_async`](Self::try_lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn try_write_async(&self) -> Result<Option<RangeGuard>, Error> {
+        self.try_lock_async().await
+    }
+
+    /// The same as [`lock_until`](Self::lock_until).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write_until(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+        self.lock_until(deadline)
+    }
+
+    /// The same as [`lock_until_async`](Self::lock_until_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_until_async(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+        self.lock_until_async(deadline).await
+    }
+}
+
 impl Lock for Region {
     type Guard<'a> = RangeGuard;
     type Error = Error;
@@ -372,6 +433,10 @@ impl Lock for Region {
 
     fn lock_until(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
         Self::lock_until(self, deadline)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
     }
 }
 
@@ -401,6 +466,10 @@ impl AsyncLock for Region {
 
     fn try_lock_async(&self) -> impl Future<Output = Result<Option<RangeGuard>, Error>> + Send {
         Self::try_lock_async(self)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
     }
 }
 

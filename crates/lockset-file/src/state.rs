@@ -8,7 +8,7 @@
 //! [`Deferred`] collects the waiters to wake and the orders for the helper. Both are handled after
 //! the mutex is unlocked. The reason is that wakers run the user's code, which may use the lock.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ pub(crate) struct State {
     /// Whether the first waiter sleeps in the kernel, in a call that locks the main descriptor.
     pub(crate) is_asking: bool,
     pub(crate) helper: Helper,
-    pub(crate) queue: VecDeque<Arc<Waiter>>,
+    pub(crate) queue: Queue,
     next_ticket: u64,
     turn: Turn,
     /// How often the first waiter has been overtaken.
@@ -179,13 +179,10 @@ impl State {
 
     /// Removes a waiter that gives up. The caller has to call [`serve`](Self::serve).
     pub(crate) fn leave(&mut self, waiter: &Waiter) {
-        let place = self.queue.binary_search_by_key(&waiter.ticket, |other| other.ticket);
-        if let Ok(place) = place {
-            self.queue.remove(place);
-            if place == 0 {
-                self.passes = 0;
-            }
+        if self.queue.front().is_some_and(|first| first.ticket == waiter.ticket) {
+            self.passes = 0;
         }
+        self.queue.0.remove(&waiter.ticket);
     }
 
     /// Grants the lock to a waiter that was called. If another thread was faster, the waiter
@@ -399,6 +396,37 @@ impl State {
     fn fail_first(&mut self, error: io::Error, deferred: &mut Deferred) -> Step {
         self.refuse_first(error, deferred);
         Step::Again
+    }
+}
+
+/// The waiters, by their tickets. A waiter can leave from any place without moving the others.
+#[derive(Debug, Default)]
+pub(crate) struct Queue(BTreeMap<u64, Arc<Waiter>>);
+
+impl Queue {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn front(&self) -> Option<&Arc<Waiter>> {
+        self.0.first_key_value().map(|(_, first)| first)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Waiter>> {
+        self.0.values()
+    }
+
+    fn push_back(&mut self, waiter: Arc<Waiter>) {
+        self.0.insert(waiter.ticket, waiter);
+    }
+
+    fn pop_front(&mut self) -> Option<Arc<Waiter>> {
+        self.0.pop_first().map(|(_, first)| first)
     }
 }
 

@@ -35,7 +35,7 @@ use crate::{Mode, Request, RequestId};
 /// use lockset::{Fenced, Locks};
 ///
 /// let account = Fenced::new(100);
-/// let lease = Locks::in_memory().lock("account")?.lock()?;
+/// let lease = Locks::in_memory().mutex("account")?.lock()?;
 /// // The account refuses this write if the lease has expired and a later holder has written.
 /// account.write(lease.fence(), |cents| *cents += 5)?;
 /// lease.release()?;
@@ -126,7 +126,7 @@ impl RemoteLease {
     ///
     /// ```
     /// async fn report(locks: &lockset::Locks) -> Result<u32, lockset::Error> {
-    ///     let lease = locks.lock("report")?.lock_async().await?;
+    ///     let lease = locks.mutex("report")?.lock_async().await?;
     ///     let rows = lease.run(async { 42 }).await?;
     ///     lease.release_async().await?;
     ///     Ok(rows)
@@ -299,7 +299,7 @@ impl fmt::Debug for RemoteLease {
 /// # use lockset::Locks;
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
-/// let lease = locks.lock("billing")?.lock()?;
+/// let lease = locks.mutex("billing")?.lock()?;
 /// let fence = lease.fence();
 /// let text = lease.into_ticket().to_string();
 ///

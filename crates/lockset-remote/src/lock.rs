@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{
-    AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, Name, Permits,
-    Released, SharedLock,
+    Admission, AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, Name,
+    Permits, Released, SharedLock,
 };
 
 use crate::engine::acquire::{Acquire, Patience};
@@ -27,7 +27,7 @@ use crate::{Mode, Request};
 ///
 /// ```
 /// # #![deny(unused_must_use)]
-/// let lock = lockset::Locks::in_memory().lock("report")?;
+/// let lock = lockset::Locks::in_memory().mutex("report")?;
 /// let lease = lock.lock()?;
 /// assert!(lock.try_lock()?.is_none());
 /// println!("working with fence {}", lease.fence());
@@ -35,6 +35,7 @@ use crate::{Mode, Request};
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
+#[must_use = "this only names the lock; call `lock` on it"]
 pub struct RemoteLock {
     pub(crate) claim: Claim,
 }
@@ -63,13 +64,11 @@ impl RemoteLock {
     }
 
     /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
-    #[must_use]
     pub fn with_renewal(self, renewal: Renewal) -> Self {
         Self { claim: self.claim.with_renewal(renewal) }
     }
 
     /// Adds a note about the lock's purpose, which [`inspect`](crate::Locks::inspect) shows.
-    #[must_use]
     pub fn with_note(self, note: &str) -> Self {
         Self { claim: self.claim.with_note(note) }
     }
@@ -104,7 +103,7 @@ impl RemoteLock {
     ///
     /// # Errors
     ///
-    /// If the server fails or refuses: see [`acquire`](Self::acquire). It is not an error if the
+    /// If the server fails or refuses: see [`request`](Self::request). It is not an error if the
     /// lock is held.
     pub fn lock(&self) -> Result<RemoteLease, Error> {
         self.claim.block(Mode::Exclusive)
@@ -113,7 +112,7 @@ impl RemoteLock {
     /// Takes the lock if it is free; returns `Ok(None)` otherwise.
     ///
     /// ```
-    /// let nightly = lockset::Locks::in_memory().lock("report")?;
+    /// let nightly = lockset::Locks::in_memory().mutex("report")?;
     /// match nightly.try_lock()? {
     ///     Some(lease) => println!("reporting, with fence {}", lease.fence()),
     ///     None => println!("another machine writes the report"),
@@ -135,7 +134,7 @@ impl RemoteLock {
     /// use lockset::{Deadline, Locks};
     /// use std::time::Duration;
     ///
-    /// let nightly = Locks::in_memory().lock("report")?;
+    /// let nightly = Locks::in_memory().mutex("report")?;
     /// let _held = nightly.lock()?;
     /// assert!(nightly.lock_until(Deadline::after(Duration::from_millis(10)))?.is_none());
     /// # Ok::<(), lockset::Error>(())
@@ -154,7 +153,7 @@ impl RemoteLock {
     /// use lockset::{Deadline, Locks, block_on};
     /// use std::time::Duration;
     ///
-    /// let nightly = Locks::in_memory().lock("report")?;
+    /// let nightly = Locks::in_memory().mutex("report")?;
     /// block_on(async {
     ///     let lease = nightly.lock_async().await?;
     ///     assert!(nightly.try_lock_async().await?.is_none());
@@ -201,13 +200,19 @@ impl RemoteLock {
     /// use lockset::{Deadline, Locks, block_on};
     /// use std::time::Duration;
     ///
-    /// let nightly = Locks::in_memory().lock("report")?;
-    /// let request = nightly.acquire(Deadline::after(Duration::from_secs(60)));
+    /// let nightly = Locks::in_memory().mutex("report")?;
+    /// let request = nightly.request(Deadline::after(Duration::from_secs(60)));
     /// assert!(block_on(request)?.is_some());
     /// # Ok::<(), lockset::Error>(())
     /// ```
-    pub fn acquire(&self, deadline: Deadline) -> Acquire {
+    pub fn request(&self, deadline: Deadline) -> Acquire {
         self.claim.start(Mode::Exclusive, deadline)
+    }
+
+    /// The former name of [`request`](Self::request).
+    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
+    pub fn acquire(&self, deadline: Deadline) -> Acquire {
+        self.request(deadline)
     }
 }
 
@@ -275,6 +280,7 @@ impl fmt::Debug for RemoteLock {
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
+#[must_use = "this only names the lock; call `read` or `write` on it"]
 pub struct RemoteRwLock {
     pub(crate) claim: Claim,
 }
@@ -299,13 +305,11 @@ impl RemoteRwLock {
     }
 
     /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
-    #[must_use]
     pub fn with_renewal(self, renewal: Renewal) -> Self {
         Self { claim: self.claim.with_renewal(renewal) }
     }
 
     /// Adds a note about the lock's purpose, which [`inspect`](crate::Locks::inspect) shows.
-    #[must_use]
     pub fn with_note(self, note: &str) -> Self {
         Self { claim: self.claim.with_note(note) }
     }
@@ -427,13 +431,85 @@ impl RemoteRwLock {
     }
 
     /// Starts to wait as a writer until `deadline`. If the deadline has passed, makes one attempt.
-    pub fn acquire(&self, deadline: Deadline) -> Acquire {
+    pub fn request(&self, deadline: Deadline) -> Acquire {
         self.claim.start(Mode::Exclusive, deadline)
     }
 
-    /// Like [`acquire`](Self::acquire), as a reader.
-    pub fn acquire_shared(&self, deadline: Deadline) -> Acquire {
+    /// The former name of [`request`](Self::request).
+    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
+    pub fn acquire(&self, deadline: Deadline) -> Acquire {
+        self.request(deadline)
+    }
+
+    /// Like [`request`](Self::request), as a reader.
+    pub fn request_shared(&self, deadline: Deadline) -> Acquire {
         self.claim.start(Mode::Shared, deadline)
+    }
+
+    /// The former name of [`request_shared`](Self::request_shared).
+    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request_shared`")]
+    pub fn acquire_shared(&self, deadline: Deadline) -> Acquire {
+        self.request_shared(deadline)
+    }
+}
+
+/// The exclusive methods, under the names that other reader-writer locks have for them.
+impl RemoteRwLock {
+    /// The same as [`lock`](Self::lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write(&self) -> Result<RemoteLease, Error> {
+        self.lock()
+    }
+
+    /// The same as [`lock_async`](Self::lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_async(&self) -> Result<RemoteLease, Error> {
+        self.lock_async().await
+    }
+
+    /// The same as [`try_lock`](Self::try_lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn try_write(&self) -> Result<Option<RemoteLease>, Error> {
+        self.try_lock()
+    }
+
+    /// The same as [`try_lock_async`](Self::try_lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn try_write_async(&self) -> Result<Option<RemoteLease>, Error> {
+        self.try_lock_async().await
+    }
+
+    /// The same as [`lock_until`](Self::lock_until).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.lock_until(deadline)
+    }
+
+    /// The same as [`lock_until_async`](Self::lock_until_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> Result<Option<RemoteLease>, Error> {
+        self.lock_until_async(deadline).await
     }
 }
 
@@ -459,6 +535,10 @@ impl Lock for RemoteRwLock {
     {
         lease.release()
     }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
+    }
 }
 
 impl AsyncLock for RemoteRwLock {
@@ -478,6 +558,10 @@ impl AsyncLock for RemoteRwLock {
         deadline: Deadline,
     ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
         Self::lock_until_async(self, deadline)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
     }
 }
 
@@ -537,10 +621,11 @@ impl fmt::Debug for RemoteRwLock {
 /// let _third = exports.try_acquire(1)?.expect("one permit is left");
 /// let soon = Deadline::after(Duration::from_millis(10));
 /// assert!(exports.acquire_until(1, soon)?.is_none());
-/// assert!(block_on(exports.acquire_by(1, soon)?)?.is_none());
+/// assert!(block_on(exports.request(1, soon)?)?.is_none());
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
+#[must_use = "this only names the lock; call `acquire` on it"]
 pub struct RemoteSemaphore {
     pub(crate) claim: Claim,
     pub(crate) permits: u32,
@@ -566,13 +651,11 @@ impl RemoteSemaphore {
     }
 
     /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
-    #[must_use]
     pub fn with_renewal(self, renewal: Renewal) -> Self {
         Self { claim: self.claim.with_renewal(renewal), ..self }
     }
 
     /// Adds a note about the semaphore's purpose, which [`inspect`](crate::Locks::inspect) shows.
-    #[must_use]
     pub fn with_note(self, note: &str) -> Self {
         Self { claim: self.claim.with_note(note), ..self }
     }
@@ -593,7 +676,7 @@ impl RemoteSemaphore {
     ///
     /// # Errors
     ///
-    /// As [`acquire_by`](Self::acquire_by) and [`RemoteLock::lock`].
+    /// As [`request`](Self::request) and [`RemoteLock::lock`].
     pub fn acquire(&self, n: usize) -> Result<RemoteLease, Error> {
         self.claim.block(self.mode(n)?)
     }
@@ -660,8 +743,18 @@ impl RemoteSemaphore {
     ///
     /// [`Config`](ErrorKind::Config) if `n` is zero, or more than the semaphore's number of
     /// permits.
-    pub fn acquire_by(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
+    pub fn request(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
         Ok(self.claim.start(self.mode(n)?, deadline))
+    }
+
+    /// The former name of [`request`](Self::request).
+    ///
+    /// # Errors
+    ///
+    /// As [`request`](Self::request).
+    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
+    pub fn acquire_by(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
+        self.request(n, deadline)
     }
 
     fn mode(&self, n: usize) -> Result<Mode, Error> {
@@ -690,6 +783,10 @@ impl Permits for RemoteSemaphore {
     fn acquire_until(&self, n: usize, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
         Self::acquire_until(self, n, deadline)
     }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.permits as usize)
+    }
 }
 
 impl AsyncPermits for RemoteSemaphore {
@@ -706,6 +803,10 @@ impl AsyncPermits for RemoteSemaphore {
         deadline: Deadline,
     ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
         Self::acquire_until_async(self, n, deadline)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.permits as usize)
     }
 }
 

@@ -25,7 +25,7 @@ use crate::{Mode, Request, RequestId};
 /// ```
 /// let locks = lockset::Locks::in_memory();
 /// // This only names the lock. The next line takes it.
-/// let nightly = locks.lock("billing/nightly")?;
+/// let nightly = locks.mutex("billing/nightly")?;
 /// let lease = nightly.lock()?;
 /// println!("send fence {} along with every write", lease.fence());
 /// lease.release()?;
@@ -70,7 +70,7 @@ impl Locks {
     /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
     /// # async fn main() -> Result<(), lockset::Error> {
     /// // In a `#[tokio::test(start_paused = true)]`:
-    /// let lock = Locks::in_memory().lock("report")?;
+    /// let lock = Locks::in_memory().mutex("report")?;
     /// let lease = lock.lock_async().await?;
     /// // The lease is renewed for an hour, which takes no real time.
     /// lease.run(tokio::time::sleep(Duration::from_secs(3600))).await?;
@@ -116,14 +116,14 @@ impl Locks {
         self.engine.store.label()
     }
 
-    /// Returns the lock of this name. Nothing is sent yet.
+    /// Returns the exclusive lock of this name, without taking it. Nothing is sent yet.
     ///
     /// # Errors
     ///
     /// [`InvalidName`](ErrorKind::InvalidName) if the name breaks the rules of [`Name`], or the
     /// server's own rules for names.
-    pub fn lock(&self, name: &str) -> Result<RemoteLock, Error> {
-        self.lock_all(&[name])
+    pub fn mutex(&self, name: &str) -> Result<RemoteLock, Error> {
+        self.mutex_of_all(&[name])
     }
 
     /// Returns a lock on several names, which are granted together or not at all. A request never
@@ -134,19 +134,19 @@ impl Locks {
     ///
     /// [`Unsupported`](ErrorKind::Unsupported) if the server cannot lock several names at once,
     /// [`Config`](ErrorKind::Config) for an empty list or a duplicate name, and otherwise as
-    /// [`lock`](Self::lock).
-    pub fn lock_all(&self, names: &[&str]) -> Result<RemoteLock, Error> {
+    /// [`mutex`](Self::mutex).
+    pub fn mutex_of_all(&self, names: &[&str]) -> Result<RemoteLock, Error> {
         let names = names.iter().map(|&name| Name::new(name)).collect::<Result<_, _>>()?;
         Ok(RemoteLock { claim: Claim::new(self, names, &[Mode::Exclusive])? })
     }
 
     /// Returns the lock of this name as a readers-writer lock: readers share it, and a writer has
-    /// it alone. A [`lock`](Self::lock) of the same name is the same lock, and acts as a writer.
+    /// it alone. A [`mutex`](Self::mutex) of the same name is the same lock, and acts as a writer.
     ///
     /// # Errors
     ///
     /// [`Unsupported`](ErrorKind::Unsupported) if the server has no shared locks, and otherwise as
-    /// [`lock`](Self::lock).
+    /// [`mutex`](Self::mutex).
     pub fn rw_lock(&self, name: &str) -> Result<RemoteRwLock, Error> {
         let names = Arc::new([Name::new(name)?]);
         Ok(RemoteRwLock { claim: Claim::new(self, names, &[Mode::Exclusive, Mode::Shared])? })
@@ -162,7 +162,7 @@ impl Locks {
     ///
     /// [`Unsupported`](ErrorKind::Unsupported) if the server has no semaphores,
     /// [`Config`](ErrorKind::Config) if `permits` is zero or more than [`Mode::MOST`], and
-    /// otherwise as [`lock`](Self::lock).
+    /// otherwise as [`mutex`](Self::mutex).
     pub fn semaphore(&self, name: &str, permits: u32) -> Result<RemoteSemaphore, Error> {
         let names = Arc::new([Name::new(name)?]);
         if !(1..=Mode::MOST).contains(&permits) {
@@ -171,6 +171,32 @@ impl Locks {
         }
         let mode = Mode::Permits { n: 1, of: permits };
         Ok(RemoteSemaphore { claim: Claim::new(self, names, &[mode])?, permits })
+    }
+
+    /// The former name of [`mutex`](Self::mutex). It does not take the lock.
+    ///
+    /// # Errors
+    ///
+    /// As [`mutex`](Self::mutex).
+    #[deprecated(
+        since = "0.1.2",
+        note = "it only names the lock, and does not take it; use `mutex(name)?.lock()?`"
+    )]
+    pub fn lock(&self, name: &str) -> Result<RemoteLock, Error> {
+        self.mutex(name)
+    }
+
+    /// The former name of [`mutex_of_all`](Self::mutex_of_all). It does not take the locks.
+    ///
+    /// # Errors
+    ///
+    /// As [`mutex_of_all`](Self::mutex_of_all).
+    #[deprecated(
+        since = "0.1.2",
+        note = "it only names the locks, and does not take them; use `mutex_of_all(names)?.lock()?`"
+    )]
+    pub fn lock_all(&self, names: &[&str]) -> Result<RemoteLock, Error> {
+        self.mutex_of_all(names)
     }
 
     /// Resumes and renews a lease that another thread or process has [put into a
@@ -225,7 +251,7 @@ impl Locks {
     /// # Errors
     ///
     /// [`Denied`](ErrorKind::Denied) if the server keeps no record of holders and waiters,
-    /// [`InvalidName`](ErrorKind::InvalidName) as for [`lock`](Self::lock), or an error from the
+    /// [`InvalidName`](ErrorKind::InvalidName) as for [`mutex`](Self::mutex), or an error from the
     /// server.
     pub fn inspect(&self, name: &str) -> Result<Status, Error> {
         self.engine.driver.block_on(self.inspect_async(name))
@@ -255,7 +281,7 @@ impl Locks {
     /// use lockset::remote::Withdrawn;
     ///
     /// let locks = lockset::Locks::in_memory();
-    /// let stuck = locks.lock("nightly")?.lock()?;
+    /// let stuck = locks.mutex("nightly")?.lock()?;
     /// let holder = locks.inspect("nightly")?.holders[0].id;
     /// assert_eq!(locks.revoke("nightly", holder)?, Withdrawn::Freed);
     /// assert!(stuck.renew().is_err());
@@ -264,7 +290,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`InvalidName`](ErrorKind::InvalidName) as for [`lock`](Self::lock), or an error from the
+    /// [`InvalidName`](ErrorKind::InvalidName) as for [`mutex`](Self::mutex), or an error from the
     /// server.
     pub fn revoke(&self, name: &str, holder: RequestId) -> Result<Withdrawn, Error> {
         self.engine.driver.block_on(self.revoke_async(name, holder))
@@ -363,7 +389,7 @@ impl fmt::Debug for Locks {
 /// use std::time::Duration;
 ///
 /// let locks = lockset::Locks::in_memory();
-/// let lock = locks.lock("billing/nightly")?;
+/// let lock = locks.mutex("billing/nightly")?;
 /// let mut observer = lock.observe(Duration::from_millis(10));
 /// assert!(observer.changed()?.holders.is_empty(), "the first call returns at once");
 ///

@@ -14,7 +14,7 @@ use lockset::{Locks, Released, RemoteLock};
 const TTL: Duration = Duration::from_secs(1);
 
 fn lock(dir: &Path) -> Result<RemoteLock, lockset::Error> {
-    Locks::new(Sqlite::open(dir.join("locks.db"))?).lock("report")?.with_ttl(TTL)
+    Locks::new(Sqlite::open(dir.join("locks.db"))?).mutex("report")?.with_ttl(TTL)
 }
 
 /// Ada's process, which is stopped right before its write.

@@ -13,7 +13,7 @@ use lockset::{Locks, Released, RemoteLock};
 const TTL: Duration = Duration::from_secs(1);
 
 fn lock(url: &str) -> Result<RemoteLock, lockset::Error> {
-    Locks::new(Redis::new(url)?).lock("report")?.with_ttl(TTL)
+    Locks::new(Redis::new(url)?).mutex("report")?.with_ttl(TTL)
 }
 
 fn connect(url: &str) -> redis::RedisResult<redis::Connection> {

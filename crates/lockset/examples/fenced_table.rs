@@ -15,7 +15,7 @@ use rusqlite::{Connection, OptionalExtension};
 const TTL: Duration = Duration::from_secs(1);
 
 fn lock(dir: &Path) -> Result<RemoteLock, lockset::Error> {
-    Locks::new(Sqlite::open(dir.join("locks.db"))?).lock("account/7")?.with_ttl(TTL)
+    Locks::new(Sqlite::open(dir.join("locks.db"))?).mutex("account/7")?.with_ttl(TTL)
 }
 
 /// A bank account. It is not in the database that holds the lock. The account's table also stores

@@ -21,7 +21,7 @@ const TTL: Duration = Duration::from_secs(1);
 const MARGIN: Duration = Duration::from_millis(200);
 
 fn election(dir: &Path, note: &str) -> Result<Election, lockset::Error> {
-    let lock = Locks::new(Sqlite::open(dir.join("locks.db"))?).lock("scheduler")?;
+    let lock = Locks::new(Sqlite::open(dir.join("locks.db"))?).mutex("scheduler")?;
     Ok(Election::new(lock.with_ttl(TTL)?.with_margin(MARGIN)?.with_note(note)))
 }
 

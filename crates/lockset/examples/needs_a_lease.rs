@@ -19,7 +19,7 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
     let account = Fenced::new(0);
 
-    let lock = locks.lock("account-7")?;
+    let lock = locks.mutex("account-7")?;
     assert_eq!(deposit(&lock, &account, 250)?, Released::InTime);
 
     // This lease expires, but its holder does not notice and still writes, as a process can after a

@@ -149,7 +149,7 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     broken.extend(failures(shared::checks::<Memory>(), Memory::default, PATIENCE));
     broken.extend(failures(lease::checks::<Memory>(), Memory::default, PATIENCE));
     broken.extend(failures(permits::checks::<Memory>(), Memory::default, PATIENCE));
-    drop(lockset::Lock::lock(&Locks::new(Memory::default()).lock_all(&["one", "other"])?)?);
+    drop(lockset::Lock::lock(&Locks::new(Memory::default()).mutex_of_all(&["one", "other"])?)?);
     assert!(broken.is_empty(), "{broken:?}");
     let lines = include_str!("new_backend.rs").lines().count();
     println!("a backend of {lines} lines passes the suite");

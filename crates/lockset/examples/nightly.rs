@@ -51,7 +51,7 @@ impl SlotRecord for Table {
 /// One machine, which asks to run the nightly job on three days.
 fn machine(dir: &Path, number: u32) -> Result<(), Box<dyn Error>> {
     let locks = Locks::new(Sqlite::open(dir.join("locks.db"))?);
-    let nightly = OncePerSlot::new(locks.lock("nightly")?, Table::open(dir)?);
+    let nightly = OncePerSlot::new(locks.mutex("nightly")?, Table::open(dir)?);
     for day in 0..3 {
         let clock = UNIX_EPOCH + DAY * (20_000 + day) + 3 * HOUR + AHEAD[number as usize];
         if let Turn::Ours(lease) = nightly.begin(Slot::at(clock, DAY)?, Deadline::NEVER)? {

@@ -45,7 +45,7 @@ enum Written {
 }
 
 fn lock(url: &str) -> Result<RemoteLease, lockset::Error> {
-    Locks::new(Etcd::new(url)?).lock("report")?.with_ttl(TTL)?.lock()
+    Locks::new(Etcd::new(url)?).mutex("report")?.with_ttl(TTL)?.lock()
 }
 
 /// Ada's process, which is stopped right before its write.

@@ -73,15 +73,15 @@ pub fn open(url: &str) -> Result<Opened, Error> {
 /// Returns the lock with the name `encoded`. The name may be percent-encoded.
 fn lock(locks: &Locks, encoded: &str) -> Result<RemoteLock, Error> {
     let name = url::decode(encoded).map_err(refuse)?;
-    let lock = locks.lock(&name)?;
+    let lock = locks.mutex(&name)?;
     if name == encoded {
         return Ok(lock);
     }
     // Lockset 0.1.0 does not decode names, so it locks the encoded name. Lock both names together,
     // to exclude programs that use that version.
-    locks.lock_all(&[&name, encoded]).map_err(|error| {
+    locks.mutex_of_all(&[&name, encoded]).map_err(|error| {
         let why = "this server cannot lock a name with percent-encoded characters: write the name \
-                   without them, or give it to `open_server(URL)?.lock(NAME)`";
+                   without them, or give it to `open_server(URL)?.mutex(NAME)`";
         Error::new(error.kind(), why).with_lock(encoded).with_source(error)
     })
 }
@@ -98,8 +98,8 @@ fn lock(locks: &Locks, encoded: &str) -> Result<RemoteLock, Error> {
 /// # let dir = tempfile::tempdir().unwrap();
 /// # std::env::set_current_dir(&dir).unwrap();
 /// let locks = lockset::open_server("sqlite:locks.db")?;
-/// let billing = locks.lock("billing")?.lock()?;
-/// let reports = locks.lock("reports")?.lock()?;
+/// let billing = locks.mutex("billing")?.lock()?;
+/// let reports = locks.mutex("reports")?.lock()?;
 /// # drop((billing, reports));
 /// # Ok::<(), lockset::Error>(())
 /// ```

@@ -20,6 +20,7 @@ use lockset_remote::{RemoteLease, RemoteLock};
 /// ```
 #[derive(Debug)]
 #[non_exhaustive]
+#[must_use = "this only names the lock; call `lock` on it"]
 pub enum Opened {
     /// A lock that cannot be lost.
     File(FileLock),

@@ -38,7 +38,9 @@ pub fn check(input: &[u8]) {
     let (head, names) = written.split_once('\n').unwrap();
     let words: Vec<_> = head.split(' ').collect();
     let [_, id, _, _, mode] = words[..] else { panic!("not five words: {head}") };
-    LOCKS.lock_all(&names.split('\n').collect::<Vec<_>>()).expect("no lock has these names");
+    _ = LOCKS
+        .mutex_of_all(&names.split('\n').collect::<Vec<_>>())
+        .expect("no lock has these names");
     if let Some((n, of)) = mode.split_once('/') {
         let n: u32 = n.parse().unwrap();
         let of: u32 = of.parse().unwrap();

@@ -68,7 +68,7 @@ impl Script {
     fn lock(&mut self, name: &str) -> RemoteLock {
         let ttl = self.shared.ttl;
         let ttl = if self.rng.u8(..6) == 0 { ttl / 2 } else { ttl };
-        let lock = self.locks.lock(name).and_then(|lock| lock.with_ttl(ttl));
+        let lock = self.locks.mutex(name).and_then(|lock| lock.with_ttl(ttl));
         let lock = lock.expect("a good name and a good TTL");
         match self.rng.u8(..6) {
             0..=1 => lock.with_renewal(Renewal::Never),
@@ -91,11 +91,11 @@ impl Script {
             }
             6 => {
                 // The future is dropped if the lock is not granted in time.
-                let answer = timeout(patience, lock.acquire(Deadline::NEVER)).await;
+                let answer = timeout(patience, lock.request(Deadline::NEVER)).await;
                 (patience, answer.unwrap_or(Ok(None)))
             }
             // This wait has no time limit, but it cannot last long once the faults have ended.
-            _ => (Duration::MAX, lock.acquire(Deadline::NEVER).await),
+            _ => (Duration::MAX, lock.request(Deadline::NEVER).await),
         };
         self.check_duration("an acquisition", asked, missed, limit);
         self.note_result(answer).map(|lease| (lease, began))
@@ -208,16 +208,16 @@ impl Script {
 
     /// After the faults have ended, every process must get the lock, and nothing may stay locked.
     async fn last_turns(&mut self) {
-        let lock = self.locks.lock("a").and_then(|lock| lock.with_ttl(LONG));
+        let lock = self.locks.mutex("a").and_then(|lock| lock.with_ttl(LONG));
         let lock = lock.expect("a good name and a good TTL");
         // The first request may time out. In that case it must leave nothing behind.
         let patience = self.within(Duration::from_millis(50));
-        if let Ok(Ok(Some(lease))) = timeout(patience, lock.acquire(Deadline::NEVER)).await {
+        if let Ok(Ok(Some(lease))) = timeout(patience, lock.request(Deadline::NEVER)).await {
             drop(lease);
         }
         loop {
             let began = self.step();
-            let answer = lock.acquire(Deadline::NEVER).await;
+            let answer = lock.request(Deadline::NEVER).await;
             if let Some(lease) = self.note_result(answer) {
                 self.take(lease, began);
                 break;

@@ -192,10 +192,10 @@ fn a_new_file_gets_its_mode_whatever_the_umask() {
     let mode = || fs::metadata(&path).expect("it is there").permissions().mode() & 0o777;
     assert!(in_a_child(|| {
         umask(Umask::from_bits_truncate(0o077));
-        Options::new().mode(0o666).open(&path).expect("creates");
+        _ = Options::new().mode(0o666).open(&path).expect("creates");
         mode() == 0o666
     }));
-    Options::new().mode(0o600).open(&path).expect("opens");
+    _ = Options::new().mode(0o600).open(&path).expect("opens");
     assert_eq!(mode(), 0o666, "the permissions of an existing file have changed");
 }
 

@@ -25,7 +25,7 @@ use crate::store::{Renewed, StoreError, Withdrawn};
 ///
 /// // A job that is stuck keeps the lock for an hour and one TTL at most.
 /// let hour = Renewal::UpTo(Duration::from_secs(60 * 60));
-/// let lease = Locks::in_memory().lock("report")?.with_renewal(hour).lock()?;
+/// let lease = Locks::in_memory().mutex("report")?.with_renewal(hour).lock()?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -168,7 +168,7 @@ mod tests {
     /// Runs a test on this thread. The same thread also does all the work of the lock's driver.
     fn run(runtime: &mut Builder, store: impl LeaseStore, test: impl AsyncFnOnce(RemoteLock)) {
         runtime.enable_all().build().unwrap().block_on(async {
-            let lock = Locks::on(&Handle::current(), store).lock("job").unwrap();
+            let lock = Locks::on(&Handle::current(), store).mutex("job").unwrap();
             test(lock.with_ttl(TTL).unwrap()).await;
         });
     }

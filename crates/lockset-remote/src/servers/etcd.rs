@@ -153,7 +153,7 @@ impl Etcd {
     /// use lockset::{Locks, Released};
     ///
     /// let locks = Locks::new(Etcd::new("etcd://127.0.0.1:2379")?);
-    /// let lease = locks.lock("billing/nightly")?.lock()?;
+    /// let lease = locks.mutex("billing/nightly")?.lock()?;
     /// assert!(lease.fence().value() > 0);
     /// assert_eq!(lease.release()?, Released::InTime);
     /// # Ok::<(), lockset::Error>(())
@@ -225,7 +225,7 @@ impl Etcd {
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let locks = Locks::new(Etcd::new("etcd://127.0.0.1:2379")?);
-/// let lease = locks.lock("billing")?.lock_async().await?;
+/// let lease = locks.mutex("billing")?.lock_async().await?;
 /// let mut data = Client::connect(["127.0.0.1:2379"], None).await?;
 ///
 /// let write = Txn::new().when([while_held(&lease)]).and_then([TxnOp::put("total", "7", None)]);

@@ -31,8 +31,8 @@ use crate::{Mode, Request, RequestId};
 ///
 /// let store = InMemory::new();
 /// let (one, other) = (Locks::new(store.clone()), Locks::new(store));
-/// let lease = one.lock("report")?.lock()?;
-/// assert!(other.lock("report")?.try_lock()?.is_none());
+/// let lease = one.mutex("report")?.lock()?;
+/// assert!(other.mutex("report")?.try_lock()?.is_none());
 /// # drop(lease);
 /// # Ok::<(), lockset::Error>(())
 /// ```

@@ -231,7 +231,7 @@ impl Redis {
     ///
     /// let client = redis::Client::open("redis://app:password@127.0.0.1/3")?;
     /// let locks = Locks::new(Redis::from_client(&client));
-    /// let lease = locks.lock("billing/nightly")?.lock()?;
+    /// let lease = locks.mutex("billing/nightly")?.lock()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
@@ -253,7 +253,7 @@ impl Redis {
     /// # async fn run(client: redis::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let manager = client.get_connection_manager().await?;
     /// let locks = Locks::new(Redis::from_connection_manager(manager.clone()));
-    /// let nightly = locks.lock("billing/nightly")?;
+    /// let nightly = locks.mutex("billing/nightly")?;
     /// let lease = nightly.lock_async().await?;
     /// # Ok(())
     /// # }

@@ -147,7 +147,7 @@ use quorum::{Asked, Node, Quorum, Round, Verdict};
 ///     stores.push(Arc::new(Sqlite::open(path)?));
 /// }
 /// let quorum = Redlock::new(stores)?;
-/// let lease = Locks::new(quorum).lock("billing")?.lock()?;
+/// let lease = Locks::new(quorum).mutex("billing")?.lock()?;
 /// # drop(lease);
 /// # }
 /// # Ok::<(), lockset::Error>(())

@@ -139,7 +139,7 @@ mod wake;
 
 use std::future::ready;
 use std::path::{self, Path, PathBuf};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
@@ -266,16 +266,21 @@ impl LeaseStore for Sqlite {
         // `detach` on one database after another.
         let (claim, patience) = (Claim::from(request), patience_of(request) / 4);
         let until = Instant::now() + patience;
-        let (done, written) = mpsc::channel();
+        // Unlike the `recv` of a channel, a condition variable leaves the token of the caller's
+        // `thread::park` alone.
+        let written = Arc::new((Mutex::new(false), Condvar::new()));
+        let done = Arc::clone(&written);
         let sent = self.worker.send(Box::new(move |State { shared, .. }| {
             let address = &shared.address;
             drop(shared.database().write(until, address, |ledger| ledger.attach(&claim, None)));
-            let _ = done.send(());
+            *done.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+            done.1.notify_one();
         }));
         // If the write fails or is late, the lease stays tied to this process. A later `resume`
         // reports the loss.
         if sent.is_ok() {
-            let _ = written.recv_timeout(patience);
+            let is_written = written.0.lock().unwrap_or_else(PoisonError::into_inner);
+            drop(written.1.wait_timeout_while(is_written, patience, |is_written| !*is_written));
         }
     }
 

@@ -52,7 +52,7 @@ fn dropped_lease_is_released_before_next_try() {
 #[test]
 fn dropped_lease_is_released_before_later_release_of_other_lock() {
     let (outer, file) = lock();
-    let inner = outer.locks().lock("inner").unwrap();
+    let inner = outer.locks().mutex("inner").unwrap();
     let database = crate::sqlite::admin(&file);
     for _ in 0..100 {
         let (outer, inner) = (outer.lock().unwrap(), inner.lock().unwrap());
@@ -191,7 +191,7 @@ fn guard_of_trait_object_reports_loss() {
 fn callers_runtime_can_replace_driver_thread() {
     let (store, _file) = open();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let lock = Locks::on(runtime.handle(), store).lock("job").unwrap();
+    let lock = Locks::on(runtime.handle(), store).mutex("job").unwrap();
     runtime.block_on(async {
         let lease = lock.lock_async().await.unwrap();
         assert!(lock.try_lock_async().await.unwrap().is_none());
@@ -230,11 +230,11 @@ fn callers_runtime_can_replace_driver_thread() {
 fn ticket_moves_lease() {
     let file = File::new();
     let (one, other) = (file.locks(), file.locks());
-    let lease = one.lock("job").unwrap().lock().unwrap();
+    let lease = one.mutex("job").unwrap().lock().unwrap();
     let (fence, watcher) = (lease.fence(), lease.lost());
     let ticket = lease.into_ticket();
     assert_eq!(watcher.wait(Deadline::NEVER), Some(End::Released), "should not count as a loss");
-    let is_taken = one.lock("job").unwrap().try_lock().unwrap().is_none();
+    let is_taken = one.mutex("job").unwrap().try_lock().unwrap().is_none();
     assert!(is_taken, "the ticket should keep the lock taken");
     let text = ticket.to_string();
     let resumed = other.resume(text.parse().unwrap()).unwrap();
@@ -267,9 +267,9 @@ fn new_database_can_be_opened_concurrently() {
 fn invalid_arguments_are_refused() {
     let file = File::new();
     let locks = file.locks();
-    assert_eq!(locks.lock("").unwrap_err().kind(), ErrorKind::InvalidName);
-    assert_eq!(locks.lock("a\0b").unwrap_err().kind(), ErrorKind::InvalidName);
-    let ttl = |millis| locks.lock("job").unwrap().with_ttl(Duration::from_millis(millis));
+    assert_eq!(locks.mutex("").unwrap_err().kind(), ErrorKind::InvalidName);
+    assert_eq!(locks.mutex("a\0b").unwrap_err().kind(), ErrorKind::InvalidName);
+    let ttl = |millis| locks.mutex("job").unwrap().with_ttl(Duration::from_millis(millis));
     assert_eq!(ttl(0).unwrap_err().kind(), ErrorKind::Config);
     assert_eq!(ttl(u64::MAX).unwrap_err().kind(), ErrorKind::Config);
 

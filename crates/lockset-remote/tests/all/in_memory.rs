@@ -29,16 +29,16 @@ fn slots_are_recorded_once() {
 /// Only a paused runtime does the work itself, so only there are the blocking methods refused.
 #[tokio::test]
 async fn running_clock_allows_blocking_calls() {
-    let lease = Locks::in_memory().lock("job").unwrap().lock().unwrap();
+    let lease = Locks::in_memory().mutex("job").unwrap().lock().unwrap();
     assert_eq!(lease.release().unwrap(), Released::InTime);
     tokio::time::pause();
-    let refused = Locks::in_memory().lock("job").unwrap().lock().unwrap_err();
+    let refused = Locks::in_memory().mutex("job").unwrap().lock().unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Config);
 }
 
 #[tokio::test(start_paused = true)]
 async fn lease_is_renewed_for_a_simulated_day() -> Result<(), Error> {
-    let lock = Locks::in_memory().lock("job")?;
+    let lock = Locks::in_memory().mutex("job")?;
     let lease = lock.lock_async().await?;
     lease.run(pass(DAY)).await?;
     assert!(lock.try_lock_async().await?.is_none());
@@ -48,10 +48,10 @@ async fn lease_is_renewed_for_a_simulated_day() -> Result<(), Error> {
 
 #[tokio::test(start_paused = true)]
 async fn lease_without_renewal_expires_in_simulated_time() -> Result<(), Error> {
-    let lock = Locks::in_memory().lock("job")?.with_renewal(Renewal::Never);
+    let lock = Locks::in_memory().mutex("job")?.with_renewal(Renewal::Never);
     pass(DAY).await;
     let (began, lease) = (now(), lock.lock_async().await?);
-    let next = lock.acquire(Deadline::NEVER);
+    let next = lock.request(Deadline::NEVER);
     assert_eq!(lease.run(pass(DAY)).await, Err(Loss::Expired));
     assert_eq!(now() - began, CERTAIN);
     let next = next.await?.unwrap();
@@ -64,7 +64,7 @@ async fn lease_without_renewal_expires_in_simulated_time() -> Result<(), Error> 
 #[tokio::test(start_paused = true)]
 async fn deadlines_pass_in_simulated_time() -> Result<(), Error> {
     for locks in [Locks::in_memory(), Locks::on(&Handle::current(), InMemory::new())] {
-        let lock = locks.lock("job")?;
+        let lock = locks.mutex("job")?;
         // The runtime's clock is far ahead of the system's from here on.
         pass(DAY).await;
         let _held = lock.lock_async().await?;
@@ -80,7 +80,7 @@ async fn deadlines_pass_in_simulated_time() -> Result<(), Error> {
 
 #[tokio::test(start_paused = true)]
 async fn dropped_lease_is_released_before_the_next_attempt() -> Result<(), Error> {
-    let lock = Locks::in_memory().lock("job")?;
+    let lock = Locks::in_memory().mutex("job")?;
     drop(lock.lock_async().await?);
     assert!(lock.try_lock_async().await?.is_some());
     Ok(())
@@ -89,8 +89,8 @@ async fn dropped_lease_is_released_before_the_next_attempt() -> Result<(), Error
 #[tokio::test(start_paused = true)]
 async fn revoked_holder_is_told_at_once() -> Result<(), Error> {
     let locks = Locks::in_memory();
-    let (began, both) = (now(), locks.lock_all(&["a", "b"])?.lock_async().await?);
-    let next = locks.lock("b")?.acquire(Deadline::NEVER);
+    let (began, both) = (now(), locks.mutex_of_all(&["a", "b"])?.lock_async().await?);
+    let next = locks.mutex("b")?.request(Deadline::NEVER);
     let holder = locks.inspect_async("a").await?.holders[0].id;
     assert_eq!(locks.revoke_async("c", holder).await?, Withdrawn::NotHeld);
     assert_eq!(locks.revoke_async("a", holder).await?, Withdrawn::Freed);
@@ -103,9 +103,9 @@ async fn revoked_holder_is_told_at_once() -> Result<(), Error> {
 /// The second waiter first waits for a long lease, and then for a short one.
 #[tokio::test(start_paused = true)]
 async fn waiter_follows_the_expiry_of_a_new_holder() -> Result<(), Error> {
-    let lock = Locks::in_memory().lock("job")?.with_renewal(Renewal::Never);
+    let lock = Locks::in_memory().mutex("job")?.with_renewal(Renewal::Never);
     let long = lock.clone().with_ttl(DAY)?.lock_async().await?;
-    let (_short, last) = (lock.acquire(Deadline::NEVER), lock.acquire(Deadline::NEVER));
+    let (_short, last) = (lock.request(Deadline::NEVER), lock.request(Deadline::NEVER));
     let began = now();
     long.release_async().await?;
     assert!(last.await?.is_some());
@@ -116,7 +116,7 @@ async fn waiter_follows_the_expiry_of_a_new_holder() -> Result<(), Error> {
 #[tokio::test(start_paused = true)]
 async fn ticket_is_resumed_until_it_expires() -> Result<(), Error> {
     let locks = Locks::in_memory();
-    let ticket = locks.lock("job")?.lock_async().await?.into_ticket();
+    let ticket = locks.mutex("job")?.lock_async().await?.into_ticket();
     let ticket = locks.resume_async(ticket).await?.into_ticket();
     pass(TTL).await;
     assert_eq!(locks.resume_async(ticket).await.unwrap_err().kind(), ErrorKind::Lost);

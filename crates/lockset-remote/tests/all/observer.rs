@@ -94,7 +94,7 @@ fn observe<F: Future<Output = ()>>(delay: Duration, test: impl FnOnce(Observer, 
     runtime.block_on(async {
         let shown = Arc::new(Shown { delay, ..Shown::default() });
         let locks = Locks::on(&Handle::current(), Server(Arc::clone(&shown)));
-        let mut observer = locks.lock("job").unwrap().observe(PERIOD);
+        let mut observer = locks.mutex("job").unwrap().observe(PERIOD);
         assert_eq!(observer.changed_async().await.unwrap().holders.len(), 1);
         assert_eq!(shown.polls(), 1);
         test(observer, shown).await;

@@ -147,7 +147,7 @@ fn minority_votes_are_released() {
         assert!(lock.try_lock_async().await.unwrap().is_none());
         pass(Duration::from_millis(1)).await;
         assert!([0, 1].iter().all(|&node| nodes[node].holder().is_none()), "a vote was kept");
-        let patient = lock.acquire(Deadline::at(now() + TTL));
+        let patient = lock.request(Deadline::at(now() + TTL));
         assert!(patient.await.unwrap().is_none());
         pass(Duration::from_millis(1)).await;
         assert!([0, 1].iter().all(|&node| nodes[node].holder().is_none()), "a vote was kept");
@@ -258,7 +258,7 @@ fn simulate<F: Future<Output = ()>>(test: impl FnOnce([Node; 5]) -> F) {
 fn lock(nodes: &[Node]) -> RemoteLock {
     let store = |node: &Node| Arc::new(node.clone()) as Arc<dyn LeaseStore>;
     let quorum = Redlock::new(nodes.iter().map(store).collect()).unwrap();
-    Locks::on(&Handle::current(), quorum).lock("job").and_then(|lock| lock.with_ttl(TTL)).unwrap()
+    Locks::on(&Handle::current(), quorum).mutex("job").and_then(|lock| lock.with_ttl(TTL)).unwrap()
 }
 
 async fn release(lease: RemoteLease) {

@@ -42,7 +42,7 @@ fn lease_counts_from_request() {
 #[test]
 fn lease_counts_from_request_on_own_thread() {
     let delay = Duration::from_millis(300);
-    let lock = Locks::new(Scripted { delay, ..Scripted::default() }).lock("job").unwrap();
+    let lock = Locks::new(Scripted { delay, ..Scripted::default() }).mutex("job").unwrap();
     let lease = lock.with_ttl(TTL).unwrap().with_renewal(Renewal::Never).lock().unwrap();
     assert!(lease.remaining() <= CERTAIN - delay, "{:?} left", lease.remaining());
 }
@@ -92,7 +92,7 @@ fn failed_release_is_repeated() {
 #[test]
 fn order_of_settings_does_not_matter() {
     let ceiling = Renewal::UpTo(Duration::from_secs(5));
-    let lock = Locks::new(Scripted::default()).lock("job").unwrap();
+    let lock = Locks::new(Scripted::default()).mutex("job").unwrap();
     let one = lock.clone().with_renewal(ceiling).with_ttl(TTL).unwrap();
     let other = lock.with_ttl(TTL).unwrap().with_renewal(ceiling);
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
@@ -129,7 +129,7 @@ fn lease_is_renewed_as_long_as_it_is_held() {
 #[test]
 fn lease_that_is_not_received_expires() {
     simulate(Scripted::default(), |lock, did| async move {
-        let acquire = lock.acquire(Deadline::NEVER);
+        let acquire = lock.request(Deadline::NEVER);
         pass(TTL * 3).await;
         assert_eq!(what(&did), [Did::Grant], "must not renew before it is received");
         // The caller comes too late for the first lease, and gets another one.
@@ -144,7 +144,7 @@ fn lease_that_is_not_received_expires() {
 #[test]
 fn lease_that_is_received_late_is_renewed_at_once() {
     simulate(Scripted::default(), |lock, _| async move {
-        let acquire = lock.acquire(Deadline::NEVER);
+        let acquire = lock.request(Deadline::NEVER);
         pass(TTL * 9 / 10).await;
         let lease = acquire.await.unwrap().unwrap();
         assert!(lease.remaining() < TTL / 10);
@@ -313,7 +313,7 @@ fn passed_deadline_allows_one_attempt() {
     simulate(Scripted { delay, ..Scripted::default() }, |lock, _| async move {
         // The runtime's clock is ahead of the system's from here on.
         pass(TTL).await;
-        let lease = lock.acquire(Deadline::at(now())).await.unwrap();
+        let lease = lock.request(Deadline::at(now())).await.unwrap();
         assert!(lease.is_some(), "the call must wait for the server's answer");
     });
 }
@@ -324,7 +324,7 @@ fn timed_out_waiter_leaves_queue() {
     let attempts = Mutex::new([Attempt::Queued { held }].into());
     simulate(Scripted { attempts, ..Scripted::default() }, |lock, did| async move {
         let deadline = now() + Duration::from_secs(5);
-        assert!(lock.acquire(Deadline::at(deadline)).await.unwrap().is_none());
+        assert!(lock.request(Deadline::at(deadline)).await.unwrap().is_none());
         assert!(now() >= deadline);
         pass(Duration::from_millis(10)).await;
         assert_eq!(did.lock().unwrap().last().unwrap().1, Did::Release);
@@ -415,7 +415,7 @@ fn unsupported_locks_are_refused() {
     let kinds = [
         locks.rw_lock("job").unwrap_err().kind(),
         locks.semaphore("job", 3).unwrap_err().kind(),
-        locks.lock_all(&["a", "b"]).unwrap_err().kind(),
+        locks.mutex_of_all(&["a", "b"]).unwrap_err().kind(),
     ];
     assert_eq!(kinds, [ErrorKind::Unsupported; 3]);
     assert_eq!(locks.inspect("job").unwrap_err().kind(), ErrorKind::Denied);
@@ -427,7 +427,7 @@ fn simulate<F: Future<Output = ()>>(server: Scripted, test: impl FnOnce(RemoteLo
     runtime.block_on(async {
         let server = Scripted { started: Some(now()), ..server };
         let did = Arc::clone(&server.did);
-        let lock = Locks::on(&Handle::current(), server).lock("job").unwrap();
+        let lock = Locks::on(&Handle::current(), server).mutex("job").unwrap();
         test(lock.with_ttl(TTL).unwrap(), did).await;
     });
 }

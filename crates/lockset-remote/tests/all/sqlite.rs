@@ -39,14 +39,14 @@ fn slots_are_recorded_once() {
 async fn callers_simulated_clock_is_ignored() {
     let file = File::new();
     let locks = file.locks();
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let lease = lock.lock_async().await.unwrap();
     tokio::time::advance(LONG * 1000).await;
     assert!(!lease.lost().is_lost() && lease.remaining() > Duration::ZERO);
 
     // By the caller's clock, this deadline has passed, and the new lease has expired.
     let next =
-        crate::common::queue::in_line(&locks, "job", 0, || lock.acquire(Deadline::after(LONG)));
+        crate::common::queue::in_line(&locks, "job", 0, || lock.request(Deadline::after(LONG)));
     crate::common::queue::release(lease);
     crate::common::queue::release(next.await.unwrap().unwrap());
 }
@@ -134,7 +134,7 @@ fn crashed_reader_expires_alone() {
     lives.renew().unwrap();
     eventually("one reader is left", || locks.inspect("book").unwrap().holders.len() == 1);
     assert!(crashed.lost().is_lost());
-    let writer = book.acquire(Deadline::NEVER);
+    let writer = book.request(Deadline::NEVER);
     release(lives);
     release(block_on(writer).unwrap().unwrap());
 }
@@ -148,7 +148,7 @@ fn cancelled_waiter_holds_nothing() {
     let admin = admin(&file);
     for _ in 0..5 {
         admin.execute_batch("BEGIN IMMEDIATE").unwrap();
-        drop(lock.acquire(Deadline::NEVER));
+        drop(lock.request(Deadline::NEVER));
         assert!(lock.lock_until(Deadline::after(Duration::from_millis(30))).unwrap().is_none());
         admin.execute_batch("ROLLBACK").unwrap();
         release(lock.lock_until(soon()).unwrap().expect("a cancelled request holds the lock"));
@@ -166,7 +166,7 @@ const AT_ONCE: u64 = 6;
 fn killed_processes_leave_nothing_locked() {
     let database = File::new();
     let path = database.path();
-    let both = database.locks().lock_all(&["a", "b"]).unwrap();
+    let both = database.locks().mutex_of_all(&["a", "b"]).unwrap();
     let deeper = env::var_os("LOCKSET_DEEPER").map_or(1, |_| 10);
     let mut random: u64 = 1;
     let mut seen: [BTreeSet<u64>; 2] = Default::default();
@@ -192,7 +192,7 @@ fn killed_processes_leave_nothing_locked() {
                 record(&mut seen, &grant);
             }
         }
-        let lease = block_on(both.acquire(soon())).unwrap();
+        let lease = block_on(both.request(soon())).unwrap();
         let lease = lease.expect("a killed process still holds a lock");
         let fence = lease.fence().value();
         for seen in &mut seen {
@@ -243,7 +243,7 @@ pub(crate) fn open() -> (Sqlite, File) {
 }
 
 pub(crate) fn job(file: &File) -> RemoteLock {
-    file.locks().lock("job").unwrap()
+    file.locks().mutex("job").unwrap()
 }
 
 /// A connection to read and change the tables directly.

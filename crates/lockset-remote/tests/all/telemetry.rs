@@ -25,7 +25,7 @@ fn every_step_is_reported() {
 
     let dir = tempfile::tempdir().unwrap();
     let locks = Locks::new(Sqlite::open(dir.path().join("locks.db")).unwrap());
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let lease = lock.lock().unwrap();
     assert!(lock.lock_until(Deadline::after(Duration::from_millis(5))).unwrap().is_none());
     lease.renew().unwrap();

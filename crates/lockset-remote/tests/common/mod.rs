@@ -76,7 +76,7 @@ impl<S: Store> ProcessSubject for Kept<S> {
 
     fn connect(address: &str) -> RemoteLock {
         let (store, name) = address.rsplit_once('#').expect("an address names its lock");
-        S::locks(store).lock(name).and_then(|lock| lock.with_ttl(TTL)).expect("a lock")
+        S::locks(store).mutex(name).and_then(|lock| lock.with_ttl(TTL)).expect("a lock")
     }
 }
 

@@ -40,11 +40,11 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
         "drop" => drop(several(&open(address), name).map(|lock| lock.lock().unwrap())),
         "give-up" => {
             let soon = Deadline::after(Duration::from_millis(200));
-            assert!(open(address).lock(name).unwrap().lock_until(soon).unwrap().is_none());
+            assert!(open(address).mutex(name).unwrap().lock_until(soon).unwrap().is_none());
         }
         "wait" => {
             let locks = open(address);
-            let lock = locks.lock(name).unwrap().with_ttl(LONG).unwrap();
+            let lock = locks.mutex(name).unwrap().with_ttl(LONG).unwrap();
             thread::spawn(move || lock.lock());
             testbed::eventually("the thread waits", || {
                 locks.inspect(name).is_ok_and(|status| status.waiters.len() == 1)
@@ -61,7 +61,7 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
 /// not wait for its releases may send the first few releases before it ends.
 fn several(locks: &Locks, name: &str) -> [RemoteLock; 8] {
     [1, 2, 3, 4, 5, 6, 7, 8].map(|number| {
-        let lock = locks.lock(&format!("{name}-{number}")).unwrap();
+        let lock = locks.mutex(&format!("{name}-{number}")).unwrap();
         lock.with_ttl(LONG).unwrap()
     })
 }
@@ -75,7 +75,7 @@ pub(crate) fn ended_program_leaves_nothing(test: &str, address: &str, name: &str
         let next = lock.try_lock().unwrap();
         release(next.expect("a dropped lease still holds the lock"));
     }
-    let held = locks.lock(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let held = locks.mutex(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
     for order in ["give-up", "wait"] {
         run(test, order, address, name);
         assert_eq!(locks.inspect(name).unwrap().waiters, [], "{order}");

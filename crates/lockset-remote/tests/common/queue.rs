@@ -38,10 +38,10 @@ pub(crate) fn waiting_writer_blocks_later_readers(open: Open<'_>) {
     let locks = open();
     let book = locks.rw_lock("book").unwrap();
     let (one, other) = (book.read().unwrap(), book.read().unwrap());
-    let writer = in_line(&locks, "book", 0, || book.acquire(Deadline::NEVER));
+    let writer = in_line(&locks, "book", 0, || book.request(Deadline::NEVER));
     assert!(book.try_read().unwrap().is_none(), "a reader overtook a waiting writer");
-    let reader = in_line(&locks, "book", 1, || book.acquire_shared(Deadline::NEVER));
-    let another = in_line(&locks, "book", 2, || book.acquire_shared(Deadline::NEVER));
+    let reader = in_line(&locks, "book", 1, || book.request_shared(Deadline::NEVER));
+    let another = in_line(&locks, "book", 2, || book.request_shared(Deadline::NEVER));
     release(one);
     assert_eq!(waiters(&locks, "book"), 3, "the writer must wait for the second reader");
     release(other);
@@ -58,9 +58,9 @@ pub(crate) fn permits_are_granted_in_order(open: Open<'_>) {
     let locks = open();
     let pool = locks.semaphore("pool", 3).unwrap();
     let held = pool.acquire(2).unwrap();
-    let large = in_line(&locks, "pool", 0, || pool.acquire_by(3, Deadline::NEVER).unwrap());
+    let large = in_line(&locks, "pool", 0, || pool.request(3, Deadline::NEVER).unwrap());
     assert!(pool.try_acquire(1).unwrap().is_none(), "a small request overtook a large one");
-    let small = in_line(&locks, "pool", 1, || pool.acquire_by(1, Deadline::NEVER).unwrap());
+    let small = in_line(&locks, "pool", 1, || pool.request(1, Deadline::NEVER).unwrap());
     release(held);
     release(granted(large));
     release(granted(small));
@@ -71,18 +71,18 @@ pub(crate) fn permits_are_granted_in_order(open: Open<'_>) {
 
 pub(crate) fn several_names_are_granted_all_or_none(open: Open<'_>) {
     let locks = open();
-    let [a, b] = ["a", "b"].map(|name| locks.lock(name).unwrap());
-    let both = locks.lock_all(&["a", "b"]).unwrap();
-    let reversed = locks.lock_all(&["b", "a"]).unwrap();
+    let [a, b] = ["a", "b"].map(|name| locks.mutex(name).unwrap());
+    let both = locks.mutex_of_all(&["a", "b"]).unwrap();
+    let reversed = locks.mutex_of_all(&["b", "a"]).unwrap();
 
     let held = b.lock().unwrap();
     assert!(both.try_lock().unwrap().is_none());
     release(a.try_lock().unwrap().expect("the refused request must leave `a` free"));
 
     // Two requests with the names in opposite orders wait, and do not deadlock.
-    let first = in_line(&locks, "a", 0, || both.acquire(Deadline::NEVER));
-    let second = in_line(&locks, "a", 1, || reversed.acquire(Deadline::NEVER));
-    let third = in_line(&locks, "b", 2, || b.acquire(Deadline::NEVER));
+    let first = in_line(&locks, "a", 0, || both.request(Deadline::NEVER));
+    let second = in_line(&locks, "a", 1, || reversed.request(Deadline::NEVER));
+    let third = in_line(&locks, "b", 2, || b.request(Deadline::NEVER));
     let ahead = a.try_lock().unwrap();
     assert!(ahead.is_none(), "a free name was granted ahead of the requests that wait for it");
     let before = held.fence();
@@ -95,18 +95,18 @@ pub(crate) fn several_names_are_granted_all_or_none(open: Open<'_>) {
     release(granted(third));
     release(a.lock().unwrap());
 
-    assert_eq!(locks.lock_all(&[]).unwrap_err().kind(), ErrorKind::Config);
-    assert_eq!(locks.lock_all(&["a", "a"]).unwrap_err().kind(), ErrorKind::Config);
+    assert_eq!(locks.mutex_of_all(&[]).unwrap_err().kind(), ErrorKind::Config);
+    assert_eq!(locks.mutex_of_all(&["a", "a"]).unwrap_err().kind(), ErrorKind::Config);
 }
 
 /// A request for several names has its turn when it is first in the queue of each name.
 pub(crate) fn several_names_wait_behind_earlier_requests(open: Open<'_>) {
     let locks = open();
-    let [a, c] = ["a", "c"].map(|name| locks.lock(name).unwrap());
+    let [a, c] = ["a", "c"].map(|name| locks.mutex(name).unwrap());
     let (held_a, held_c) = (a.lock().unwrap(), c.lock().unwrap());
-    let [bc, ab] = [["b", "c"], ["a", "b"]].map(|names| locks.lock_all(&names).unwrap());
-    let first = in_line(&locks, "b", 0, || bc.acquire(Deadline::NEVER));
-    let second = in_line(&locks, "b", 1, || ab.acquire(Deadline::NEVER));
+    let [bc, ab] = [["b", "c"], ["a", "b"]].map(|names| locks.mutex_of_all(&names).unwrap());
+    let first = in_line(&locks, "b", 0, || bc.request(Deadline::NEVER));
+    let second = in_line(&locks, "b", 1, || ab.request(Deadline::NEVER));
     release(held_a);
     // Both `a` and `b` are free, but the request for `b` and `c` is first in the queue of `b`.
     assert_eq!((waiters(&locks, "a"), waiters(&locks, "b")), (1, 2));
@@ -118,10 +118,10 @@ pub(crate) fn several_names_wait_behind_earlier_requests(open: Open<'_>) {
 /// A waiter that gives up leaves the queue, and the waiters behind it move up.
 pub(crate) fn cancelled_waiter_leaves_queue(open: Open<'_>) {
     let locks = open();
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
-    let timed = in_line(&locks, "job", 0, || lock.acquire(Deadline::after(LONG)));
-    let next = in_line(&locks, "job", 1, || lock.acquire(Deadline::NEVER));
+    let timed = in_line(&locks, "job", 0, || lock.request(Deadline::after(LONG)));
+    let next = in_line(&locks, "job", 1, || lock.request(Deadline::NEVER));
     drop(timed);
     testbed::eventually("the waiter has left the queue", || waiters(&locks, "job") == 1);
     let brief = Deadline::after(Duration::from_millis(30));
@@ -136,7 +136,7 @@ pub(crate) fn many_readers_enter_together(open: Open<'_>) {
     let locks = open();
     let book = locks.rw_lock("book").unwrap().with_ttl(LONG).unwrap();
     let writer = book.lock().unwrap();
-    let queue = |before| in_line(&locks, "book", before, || book.acquire_shared(Deadline::NEVER));
+    let queue = |before| in_line(&locks, "book", before, || book.request_shared(Deadline::NEVER));
     let readers: Vec<_> = (0..READERS).map(queue).collect();
     release(writer);
     // The release itself has admitted all of them.
@@ -146,10 +146,10 @@ pub(crate) fn many_readers_enter_together(open: Open<'_>) {
 
 pub(crate) fn inspect_lists_holders_and_waiters(open: Open<'_>) {
     let locks = open();
-    let lock = locks.lock("job").unwrap().with_note("nightly run");
+    let lock = locks.mutex("job").unwrap().with_note("nightly run");
     assert_eq!(locks.inspect("job").unwrap().holders, []);
     let held = lock.lock().unwrap();
-    let waiting = in_line(&locks, "job", 0, || lock.acquire(Deadline::after(LONG)));
+    let waiting = in_line(&locks, "job", 0, || lock.request(Deadline::after(LONG)));
     let status = locks.inspect("job").unwrap();
     assert_eq!(status.fence, Some(held.fence()));
     let ([holder], [waiter]) = (&status.holders[..], &status.waiters[..]) else {

@@ -85,7 +85,7 @@ fn round<S: Server>(one: &RemoteLock, other: &RemoteLock) -> Vec<Fence> {
     let Some(first) = unless_cut::<S, _>(one.lock()) else { return fences };
     fences.push(first.fence());
     unless_cut::<S, _>(first.renew());
-    let waiting = other.acquire(Deadline::NEVER);
+    let waiting = other.request(Deadline::NEVER);
     if unless_cut::<S, _>(one.try_lock()).flatten().is_some() {
         assert!(S::ENDS_WITH_CONNECTION, "two clients hold the lock");
         let told = first.lost().wait(soon());

@@ -167,10 +167,10 @@ fn attempt_of_replaced_session_changes_nothing() {
 fn locks_of_one_ttl_share_session() {
     let server = server();
     let locks = locks(&server.url());
-    let one = locks.lock("one").unwrap().lock().unwrap();
-    let two = locks.lock("two").unwrap().lock().unwrap();
+    let one = locks.mutex("one").unwrap().lock().unwrap();
+    let two = locks.mutex("two").unwrap().lock().unwrap();
     assert_eq!(sessions(&server).len(), 1);
-    let other = locks.lock("three").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let other = locks.mutex("three").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
     assert_eq!(sessions(&server).len(), 2);
     drop((one, two, other));
 }
@@ -181,9 +181,9 @@ fn locks_of_one_ttl_share_session() {
 fn unrenewed_lease_ends_before_session() {
     let server = server();
     let locks = locks(&server.url());
-    let renewed = brief(&locks.lock("other").unwrap().with_ttl(BRIEF).unwrap());
+    let renewed = brief(&locks.mutex("other").unwrap().with_ttl(BRIEF).unwrap());
     let ceiling = Renewal::UpTo(BRIEF);
-    let lock = locks.lock("job").unwrap().with_ttl(BRIEF).unwrap().with_renewal(ceiling);
+    let lock = locks.mutex("job").unwrap().with_ttl(BRIEF).unwrap().with_renewal(ceiling);
     let stuck = brief(&lock);
     assert_eq!(sessions(&server).len(), 1);
     let next = job(&server.url(), LONG).lock_until(soon()).unwrap();
@@ -206,7 +206,7 @@ fn unused_session_ends() {
 fn ended_session_loses_every_lease() {
     let server = server();
     let locks = locks(&server.url());
-    let lock = |name| locks.lock(name).unwrap().with_ttl(LONG).unwrap();
+    let lock = |name| locks.mutex(name).unwrap().with_ttl(LONG).unwrap();
     // Without renewals, only a message of the server can report the loss before the TTL is over.
     let hold = |name| lock(name).with_renewal(Renewal::Never).lock().unwrap();
     let leases = ["one", "two", "three"].map(hold);
@@ -339,7 +339,7 @@ fn ticket_is_resumed_later(session_ends: bool) {
     let (server, proxy, url) = wired::<Server>();
     let heirs = locks(&url);
     // Acquiring this lease gives the client a session, and a connection that the proxy can cut.
-    let other = heirs.lock("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let other = heirs.mutex("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
     let of_heirs = sessions(&server);
     let ticket = job(&server.url(), LONG).lock().unwrap().into_ticket();
     proxy.sever();
@@ -365,7 +365,7 @@ fn ticket_is_resumed_later(session_ends: bool) {
 fn ticket_can_return() {
     let server = server();
     let (one, other) = (locks(&server.url()), locks(&server.url()));
-    let mut lease = one.lock("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let mut lease = one.mutex("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
     for _ in 0..3 {
         lease = other.resume(lease.into_ticket()).unwrap();
         lease = one.resume(lease.into_ticket()).unwrap();

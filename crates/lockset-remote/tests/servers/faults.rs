@@ -167,7 +167,7 @@ fn nothing_is_granted_without_majority<C: Cluster>() {
         let lease = until_some("the lock is granted", || lock.lock().ok());
         let fence = lease.fence();
         assert!(before.is_none_or(|before| before < fence), "a fence fell");
-        let mut waiting = pin!(next.acquire(Deadline::NEVER));
+        let mut waiting = pin!(next.request(Deadline::NEVER));
         until_waiting(&locks(&url), "job", 1);
 
         let leader = until_some("a server leads", || cluster.leader());

@@ -40,7 +40,7 @@ fn lease_survives_broken_session() {
     let (server, proxy, url) = wired::<MariaDb>();
     let ttl = Duration::from_secs(5);
     let held = named(&url, "job", ttl).lock().unwrap();
-    let waiting = named(&server.url(), "job", LONG).acquire(Deadline::NEVER);
+    let waiting = named(&server.url(), "job", LONG).request(Deadline::NEVER);
     crate::server::until_waiting(&locks(&server.url()), "job", 1);
     proxy.cut();
     until_next(&server);
@@ -50,7 +50,7 @@ fn lease_survives_broken_session() {
 
     // The waiter must notice the release of such a lease, and not wait until the lease expires.
     let held = named(&url, "other", HOUR).lock().unwrap();
-    let waiting = named(&server.url(), "other", HOUR).acquire(Deadline::after(LONG));
+    let waiting = named(&server.url(), "other", HOUR).request(Deadline::after(LONG));
     crate::server::until_waiting(&locks(&server.url()), "other", 1);
     proxy.cut();
     until_next(&server);
@@ -120,7 +120,7 @@ fn deleted_row_is_recreated() {
     let name = "sessions/deleted";
     let lock = named(&SERVER.url(), name, LONG);
     let held = lock.lock().unwrap();
-    let waiter = lock.acquire(Deadline::NEVER);
+    let waiter = lock.request(Deadline::NEVER);
     until_waiting(name, 1);
     ask(&SERVER, &format!("DELETE FROM lockset_lease WHERE name = '{name}'"));
     assert_eq!(held.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
@@ -177,7 +177,7 @@ fn released_session_is_reused() {
     let several = locks(&url);
     let mut connections = Vec::new();
     for _ in 0..3 {
-        let named: Vec<_> = names.iter().map(|name| several.lock(name).unwrap()).collect();
+        let named: Vec<_> = names.iter().map(|name| several.mutex(name).unwrap()).collect();
         let leases: Vec<_> = named.iter().map(|lock| lock.lock().unwrap()).collect();
         assert!(named.iter().all(|lock| lock.try_lock().unwrap().is_none()));
         leases.into_iter().for_each(release);
@@ -192,7 +192,7 @@ fn released_session_is_reused() {
 fn forgotten_connection_is_replaced() {
     let (proxy, url) = behind(*SERVER);
     let locks = locks(&url);
-    let lock = locks.lock("sessions/forgotten").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("sessions/forgotten").unwrap().with_ttl(LONG).unwrap();
     release(lock.lock().unwrap());
     proxy.silence();
     release(lock.lock_until(soon()).unwrap().expect("it is free"));
@@ -220,7 +220,7 @@ fn server_settings_do_not_break_locks() {
     }
     let lock = named(&server.url(), "set", LONG);
     let held = lock.lock().unwrap();
-    let waiting = lock.acquire(Deadline::NEVER);
+    let waiting = lock.request(Deadline::NEVER);
     // This wait is longer than the time limits in these settings, which are a second at most.
     assert_eq!(held.lost().wait(Deadline::after(Duration::from_millis(1500))), None);
     assert_eq!(locks(&server.url()).inspect("set").unwrap().waiters.len(), 1);
@@ -238,7 +238,7 @@ fn similar_names_are_separate_locks() {
     let names = names.into_iter().chain(["\u{e4}\u{308}"]);
     let names = names.chain(long.iter().map(String::as_str));
     let locks = locks(&SERVER.url());
-    let named: Vec<_> = names.map(|name| locks.lock(name).unwrap()).collect();
+    let named: Vec<_> = names.map(|name| locks.mutex(name).unwrap()).collect();
     let leases: Vec<_> = named.iter().map(|lock| lock.try_lock().unwrap().expect("free")).collect();
     for lock in &named {
         let name = lock.name().as_str();
@@ -254,9 +254,9 @@ fn similar_names_are_separate_locks() {
 fn notes_are_returned_unchanged() {
     let note = "it's \"50 %\" of `a\\b` */ /* ?; -- 😀";
     let locks = locks(&SERVER.url());
-    let lock = locks.lock("names/note").unwrap().with_note(note);
+    let lock = locks.mutex("names/note").unwrap().with_note(note);
     let held = lock.lock().unwrap();
-    let waiting = lock.acquire(Deadline::NEVER);
+    let waiting = lock.request(Deadline::NEVER);
     until_waiting("names/note", 1);
     let status = locks.inspect("names/note").unwrap();
     assert_eq!(status.holders[0].note.as_deref(), Some(note));

@@ -61,7 +61,7 @@ fn unrenewed_lease_ends_on_server() {
 fn sessions_are_reused_and_closed() {
     let server = server();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     for _ in 0..20 {
         release(lock.lock().unwrap());
     }
@@ -78,7 +78,7 @@ fn sessions_are_reused_and_closed() {
 fn forgotten_connection_is_replaced() {
     let (_server, proxy, url) = wired::<Server>();
     let locks = locks(&url);
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
     release(lock.lock().unwrap());
     proxy.silence();
     release(lock.lock().expect("a new session should be opened"));
@@ -153,7 +153,7 @@ fn most_grants_wait_for_no_disk() {
     // a session's syncs until that session ends.
     let synced = || server.query("SELECT wal_sync FROM pg_stat_wal").unwrap()[0][0].parse::<u64>();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let before = synced().unwrap();
     for _ in 0..TIMES {
         release(lock.lock().unwrap());
@@ -171,7 +171,7 @@ fn concurrent_first_users_create_tables_once() {
         for number in 0..8 {
             let url = server.url();
             scope.spawn(move || {
-                let lock = locks(&url).lock(&format!("job-{number}")).unwrap();
+                let lock = locks(&url).mutex(&format!("job-{number}")).unwrap();
                 release(lock.lock().unwrap());
             });
         }

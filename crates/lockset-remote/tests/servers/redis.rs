@@ -64,7 +64,7 @@ fn store_can_join_quorum() {
 fn empty_restart_revokes_lease() {
     let mut server = server();
     let lock = job(&server.url(), Duration::from_secs(12));
-    let several = locks(&server.url()).lock_all(&["one", "other"]).unwrap();
+    let several = locks(&server.url()).mutex_of_all(&["one", "other"]).unwrap();
     let before_all = several.lock().unwrap().fence();
     let before = lock.lock().unwrap();
     server.restart().unwrap();
@@ -167,7 +167,7 @@ fn full_server_keeps_leases_and_waiters() {
     let lock = job(&server.url(), Duration::from_secs(5));
     let watched = locks(&server.url());
     let held = lock.lock().unwrap();
-    let waiting = lock.acquire(Deadline::NEVER);
+    let waiting = lock.request(Deadline::NEVER);
     until_waiting(&watched, "job", 1);
     // The time from the start of the wait until the server would forget the waiter. Each repeated
     // attempt extends that time.
@@ -223,7 +223,7 @@ fn keys_expire_and_fences_rise() {
     let mut admin = admin(&server);
     let lock = job(&server.url(), LONG);
     let lease = lock.lock().unwrap();
-    let waiting = lock.acquire(Deadline::after(LONG));
+    let waiting = lock.request(Deadline::after(LONG));
     let names = ["lockset:{job}", "lockset:{job}:queue", "lockset:{job}:waiters"];
     eventually("the waiter is queued", || keys(&mut admin) == names);
     for key in names {
@@ -250,7 +250,7 @@ fn cancelled_request_holds_nothing_on_callers_runtime() {
     let locks = Locks::on(runtime.handle(), Redis::new(&url).unwrap());
     runtime.block_on(async {
         for i in 0..1000 {
-            let lock = locks.lock(&i.to_string()).unwrap().with_ttl(LONG).unwrap();
+            let lock = locks.mutex(&i.to_string()).unwrap().with_ttl(LONG).unwrap();
             let mut attempt = pin!(lock.lock_async());
             let mut context = Context::from_waker(Waker::noop());
             // Each request is cancelled after 1 to 40 polls. So some requests are cancelled at
@@ -263,7 +263,7 @@ fn cancelled_request_holds_nothing_on_callers_runtime() {
             }
         }
         for i in 0..1000 {
-            let lock = locks.lock(&i.to_string()).unwrap();
+            let lock = locks.mutex(&i.to_string()).unwrap();
             let granted = lock.lock_until_async(soon()).await.unwrap();
             assert!(granted.is_some(), "{i} was left locked");
         }
@@ -278,8 +278,8 @@ fn thousands_of_leases_are_renewed_in_time() {
     let (server, runtime) = (server(), runtime());
     let locks = Locks::on(runtime.handle(), Redis::new(&server.url()).unwrap());
     let ttl = Duration::from_secs(9);
-    let lock = |nth: u32| locks.lock(&nth.to_string()).unwrap().with_ttl(ttl).unwrap();
-    let waiting: Vec<_> = (0..2000).map(|nth| lock(nth).acquire(Deadline::NEVER)).collect();
+    let lock = |nth: u32| locks.mutex(&nth.to_string()).unwrap().with_ttl(ttl).unwrap();
+    let waiting: Vec<_> = (0..2000).map(|nth| lock(nth).request(Deadline::NEVER)).collect();
     let granted = |one| runtime.block_on(one);
     let leases: Vec<_> = waiting.into_iter().map(|one| granted(one).unwrap().unwrap()).collect();
     runtime.block_on(async { timeout(ttl * 2, leases[0].lost()).await.unwrap_err() });

@@ -49,7 +49,7 @@ fn failed_attempts_leave_no_votes() {
     let brief = Deadline::after(Duration::from_millis(200));
     assert!(lock.lock_until(brief).unwrap().is_none());
     masters.nothing_is_left_on(&[3, 4]);
-    let waiting = lock.acquire(Deadline::NEVER);
+    let waiting = lock.request(Deadline::NEVER);
     eventually("the waiter is queued", || masters.entries(0) == 2);
     drop(waiting);
     for node in 0..3 {
@@ -92,7 +92,7 @@ fn handed_over_lease_counts_from_oldest_vote() {
     let held = direct.lock().lock().unwrap();
     let ttl = Duration::from_secs(20);
     let lock = masters.lock_for(ttl).with_renewal(Renewal::Never);
-    let waiting = lock.acquire(Deadline::NEVER);
+    let waiting = lock.request(Deadline::NEVER);
     for node in 0..5 {
         eventually("the waiter is queued", || masters.entries(node) == 2);
     }
@@ -112,8 +112,8 @@ fn handed_over_lease_counts_from_oldest_vote() {
 fn inspect_and_tickets_work() {
     let masters = Masters::five();
     let (one, other) = (masters.locks(), masters.locks());
-    let lease = one.lock("job").unwrap().with_note("nightly").lock().unwrap();
-    let waiting = other.lock("job").unwrap().acquire(Deadline::NEVER);
+    let lease = one.mutex("job").unwrap().with_note("nightly").lock().unwrap();
+    let waiting = other.mutex("job").unwrap().request(Deadline::NEVER);
     until_waiting(&one, "job", 1);
     let status = one.inspect("job").unwrap();
     assert_eq!(status.fence, Some(lease.fence()));
@@ -147,12 +147,12 @@ fn slot_is_new_only_once() {
 fn several_names_are_granted_together() {
     let masters = Masters::five();
     let locks = masters.locks();
-    let both = locks.lock_all(&["job", "other"]).unwrap();
+    let both = locks.mutex_of_all(&["job", "other"]).unwrap();
     let lease = both.lock().unwrap();
-    assert!(locks.lock("other").unwrap().try_lock().unwrap().is_none());
+    assert!(locks.mutex("other").unwrap().try_lock().unwrap().is_none());
     let fence = lease.fence();
     release(lease);
-    let next = locks.lock("other").unwrap().lock().unwrap();
+    let next = locks.mutex("other").unwrap().lock().unwrap();
     assert!(next.fence() > fence);
 }
 
@@ -173,7 +173,7 @@ fn impossible_quorums_are_refused() {
     let locks = Locks::new(Redlock::new((1..=3).map(store).collect()).unwrap());
     refused(locks.rw_lock("job"), ErrorKind::Unsupported, "");
     refused(locks.semaphore("job", 2), ErrorKind::Unsupported, "");
-    refused(locks.lock("}job"), ErrorKind::InvalidName, "");
+    refused(locks.mutex("}job"), ErrorKind::InvalidName, "");
 }
 
 #[test]
@@ -261,7 +261,7 @@ impl Masters {
     }
 
     fn lock_for(&self, ttl: Duration) -> RemoteLock {
-        self.locks().lock("job").and_then(|lock| lock.with_ttl(ttl)).unwrap()
+        self.locks().mutex("job").and_then(|lock| lock.with_ttl(ttl)).unwrap()
     }
 
     /// Returns the server itself, so that a test can cause faults.
@@ -307,8 +307,8 @@ impl Masters {
 struct History(Mutex<Grants>);
 
 impl History {
-    /// Takes the lock, and records the grant before the lock can be granted again. Fails if the lock
-    /// is not granted within [`LONG`].
+    /// Takes the lock, and records the grant before the lock can be granted again. Fails if the
+    /// lock is not granted within [`LONG`].
     fn take(&self, lock: &RemoteLock) -> RemoteLease {
         let lease = answered(|| lock.lock_until(Deadline::after(LONG)));
         let lease = lease.expect("the lock is blocked");

@@ -68,10 +68,10 @@ fn redis_is_told_no_time_of_day() {
     let server = Redis::own();
     let locks = locks(&server.url());
     let mut monitor = server.monitor().unwrap();
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
     held.renew().unwrap();
-    let waiting = lock.acquire(Deadline::after(LONG));
+    let waiting = lock.request(Deadline::after(LONG));
     until_waiting(&locks, "job", 1);
     drain(held, [waiting]);
     let now = UNIX_EPOCH.elapsed().unwrap();
@@ -146,7 +146,7 @@ fn mysql_handover_is_one_round_trip() {
     let (one, other) = (named(&url, &name, LONG), named(&url, &name, LONG));
     for _ in 0..5 {
         let held = one.lock().unwrap();
-        let waiting = other.acquire(Deadline::NEVER);
+        let waiting = other.request(Deadline::NEVER);
         until_waiting(&watched, &name, 1);
         let before = round_trips(&proxy);
         let next = hand_over(held, waiting);
@@ -167,7 +167,7 @@ fn postgres_pair_is_two_round_trips_and_handover_one() {
             let before = round_trips(&proxy);
             let held = one.lock_async().await.unwrap();
             assert_eq!(round_trips(&proxy) - before, 1, "an acquire");
-            let waiting = other.acquire(Deadline::NEVER);
+            let waiting = other.request(Deadline::NEVER);
             let waiter = tokio::spawn(async move { waiting.await.unwrap().unwrap() });
             while direct.inspect_async(&name).await.unwrap().waiters.is_empty() {}
             let before = round_trips(&proxy);
@@ -259,7 +259,7 @@ fn quorum_pair_is_ten_commands() {
 /// The lock `job`, after a first use: the client is connected, and Redis has loaded the scripts.
 /// The TTL is so long that no lease is renewed during a test.
 fn warm(locks: &Locks) -> RemoteLock {
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
     release(lock.lock().unwrap());
     lock
 }
@@ -268,7 +268,7 @@ fn warm(locks: &Locks) -> RemoteLock {
 fn sixteen_waiters(url: &str) -> Vec<Acquire> {
     let watched = locks(url);
     let queue = |place| {
-        let waiting = job(url, LONG).with_renewal(Renewal::Never).acquire(Deadline::NEVER);
+        let waiting = job(url, LONG).with_renewal(Renewal::Never).request(Deadline::NEVER);
         until_waiting(&watched, "job", place);
         waiting
     };
@@ -306,7 +306,7 @@ fn round_trips(proxy: &Proxy) -> u64 {
 async fn prepared(url: &str, name: &str) -> RemoteLock {
     let locks = Locks::on(&Handle::current(), Postgres::new(url).unwrap());
     // The TTL is so long that no lease is renewed during the test.
-    let lock = locks.lock(name).unwrap().with_ttl(10 * LONG).unwrap();
+    let lock = locks.mutex(name).unwrap().with_ttl(10 * LONG).unwrap();
     release_async(lock.lock_async().await.unwrap()).await;
     lock
 }

@@ -60,10 +60,10 @@ rules!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, redis: Redis, zookeeper: 
 fn cancelled_waits_leave_queue<S: Server>() {
     let (url, name) = (S::shared_url(), unique());
     let watched = locks(&url);
-    let lock = watched.lock(&name).unwrap().with_ttl(LONG).unwrap();
+    let lock = watched.mutex(&name).unwrap().with_ttl(LONG).unwrap();
     let held = lock.lock().unwrap();
     for _ in 0..3 {
-        let waiting: Vec<_> = (0..3).map(|_| lock.acquire(Deadline::NEVER)).collect();
+        let waiting: Vec<_> = (0..3).map(|_| lock.request(Deadline::NEVER)).collect();
         until_waiting(&watched, &name, 3);
         drop(waiting);
         until_waiting(&watched, &name, 0);
@@ -108,7 +108,7 @@ fn failed_renewal_keeps_lock<S: Server>() {
 /// renewed, and the lock would stay taken.
 fn forgotten_future_keeps_no_lock<S: Server>() {
     let (url, name) = (S::shared_url(), unique());
-    let forgotten = named(&url, &name, Duration::from_secs(3)).acquire(Deadline::NEVER);
+    let forgotten = named(&url, &name, Duration::from_secs(3)).request(Deadline::NEVER);
     let watched = locks(&url);
     eventually("the lock is granted", || !watched.inspect(&name).unwrap().holders.is_empty());
     let next = named(&url, &name, LONG).lock_until(soon()).unwrap();
@@ -138,7 +138,7 @@ fn lease_counts_from_grant<S: Server>() {
     // With the bug, a tenth of the TTL or nothing would be left.
     for wait in [ttl * 9 / 10, ttl * 11 / 10] {
         let held = named(&url, &name, LONG).lock().unwrap();
-        let waiting = named(&url, &name, ttl).acquire(Deadline::NEVER);
+        let waiting = named(&url, &name, ttl).request(Deadline::NEVER);
         assert_eq!(held.lost().wait(Deadline::after(wait)), None);
         let released = Instant::now();
         let lease = hand_over(held, waiting);
@@ -167,8 +167,8 @@ fn waiters_do_not_poll<S: Server>() {
     let name = unique();
     let held = named(&S::shared_url(), &name, LONG).lock().unwrap();
     let watched = locks(&url);
-    let lock = watched.lock(&name).unwrap().with_ttl(LONG).unwrap();
-    let waiting: Vec<_> = (0..4).map(|_| lock.acquire(Deadline::NEVER)).collect();
+    let lock = watched.mutex(&name).unwrap().with_ttl(LONG).unwrap();
+    let waiting: Vec<_> = (0..4).map(|_| lock.request(Deadline::NEVER)).collect();
     until_waiting(&watched, &name, 4);
     // Some traffic is allowed: queued waiters may still have to set up their watches, and with some
     // servers they check their place or the connection every few seconds. So the test passes once
@@ -216,10 +216,10 @@ fn cancelled_request_holds_nothing<S: Server>() {
     let locks = locks(&url);
     // With some servers, all these locks share a session. This lease keeps the session alive, so
     // anything that a cancelled request leaves behind stays on the server.
-    let other = locks.lock(&unique()).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let other = locks.mutex(&unique()).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
     let names: Vec<_> = (0..200).map(|_| unique()).collect();
     for (name, micros) in names.iter().zip((0..).step_by(20)) {
-        let lock = locks.lock(name).unwrap().with_ttl(LONG).unwrap();
+        let lock = locks.mutex(name).unwrap().with_ttl(LONG).unwrap();
         let mut attempt = pin!(lock.lock_async());
         let _ = attempt.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         // The first requests are cancelled at once. The last requests are usually cancelled after
@@ -231,7 +231,7 @@ fn cancelled_request_holds_nothing<S: Server>() {
     }
     let heirs = self::locks(&url);
     for name in &names {
-        let next = heirs.lock(name).unwrap().lock_until(soon()).unwrap();
+        let next = heirs.mutex(name).unwrap().lock_until(soon()).unwrap();
         release(next.unwrap_or_else(|| panic!("{name} was left locked")));
     }
     release(other);
@@ -272,7 +272,7 @@ fn forked_child_leaves_parents_lease<S: Server>() {
 
 /// Opens a lock and then forks, like a program that reads its settings and then becomes a daemon.
 fn fork_opened(url: &str, name: &str) {
-    let lock = locks(url).lock(name).unwrap();
+    let lock = locks(url).mutex(name).unwrap();
     assert!(in_a_child(|| lock.try_lock().unwrap().is_some()));
 }
 
@@ -280,10 +280,10 @@ fn fork_opened(url: &str, name: &str) {
 /// its parent has opened, except with ZooKeeper.
 fn fork_used(url: &str, name: &str) {
     let locks = locks(url);
-    let other = locks.lock(&format!("{name}-2")).unwrap();
-    let lock = locks.lock(name).unwrap().with_ttl(LONG).unwrap();
+    let other = locks.mutex(&format!("{name}-2")).unwrap();
+    let lock = locks.mutex(name).unwrap().with_ttl(LONG).unwrap();
     let mut lease = Some(lock.lock().unwrap());
-    let mut waiting = Some(lock.acquire(Deadline::NEVER));
+    let mut waiting = Some(lock.request(Deadline::NEVER));
     assert!(in_a_child(|| {
         let inherited = lease.take().unwrap();
         assert_eq!(inherited.renew().unwrap_err().kind(), ErrorKind::Unsupported);
@@ -300,7 +300,7 @@ fn fork_used(url: &str, name: &str) {
             && lock.lock_until(soon).unwrap().is_none()
             && other.lock().unwrap().release().is_ok()
             && in_a_child(|| other.lock().unwrap().release().is_ok())
-            && self::locks(url).lock(name).unwrap().try_lock().unwrap().is_none()
+            && self::locks(url).mutex(name).unwrap().try_lock().unwrap().is_none()
     }));
     // This child ends without using its copy of the lease.
     assert!(in_a_child(|| true));
@@ -320,7 +320,7 @@ fn forked_child_runs_its_own_runtime() {
 /// so the child gets an error.
 fn fork_on_runtime(url: &str, name: &str) {
     let runtime = runtime();
-    let lock = Locks::on(runtime.handle(), Redis::new(url).unwrap()).lock(name).unwrap();
+    let lock = Locks::on(runtime.handle(), Redis::new(url).unwrap()).mutex(name).unwrap();
     let used = async { lock.lock_async().await.unwrap().release_async().await };
     assert_eq!(runtime.block_on(used).unwrap(), Released::InTime);
     assert!(in_a_child(|| {
@@ -347,5 +347,5 @@ fn drop_votes(urls: &str, name: &str) {
     let locks = locks(urls);
     // The call of `inspect` opens a connection to each server.
     locks.inspect(name).unwrap();
-    drop(locks.lock(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap());
+    drop(locks.mutex(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap());
 }

@@ -169,7 +169,7 @@ pub(crate) fn locks(url: &str) -> Locks {
 }
 
 pub(crate) fn named(url: &str, name: &str, ttl: Duration) -> RemoteLock {
-    locks(url).lock(name).unwrap().with_ttl(ttl).unwrap()
+    locks(url).mutex(name).unwrap().with_ttl(ttl).unwrap()
 }
 
 /// The lock `job`. Tests that share a server must use other names, unless each has its own part of
@@ -202,7 +202,7 @@ pub(crate) fn wired<S: Server>() -> (S, Proxy, String) {
 /// Acquires the lock `job`, and queues `waiter` for it.
 pub(crate) fn held_and_waiting(url: &str, waiter: &RemoteLock) -> (RemoteLease, Acquire) {
     let held = job(url, LONG).lock().unwrap();
-    let waiting = waiter.acquire(Deadline::NEVER);
+    let waiting = waiter.request(Deadline::NEVER);
     until_waiting(&locks(url), "job", 1);
     (held, waiting)
 }
@@ -237,17 +237,17 @@ pub(crate) fn refused<T>(answer: Result<T, Error>, kind: ErrorKind, part: &str) 
 
 /// Uses every operation of the lock `job`. No other client may use that lock meanwhile.
 pub(crate) fn use_every_operation(locks: &Locks) {
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
     held.renew().unwrap();
     assert_eq!(locks.inspect("job").unwrap().waiters, []);
-    let waiting = lock.acquire(Deadline::NEVER);
+    let waiting = lock.request(Deadline::NEVER);
     until_waiting(locks, "job", 1);
     // With some servers, dropping the wait needs a second connection, to cancel the waiting
     // statement.
     drop(waiting);
     until_waiting(locks, "job", 0);
-    let waiting = lock.acquire(Deadline::NEVER);
+    let waiting = lock.request(Deadline::NEVER);
     until_waiting(locks, "job", 1);
     drain(held, [waiting]);
 }

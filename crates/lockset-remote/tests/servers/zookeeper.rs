@@ -27,9 +27,9 @@ fn reconnection_costs_no_lease_and_no_place() {
     let proxy = Proxy::start(server.addr()).unwrap();
     let lock = job(&server.behind(&proxy), LONG);
     let first = lock.lock().unwrap();
-    let second = lock.acquire(Deadline::NEVER);
+    let second = lock.request(Deadline::NEVER);
     eventually("the second is queued", || watches(&server) > 0);
-    let third = job(&server.url(), LONG).acquire(Deadline::NEVER);
+    let third = job(&server.url(), LONG).request(Deadline::NEVER);
     eventually("the third is queued", || watches(&server) > 1);
     proxy.cut();
     first.renew().unwrap();
@@ -147,7 +147,7 @@ fn similar_names_are_separate_locks() {
     let locks = locks(&format!("{}/apps/billing", server.url()));
     let names =
         ["a/b", "a%2Fb", "a", ".", "..", ".a", "a b", "Größe", "zookeeper", &"x/".repeat(200)];
-    let leases = names.map(|name| locks.lock(name).unwrap().lock().unwrap());
+    let leases = names.map(|name| locks.mutex(name).unwrap().lock().unwrap());
     for (name, lease) in names.iter().zip(&leases) {
         let status = locks.inspect(name).unwrap();
         assert_eq!(status.holders.len(), 1, "{name}");
@@ -198,10 +198,10 @@ fn lost_answer_leaves_no_node() {
     let far = locks(&server.behind(&proxy));
     // This lease keeps the session alive, so the server does not clean up any node that the client
     // leaves behind.
-    let other = far.lock("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let other = far.mutex("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
     let held = job(&server.url(), LONG).lock().unwrap();
     server.pause().unwrap();
-    let lock = far.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = far.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let attempt = lock.lock_until(Deadline::after(Duration::from_millis(300)));
     assert!(!matches!(attempt, Ok(Some(_))), "a paused server answered");
     proxy.sever();
@@ -221,8 +221,8 @@ fn failed_release_is_repeated() {
     let server = space();
     let proxy = Proxy::start(server.addr()).unwrap();
     let far = locks(&server.behind(&proxy));
-    let other = far.lock("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
-    let lock = far.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let other = far.mutex("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let lock = far.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let lease = lock.lock().unwrap();
     // The release is sent, and lost with the connection. New connections break as well.
     proxy.cut_after(0, Direction::Requests);
@@ -277,7 +277,7 @@ fn permit_ends_with_session() {
 fn ticket_needs_its_session() {
     let server = space();
     let (ours, other) = (locks(&server.url()), locks(&server.url()));
-    let ticket = ours.lock("job").unwrap().lock().unwrap().into_ticket();
+    let ticket = ours.mutex("job").unwrap().lock().unwrap().into_ticket();
     let told = "only by the `ZooKeeper` value that acquired it";
     refused(other.resume(ticket.clone()), ErrorKind::Denied, told);
     release(ours.resume(ticket.clone()).unwrap());
@@ -303,7 +303,7 @@ fn lost_servers_cost_no_lease() {
         // A new session may need a second try while the ensemble is still forming.
         let lease = until_some("the lock is granted", || lock.lock().ok());
         assert!(before.is_none_or(|before| before < lease.fence()), "a fence fell");
-        let waiting = other.acquire(Deadline::NEVER);
+        let waiting = other.request(Deadline::NEVER);
         until_waiting(&locks, "job", 1);
         let leader = cluster.leader().unwrap();
         // The first round disturbs the leader, and the second round disturbs another server.
@@ -338,7 +338,7 @@ fn electing_ensemble_is_asked_again() {
         wires.iter().for_each(|wire| wire.cut_after(0, Direction::Replies));
         let hosts: Vec<_> = wires.iter().map(|wire| wire.addr().to_string()).collect();
         let url = format!("zk://{}", hosts.join(","));
-        let waiting = job(&url, LONG).acquire(Deadline::after(LONG));
+        let waiting = job(&url, LONG).request(Deadline::after(LONG));
         eventually("all are asked again", || wires.iter().all(|wire| wire.traffic().len() > 1));
         wires.iter().for_each(Proxy::heal);
         match block_on(waiting) {

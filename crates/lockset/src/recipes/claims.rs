@@ -83,7 +83,7 @@ impl Claims {
     }
 
     fn lock(&self, job: &str) -> Result<RemoteLock, Error> {
-        let lock = self.locks.lock(&format!("{}/{job}", self.list))?;
+        let lock = self.locks.mutex(&format!("{}/{job}", self.list))?;
         self.ttl.map_or(Ok(lock.clone()), |ttl| lock.with_ttl(ttl))
     }
 }

@@ -24,7 +24,7 @@ use lockset_remote::{Observer, RemoteLease, RemoteLock, Status};
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
 ///
-/// let lock = locks.lock("scheduler")?.with_note("on host a");
+/// let lock = locks.mutex("scheduler")?.with_note("on host a");
 /// let election = Election::new(lock.with_margin(Duration::from_secs(1))?);
 ///
 /// let leadership = election.campaign()?;

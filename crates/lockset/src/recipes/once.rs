@@ -36,7 +36,7 @@ use lockset_remote::{RemoteLease, RemoteLock, SlotState};
 /// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
 /// # let path = dir.path().join("nightly.slots");
 ///
-/// let nightly = OncePerSlot::new(locks.lock("nightly")?, SlotFile::open(&path)?);
+/// let nightly = OncePerSlot::new(locks.mutex("nightly")?, SlotFile::open(&path)?);
 /// // One slot for each day in UTC. If the job runs at a local time, see `Slot::at`.
 /// let slot = Slot::at(SystemTime::now(), Duration::from_secs(24 * 60 * 60))?;
 ///
@@ -61,7 +61,7 @@ impl OncePerSlot<SlotStore> {
     /// use lockset::{Deadline, Locks};
     ///
     /// # lockset::block_on(async {
-    /// let nightly = OncePerSlot::in_store(Locks::in_memory().lock("nightly")?);
+    /// let nightly = OncePerSlot::in_store(Locks::in_memory().mutex("nightly")?);
     /// let slot = Slot::new(20270328);
     /// if let Turn::Ours(lease) = nightly.begin_async(slot, Deadline::NEVER).await? {
     ///     lease.run(async { /* the job */ }).await?;

@@ -32,13 +32,13 @@ fn users_share_writable_file() {
     permit(dir.path(), 0o777);
     make(&path);
     permit(&path, 0o666);
-    let locks = || Locks::new(Sqlite::open(&path).unwrap()).lock("job").unwrap();
+    let locks = || Locks::new(Sqlite::open(&path).unwrap()).mutex("job").unwrap();
     let (ours, theirs) = (locks(), as_nobody(locks));
     for (one, other) in [(&ours, &theirs), (&theirs, &ours)] {
         let held = one.lock().unwrap();
         let fence = held.fence();
         let inspector = Locks::new(Sqlite::open(&path).unwrap());
-        let waiting = in_line(&inspector, "job", 0, || other.acquire(Deadline::NEVER));
+        let waiting = in_line(&inspector, "job", 0, || other.request(Deadline::NEVER));
         release(held);
         let lease = granted(waiting);
         assert!(lease.fence() > fence);
@@ -102,7 +102,7 @@ fn damaged_file_is_refused_with_advice() {
     drop(file);
     let error = match Sqlite::open(&path) {
         Err(error) => error,
-        Ok(store) => Locks::new(store).lock("job").unwrap().try_lock().unwrap_err(),
+        Ok(store) => Locks::new(store).mutex("job").unwrap().try_lock().unwrap_err(),
     };
     assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Denied), "{error:?}");
     says(&error, &path, &["damaged", "integrity_check"]);
@@ -153,7 +153,7 @@ fn long_foreign_transaction_is_reported() {
     says(&error, &path, &["refuses for now", "keeps the database locked", "fuser"]);
     assert!(asked.elapsed() > Duration::from_secs(4), "{:?}", asked.elapsed());
     // Opening an existing database does not wait for the transaction.
-    let also = Locks::new(Sqlite::open(&path).unwrap()).lock("job").unwrap();
+    let also = Locks::new(Sqlite::open(&path).unwrap()).mutex("job").unwrap();
     other.execute_batch("ROLLBACK").unwrap();
     drop(also.lock().unwrap());
     drop(lock.lock().unwrap());
@@ -334,12 +334,12 @@ fn first_layout_is_upgraded() {
     lease("of an earlier start", 71, Some(id), "another", uptime + 60_000);
 
     let locks = Locks::new(Sqlite::open(&path).unwrap());
-    assert!(locks.lock("held").unwrap().try_lock().unwrap().is_none());
+    assert!(locks.mutex("held").unwrap().try_lock().unwrap().is_none());
     let holder = &locks.inspect("held").unwrap().holders[0];
     assert_eq!((&*holder.id.to_string(), &*holder.holder), (id, "old"));
     assert!(holder.remaining <= Duration::from_secs(60));
     for (name, fence) in [("over", 52), ("free", 62), ("of an earlier start", 72)] {
-        assert_eq!(locks.lock(name).unwrap().lock().unwrap().fence().value(), fence, "{name}");
+        assert_eq!(locks.mutex(name).unwrap().lock().unwrap().fence().value(), fence, "{name}");
     }
     // Programs that still use the first layout fail, even if they start after the upgrade.
     old.execute_batch(FIRST).unwrap();
@@ -356,8 +356,8 @@ fn first_layout_is_upgraded() {
 fn second_layout_is_upgraded() {
     let (_dir, path) = database();
     let locks = Locks::new(Sqlite::open(&path).unwrap());
-    let held = locks.lock("held").unwrap().lock().unwrap();
-    drop(locks.lock("free").unwrap().lock().unwrap());
+    let held = locks.mutex("held").unwrap().lock().unwrap();
+    drop(locks.mutex("free").unwrap().lock().unwrap());
     let old = Connection::open(&path).unwrap();
     old.execute_batch(
         "ALTER TABLE lockset_lock DROP COLUMN ceiling;
@@ -367,10 +367,10 @@ fn second_layout_is_upgraded() {
     .unwrap();
     let (later, also) = (Sqlite::open(&path).unwrap(), Sqlite::open(&path).unwrap());
     let (later, also) = (Locks::new(later), Locks::new(also));
-    assert!(later.lock("held").unwrap().try_lock().unwrap().is_none());
-    assert_eq!(later.lock("free").unwrap().lock().unwrap().fence().value(), 2);
+    assert!(later.mutex("held").unwrap().try_lock().unwrap().is_none());
+    assert_eq!(later.mutex("free").unwrap().lock().unwrap().fence().value(), 2);
     release(held);
-    assert_eq!(also.lock("held").unwrap().lock().unwrap().fence().value(), 2);
+    assert_eq!(also.mutex("held").unwrap().lock().unwrap().fence().value(), 2);
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn database() -> (TempDir, PathBuf) {
 }
 
 fn lock(path: &Path) -> RemoteLock {
-    Locks::new(Sqlite::open(path).unwrap()).lock("job").unwrap()
+    Locks::new(Sqlite::open(path).unwrap()).mutex("job").unwrap()
 }
 
 /// Checks that opening the database fails with an error of this kind, whose text contains `words`.

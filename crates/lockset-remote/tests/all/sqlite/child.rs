@@ -135,9 +135,9 @@ fn obey(order: &str, locks: &Locks, held: &mut Vec<RemoteLease>) -> Result<Strin
     let words: Vec<_> = order.split(' ').collect();
     let millis = |ttl: &str| Duration::from_millis(ttl.parse().unwrap());
     let lease = match words[..] {
-        ["lock", name, ttl] => locks.lock(name)?.with_ttl(millis(ttl))?.lock()?,
+        ["lock", name, ttl] => locks.mutex(name)?.with_ttl(millis(ttl))?.lock()?,
         ["read", name, ttl] => locks.rw_lock(name)?.with_ttl(millis(ttl))?.read()?,
-        ["try", name] => match locks.lock(name)?.try_lock()? {
+        ["try", name] => match locks.mutex(name)?.try_lock()? {
             Some(lease) => lease,
             None => return Ok("busy".into()),
         },
@@ -158,17 +158,17 @@ const CHURN_TTL: Duration = Duration::from_millis(300);
 
 /// Acquires and releases locks in several ways until the process is killed, and reports each grant.
 fn churn(locks: &Locks, mut seed: u64) -> ! {
-    let lock = locks.lock("a").unwrap().with_ttl(CHURN_TTL).unwrap();
-    let both = locks.lock_all(&["b", "a"]).unwrap().with_ttl(CHURN_TTL).unwrap();
+    let lock = locks.mutex("a").unwrap().with_ttl(CHURN_TTL).unwrap();
+    let both = locks.mutex_of_all(&["b", "a"]).unwrap().with_ttl(CHURN_TTL).unwrap();
     let readers = locks.rw_lock("a").unwrap().with_ttl(CHURN_TTL).unwrap();
     loop {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let soon = Deadline::after(Duration::from_millis(seed >> 33 & 15));
         let (names, acquire) = match seed >> 60 & 3 {
-            0 => ("ab", both.acquire(Deadline::NEVER)),
-            1 => ("a", readers.acquire_shared(Deadline::NEVER)),
-            2 => ("a", lock.acquire(soon)),
-            _ => ("a", lock.acquire(Deadline::NEVER)),
+            0 => ("ab", both.request(Deadline::NEVER)),
+            1 => ("a", readers.request_shared(Deadline::NEVER)),
+            2 => ("a", lock.request(soon)),
+            _ => ("a", lock.request(Deadline::NEVER)),
         };
         // Some requests fail: on a busy machine, the short lease may expire before the answer
         // arrives.

@@ -159,7 +159,7 @@ impl LeaseSubject for Hurt {
 
 impl FaultSubject for Hurt {
     fn open_renewed(&self, ttl: Duration) -> RemoteLock {
-        self.file.locks().lock("job").and_then(|lock| lock.with_ttl(ttl)).expect("a lock")
+        self.file.locks().mutex("job").and_then(|lock| lock.with_ttl(ttl)).expect("a lock")
     }
 
     fn cut(&self) {

@@ -43,7 +43,7 @@ fn waiter_follows_killed_holder() {
     eventually("the child is queued", || waiters(&locks, "job") == 1);
     release(first);
     let fence = killed.granted();
-    let next = in_line(&locks, "job", 0, || lock.acquire(Deadline::after(LONG)));
+    let next = in_line(&locks, "job", 0, || lock.request(Deadline::after(LONG)));
     killed.kill();
     let next = queue::granted(next);
     assert_eq!(next.fence().value(), fence + 1);
@@ -201,7 +201,7 @@ fn blocked_release_does_not_stop_program() {
 }
 
 fn drop_blocked(path: &str, name: &str) {
-    let lock = <File as Store>::locks(path).lock(name).unwrap().with_ttl(LONG).unwrap();
+    let lock = <File as Store>::locks(path).mutex(name).unwrap().with_ttl(LONG).unwrap();
     let lease = lock.lock().unwrap();
     let other = Connection::open(path).unwrap();
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
@@ -223,8 +223,8 @@ fn forked_child_cannot_use_parents_database() {
 #[cfg(unix)]
 fn fork(path: &str, name: &str) {
     let locks = <File as Store>::locks(path);
-    let lock = locks.lock(name).unwrap();
-    let mut leases = [name, "other"].map(|name| Some(locks.lock(name).unwrap().lock().unwrap()));
+    let lock = locks.mutex(name).unwrap();
+    let mut leases = [name, "other"].map(|name| Some(locks.mutex(name).unwrap().lock().unwrap()));
     assert!(in_a_child(|| {
         let [dropped, sent] = leases.each_mut().map(|lease| lease.take().unwrap());
         drop(dropped);
@@ -234,7 +234,7 @@ fn fork(path: &str, name: &str) {
             assert!(refused.to_string().contains("only after the fork"), "{refused}");
         }
         let own = Locks::new(Sqlite::open(format!("{path}.child")).unwrap());
-        own.lock(name).unwrap().try_lock().unwrap().is_some()
+        own.mutex(name).unwrap().try_lock().unwrap().is_some()
     }));
     for lease in leases.into_iter().flatten() {
         lease.renew().unwrap();

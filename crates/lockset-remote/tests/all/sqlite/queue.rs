@@ -25,7 +25,7 @@ pub(super) const APART: [&str; 3] = ["unshare", "--map-root-user", "--net"];
 fn processes_are_served_in_order() {
     let file = File::new();
     let locks = file.locks();
-    let held = locks.lock("job").unwrap().lock().unwrap();
+    let held = locks.mutex("job").unwrap().lock().unwrap();
     let mut children: Vec<_> = (0..5).map(|_| Child::start(&file.path())).collect();
     for (place, child) in children.iter_mut().enumerate() {
         queue_child(&locks, child, place, 60_000);
@@ -46,7 +46,7 @@ fn processes_are_served_in_order() {
 fn killed_waiter_is_skipped_at_once() {
     let file = File::new();
     let locks = file.locks();
-    let held = locks.lock("job").unwrap().lock().unwrap();
+    let held = locks.mutex("job").unwrap().lock().unwrap();
     let [mut dead, mut next] = [(); 2].map(|()| Child::start(&file.path()));
     queue_child(&locks, &mut dead, 0, 60_000);
     queue_child(&locks, &mut next, 1, 60_000);
@@ -65,7 +65,7 @@ fn killed_waiter_is_skipped_at_once() {
 fn stopped_waiter_delays_others_for_its_ttl() {
     let file = File::new();
     let locks = file.locks();
-    let held = locks.lock("job").unwrap().lock().unwrap();
+    let held = locks.mutex("job").unwrap().lock().unwrap();
     let ttl = Duration::from_secs(2);
     let mut stopped = Child::start(&file.path());
     queue_child(&locks, &mut stopped, 0, 2_000);
@@ -116,7 +116,7 @@ fn waiter_waits_only_for_current_holder() {
 fn unreachable_waiter_polls() {
     let file = File::new();
     let locks = file.locks();
-    let held = locks.lock("job").unwrap().lock().unwrap();
+    let held = locks.mutex("job").unwrap().lock().unwrap();
     let mut apart = Child::start_by(&APART, &file.path());
     queue_child(&locks, &mut apart, 0, 60_000);
     let fence = held.fence().value();
@@ -168,11 +168,11 @@ fn release_signals_next_waiter() {
 fn waiter_is_woken_without_polling() {
     let file = File::new();
     let (here, there) = (file.locks(), file.locks());
-    let (ours, theirs) = (here.lock("job").unwrap(), there.lock("job").unwrap());
+    let (ours, theirs) = (here.mutex("job").unwrap(), there.mutex("job").unwrap());
     let mut times: Vec<_> = (0..41)
         .map(|_| {
             let held = ours.lock().unwrap();
-            let waiting = in_line(&here, "job", 0, || theirs.acquire(Deadline::NEVER));
+            let waiting = in_line(&here, "job", 0, || theirs.request(Deadline::NEVER));
             let released = Instant::now();
             release(held);
             let lease = granted(waiting);

@@ -91,7 +91,7 @@ fn refused_removal_is_repeated() {
     server.allow(Permission::read_write);
     let url = server.url("us:secret");
     let locks = locks(&url);
-    let lock = |name| locks.lock(name).unwrap().with_ttl(BRIEF).unwrap();
+    let lock = |name| locks.mutex(name).unwrap().with_ttl(BRIEF).unwrap();
     let renewed = brief(&lock("other"));
     let stuck = brief(&lock("job").with_renewal(Renewal::Never));
     // This permission is enough to renew leases, but not to remove keys.
@@ -136,7 +136,7 @@ mod tls {
         let trusting = Etcd::new(&server.url()).unwrap().with_root_certificates(&roots).unwrap();
         use_every_operation(&Locks::new(trusting));
         // The system's root certificates do not include the testbed's certificate authority.
-        let lock = |url: &str| locks(url).lock("job").unwrap().lock();
+        let lock = |url: &str| locks(url).mutex("job").unwrap().lock();
         refused(lock(&server.url()), ErrorKind::Unavailable, "");
         assert!(lock(&server.url().replace("etcds", "etcd")).is_err());
     }

@@ -43,7 +43,7 @@ fn paused_server_costs_no_lease() {
 /// lock afterwards.
 fn fault_costs_no_lease(lock: &RemoteLock, url: &str, fault: impl FnOnce()) {
     let held = lock.lock().unwrap();
-    let waiting = job(url, TTL).acquire(Deadline::NEVER);
+    let waiting = job(url, TTL).request(Deadline::NEVER);
     until_waiting(&locks(url), "job", 1);
     fault();
     assert_eq!(held.lost().wait(Deadline::after(TTL)), None);

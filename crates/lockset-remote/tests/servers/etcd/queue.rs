@@ -99,9 +99,9 @@ fn previous_holder_can_queue_again() {
     let (one, other) = (job(&server.url(), LONG), job(&server.url(), LONG));
     for _ in 0..20 {
         let held = one.lock().unwrap();
-        let waiting = other.acquire(Deadline::NEVER);
+        let waiting = other.request(Deadline::NEVER);
         until_waiting(&locks, "job", 1);
-        let again = one.acquire(Deadline::NEVER);
+        let again = one.request(Deadline::NEVER);
         release(held);
         release(block_on(waiting).unwrap().unwrap());
         release(block_on(again).unwrap().unwrap());
@@ -126,7 +126,7 @@ fn waiter_with_long_ttl_replaces_silent_connection() {
 fn waiter_notices_silence(ttl: Duration, within: Duration) {
     let (server, proxy, url) = wired::<Server>();
     let held = job(&server.url(), LONG).lock().unwrap();
-    let waiting = job(&url, ttl).acquire(Deadline::after(within));
+    let waiting = job(&url, ttl).request(Deadline::after(within));
     until_waiting(&locks(&server.url()), "job", 1);
     proxy.silence();
     release(held);
@@ -171,7 +171,7 @@ fn waiter_without_session_is_granted_nothing() {
     let locks = locks(&server.url());
     until_waiting(&locks, "job", 0);
     release(held);
-    let next = locks.lock("job").unwrap().lock().unwrap();
+    let next = locks.mutex("job").unwrap().lock().unwrap();
     assert_eq!(runtime.block_on(waiting).unwrap(), Wake::Retry);
     // The waiter queues again, at the end.
     let attempt = runtime.block_on(store.attempt(&request, LONG)).unwrap();
@@ -192,7 +192,7 @@ fn waiter_notices_ended_session() {
     let locks = locks(&server.url());
     let held = job(&server.url(), LONG).lock().unwrap();
     let of_holder = sessions(&server);
-    let waiting = job(&server.url(), BRIEF).acquire(Deadline::NEVER);
+    let waiting = job(&server.url(), BRIEF).request(Deadline::NEVER);
     until_waiting(&locks, "job", 1);
     let of_waiter = || {
         let all = sessions(&server);

@@ -66,7 +66,7 @@ fn read_only_or_full_server_is_unavailable() {
 #[test]
 fn lease_table_is_readable() {
     let server = server();
-    let lock = locks(&server.url()).lock("report").unwrap().with_note("monthly");
+    let lock = locks(&server.url()).mutex("report").unwrap().with_note("monthly");
     let lock = lock.with_ttl(LONG).unwrap();
     let lease = lock.lock().unwrap();
     let seen = rows(
@@ -118,7 +118,7 @@ mod tls {
     #[test]
     fn foreign_certificate_is_refused() {
         let [server, stranger] = [tls(), tls()];
-        let strange = trusting(&server.url(), &stranger).lock("job").unwrap();
+        let strange = trusting(&server.url(), &stranger).mutex("job").unwrap();
         refused(strange.lock(), ErrorKind::Unavailable, "certificate");
         // The public root certificates do not include the test server's root certificate.
         refused(job(&server.url(), LONG).lock(), ErrorKind::Unavailable, "certificate");

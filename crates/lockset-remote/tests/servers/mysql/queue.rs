@@ -23,7 +23,7 @@ use crate::server::{
 fn waiter_keeps_place_without_free_sessions() {
     let server = server();
     let held = job(&server.url(), LONG).lock().unwrap();
-    let waiter = job(&server.url(), LONG).acquire(Deadline::NEVER);
+    let waiter = job(&server.url(), LONG).request(Deadline::NEVER);
     eventually("the waiter is queued", || waiting(&server).len() == 1);
     let runtime = runtime();
     let connect = async |url: &str| Conn::new(Opts::from_url(url).unwrap()).await;
@@ -51,9 +51,9 @@ fn waiter_keeps_place_without_free_sessions() {
 fn waiters_of_one_store_share_session() {
     let server = server();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let held = lock.lock().unwrap();
-    let acquire = |place| in_line(&locks, "job", place, || lock.acquire(soon()));
+    let acquire = |place| in_line(&locks, "job", place, || lock.request(soon()));
     let waiters: Vec<_> = (0..20).map(acquire).collect();
     assert_eq!(waiting(&server).len(), 1);
     drain(held, waiters);
@@ -82,7 +82,7 @@ fn waiter_outlasts_read_only_time() {
     let server = server();
     let held = named(&server.url(), "job", LONG).lock().unwrap();
     // After other kinds of errors, the waiter would give up once this short TTL is over.
-    let waiter = named(&server.url(), "job", Duration::from_secs(1)).acquire(Deadline::NEVER);
+    let waiter = named(&server.url(), "job", Duration::from_secs(1)).request(Deadline::NEVER);
     let watched = locks(&server.url());
     eventually("the waiter is queued", || is_settled(&watched, "job"));
     let runtime = runtime();
@@ -106,7 +106,7 @@ fn reconnected_waiter_has_one_place() {
     let (proxy, url) = behind(*SERVER);
     let direct = named(&SERVER.url(), "sessions/cut", LONG);
     let held = direct.lock().unwrap();
-    let waiting = named(&url, "sessions/cut", LONG).acquire(Deadline::NEVER);
+    let waiting = named(&url, "sessions/cut", LONG).request(Deadline::NEVER);
     let direct_locks = locks(&SERVER.url());
     let settled = || is_settled(&direct_locks, "sessions/cut");
     for _ in 0..3 {
@@ -167,7 +167,7 @@ fn next_waiter_does_not_block_renewals() {
     let (server, proxy, url) = wired::<MariaDb>();
     let lease = named(&url, "job", LONG).with_renewal(Renewal::Never).lock().unwrap();
     proxy.cut();
-    let waiter = named(&server.url(), "job", LONG).acquire(Deadline::NEVER);
+    let waiter = named(&server.url(), "job", LONG).request(Deadline::NEVER);
     until_next(&server);
     let row_locks = || ask(&server, &counter("Innodb_row_lock_waits"))[0];
     eventually("the lease is renewed", || lease.renew().is_ok());

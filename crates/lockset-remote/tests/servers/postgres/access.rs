@@ -57,7 +57,7 @@ fn waiter_outlasts_refusals() {
     release(job(&url, LONG).lock().unwrap());
     let held = job(&server.url(), LONG).lock().unwrap();
     // After other kinds of errors, the waiter would give up once this short TTL is over.
-    let waiting = job(&url, Duration::from_secs(3)).acquire(Deadline::NEVER);
+    let waiting = job(&url, Duration::from_secs(3)).request(Deadline::NEVER);
     eventually("the waiter is queued", || granted_and_awaited(&server) == (1, 1));
     server.query("ALTER ROLE worker CONNECTION LIMIT 0").unwrap();
     refused(job(&url, LONG).try_lock(), ErrorKind::Unavailable, "too many connections");
@@ -74,7 +74,7 @@ fn waiter_outlasts_refusals() {
 fn unsupported_locks_are_refused() {
     let locks = locks("postgres://127.0.0.1:1");
     refused(locks.semaphore("pool", 3), ErrorKind::Unsupported, "semaphore");
-    refused(locks.lock_all(&["a", "b"]), ErrorKind::Unsupported, "");
+    refused(locks.mutex_of_all(&["a", "b"]), ErrorKind::Unsupported, "");
 }
 
 #[test]
@@ -153,14 +153,14 @@ mod tls {
         let server = tls();
         let lock = job(&url(&server, "verify-full", &server), LONG);
         let lease = lock.lock().unwrap();
-        let waiting = lock.acquire(Deadline::NEVER);
+        let waiting = lock.request(Deadline::NEVER);
         eventually("the waiter is queued", || granted_and_awaited(server.server()) == (1, 1));
         assert_eq!(with_and_without(server.server()), (2, 0));
         // Dropping the wait cancels the waiting statement. The cancel request uses another
         // connection.
         drop(waiting);
         eventually("the queue is empty", || granted_and_awaited(server.server()) == (1, 0));
-        let waiting = lock.acquire(Deadline::NEVER);
+        let waiting = lock.request(Deadline::NEVER);
         eventually("the next waiter is queued", || granted_and_awaited(server.server()) == (1, 1));
         release(lease);
         assert!(block_on(waiting).unwrap().is_some());
@@ -176,7 +176,7 @@ mod tls {
         let trusting = |url: &str, of: &PostgresTls| {
             let roots = fs::read(of.authority()).unwrap();
             let store = Postgres::new(url).unwrap().with_root_certificates(&roots).unwrap();
-            Locks::new(store).lock("job").unwrap().lock()
+            Locks::new(store).mutex("job").unwrap().lock()
         };
         refused(trusting(&server.url(), &stranger), ErrorKind::Unavailable, "");
         // The system's root certificates do not include the test server's root certificate.

@@ -22,7 +22,7 @@ fn cancelled_wait_ends_its_session() {
     let lease = job(&server.url(), LONG).lock().unwrap();
     let other = job(&server.url(), LONG);
     for _ in 0..3 {
-        let waiting = other.acquire(Deadline::NEVER);
+        let waiting = other.request(Deadline::NEVER);
         eventually("the waiter is queued", || granted_and_awaited(&server) == (1, 1));
         let process = &server.query(AWAITING).unwrap()[0][0];
         drop(waiting);
@@ -40,7 +40,7 @@ fn cancelled_wait_ends_its_session() {
 fn waiter_keeps_place_without_free_sessions() {
     let server = Server::start_with(&["max_connections=10"]).unwrap();
     let lease = job(&server.url(), LONG).lock().unwrap();
-    let waiting = job(&server.url(), LONG).acquire(Deadline::NEVER);
+    let waiting = job(&server.url(), LONG).request(Deadline::NEVER);
     eventually("the waiter is queued", || granted_and_awaited(&server) == (1, 1));
     runtime().block_on(async {
         let client = client(&server.url()).await;
@@ -73,9 +73,9 @@ fn waiter_keeps_place_without_free_sessions() {
 fn waiters_of_one_store_share_session() {
     let server = server();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let held = lock.lock().unwrap();
-    let acquire = |place| in_line(&locks, "job", place, || lock.acquire(soon()));
+    let acquire = |place| in_line(&locks, "job", place, || lock.request(soon()));
     let waiting: Vec<_> = (0..20).map(acquire).collect();
     assert_eq!(granted_and_awaited(&server), (1, 1));
     // The holder, the first waiter and `inspect` use one session each. A check of the waiter's
@@ -92,10 +92,10 @@ fn next_waiter_inherits_place() {
     let server = server();
     let held = job(&server.url(), LONG).lock().unwrap();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
-    let first = in_line(&locks, "job", 0, || lock.acquire(Deadline::NEVER));
-    let second = in_line(&locks, "job", 1, || lock.acquire(soon()));
-    let other = job(&server.url(), LONG).acquire(Deadline::NEVER);
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
+    let first = in_line(&locks, "job", 0, || lock.request(Deadline::NEVER));
+    let second = in_line(&locks, "job", 1, || lock.request(soon()));
+    let other = job(&server.url(), LONG).request(Deadline::NEVER);
     eventually("another process is queued", || granted_and_awaited(&server) == (1, 2));
     drop(first);
     eventually("the first has left", || locks.inspect("job").unwrap().waiters.len() == 2);
@@ -113,9 +113,9 @@ fn readers_of_one_store_enter_together() {
     let writer = locks(&server.url()).rw_lock("job").unwrap().lock().unwrap();
     let locks = locks(&server.url());
     let book = locks.rw_lock("job").unwrap();
-    let reader = |place| in_line(&locks, "job", place, || book.acquire_shared(soon()));
+    let reader = |place| in_line(&locks, "job", place, || book.request_shared(soon()));
     let readers: Vec<_> = (0..3).map(reader).collect();
-    let next = in_line(&locks, "job", 3, || book.acquire(soon()));
+    let next = in_line(&locks, "job", 3, || book.request(soon()));
     release(writer);
     let readers: Vec<_> = readers.into_iter().map(granted).collect();
     readers.into_iter().for_each(release);
@@ -131,7 +131,7 @@ fn index_is_built_beside_waiter() {
     server.query("CREATE TABLE data AS SELECT 1 AS id").unwrap();
     let held = job(&server.url(), LONG).lock().unwrap();
     let waiting = [1, 2].map(|waiters| {
-        let waiting = job(&server.url(), LONG).acquire(Deadline::NEVER);
+        let waiting = job(&server.url(), LONG).request(Deadline::NEVER);
         eventually("the waiter is queued", || granted_and_awaited(&server) == (1, waiters));
         waiting
     });
@@ -197,10 +197,10 @@ fn dead_waiter_leaves_queue() {
 fn inspect_lists_holders_and_waiters() {
     let server = server();
     let locks = locks(&server.url());
-    let lock = |note: &str| locks.lock("job").unwrap().with_note(note);
+    let lock = |note: &str| locks.mutex("job").unwrap().with_note(note);
     let lease = lock("the nightly run, of Zoë").lock().unwrap();
     let waiting = ["one", "two", "three"].map(|note| {
-        let waiting = lock(note).acquire(Deadline::NEVER);
+        let waiting = lock(note).request(Deadline::NEVER);
         eventually("the waiter is queued", || {
             locks.inspect("job").unwrap().waiters.iter().any(|waiter| shown(waiter) == note)
         });
@@ -229,13 +229,13 @@ fn documented_key_takes_lock() {
         let client = client(&server.url()).await;
         client.batch_execute("SET application_name = 'by hand'").await.unwrap();
         client.batch_execute(&format!("SELECT pg_advisory_lock({})", key[0][0])).await.unwrap();
-        let lock = locks(&server.url()).lock("jöb").unwrap();
-        let waiting = lock.acquire(Deadline::after(Duration::from_millis(200)));
+        let lock = locks(&server.url()).mutex("jöb").unwrap();
+        let waiting = lock.request(Deadline::after(Duration::from_millis(200)));
         assert!(waiting.await.unwrap().is_none());
         let status = locks(&server.url()).inspect_async("jöb").await.unwrap();
         assert!(status.holders[0].holder.starts_with("by hand (server process "), "{status:?}");
         client.batch_execute("SELECT pg_advisory_unlock_all()").await.unwrap();
-        assert!(lock.acquire(soon()).await.unwrap().is_some());
+        assert!(lock.request(soon()).await.unwrap().is_some());
     });
 }
 

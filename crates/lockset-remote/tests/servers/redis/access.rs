@@ -98,7 +98,7 @@ fn evicting_server_is_refused() {
     assert!(said.contains("noeviction") && said.contains("?eviction=allow"), "{said}");
     assert!(job(&format!("{}?eviction=allow", server.url()), LONG).lock().is_ok());
     let allowed = Locks::new(Redis::new(&server.url()).unwrap().allow_eviction());
-    assert!(allowed.lock("job").unwrap().lock().is_ok());
+    assert!(allowed.mutex("job").unwrap().lock().is_ok());
 
     // Only a user who may call INFO can see the server's eviction policy.
     let (rules, url) = (documented_rules(), format!("redis://me:secret@{}", server.addr()));
@@ -143,7 +143,7 @@ fn other_kind_of_server_is_refused() {
 
 #[test]
 fn name_that_splits_keys_is_refused() {
-    refused(locks("redis://127.0.0.1:1").lock("}x"), ErrorKind::InvalidName, "");
+    refused(locks("redis://127.0.0.1:1").mutex("}x"), ErrorKind::InvalidName, "");
     refused(Redis::new("http://127.0.0.1"), ErrorKind::Config, "");
 }
 
@@ -178,7 +178,7 @@ mod tls {
             Locks::new(store.with_root_certificates(&roots).unwrap())
         };
         crate::server::use_every_operation(&trusting(&server));
-        let strange = trusting(&stranger).lock("job").unwrap();
+        let strange = trusting(&stranger).mutex("job").unwrap();
         refused(strange.lock(), ErrorKind::Unavailable, "ertificate");
         // The system's root certificates do not include the test server's root certificate.
         refused(job(&server.url(), LONG).lock(), ErrorKind::Unavailable, "");
@@ -222,10 +222,10 @@ fn use_every_operation(url: &str) -> Result<(), Error> {
     let locks = Locks::new(Redis::new(url)?);
     // A missing permission may keep the server from notifying the waiter. The waiter then tries
     // again only when the lease could have expired. So the TTL is short.
-    let lock = locks.lock("job")?.with_ttl(Duration::from_secs(5))?;
+    let lock = locks.mutex("job")?.with_ttl(Duration::from_secs(5))?;
     let held = lock.lock()?;
     held.renew()?;
-    let waiting = lock.acquire(Deadline::after(LONG));
+    let waiting = lock.request(Deadline::after(LONG));
     let waiting = thread::spawn(|| block_on(waiting));
     let mut waits = Ok(0);
     eventually("the waiter is queued or refused", || {
@@ -235,6 +235,6 @@ fn use_every_operation(url: &str) -> Result<(), Error> {
     waits?;
     let released = held.release();
     let next = waiting.join().unwrap()?.expect("the waiter did not get the lock");
-    let both = locks.lock_all(&["{a}1", "{a}2"])?.lock()?;
+    let both = locks.mutex_of_all(&["{a}1", "{a}2"])?.lock()?;
     released.and(next.release()).and(both.release()).map(drop)
 }

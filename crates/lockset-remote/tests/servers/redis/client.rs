@@ -41,7 +41,7 @@ fn example_of_the_book_works() {
 
 fn bill(client: &redis::Client) -> Result<(), Box<dyn Error>> {
     let locks = Locks::new(Redis::from_client(client));
-    let lease = locks.lock("billing/nightly")?.lock()?;
+    let lease = locks.mutex("billing/nightly")?.lock()?;
     println!("billing with fence {}", lease.fence());
     Ok(())
 }

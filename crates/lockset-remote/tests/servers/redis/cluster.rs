@@ -21,9 +21,9 @@ fn waiters_are_woken_on_every_node() {
     let (holders, waiters) = (locks(&cluster), locks(&cluster));
     for node in 0..3 {
         let name = name_on(&cluster, node);
-        let held = holders.lock(&name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
-        let lock = waiters.lock(&name).unwrap();
-        let waiting = in_line(&holders, &name, 0, || lock.acquire(Deadline::NEVER));
+        let held = holders.mutex(&name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+        let lock = waiters.mutex(&name).unwrap();
+        let waiting = in_line(&holders, &name, 0, || lock.request(Deadline::NEVER));
         notified(held, waiting);
     }
 }
@@ -35,7 +35,7 @@ fn names_with_braces_need_no_redirect() {
     let cluster = RedisCluster::own();
     let locks = locks(&cluster);
     for name in ["plain", "{a}", "{a}/1", "a{b}c", "{", "{{", "{}", "{}{x}", "a}b", "ü{ß}"] {
-        release(locks.lock(name).unwrap().lock().unwrap());
+        release(locks.mutex(name).unwrap().lock().unwrap());
     }
     assert_eq!(refusals(&cluster, "MOVED"), 0);
     assert_eq!(refusals(&cluster, "CROSSSLOT"), 0);
@@ -47,12 +47,12 @@ fn several_names_need_one_slot() {
     let locks = locks(&cluster);
     for names in [["a", "b"], ["{orders}/1", "{users}/1"], ["x{orders}", "y{orders}"]] {
         // The error gives an example of a valid name.
-        refused(locks.lock_all(&names), ErrorKind::InvalidName, "{orders}/1");
+        refused(locks.mutex_of_all(&names), ErrorKind::InvalidName, "{orders}/1");
     }
-    let both = locks.lock_all(&["{orders}/1", "{orders}/2"]).unwrap();
-    let held = locks.lock("{orders}/2").unwrap().lock().unwrap();
+    let both = locks.mutex_of_all(&["{orders}/1", "{orders}/2"]).unwrap();
+    let held = locks.mutex("{orders}/2").unwrap().lock().unwrap();
     assert!(both.try_lock().unwrap().is_none());
-    let waiting = in_line(&locks, "{orders}/1", 0, || both.acquire(Deadline::NEVER));
+    let waiting = in_line(&locks, "{orders}/1", 0, || both.request(Deadline::NEVER));
     notified(held, waiting);
 }
 
@@ -63,12 +63,12 @@ fn dead_node_leaves_others_working() {
     everywhere(&cluster, &["CONFIG", "SET", "cluster-require-full-coverage", "no"]);
     let locks = locks(&cluster);
     let [alive, dead] = [0, 1].map(|node| name_on(&cluster, node));
-    let lock = locks.lock(&alive).unwrap();
+    let lock = locks.mutex(&alive).unwrap();
     // A lease with this TTL expires within `SOON`, unless it is renewed.
     let short = lock.clone().with_ttl(Duration::from_secs(6)).unwrap();
-    let (held, gone) = (short.lock().unwrap(), locks.lock(&dead).unwrap().lock().unwrap());
+    let (held, gone) = (short.lock().unwrap(), locks.mutex(&dead).unwrap().lock().unwrap());
     cluster.node_mut(1).kill().unwrap();
-    let lock_there = locks.lock(&dead).unwrap();
+    let lock_there = locks.mutex(&dead).unwrap();
     // A request on the old connection may fail with an unknown outcome at first.
     eventually("the node is known to be dead", || {
         lock_there.lock().unwrap_err().kind() == ErrorKind::Unavailable
@@ -78,14 +78,14 @@ fn dead_node_leaves_others_working() {
     release(held);
     // This lease outlasts `SOON`, so only a notification can wake the waiter in time.
     let held = lock.lock().unwrap();
-    let waiting = in_line(&locks, &alive, 0, || lock.acquire(Deadline::NEVER));
+    let waiting = in_line(&locks, &alive, 0, || lock.request(Deadline::NEVER));
     notified(held, waiting);
     // A new client works as well, although the dead node cannot tell it about the cluster.
-    release(self::locks(&cluster).lock(&alive).unwrap().lock().unwrap());
+    release(self::locks(&cluster).mutex(&alive).unwrap().lock().unwrap());
 
     cluster.node_mut(1).restart().unwrap();
     cluster.wait_complete().unwrap();
-    let next = locks.lock(&dead).unwrap().lock_until(Deadline::after(LONG)).unwrap().unwrap();
+    let next = locks.mutex(&dead).unwrap().lock_until(Deadline::after(LONG)).unwrap().unwrap();
     assert!(next.fence() > gone.fence());
     release(next);
 }
@@ -94,7 +94,7 @@ fn dead_node_leaves_others_working() {
 fn down_cluster_is_unavailable() {
     let mut cluster = RedisCluster::own();
     let locks = locks(&cluster);
-    let lock = locks.lock(&name_on(&cluster, 0)).unwrap();
+    let lock = locks.mutex(&name_on(&cluster, 0)).unwrap();
     release(lock.lock().unwrap());
     cluster.node_mut(1).kill().unwrap();
     eventually("the others notice", || {
@@ -111,7 +111,7 @@ fn paused_node_leaves_others_working() {
     everywhere(&cluster, &["CONFIG", "SET", "cluster-require-full-coverage", "no"]);
     let locks = locks(&cluster);
     let [alive, stuck] = [0, 1]
-        .map(|node| locks.lock(&name_on(&cluster, node)).unwrap().with_ttl(LONG / 6).unwrap());
+        .map(|node| locks.mutex(&name_on(&cluster, node)).unwrap().with_ttl(LONG / 6).unwrap());
     let held = alive.lock().unwrap();
     cluster.node(1).pause().unwrap();
     let short = Duration::from_secs(3);
@@ -121,7 +121,7 @@ fn paused_node_leaves_others_working() {
     // must not delay that.
     for _ in 0..3 {
         let name = name_on(&cluster, 2);
-        release(locks.lock(&name).unwrap().with_ttl(short).unwrap().lock().unwrap());
+        release(locks.mutex(&name).unwrap().with_ttl(short).unwrap().lock().unwrap());
     }
     assert_eq!(held.lost().wait(Deadline::after(LONG / 5)), None);
     release(held);
@@ -146,10 +146,10 @@ fn slots_of_paused_node_are_found() {
 fn lease_and_waiters_follow_slot() {
     let cluster = RedisCluster::own();
     let locks = locks(&cluster);
-    let lock = locks.lock("{job}/1").unwrap().with_ttl(LONG).unwrap();
-    let other = locks.lock("{job}/2").unwrap();
+    let lock = locks.mutex("{job}/1").unwrap().with_ttl(LONG).unwrap();
+    let other = locks.mutex("{job}/2").unwrap();
     let held = lock.lock().unwrap();
-    let waiting = in_line(&locks, "{job}/1", 0, || lock.acquire(Deadline::NEVER));
+    let waiting = in_line(&locks, "{job}/1", 0, || lock.request(Deadline::NEVER));
     let place = || locks.inspect("{job}/1").unwrap().waiters[0].clone();
     let before = place();
     let moving = Move::begin(&cluster, "{job}/1");
@@ -190,14 +190,14 @@ fn lease_and_waiters_follow_slot() {
 fn waiter_of_moved_slot_is_skipped() {
     let cluster = RedisCluster::own();
     let [holder, waiter, third] = [(); 3].map(|()| locks(&cluster));
-    let held = holder.lock("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
-    let lock = waiter.lock("job").unwrap();
-    let waiting = in_line(&holder, "job", 0, || lock.acquire(Deadline::NEVER));
+    let held = holder.mutex("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let lock = waiter.mutex("job").unwrap();
+    let waiting = in_line(&holder, "job", 0, || lock.request(Deadline::NEVER));
     let moving = Move::begin(&cluster, "job");
     moving.move_keys();
     moving.end();
     release(held);
-    let next = third.lock("job").unwrap().with_ttl(LONG).unwrap().try_lock().unwrap();
+    let next = third.mutex("job").unwrap().with_ttl(LONG).unwrap().try_lock().unwrap();
     let next = next.expect("the waiter was not skipped");
     let fence = next.fence();
     eventually("the waiter is queued on the new node", || {
@@ -214,11 +214,11 @@ fn cluster_and_server_are_not_confused() {
     refused(Redis::cluster(&["redis://host/1"]), ErrorKind::Config, "");
     let alone = testbed::Redis::own();
     let locks = Locks::new(Redis::cluster(&[alone.url()]).unwrap());
-    refused(locks.lock("job").unwrap().lock(), ErrorKind::Denied, "cluster support disabled");
+    refused(locks.mutex("job").unwrap().lock(), ErrorKind::Denied, "cluster support disabled");
     let cluster = RedisCluster::own();
     let name = name_on(&cluster, 0);
     let lost = Locks::new(Redis::new(&cluster.urls()[1]).unwrap());
-    refused(lost.lock(&name).unwrap().lock(), ErrorKind::Denied, "redis+cluster://");
+    refused(lost.mutex(&name).unwrap().lock(), ErrorKind::Denied, "redis+cluster://");
 }
 
 /// The cluster's locks, with connections of their own, as in another process.
@@ -267,7 +267,7 @@ fn moved_lock_is_found(fault: impl FnOnce(&mut testbed::Redis), first_answer: Op
     let mut cluster = RedisCluster::own();
     everywhere(&cluster, &["CONFIG", "SET", "cluster-require-full-coverage", "no"]);
     let name = name_on(&cluster, 1);
-    let lock = locks(&cluster).lock(&name).unwrap().with_ttl(Duration::from_secs(5)).unwrap();
+    let lock = locks(&cluster).mutex(&name).unwrap().with_ttl(Duration::from_secs(5)).unwrap();
     let fence = lock.lock().unwrap().fence();
     let moving = Move::of(&cluster, &name, 0);
     let (slot, id) = (moving.slot, moving.ids[0].clone());

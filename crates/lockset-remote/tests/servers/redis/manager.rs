@@ -26,7 +26,7 @@ fn polling_and_notified_waiters_share_one_queue() {
     let (url, managed) = (server.url(), format!("manager+{}", server.url()));
     let held = job(&managed, LONG).lock().unwrap();
     let waiting = [&managed, &url, &managed, &url].into_iter().enumerate().map(|(ahead, url)| {
-        let waiting = job(url, LONG).acquire(Deadline::NEVER);
+        let waiting = job(url, LONG).request(Deadline::NEVER);
         until_waiting(&locks(url), "job", ahead + 1);
         waiting
     });
@@ -72,7 +72,7 @@ fn what_is_unsafe_is_refused() {
     for (name, value) in [("maxmemory", "100mb"), ("maxmemory-policy", "allkeys-lru")] {
         server.command(&["CONFIG", "SET", name, value]).unwrap();
     }
-    let lock = |store: Redis| Locks::new(store).lock("job").unwrap().lock();
+    let lock = |store: Redis| Locks::new(store).mutex("job").unwrap().lock();
     refused(lock(store(&server.url())), ErrorKind::Denied, "allow_eviction");
     assert!(lock(store(&server.url()).allow_eviction()).is_ok());
     refused(store(&server.url()).reopen(), ErrorKind::Unsupported, "forked child");
@@ -86,7 +86,7 @@ fn example_of_the_book_works() {
 
 async fn bill(manager: &ConnectionManager) -> Result<(), Box<dyn Error>> {
     let locks = Locks::new(Redis::from_connection_manager(manager.clone()));
-    let nightly = locks.lock("billing/nightly")?;
+    let nightly = locks.mutex("billing/nightly")?;
     let lease = nightly.lock_async().await?;
     println!("billing with fence {}", lease.fence());
     Ok(())

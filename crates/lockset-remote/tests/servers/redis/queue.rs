@@ -20,11 +20,11 @@ fn dead_waiter_is_skipped_at_once() {
     let (server, proxy, url) = wired::<Server>();
     let far = locks(&url);
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
-    let far = far.lock("job").unwrap().with_ttl(LONG).unwrap();
-    let dead = in_line(&locks, "job", 0, || far.acquire(Deadline::after(LONG)));
-    let next = in_line(&locks, "job", 1, || lock.acquire(Deadline::NEVER));
+    let far = far.mutex("job").unwrap().with_ttl(LONG).unwrap();
+    let dead = in_line(&locks, "job", 0, || far.request(Deadline::after(LONG)));
+    let next = in_line(&locks, "job", 1, || lock.request(Deadline::NEVER));
     proxy.sever();
     release(held);
     // If the lock had been granted to the dead waiter, the next waiter would get the lock only
@@ -42,9 +42,9 @@ fn dead_waiter_is_skipped_at_once() {
 fn stale_push_is_ignored() {
     let server = server();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
-    let waiting = in_line(&locks, "job", 0, || lock.acquire(Deadline::after(LONG)));
+    let waiting = in_line(&locks, "job", 0, || lock.request(Deadline::after(LONG)));
     let mut admin = admin(&server);
     let id = locks.inspect("job").unwrap().waiters[0].id.to_string();
     let mut read = redis::cmd("HGET");
@@ -71,10 +71,10 @@ fn handed_over_lease_counts_from_handover() {
     let proxy = Proxy::with_delay(server.addr(), one_way).unwrap();
     let far = locks(&Server::url_at(&[proxy.addr()]));
     let ttl = Duration::from_secs(20);
-    let far = far.lock("job").unwrap().with_ttl(ttl).unwrap().with_renewal(Renewal::Never);
+    let far = far.mutex("job").unwrap().with_ttl(ttl).unwrap().with_renewal(Renewal::Never);
     let locks = locks(&server.url());
-    let held = locks.lock("job").unwrap().lock().unwrap();
-    let waiting = in_line(&locks, "job", 0, || far.acquire(Deadline::NEVER));
+    let held = locks.mutex("job").unwrap().lock().unwrap();
+    let waiting = in_line(&locks, "job", 0, || far.request(Deadline::NEVER));
     // A lease that counted from the start of this wait would have clearly less time left.
     let long = Duration::from_secs(5);
     assert_eq!(held.lost().wait(Deadline::after(long)), None);
@@ -96,10 +96,10 @@ fn handed_over_lease_counts_from_handover() {
 fn late_grant_is_not_counted_from_repeated_attempt() {
     let (server, proxy, url) = wired::<Server>();
     let far = locks(&url);
-    let far = far.lock("job").unwrap().with_ttl(LONG).unwrap().with_renewal(Renewal::Never);
+    let far = far.mutex("job").unwrap().with_ttl(LONG).unwrap().with_renewal(Renewal::Never);
     let locks = locks(&server.url());
-    let held = locks.lock("job").unwrap().lock().unwrap();
-    let waiting = in_line(&locks, "job", 0, || far.acquire(Deadline::NEVER));
+    let held = locks.mutex("job").unwrap().lock().unwrap();
+    let waiting = in_line(&locks, "job", 0, || far.request(Deadline::NEVER));
     let left = || locks.inspect("job").unwrap().holders[0].remaining;
     // The connection still looks open to the server, so the server hands the lock over to the
     // waiter.
@@ -119,10 +119,10 @@ fn reconnected_waiter_keeps_place() {
     let (server, proxy, url) = wired::<Server>();
     let far = locks(&url);
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
-    let first = in_line(&locks, "job", 0, || far.lock("job").unwrap().acquire(Deadline::NEVER));
-    let second = in_line(&locks, "job", 1, || lock.acquire(Deadline::NEVER));
+    let first = in_line(&locks, "job", 0, || far.mutex("job").unwrap().request(Deadline::NEVER));
+    let second = in_line(&locks, "job", 1, || lock.request(Deadline::NEVER));
     let place = || locks.inspect("job").unwrap().waiters[0].clone();
     let before = place();
     // The time from the start of the wait until the server would forget the waiter. Each repeated
@@ -142,10 +142,10 @@ fn reconnected_waiter_keeps_place() {
 fn waiters_survive_restart() {
     let mut server = server();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap();
+    let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
     let waiting: Vec<_> = (0..4)
-        .map(|place| in_line(&locks, "job", place, || lock.acquire(Deadline::NEVER)))
+        .map(|place| in_line(&locks, "job", place, || lock.request(Deadline::NEVER)))
         .collect();
     server.restart().unwrap();
     // The server has lost the holder's lease, so the waiters get the lock without a release.
@@ -163,9 +163,9 @@ fn waiters_survive_restart() {
 fn waiters_share_connection() {
     let server = server();
     let locks = locks(&server.url());
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let held = lock.lock().unwrap();
-    let waiting: Vec<_> = (0..200).map(|_| lock.acquire(Deadline::NEVER)).collect();
+    let waiting: Vec<_> = (0..200).map(|_| lock.request(Deadline::NEVER)).collect();
     eventually("all waiters are queued", || waiters(&locks, "job") == 200);
     let clients = figure(&server, "clients", "connected_clients");
     assert!(clients <= 4, "{clients} connections");

@@ -14,9 +14,9 @@ use crate::server::{LONG, drain, held_and_waiting, job, refused, release, until_
 fn lease_and_waiter_survive_failover() {
     let mut servers = servers();
     let (holder, waiter) = (locks(&servers), locks(&servers));
-    let lock = |of: &Locks| of.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = |of: &Locks| of.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let held = lock(&holder).lock().unwrap();
-    let waiting = lock(&waiter).acquire(Deadline::NEVER);
+    let waiting = lock(&waiter).request(Deadline::NEVER);
     until_copied(&servers.servers()[1], 1);
     servers.fail_over().unwrap();
     eventually("the lease is renewed", || held.renew().is_ok());
@@ -31,13 +31,13 @@ fn lease_and_waiter_survive_failover() {
 fn unreplicated_grant_is_reported_lost() {
     let mut servers = servers();
     let (holder, other) = (locks(&servers), locks(&servers));
-    let lock = holder.lock("job").unwrap().with_ttl(Duration::from_secs(24)).unwrap();
+    let lock = holder.mutex("job").unwrap().with_ttl(Duration::from_secs(24)).unwrap();
     let held = lock.lock().unwrap();
     until_copied(&servers.servers()[1], 0);
     servers.fail_over().unwrap();
     // Deletes the lease, as if it had not been replicated.
     assert_eq!(servers.servers()[1].command(&["DEL", "lockset:{job}"]).unwrap(), ":1\r\n");
-    let next = other.lock("job").unwrap().lock().unwrap();
+    let next = other.mutex("job").unwrap().lock().unwrap();
     assert!(next.fence() > held.fence());
     assert_eq!(held.lost().wait(Deadline::after(LONG)), Some(End::Lost(Loss::Revoked)));
     assert_eq!(held.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
@@ -50,7 +50,7 @@ fn unreplicated_grant_is_reported_lost() {
 fn client_leaves_demoted_master() {
     let servers = servers();
     let [first, second] = servers.servers();
-    let lock = locks(&servers).lock("job").unwrap();
+    let lock = locks(&servers).mutex("job").unwrap();
     let fence = lock.lock().unwrap().fence();
     let mut sentinel = redis::Client::open(servers.url()).unwrap().get_connection().unwrap();
     let mut fail_over = redis::cmd("SENTINEL");
@@ -98,7 +98,7 @@ fn refused_write_wakes_no_waiter() {
     let servers = servers();
     let [master, _] = servers.servers();
     let locks = Locks::new(Redis::new(&master.url()).unwrap());
-    let lock = locks.lock("job").unwrap().with_ttl(LONG).unwrap();
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
     let (held, waiting) = held_and_waiting(&master.url(), &lock);
     // Removes the holder, as if its lease had expired. The lock is then free, but has a waiter.
     let status = locks.inspect("job").unwrap();
@@ -127,13 +127,13 @@ fn unreachable_sentinels_are_skipped() {
     let down = format!("redis://{}", closed.addr().unwrap());
     let name = servers.master_name();
     let redis = |urls: &[String], name: &str| Locks::new(Redis::sentinel(urls, name).unwrap());
-    let kind = |locks: Locks| locks.lock("job").unwrap().lock().unwrap_err().kind();
+    let kind = |locks: Locks| locks.mutex("job").unwrap().lock().unwrap_err().kind();
     let some = redis(&[down.clone(), servers.url()], name);
-    release(some.lock("job").unwrap().lock().unwrap());
+    release(some.mutex("job").unwrap().lock().unwrap());
     // This listener accepts connections, but never answers.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = format!("redis://{}", listener.local_addr().unwrap());
-    let some = redis(&[silent, servers.url()], name).lock("job").unwrap();
+    let some = redis(&[silent, servers.url()], name).mutex("job").unwrap();
     // The TTL limits the whole attempt, so the client must soon stop waiting for the silent
     // sentinel.
     let some = some.with_ttl(Duration::from_secs(5)).unwrap();
@@ -151,7 +151,7 @@ fn sentinels_may_have_their_own_password() {
     let mut protect = redis::cmd("ACL");
     protect.arg(&["SETUSER", "default", "resetpass", ">hunter2"]).exec(&mut sentinel).unwrap();
     let url = format!("redis+sentinel://{}/{}", servers.addr(), servers.master_name());
-    let lock = |url: &str| Locks::new(Redis::new(url).unwrap()).lock("job").unwrap();
+    let lock = |url: &str| Locks::new(Redis::new(url).unwrap()).mutex("job").unwrap();
     for parameter in ["", "?sentinel_password=hunter"] {
         let lock = lock(&format!("{url}{parameter}"));
         refused(lock.lock(), ErrorKind::Denied, "?sentinel_password=PASSWORD");
@@ -168,7 +168,7 @@ fn majority_of_sentinels_decides() {
     for _ in 0..20 {
         // Each client discovers the master again.
         let locks = Locks::new(Redis::sentinel(&urls, servers.master_name()).unwrap());
-        release(locks.lock("job").unwrap().lock().unwrap());
+        release(locks.mutex("job").unwrap().lock().unwrap());
     }
     let keys = |of: &RedisSentinel| of.servers()[0].command(&["DBSIZE"]).unwrap();
     assert_eq!([keys(&servers), keys(&stale)], [":1\r\n", ":0\r\n"]);

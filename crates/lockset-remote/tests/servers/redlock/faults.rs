@@ -251,7 +251,7 @@ fn emptied_server_learns_fences() {
         masters.server(node).restart().unwrap();
         eventually("the server is a member again", || {
             // Uses another lock, so that the master does not vote for the lock `job` meanwhile.
-            let other = masters.locks().lock("other").unwrap().with_ttl(BRIEF).unwrap();
+            let other = masters.locks().mutex("other").unwrap().with_ttl(BRIEF).unwrap();
             drop(other.lock());
             masters.is_member(node)
         });

@@ -99,7 +99,7 @@ mod tls {
 
     fn unreachable(locks: &Locks, part: &str) {
         // The client tries again for three quarters of the TTL.
-        let lock = locks.lock("job").unwrap().with_ttl(Duration::from_secs(2)).unwrap();
+        let lock = locks.mutex("job").unwrap().with_ttl(Duration::from_secs(2)).unwrap();
         refused(lock.lock(), ErrorKind::Unavailable, part);
     }
 }

@@ -145,7 +145,7 @@ fn waiter_queues_again_after_its_session() {
     let proxy = Proxy::start(server.addr()).unwrap();
     let held = job(&server.url(), LONG).lock().unwrap();
     let far = job(&server.behind(&proxy), Duration::from_secs(5));
-    let mut waiting = Box::pin(far.acquire(Deadline::NEVER));
+    let mut waiting = Box::pin(far.request(Deadline::NEVER));
     eventually("the waiter is queued", || nodes(&server) == 2);
     proxy.sever();
     eventually("the server has ended its session", || nodes(&server) == 1);
@@ -153,7 +153,7 @@ fn waiter_queues_again_after_its_session() {
     eventually("the waiter is queued in a new session", || {
         let news = waiting.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         if matches!(news, Poll::Ready(Err(_))) {
-            waiting = Box::pin(far.acquire(Deadline::NEVER));
+            waiting = Box::pin(far.request(Deadline::NEVER));
         }
         nodes(&server) == 2
     });
@@ -173,9 +173,9 @@ fn used_up_numbers_make_no_second_holder() {
     leave_one_number(&server);
     server.restart().unwrap();
     // This waiter has the last number.
-    let second = job(&url, LONG).acquire(Deadline::NEVER);
+    let second = job(&url, LONG).request(Deadline::NEVER);
     until_waiting(&locks(&url), "job", 1);
-    let third = job(&url, LONG).acquire(Deadline::NEVER);
+    let third = job(&url, LONG).request(Deadline::NEVER);
     eventually("the holder is connected again", || first.renew().is_ok());
     let third = hand_over(hand_over(first, second), third);
     assert!(job(&url, LONG).try_lock().unwrap().is_none(), "the lock should be busy");
@@ -189,7 +189,7 @@ fn reconnected_waiter_notices_release() {
     let server = server();
     let proxy = Proxy::start(server.addr()).unwrap();
     let held = job(&server.url(), LONG).lock().unwrap();
-    let waiting = job(&server.behind(&proxy), LONG).acquire(soon());
+    let waiting = job(&server.behind(&proxy), LONG).request(soon());
     eventually("the waiter is queued", || watches(&server) == 1);
     proxy.sever();
     release(held);
@@ -232,7 +232,7 @@ fn release_wakes_few_waiters() {
     let all = |waiters: usize| (2 * waiters).saturating_sub(1);
     let waiting: Vec<_> = (1..=5)
         .map(|count| {
-            let waiting = job().acquire(Deadline::NEVER);
+            let waiting = job().request(Deadline::NEVER);
             eventually("one more waiter is queued", || watches(&server) == all(count));
             waiting
         })
