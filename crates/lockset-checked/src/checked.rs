@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use std::panic::Location;
 use std::sync::{Arc, OnceLock};
 
+use lockset_api::Admission;
+
 use crate::check;
 use crate::guard::{CheckedGuard, HeldEntry};
 use crate::holder::Waiter;
@@ -45,6 +47,9 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 /// assert_eq!(*b - *a.lock(), 1); // panics, and names the source locations of all four requests
 /// ```
 ///
+/// A checked `RwLock` also has `write` and [`upgradable_read`](Self::upgradable_read). To wait for
+/// a change under a checked mutex, wrap the `Condvar` as well: see [`wait`](Self::wait).
+///
 /// # What is reported
 ///
 /// - A request for a lock that the same thread or task holds already.
@@ -66,13 +71,15 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 /// - **`try_` methods and waits with a deadline**: they end by themselves, so they cannot deadlock.
 ///   A lock that they acquire counts as held when later requests are checked. A wait until
 ///   [`Deadline::NEVER`](lockset_api::Deadline::NEVER) counts as a wait without a deadline.
-/// - **Waits between readers**: readers do not exclude each other, unless
+/// - **Waits between readers of another crate's lock**, unless
 ///   [`writers_first`](Self::writers_first) declares that a waiting writer blocks new readers.
-/// - **Permits**, until you set their total number with [`permits`](Self::permits). Once the total
-///   is set, a holder excludes a request if the two together need more permits than the total. Even
-///   then, a request that is blocked only by several holders together is not reported. Without a
-///   total, a semaphore that is acquired through the methods of `Lock` counts as a lock with one
-///   holder at a time.
+///   Lockset's own locks all do that, and `Checked` knows it.
+/// - **Spare permits**: a holder excludes a request only if the two together need more permits than
+///   the semaphore has. A request that is blocked only by several holders together is not reported,
+///   and neither is a request to a `growing` semaphore.
+/// - **Permits of another crate's semaphore**, until you set their total number with
+///   [`permits`](Self::permits). Without a total, such a semaphore counts as a lock with one holder
+///   if it is acquired through the methods of `Lock`.
 /// - **The order of two locks of the same [`class`](Self::class)**.
 /// - **Other processes and machines**: each process checks only its own orders. So opposite orders
 ///   are reported only if one process uses both orders.
@@ -148,8 +155,8 @@ impl<L> Checked<L> {
         self
     }
 
-    /// Sets the semaphore's total number of permits. Without this number, deadlocks that involve
-    /// the semaphore's permits are not reported.
+    /// Sets the semaphore's total number of permits. Lockset's own semaphores report this number
+    /// themselves, unless they are `growing`, or boxed as a `DynLock`.
     #[must_use]
     pub fn permits(mut self, permits: usize) -> Self {
         self.settings.rules.permits = Some(permits);
@@ -159,6 +166,8 @@ impl<L> Checked<L> {
     /// Declares that a waiting writer blocks new readers, as in parking_lot's `RwLock`. With such a
     /// lock, a thread can deadlock if it requests a second read guard while it holds the first: the
     /// request waits for a writer, and the writer waits until the first guard is dropped.
+    ///
+    /// Lockset's own locks need no such declaration.
     #[must_use]
     pub fn writers_first(mut self) -> Self {
         self.settings.rules.writers_first = true;
@@ -187,6 +196,16 @@ impl<L> Checked<L> {
     /// Returns the lock without its wrapper.
     pub fn into_inner(self) -> L {
         self.lock
+    }
+
+    /// Lets the lock report its policy, before a request.
+    #[inline]
+    pub(crate) fn informed_by(&self, rules: impl FnOnce(&L) -> Admission) -> &Self {
+        let admission = rules(&self.lock);
+        if admission != Admission::Unknown {
+            self.identity().learn(admission);
+        }
+        self
     }
 
     /// Reports a wait that may never end, before the wait begins.

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use lockset_api::{Fence, Lease, Lost, Released};
 
-use crate::graph;
-use crate::holder::{Holder, Waiter};
+use crate::holder::{Hold, Holder, Waiter};
 use crate::identity::{Claim, Identity, Site};
+use crate::{check, graph};
 
 /// Holds a [`Checked`](crate::Checked) lock, and behaves like the guard that it wraps. It derefs to
 /// the same target. It implements [`Lease`] and `Send` whenever the wrapped guard implements them.
@@ -26,8 +26,8 @@ pub struct CheckedGuard<G> {
     /// This field comes first, so that it is dropped first. The lock then leaves the held set
     /// before the lock is released. Otherwise, if another thread drops the guard, the checker could
     /// report the guard's owner for requesting a lock that is already free.
-    entry: Option<HeldEntry>,
-    guard: G,
+    pub(crate) entry: Option<HeldEntry>,
+    pub(crate) guard: G,
 }
 
 impl<G> CheckedGuard<G> {
@@ -142,6 +142,30 @@ impl HeldEntry {
         })
     }
 
+    /// Checks the owner's request to upgrade this hold.
+    pub(crate) fn check_upgrade(&self, site: Site, waiter: Waiter) {
+        let Some(hold) = self.holder.remove(self.ticket) else { return };
+        let lock = Arc::clone(&hold.lock);
+        self.holder.restore(hold);
+        check::check(&lock, Claim::Upgrade, site, waiter);
+    }
+
+    /// Checks the request of a thread that releases this hold, and then locks again.
+    pub(crate) fn check_relock(&self, site: Site) {
+        let Some(hold) = self.holder.remove(self.ticket) else { return };
+        let lock = Arc::clone(&hold.lock);
+        // The hold returns even if the report is a panic.
+        let _away = Away { holder: &self.holder, hold: Some(hold) };
+        check::check(&lock, Claim::Exclusive, site, Waiter::Thread);
+    }
+
+    /// Records that the guard now holds its lock with another claim.
+    pub(crate) fn change(&self, claim: Claim) {
+        if let Some(hold) = self.holder.remove(self.ticket) {
+            self.holder.restore(Hold { claim, ..hold });
+        }
+    }
+
     /// Removes the lock from the held set, because the guard is about to be sent. The orders in
     /// which locks were taken while this guard was held remain in the graph.
     fn detach(self) {
@@ -157,6 +181,20 @@ impl HeldEntry {
             }
             let ticket = holder.add(Arc::clone(&hold.lock), hold.claim, hold.site);
             (self.holder, self.ticket) = (holder, ticket);
+        }
+    }
+}
+
+/// A hold that is out of its held set until this value is dropped.
+struct Away<'a> {
+    holder: &'a Holder,
+    hold: Option<Hold>,
+}
+
+impl Drop for Away<'_> {
+    fn drop(&mut self) {
+        if let Some(hold) = self.hold.take() {
+            self.holder.restore(hold);
         }
     }
 }

@@ -165,6 +165,14 @@ impl Holder {
         Some(hold)
     }
 
+    /// Puts back a hold that [`remove`](Self::remove) has returned.
+    pub(crate) fn restore(&self, hold: Hold) {
+        let mut held = self.held();
+        held.holds.push(hold);
+        // Relaxed: see `add`.
+        self.count.store(held.holds.len(), Ordering::Relaxed);
+    }
+
     /// Records that `edge` was added to the graph of lock orders because of the hold with this
     /// ticket. Returns `None` if that hold has ended.
     pub(crate) fn note(&self, ticket: u64, edge: EdgeId) -> Option<()> {

@@ -4,7 +4,9 @@
 use core::fmt;
 use std::borrow::Cow;
 use std::panic::Location;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+use lockset_api::Admission;
 
 use crate::graph;
 
@@ -39,22 +41,55 @@ pub(crate) struct Identity {
     /// Whether a thread or task has ever dropped a guard of this lock that belonged to another
     /// thread or task.
     sends_guards: AtomicBool,
+    /// Whether the lock has reported that its writers go first.
+    writers_first: AtomicBool,
+    /// The number of permits that the lock reported at its latest request, or [`NO_PERMITS`].
+    permits: AtomicUsize,
 }
+
+/// No semaphore has this many permits.
+const NO_PERMITS: usize = usize::MAX;
 
 impl Identity {
     pub(crate) fn new(settings: Settings) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         // Relaxed: the number only has to be unique.
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
-        Self { id, settings, sends_guards: AtomicBool::new(false) }
+        Self {
+            id,
+            settings,
+            sends_guards: AtomicBool::new(false),
+            writers_first: AtomicBool::new(false),
+            permits: AtomicUsize::new(NO_PERMITS),
+        }
     }
 
     pub(crate) fn node(&self) -> NodeId {
         self.settings.class.map_or(NodeId::Lock(self.id), NodeId::Class)
     }
 
+    /// Records what the lock reports about itself.
+    #[inline]
+    pub(crate) fn learn(&self, admission: Admission) {
+        // Relaxed, both: a thread sees what it has learnt itself, and no other data depends on it.
+        match admission {
+            Admission::WritersFirst => self.writers_first.store(true, Ordering::Relaxed),
+            Admission::Permits(permits) => self.permits.store(permits, Ordering::Relaxed),
+            Admission::Unknown => {}
+        }
+    }
+
+    /// Returns the user's settings, completed by what the lock has reported.
     pub(crate) fn rules(&self) -> Rules {
-        self.settings.rules
+        let declared = self.settings.rules;
+        // Relaxed, both: see `learn`.
+        let permits = self.permits.load(Ordering::Relaxed);
+        let writers_first = self.writers_first.load(Ordering::Relaxed);
+        Rules {
+            permits: declared.permits.or((permits != NO_PERMITS).then_some(permits)),
+            writers_first: declared.writers_first || writers_first,
+            ..declared
+        }
     }
 
     pub(crate) fn sends_guards(&self) -> bool {
@@ -98,6 +133,10 @@ pub(crate) enum Claim {
     Exclusive,
     /// Together with other readers: by the methods of `SharedLock`.
     Shared,
+    /// Together with plain readers only.
+    Upgradable,
+    /// Only for a request: the upgradable reader waits for the plain readers.
+    Upgrade,
     /// This many permits: by the methods of `Permits`.
     Permits(usize),
 }
@@ -107,7 +146,7 @@ impl Claim {
     /// as a lock.
     const fn count(self) -> usize {
         match self {
-            Self::Exclusive | Self::Shared => 1,
+            Self::Exclusive | Self::Shared | Self::Upgradable | Self::Upgrade => 1,
             Self::Permits(count) => count,
         }
     }
@@ -132,7 +171,9 @@ impl Rules {
     /// total is unknown, or if the request is blocked only by several holders together.
     pub(crate) fn excludes(self, held: Claim, wanted: Claim) -> bool {
         match (held, wanted, self.permits) {
-            (Claim::Shared, Claim::Shared, _) => self.writers_first,
+            (Claim::Shared, Claim::Shared | Claim::Upgradable, _) => self.writers_first,
+            (Claim::Upgradable, Claim::Shared, _) => false,
+            (_, Claim::Upgrade, _) => held == Claim::Shared,
             (Claim::Permits(_), _, None) | (_, Claim::Permits(_), None) => false,
             (_, _, None) => true,
             (_, _, Some(permits)) => held.count().saturating_add(wanted.count()) > permits,

@@ -7,17 +7,20 @@
 
 mod check;
 mod checked;
+mod condvar;
 mod graph;
 mod guard;
 mod holder;
 mod identity;
 mod methods;
 mod report;
+mod upgradable;
 
 pub use checked::Checked;
 pub use guard::CheckedGuard;
 pub use holder::{Task, task};
 pub use report::{Cycle, Step, on_cycle, panic_with};
+pub use upgradable::Downgrade;
 
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]

@@ -7,7 +7,8 @@ use core::convert::Infallible;
 use std::panic::Location;
 
 use lockset_api::{
-    AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, Released, SharedLock,
+    Admission, AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, Released,
+    SharedLock,
 };
 
 use crate::holder::Waiter;
@@ -62,6 +63,24 @@ impl<L: SharedLock<Error = Infallible>> Checked<L> {
         let Ok(guard) = SharedLock::read_until(self, deadline);
         guard
     }
+
+    /// The same as [`lock`](Self::lock).
+    #[track_caller]
+    pub fn write(&self) -> CheckedGuard<L::Guard<'_>> {
+        self.lock()
+    }
+
+    /// The same as [`try_lock`](Self::try_lock).
+    #[track_caller]
+    pub fn try_write(&self) -> Option<CheckedGuard<L::Guard<'_>>> {
+        self.try_lock()
+    }
+
+    /// The same as [`lock_until`](Self::lock_until).
+    #[track_caller]
+    pub fn write_until(&self, deadline: Deadline) -> Option<CheckedGuard<L::Guard<'_>>> {
+        self.lock_until(deadline)
+    }
 }
 
 impl<L: Lock> Lock for Checked<L> {
@@ -73,18 +92,23 @@ impl<L: Lock> Lock for Checked<L> {
 
     #[track_caller]
     fn lock(&self) -> Result<Self::Guard<'_>, L::Error> {
-        self.wait(Claim::Exclusive, Location::caller(), L::lock)
+        self.informed_by(Lock::admission_rules).block(Claim::Exclusive, Location::caller(), L::lock)
     }
 
     #[track_caller]
     fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, L::Error> {
-        self.attempt(Claim::Exclusive, Location::caller(), L::try_lock)
+        self.informed_by(Lock::admission_rules).attempt(
+            Claim::Exclusive,
+            Location::caller(),
+            L::try_lock,
+        )
     }
 
     #[track_caller]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, L::Error> {
         let at = (Location::caller(), deadline);
-        self.until(Claim::Exclusive, at, |lock| lock.lock_until(deadline))
+        self.informed_by(Lock::admission_rules)
+            .until(Claim::Exclusive, at, |lock| lock.lock_until(deadline))
     }
 
     fn release<'a>(guard: Self::Guard<'a>) -> Result<Released, L::Error>
@@ -92,6 +116,10 @@ impl<L: Lock> Lock for Checked<L> {
         Self: 'a,
     {
         L::release(CheckedGuard::into_inner(guard))
+    }
+
+    fn admission_rules(&self) -> Admission {
+        L::admission_rules(self.inner())
     }
 }
 
@@ -103,18 +131,23 @@ impl<L: SharedLock> SharedLock for Checked<L> {
 
     #[track_caller]
     fn read(&self) -> Result<Self::SharedGuard<'_>, L::Error> {
-        self.wait(Claim::Shared, Location::caller(), L::read)
+        self.informed_by(Lock::admission_rules).block(Claim::Shared, Location::caller(), L::read)
     }
 
     #[track_caller]
     fn try_read(&self) -> Result<Option<Self::SharedGuard<'_>>, L::Error> {
-        self.attempt(Claim::Shared, Location::caller(), L::try_read)
+        self.informed_by(Lock::admission_rules).attempt(
+            Claim::Shared,
+            Location::caller(),
+            L::try_read,
+        )
     }
 
     #[track_caller]
     fn read_until(&self, deadline: Deadline) -> Result<Option<Self::SharedGuard<'_>>, L::Error> {
         let at = (Location::caller(), deadline);
-        self.until(Claim::Shared, at, |lock| lock.read_until(deadline))
+        self.informed_by(Lock::admission_rules)
+            .until(Claim::Shared, at, |lock| lock.read_until(deadline))
     }
 }
 
@@ -127,12 +160,20 @@ impl<L: Permits> Permits for Checked<L> {
 
     #[track_caller]
     fn acquire(&self, n: usize) -> Result<Self::Permit<'_>, L::Error> {
-        self.wait(Claim::Permits(n), Location::caller(), |lock| lock.acquire(n))
+        self.informed_by(Permits::admission_rules).block(
+            Claim::Permits(n),
+            Location::caller(),
+            |lock| lock.acquire(n),
+        )
     }
 
     #[track_caller]
     fn try_acquire(&self, n: usize) -> Result<Option<Self::Permit<'_>>, L::Error> {
-        self.attempt(Claim::Permits(n), Location::caller(), |lock| lock.try_acquire(n))
+        self.informed_by(Permits::admission_rules).attempt(
+            Claim::Permits(n),
+            Location::caller(),
+            |lock| lock.try_acquire(n),
+        )
     }
 
     #[track_caller]
@@ -142,7 +183,12 @@ impl<L: Permits> Permits for Checked<L> {
         deadline: Deadline,
     ) -> Result<Option<Self::Permit<'_>>, L::Error> {
         let at = (Location::caller(), deadline);
-        self.until(Claim::Permits(n), at, |lock| lock.acquire_until(n, deadline))
+        self.informed_by(Permits::admission_rules)
+            .until(Claim::Permits(n), at, |lock| lock.acquire_until(n, deadline))
+    }
+
+    fn admission_rules(&self) -> Admission {
+        L::admission_rules(self.inner())
     }
 }
 
@@ -155,7 +201,11 @@ impl<L: AsyncLock> AsyncLock for Checked<L> {
 
     #[track_caller]
     fn lock_async(&self) -> impl Future<Output = Result<Self::Guard<'_>, L::Error>> + Send {
-        self.wait_async(Claim::Exclusive, Location::caller(), self.inner().lock_async())
+        self.informed_by(AsyncLock::admission_rules).wait_async(
+            Claim::Exclusive,
+            Location::caller(),
+            self.inner().lock_async(),
+        )
     }
 
     #[track_caller]
@@ -163,7 +213,11 @@ impl<L: AsyncLock> AsyncLock for Checked<L> {
         &self,
     ) -> impl Future<Output = Result<Option<Self::Guard<'_>>, L::Error>> + Send {
         let at = (Location::caller(), None);
-        self.until_async(Claim::Exclusive, at, self.inner().try_lock_async())
+        self.informed_by(AsyncLock::admission_rules).until_async(
+            Claim::Exclusive,
+            at,
+            self.inner().try_lock_async(),
+        )
     }
 
     #[track_caller]
@@ -172,7 +226,15 @@ impl<L: AsyncLock> AsyncLock for Checked<L> {
         deadline: Deadline,
     ) -> impl Future<Output = Result<Option<Self::Guard<'_>>, L::Error>> + Send {
         let at = (Location::caller(), Some(deadline));
-        self.until_async(Claim::Exclusive, at, self.inner().lock_until_async(deadline))
+        self.informed_by(AsyncLock::admission_rules).until_async(
+            Claim::Exclusive,
+            at,
+            self.inner().lock_until_async(deadline),
+        )
+    }
+
+    fn admission_rules(&self) -> Admission {
+        L::admission_rules(self.inner())
     }
 }
 
@@ -184,7 +246,11 @@ impl<L: AsyncSharedLock> AsyncSharedLock for Checked<L> {
 
     #[track_caller]
     fn read_async(&self) -> impl Future<Output = Result<Self::SharedGuard<'_>, L::Error>> + Send {
-        self.wait_async(Claim::Shared, Location::caller(), self.inner().read_async())
+        self.informed_by(AsyncLock::admission_rules).wait_async(
+            Claim::Shared,
+            Location::caller(),
+            self.inner().read_async(),
+        )
     }
 
     #[track_caller]
@@ -192,7 +258,11 @@ impl<L: AsyncSharedLock> AsyncSharedLock for Checked<L> {
         &self,
     ) -> impl Future<Output = Result<Option<Self::SharedGuard<'_>>, L::Error>> + Send {
         let at = (Location::caller(), None);
-        self.until_async(Claim::Shared, at, self.inner().try_read_async())
+        self.informed_by(AsyncLock::admission_rules).until_async(
+            Claim::Shared,
+            at,
+            self.inner().try_read_async(),
+        )
     }
 
     #[track_caller]
@@ -201,7 +271,11 @@ impl<L: AsyncSharedLock> AsyncSharedLock for Checked<L> {
         deadline: Deadline,
     ) -> impl Future<Output = Result<Option<Self::SharedGuard<'_>>, L::Error>> + Send {
         let at = (Location::caller(), Some(deadline));
-        self.until_async(Claim::Shared, at, self.inner().read_until_async(deadline))
+        self.informed_by(AsyncLock::admission_rules).until_async(
+            Claim::Shared,
+            at,
+            self.inner().read_until_async(deadline),
+        )
     }
 }
 
@@ -217,7 +291,11 @@ impl<L: AsyncPermits> AsyncPermits for Checked<L> {
         &self,
         n: usize,
     ) -> impl Future<Output = Result<Self::Permit<'_>, L::Error>> + Send {
-        self.wait_async(Claim::Permits(n), Location::caller(), self.inner().acquire_async(n))
+        self.informed_by(AsyncPermits::admission_rules).wait_async(
+            Claim::Permits(n),
+            Location::caller(),
+            self.inner().acquire_async(n),
+        )
     }
 
     #[track_caller]
@@ -228,7 +306,11 @@ impl<L: AsyncPermits> AsyncPermits for Checked<L> {
     ) -> impl Future<Output = Result<Option<Self::Permit<'_>>, L::Error>> + Send {
         let at = (Location::caller(), Some(deadline));
         let wait = self.inner().acquire_until_async(n, deadline);
-        self.until_async(Claim::Permits(n), at, wait)
+        self.informed_by(AsyncPermits::admission_rules).until_async(Claim::Permits(n), at, wait)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        L::admission_rules(self.inner())
     }
 }
 
@@ -236,7 +318,7 @@ type Granted<G, E> = Result<Option<CheckedGuard<G>>, E>;
 
 impl<L> Checked<L> {
     /// Waits without a deadline. First checks whether the request could deadlock.
-    fn wait<'a, G, E>(
+    pub(crate) fn block<'a, G, E>(
         &'a self,
         claim: Claim,
         site: Site,
@@ -248,7 +330,7 @@ impl<L> Checked<L> {
 
     /// Makes a request that does not wait, or that gives up at a deadline. Such a request cannot
     /// deadlock, so it is not checked. If it is granted, the lock counts as held.
-    fn attempt<'a, G, E>(
+    pub(crate) fn attempt<'a, G, E>(
         &'a self,
         claim: Claim,
         site: Site,
@@ -272,8 +354,8 @@ impl<L> Checked<L> {
 }
 
 impl<L: Sync> Checked<L> {
-    /// Like [`wait`](Self::wait), for a task.
-    async fn wait_async<G, E>(
+    /// Like [`block`](Self::block), for a task.
+    pub(crate) async fn wait_async<G, E>(
         &self,
         claim: Claim,
         site: Site,

@@ -76,7 +76,9 @@ pub fn the_last_reader_lets_a_writer_in<S: Subject<Lock: SharedLock>>(
 ) -> Result<(), String> {
     let (one, other, third) = (subject.open(), subject.open(), subject.open());
     let first = one.read().map_err(|error| error.to_string())?;
-    let last = other.read().map_err(|error| error.to_string())?;
+    // Without a deadline, `Checked` would report this second read of one thread.
+    let last = other.read_until(Deadline::after(SOON)).map_err(|error| error.to_string())?;
+    let last = last.ok_or("a reader was blocked by a reader")?;
     drop(first);
     let writer = third.try_lock().map_err(|error| error.to_string())?;
     ensure(writer.is_none(), "a writer was admitted while one of two readers was left")?;

@@ -52,7 +52,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("lockset-semaphore", &["lockset-api", "lockset-sync"]),
     ("lockset-file", &["lockset-api", "lockset-sync"]),
     ("lockset-remote", &["lockset-api"]),
-    ("lockset-checked", &["lockset-api"]),
+    ("lockset-checked", &["lockset-api", "lockset-semaphore"]),
     ("lockset-trace", &["lockset-api"]),
     ("lockset-conformance", &["lockset-api", "lockset-trace", "lockset-checked"]),
     (

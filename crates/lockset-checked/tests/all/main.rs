@@ -5,6 +5,7 @@
 //! own locks.
 
 mod not_reported;
+mod own_locks;
 mod reported;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -75,7 +76,7 @@ impl Dir {
 
     fn lease(&self, name: &str) -> RemoteLock {
         let store = Sqlite::open(self.0.path().join("locks.db")).expect("the database opens");
-        Locks::new(store).lock(name).expect("a good name")
+        Locks::new(store).mutex(name).expect("a good name")
     }
 }
 

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{AsyncLock, AsyncPermits, Deadline, Lease, Lock, Permits, SharedLock, block_on};
+use lockset_api::{AsyncLock, AsyncPermits, Deadline, Lease, Lock, Permits, block_on};
 use lockset_checked::{Checked, CheckedGuard, task};
 use lockset_mutex::Mutex;
 use lockset_semaphore::Semaphore;
@@ -104,16 +104,8 @@ fn opposite_orders_of_readers() {
 }
 
 #[test]
-fn readers_of_a_file() {
-    let dir = Dir::new();
-    let lock = Checked::new(dir.file("lock"));
-    let (one, two) = (lock.read().unwrap(), lock.read().unwrap());
-    drop((one, two));
-}
-
-#[test]
 fn more_permits_than_two_can_use_up() {
-    let (three, a) = (Checked::new(Semaphore::new(3)).permits(3), mutex());
+    let (three, a) = (Checked::new(Semaphore::new(3)), mutex());
     drop((three.acquire(1).unwrap(), a.lock()));
     drop((a.lock(), three.acquire(2).unwrap()));
     drop((three.acquire(1).unwrap(), three.acquire(2).unwrap()));
@@ -123,11 +115,12 @@ fn more_permits_than_two_can_use_up() {
 }
 
 #[test]
-fn permits_without_a_total() {
-    let (some, a) = (Checked::new(Semaphore::new(2)), mutex());
+fn permits_of_a_growing_semaphore() {
+    let (some, a) = (Checked::new(Semaphore::growing(2)), mutex());
     drop((some.acquire(1).unwrap(), a.lock()));
     drop((a.lock(), some.acquire(1).unwrap()));
     drop((some.acquire(1).unwrap(), some.acquire(1).unwrap()));
+    drop((some.acquire(2).unwrap(), a.lock()));
 }
 
 #[test]
