@@ -2,7 +2,7 @@
 //!
 //! | to exclude | use | more of its kind |
 //! |---|---|---|
-//! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`mutex`] |
+//! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`ReentrantMutex`], [`FairMutex`], [`mutex`] |
 //! | all but N threads or tasks | [`Semaphore`] | [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
 //! | processes of one machine | [`FileLock`] | [`file`](mod@file) |
 //! | machines | [`Locks`] | [`open_server`], [`RemoteLock`], [`recipes`], [`remote`] |
@@ -23,7 +23,7 @@
 //!
 //! # #[cfg(feature = "sqlite")] {
 //! let locks = lockset::open_server("sqlite:locks.db")?; // or "redis://cache.example"
-//! let lease = locks.lock("billing/nightly")?.lock()?;
+//! let lease = locks.mutex("billing/nightly")?.lock()?;
 //! println!("send fence {} along with every write", lease.fence());
 //! lease.release()?;
 //! # }
@@ -48,9 +48,11 @@
 //! | [`tasks::Semaphore`] | `try_acquire`, which returns an error | | your runtime's `timeout` |
 //! | [`Keyed`] | `try_lock(key)` | `lock_until(key, deadline)` | `lock_until_async` |
 //! | [`FileLock`] | `try_lock`, `try_read` | `lock_until`, `read_until`; [`lock_within(duration)`](FileLock::lock_within) returns an error that names the holder | `lock_until_async`, `read_until_async` |
-//! | [`RemoteLock`], [`RemoteRwLock`] | `try_lock`, `try_read` | `lock_until`, `read_until` | `lock_until_async`, `read_until_async`; [`acquire(deadline)`](RemoteLock::acquire) returns a future that borrows nothing |
-//! | [`RemoteSemaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async`; `acquire_by(n, deadline)` returns a future that borrows nothing |
+//! | [`RemoteLock`], [`RemoteRwLock`] | `try_lock`, `try_read` | `lock_until`, `read_until` | `lock_until_async`, `read_until_async`; [`request(deadline)`](RemoteLock::request) returns a future that borrows nothing |
+//! | [`RemoteSemaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async`; `request(n, deadline)` returns a future that borrows nothing |
 //! | any [`Lock`], any [`AsyncLock`] | `try_lock`, `try_lock_async` | `lock_until(deadline)` | `lock_until_async` |
+//!
+//! A lock that has `read` also has `write`, in the same forms.
 //!
 //! Every async wait is cancel-safe, so your runtime's `timeout` and `select!` work as well.
 //!
@@ -89,7 +91,7 @@
 //! | `redis-tls`, `postgres-tls`, `mysql-tls`, `etcd-tls`, `zookeeper-tls` | that server, and TLS to it |
 //! | `redis-connection-manager` | leases through your own `ConnectionManager` |
 //! | `sqlx-postgres`, `sqlx-mysql` | locks in a transaction of sqlx |
-//! | `serde` | `Serialize` and `Deserialize` for fences, names, tickets, slots and statuses |
+//! | `serde` | `Serialize` and `Deserialize` for fences, names, tickets, slots, statuses, and the locks of threads |
 //! | `tracing`, `metrics` | spans, events and durations of leases, which [`remote`] lists |
 //!
 //! # Limits
@@ -114,6 +116,7 @@
 
 mod open;
 mod opened;
+mod raw;
 pub mod remote;
 
 // `remote::backend` shows it.
@@ -147,8 +150,16 @@ pub use lockset_file::{self as file, FileGuard, FileLock};
 pub use lockset_mutex::WaitTimeoutResult;
 #[doc(inline)]
 pub use lockset_mutex::{
-    self as mutex, Condvar, MappedMutexGuard, MappedRwLockReadGuard, MappedRwLockWriteGuard, Mutex,
-    MutexGuard, RwLock, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard,
+    self as mutex, Condvar, FairMutex, FairMutexGuard, MappedFairMutexGuard, MappedMutexGuard,
+    MappedReentrantMutexGuard, MappedRwLockReadGuard, MappedRwLockWriteGuard, Mutex, MutexGuard,
+    RawRwLock, RawThreadId, ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard,
+    RwLockUpgradableReadGuard, RwLockWriteGuard,
+};
+// The rest of parking_lot's names. As there, these guards take the raw lock as a parameter.
+#[doc(no_inline)]
+pub use lockset_mutex::lock_api::{
+    self, ArcMutexGuard, ArcReentrantMutexGuard, ArcRwLockReadGuard, ArcRwLockUpgradableReadGuard,
+    ArcRwLockWriteGuard,
 };
 #[doc(inline)]
 pub use lockset_remote::{Locks, RemoteLease, RemoteLock, RemoteRwLock, RemoteSemaphore, Renewal};
@@ -160,6 +171,7 @@ pub use lockset_semaphore::{
 };
 pub use open::{open, open_server};
 pub use opened::{Opened, OpenedGuard};
+pub use raw::{RawCondvar, RawFairMutex, RawMutex};
 
 pub mod checked {
     //! A wrapper for any lock. The wrapper reports deadlocks before they happen.
@@ -194,6 +206,9 @@ pub mod recipes {
         AsyncSlotRecord, OncePerSlot, Recorded, Slot, SlotFile, SlotRecord, SlotStore, Turn,
     };
 }
+
+#[cfg(doctest)]
+mod refused;
 
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]

@@ -50,7 +50,7 @@ async fn locks_need_no_imported_trait() -> Result<(), Error> {
     let _all = (pool.acquire(1)?, pool.acquire_async(2).await?);
     assert!(pool.try_acquire(1)?.is_none() && pool.try_acquire_async(1).await?.is_none());
 
-    let boxed: Box<dyn DynLeaseLock> = Box::new(locks.lock("boxed")?);
+    let boxed: Box<dyn DynLeaseLock> = Box::new(locks.mutex("boxed")?);
     let lease = boxed.lock()?;
     assert!(!lease.lost().is_lost() && boxed.try_lock()?.is_none());
     lease.release()?;
@@ -65,7 +65,8 @@ async fn locks_need_no_imported_trait() -> Result<(), Error> {
 async fn opened_lock_is_used_as_it_is() -> Result<(), Error> {
     let dir = tempfile::tempdir().unwrap();
     let file = Opened::File(FileLock::open(dir.path().join("file"))?);
-    for (lock, fence) in [(file, None), (Opened::Lease(Locks::in_memory().lock("job")?), Some(1))] {
+    for (lock, fence) in [(file, None), (Opened::Lease(Locks::in_memory().mutex("job")?), Some(1))]
+    {
         let guard = lock.lock_async().await?;
         assert_eq!(guard.fence().map(u64::from), fence);
         assert!(lock.try_lock()?.is_none() && lock.try_lock_async().await?.is_none());
@@ -79,7 +80,7 @@ async fn opened_lock_is_used_as_it_is() -> Result<(), Error> {
 #[tokio::test(start_paused = true)]
 async fn loss_passes_through_the_question_mark() {
     let job = async || -> Result<(), Error> {
-        let lock = Locks::in_memory().lock("job")?.with_renewal(Renewal::Never);
+        let lock = Locks::in_memory().mutex("job")?.with_renewal(Renewal::Never);
         Ok(lock.lock_async().await?.run(std::future::pending()).await?)
     };
     let error = job().await.unwrap_err();
@@ -99,7 +100,7 @@ fn deadlines_with_one_instant_are_equal() {
 #[tokio::test(start_paused = true)]
 async fn slot_in_a_store_is_run_once() -> Result<(), Error> {
     let locks = Locks::in_memory();
-    let job = OncePerSlot::in_store(locks.lock("nightly")?);
+    let job = OncePerSlot::in_store(locks.mutex("nightly")?);
     let begin = |slot| {
         let job = job.clone();
         tokio::spawn(async move { job.begin_async(Slot::new(slot), HOUR.into()).await.unwrap() })
@@ -139,7 +140,7 @@ mod stored {
         assert_eq!(both_ways(&lost), json!({ "already_lost": "expired" }));
 
         let locks = Locks::in_memory();
-        let lease = locks.lock("job")?.with_ttl(HOUR)?.lock()?;
+        let lease = locks.mutex("job")?.with_ttl(HOUR)?.lock()?;
         let status = locks.inspect("job")?;
         assert_eq!(both_ways(&status)["holders"][0]["id"], status.holders[0].id.to_string());
         let ticket = lease.into_ticket();

@@ -4,7 +4,11 @@
 
 #![allow(clippy::duplicate_mod, reason = "examples that share a module each include it")]
 
+mod auto_traits;
+mod drop_in;
 mod everyday;
+mod long_queues;
+mod park_token;
 #[cfg(feature = "sqlite")]
 mod recipes;
 #[cfg(all(
@@ -264,7 +268,7 @@ fn each_kind_of_error_explains_itself_in_one_line() {
     let error = FileLock::open(path("none/lock")).unwrap_err();
     says(error, ErrorKind::Unavailable, "create its directory first");
 
-    let error = Locks::new(Silent).lock("job").unwrap().lock().unwrap_err();
+    let error = Locks::new(Silent).mutex("job").unwrap().lock().unwrap_err();
     says(error, ErrorKind::Unknown, "the test's server did not answer when asked to take the lock");
 
     let report = FencedFile::open(path("report")).unwrap();

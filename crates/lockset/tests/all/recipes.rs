@@ -32,7 +32,7 @@ impl Place {
 #[test]
 fn one_candidate_leads_and_the_next_has_a_higher_term() {
     let place = Place::new();
-    let election = || Election::new(place.locks().lock("scheduler").unwrap());
+    let election = || Election::new(place.locks().mutex("scheduler").unwrap());
     let (one, other) = (election(), election());
     let leadership = one.campaign().unwrap();
     assert!(leadership.is_current());
@@ -45,8 +45,8 @@ fn one_candidate_leads_and_the_next_has_a_higher_term() {
 #[test]
 fn an_observer_sees_the_leader() {
     let place = Place::new();
-    let election = Election::new(place.locks().lock("scheduler").unwrap().with_note("host a"));
-    let mut leaders = Election::new(place.locks().lock("scheduler").unwrap())
+    let election = Election::new(place.locks().mutex("scheduler").unwrap().with_note("host a"));
+    let mut leaders = Election::new(place.locks().mutex("scheduler").unwrap())
         .observe(Duration::from_millis(1))
         .map(Result::unwrap);
     assert_eq!(leaders.next().unwrap(), None);
@@ -62,7 +62,7 @@ fn an_observer_sees_the_leader() {
 #[test]
 fn a_slot_begins_only_once() {
     let place = Place::new();
-    let nightly = || OncePerSlot::new(place.locks().lock("nightly").unwrap(), place.record());
+    let nightly = || OncePerSlot::new(place.locks().mutex("nightly").unwrap(), place.record());
     let begin = |number, until| nightly().begin(Slot::new(number), until).unwrap();
     let now = Deadline::after(Duration::ZERO);
 
@@ -136,6 +136,6 @@ fn a_job_is_released_if_its_state_cannot_be_read() {
     let claims = Claims::new(&place.locks(), "jobs").with_ttl(Duration::from_secs(60));
     let error = claims.claim(["a"], |_| Err(Error::new(ErrorKind::Other, "no list"))).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Other);
-    let lock = place.locks().lock("jobs/a").unwrap();
+    let lock = place.locks().mutex("jobs/a").unwrap();
     assert!(lock.lock_until(Deadline::after(Duration::from_secs(30))).unwrap().is_some());
 }

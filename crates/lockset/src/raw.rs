@@ -1,0 +1,36 @@
+//! The raw locks under parking_lot's names, which take no policy.
+
+use lockset_mutex::{Bounded, Fifo};
+
+/// The state behind [`Mutex`](crate::Mutex), for the types of [`lock_api`](crate::lock_api).
+///
+/// ```
+/// use lockset::{ArcMutexGuard, Mutex, RawMutex};
+/// use std::sync::Arc;
+///
+/// let visits = Arc::new(Mutex::new(0));
+/// let mut guard: ArcMutexGuard<RawMutex, u32> = visits.lock_arc();
+/// drop(visits);
+/// *guard += 1;
+/// ```
+pub type RawMutex = lockset_mutex::RawMutex<Bounded>;
+
+/// The state behind [`FairMutex`](crate::FairMutex).
+///
+/// ```
+/// use lockset::{FairMutex, RawFairMutex, lock_api};
+///
+/// let tickets: FairMutex<u32> = lock_api::Mutex::<RawFairMutex, _>::new(0);
+/// *tickets.lock() += 1;
+/// ```
+pub type RawFairMutex = lockset_mutex::RawMutex<Fifo>;
+
+/// The state behind [`Condvar`](crate::Condvar).
+///
+/// ```
+/// use lockset::{Condvar, RawCondvar, lock_api};
+///
+/// let changed: Condvar = lock_api::Condvar::<RawCondvar>::new();
+/// changed.notify_all();
+/// ```
+pub type RawCondvar = lockset_mutex::RawCondvar<Bounded>;
