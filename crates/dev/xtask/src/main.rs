@@ -1,6 +1,7 @@
 //! `cargo xtask COMMAND` runs the checks, tests, proofs and benchmarks, for contributors and for
 //! CI. It needs only a Rust toolchain. If other tools are missing, it installs or reports them.
 
+mod asan;
 mod bench;
 mod check;
 mod examples;

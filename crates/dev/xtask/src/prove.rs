@@ -13,7 +13,8 @@ use crate::programs::Selection;
 use crate::promises::{LIBRARIES, PUBLISHED};
 use crate::report::{Report, Tally};
 use crate::{
-    Result, bench, features, mutants, orderings, platforms, promises, survivors, test, tools, tsan,
+    Result, asan, bench, features, mutants, orderings, platforms, promises, survivors, test, tools,
+    tsan,
 };
 
 #[derive(Args)]
@@ -104,6 +105,9 @@ enum Part {
     /// The locks under ThreadSanitizer: no data race in the shipped code, but one in every test
     /// once the Release orderings are removed.
     Tsan,
+    /// The tests of the mutexes and the semaphore under AddressSanitizer, which must also report a
+    /// planted bug.
+    Asan,
     /// Models of the remote locks' protocols.
     Protocols,
     /// Hundreds of random runs of the remote locks in a simulated network.
@@ -172,6 +176,7 @@ impl Part {
             Self::Models | Self::DeeperModels => Inputs::new(PACKAGES, &[]),
             Self::Shuttle => Inputs::new(&shuttle_packages(), &[]),
             Self::Tsan => Inputs::new(tsan::PACKAGES, &[]),
+            Self::Asan => Inputs::new(asan::PACKAGES, &[asan::MUTANT]),
             Self::Protocols | Self::DeeperProtocols => Inputs::new(&["protocols"], &[]),
             Self::Seeds | Self::DeeperSeeds => Inputs::new(&["simulation"], &[]),
             Self::Learn => Inputs::new(&["learn"], &["docs/src/learn"]),
@@ -215,6 +220,7 @@ impl Part {
             Self::Models => models::run_all(Selection::Slow, 0),
             Self::Shuttle => shuttle(),
             Self::Tsan => tsan::run(),
+            Self::Asan => asan::run(),
             Self::Protocols => count(&["--package", "protocols"], &[]),
             Self::Seeds => count(SIMULATION, &[]),
             Self::Learn => count(&["--package", "learn", "--", "--include-ignored"], &[]),
@@ -288,8 +294,8 @@ mod tests {
         let expected = [
             (
                 "crates/lockset-mutex/src/mutex.rs",
-                "slow portable models shuttle tsan learn mutants promises upgrade semver packages \
-                 features instructions benches platforms",
+                "slow portable models shuttle tsan asan learn mutants promises upgrade semver \
+                 packages features instructions benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redis/scripts/queue.lua",

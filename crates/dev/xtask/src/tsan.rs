@@ -60,10 +60,10 @@ pub(crate) fn run() -> Result<Tally> {
 }
 
 /// Returns the platform of the nightly compiler.
-fn nightly_host() -> Result<String> {
+pub(crate) fn nightly_host() -> Result<String> {
     let version = output_of(Command::new("rustup").args(["run", "nightly", "rustc", "-vV"]));
     let version = version.map_err(|error| {
-        format!("ThreadSanitizer needs a nightly compiler: rustup toolchain add nightly ({error})")
+        format!("the sanitizers need a nightly compiler: rustup toolchain add nightly ({error})")
     })?;
     let host = version.lines().find_map(|line| line.strip_prefix("host: "));
     Ok(host.ok_or("rustc names no host")?.to_owned())

@@ -1,0 +1,74 @@
+//! `cargo xtask prove --only asan` runs the tests of the locks that use raw pointers under
+//! AddressSanitizer, which needs a nightly compiler.
+//!
+//! A run without reports proves nothing by itself. So a bug is planted in a copy of the code, and
+//! the sanitizer has to report it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::models::QUIET;
+use crate::mutants::Copy;
+use crate::process::{Ending, run_bounded, target_dir};
+use crate::programs::{self, Program};
+use crate::report::Tally;
+use crate::{Result, tsan};
+
+pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
+
+/// The planted bug: the queue keeps a pointer into a future that was dropped.
+pub(crate) const MUTANT: &str =
+    "crates/lockset-semaphore/mutants/dropped-future-leaves-its-node.patch";
+
+/// Some tests leak on purpose. The nodes of waiting threads are on their stacks.
+const OPTIONS: &str = "detect_leaks=0:detect_stack_use_after_return=1";
+
+/// The time limit for a test program, which normally takes some seconds.
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// The sanitizer prints this for each error.
+const REPORT: &str = "ERROR: AddressSanitizer";
+
+pub(crate) fn run() -> Result<Tally> {
+    // Both builds are in the copy, so that they share their dependencies.
+    let copy = Copy::new(0)?;
+    let mut tally = Tally::default();
+    for program in build(&copy)? {
+        let (ending, output) = watch(&program)?;
+        let is_clean = matches!(ending, Ending::Success) && !output.contains(" 0 passed");
+        tally += judge(&program, "as shipped, is clean", is_clean.then_some(()), &output);
+    }
+    copy.apply(Path::new(MUTANT), &[])?;
+    let planted = build(&copy)?.into_iter().find(|program| program.package == "lockset-semaphore");
+    let planted = planted.ok_or("cargo built no tests of the semaphore")?;
+    let (_, output) = watch(&planted)?;
+    tally += judge(&planted, "with a dangling node, is reported", output.find(REPORT), &output);
+    Ok(tally)
+}
+
+/// Builds for an explicit target, so that build scripts are built without the sanitizer.
+fn build(copy: &Copy) -> Result<Vec<Program>> {
+    let mut cargo = Command::new("rustup");
+    cargo.args(["run", "nightly", "cargo", "test", "--test", "all"]);
+    cargo.args(PACKAGES.iter().flat_map(|package| ["--package", package]));
+    cargo.args(["--target", &tsan::nightly_host()?]);
+    cargo.env("RUSTFLAGS", format!("-Zsanitizer=address {QUIET}"));
+    programs::build(cargo.current_dir(&copy.tree).env("CARGO_TARGET_DIR", &copy.target_dir))
+}
+
+fn watch(program: &Program) -> Result<(Ending, String)> {
+    let log = target_dir()?.join("asan.log");
+    let ending = run_bounded(program.command().env("ASAN_OPTIONS", OPTIONS), LIMIT, &log)?;
+    Ok((ending, String::from_utf8_lossy(&fs::read(&log)?).into_owned()))
+}
+
+fn judge<T>(program: &Program, claim: &str, evidence: Option<T>, output: &str) -> Tally {
+    if evidence.is_none() {
+        println!("asan {}, {claim} ... FAILED\n{output}", program.package);
+        return Tally::FAILED;
+    }
+    println!("asan {}, {claim} ... ok", program.package);
+    Tally::PASSED
+}
