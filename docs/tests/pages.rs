@@ -230,7 +230,7 @@ fn the_late_write_of_the_pictured_lease_is_refused() -> Result<(), lockset::Erro
     const TTL: Duration = Duration::from_secs(1);
     let dir = tempfile::tempdir().unwrap();
     let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
-    let lock = locks.lock("account")?.with_ttl(TTL)?.with_renewal(Renewal::Never);
+    let lock = locks.mutex("account")?.with_ttl(TTL)?.with_renewal(Renewal::Never);
     let account = Fenced::new(100);
     let recorder = Recorder::new();
     let mut ada = recorder.actor("Ada", "account");
