@@ -3,11 +3,12 @@
 use core::fmt;
 use core::task::{Poll, Waker};
 use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process;
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Wake;
-use std::thread;
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use crate::block_on::{Signal, block_on};
@@ -235,6 +236,8 @@ pub struct OnThreadGuard {
     released: Arc<Signal>,
     /// The id of the process in which the separate thread runs.
     process: u32,
+    /// The separate thread.
+    holder: ThreadId,
 }
 
 impl Drop for OnThreadGuard {
@@ -244,7 +247,10 @@ impl Drop for OnThreadGuard {
             return;
         }
         drop(self.release.take());
-        self.released.wait();
+        // The separate thread calls the task's waker, which may poll or drop the task.
+        if thread::current().id() != self.holder {
+            self.released.wait();
+        }
     }
 }
 
@@ -265,15 +271,18 @@ fn hold<G, E>(granted: Result<Option<G>, E>, reply: &Reply<E>) {
     let (release, told) = mpsc::channel();
     let released = Arc::new(Signal::default());
     let done = WakeOnDrop(Arc::clone(&released));
-    let handle = OnThreadGuard { release: Some(release), released, process: process::id() };
+    let handle = OnThreadGuard {
+        release: Some(release),
+        released,
+        process: process::id(),
+        holder: thread::current().id(),
+    };
     let unwanted = reply.send(Ok(Some(handle)));
     if unwanted.is_none() {
         // Nothing is ever sent: the call returns when the `OnThreadGuard` has dropped its sender.
         let _ = told.recv();
     }
     drop(guard);
-    // `done` is dropped first, because dropping an unwanted `OnThreadGuard` blocks until `done` is
-    // dropped.
     drop(done);
     drop(unwanted);
 }
@@ -325,7 +334,8 @@ impl<E> Reply<E> {
         let waker = slot.waker.take();
         drop(slot);
         if let Some(waker) = waker {
-            waker.wake();
+            // A panic must not release the lock, for which the answer has a guard.
+            let _ = catch_unwind(AssertUnwindSafe(|| waker.wake()));
         }
         None
     }

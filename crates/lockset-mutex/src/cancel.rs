@@ -12,7 +12,8 @@ use crate::{MutexGuardWith, MutexWith, Policy};
 /// A switch that cancels waits. When a thread calls [`cancel`](Self::cancel), all threads that wait
 /// in [`lock_unless`](LockUnless) with this switch give up.
 ///
-/// A switch cannot be reset. It may cancel any number of waits, for any number of mutexes.
+/// A switch cannot be reset. It may cancel any number of waits, for any number of mutexes. It
+/// allocates a list of these mutexes.
 ///
 /// ```
 /// use lockset::mutex::{Cancel, LockUnless};
@@ -69,7 +70,7 @@ impl Cancel {
             self.waits.lock().keys().for_each(|Wait(word)| {
                 // SAFETY: Each `Waiting` borrows its word, and the last one removes the word from
                 // the list. The list is locked during this call, so the word is still borrowed.
-                stir(unsafe { word.as_ref() });
+                stir(unsafe { word.as_ref() }, self);
             });
             // Relaxed: the count of waits carries no data.
             match self.state.load(Relaxed) {

@@ -183,8 +183,10 @@ impl<P: Policy> RawMutex<P> {
 
     /// Waits for the lock, or returns `None` when `cancel` is cancelled.
     pub(crate) fn lock_unless(&self, cancel: &Cancel) -> Option<P::Guard> {
-        if self.take_unless_owed() {
-            return Some(P::Guard::NEW);
+        let guard = self.try_lock();
+        // A wait that began now would only keep `Cancel::cancel` from returning.
+        if guard.is_some() || cancel.is_cancelled() {
+            return guard;
         }
         let waiting = cancel.attend(&self.waiters);
         let taken = self.lock_contended(Limit::cancel(cancel));
@@ -311,8 +313,7 @@ impl<P: Policy> RawMutex<P> {
                 }
                 return false;
             }
-            self.pause(pause);
-            spent += pause;
+            spent += self.pause(pause);
             pause *= 2;
         }
     }
@@ -368,8 +369,7 @@ impl<P: Policy> RawMutex<P> {
                 }
             } else {
                 self.counters.parked();
-                let mask = limit.mask(Role::Sleeper);
-                is_called = self.waiters.wait_among(mask, state, limit.deadline);
+                is_called = self.waiters.wait_among(limit.mask(), state, limit.deadline);
             }
             // Acquire: a thread that sees the change by `stir` also sees the cancellation.
             state = self.waiters.load(Acquire);
@@ -390,16 +390,14 @@ impl<P: Policy> RawMutex<P> {
                 return Err(GaveUp);
             }
             if !has_asked && spent < self.patience() {
-                self.pause(pause);
-                spent += pause;
+                spent += self.pause(pause);
                 pause = (2 * pause).min(turns(CONTENDER_LONGEST));
             } else if !has_asked && P::FAIRNESS.patience.is_some() {
                 // Relaxed: see the notes on the type.
                 self.waiters.fetch_or(RESERVED, Relaxed);
                 (pause, spent, has_asked) = (turns(RESERVED_PAUSE), 0, true);
             } else if spent < turns(LONGEST) {
-                self.pause(pause);
-                spent += pause;
+                spent += self.pause(pause);
             } else {
                 self.nap(limit);
                 spent = 0;
@@ -427,7 +425,7 @@ impl<P: Policy> RawMutex<P> {
         match P::Unlock::look(&self.held) {
             Some(HELD) => {
                 self.counters.parked();
-                self.waiters.wait_among(limit.mask(Role::Contender), state, limit.deadline);
+                self.waiters.wait_among(Role::Contender as u32, state, limit.deadline);
             }
             Some(_) => {}
             // An unlock may have missed this thread, which would then sleep forever.
@@ -443,9 +441,12 @@ impl<P: Policy> RawMutex<P> {
         }
     }
 
-    fn pause(&self, turns: u32) {
+    /// Spins, and returns how many turns to count. That is never 0, so that a wait also stops
+    /// spinning if its pause was computed before the thread could spin.
+    fn pause(&self, turns: u32) -> u32 {
         self.counters.spun(turns);
         self.held.pause(HELD, turns);
+        turns.max(1)
     }
 }
 
@@ -524,27 +525,34 @@ fn change(waiters: &Word, order: Ordering, step: impl Fn(u32) -> Option<u32>) ->
     }
 }
 
-/// Makes the threads that wait with a [`Cancel`] on a lock's `waiters` check whether their wait has
+/// Makes the threads that wait with `cancel` on a lock's `waiters` check whether their wait has
 /// to end.
 ///
 /// This exchanges the value even if no thread waits. So a thread that announces itself later sees
 /// the cancellation when it checks before its sleep.
-pub(crate) fn stir(waiters: &Word) {
+pub(crate) fn stir(waiters: &Word, cancel: &Cancel) {
     // Release: pairs with the Acquire of a thread that is about to sleep.
     change(waiters, Release, |state| Some(waiters::stir(state)));
-    waiters.wake_among(CANCELLABLE, u32::MAX);
+    waiters.wake_among(Role::Contender as u32, 1);
+    waiters.wake_among(mask_of(cancel), u32::MAX);
+}
+
+/// Returns the further bit in the mask of the sleepers that wait with `cancel`. There are 29 such
+/// bits, so a cancellation wakes few sleepers that have another `Cancel`.
+fn mask_of(cancel: &Cancel) -> u32 {
+    2 << (ptr::from_ref(cancel).addr() % 29)
 }
 
 /// The role in which a thread sleeps on `waiters`. The value is a futex bit mask, so an unlock can
 /// wake the contender alone, or a sleeper alone.
 #[derive(Clone, Copy, Debug)]
+#[repr(u32)]
 enum Role {
-    Contender = 1,
-    Sleeper = 2,
+    /// The contender is the last to fall asleep. It sleeps apart, so that the kernel need not
+    /// search all sleepers for it.
+    Contender = Word::APART,
+    Sleeper = 1,
 }
-
-/// A further bit in the mask of a thread whose wait can be cancelled.
-const CANCELLABLE: u32 = 4;
 
 /// What ends a wait before the lock is taken.
 #[derive(Clone, Copy, Debug)]
@@ -568,9 +576,9 @@ impl<'a> Limit<'a> {
         self.deadline.is_none() && self.cancel.is_none()
     }
 
-    /// Returns the mask with which a thread in this role sleeps.
-    const fn mask(&self, role: Role) -> u32 {
-        if self.cancel.is_some() { role as u32 | CANCELLABLE } else { role as u32 }
+    /// Returns the mask of a sleeper with this limit.
+    fn mask(&self) -> u32 {
+        Role::Sleeper as u32 | self.cancel.map_or(0, mask_of)
     }
 
     fn is_over(&self) -> bool {

@@ -63,7 +63,7 @@ pub enum Barging {}
 /// This costs a thread switch for nearly every contended critical section, so it is by far the
 /// slowest policy under contention. On Linux, waiters of equal priority are served in the order in
 /// which they went to sleep. Other systems may serve them in another order. A
-/// [`Cancel`](crate::Cancel) also wakes the waiters of the lock that have another `Cancel`. They
+/// [`Cancel`](crate::Cancel) may also wake waiters of the lock that have another `Cancel`. They
 /// then go to sleep again, behind the other waiters.
 #[derive(Debug)]
 #[non_exhaustive]

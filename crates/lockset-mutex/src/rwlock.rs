@@ -9,15 +9,16 @@ use lock_api::{
 };
 
 use crate::sync::{Word, YIELDS, has_passed, step_aside, turns};
-use crate::{Mutex, MutexGuard};
+use crate::{FairMutex, FairMutexGuard};
 
 /// The state behind [`RwLock`](crate::RwLock).
 ///
 /// A thread takes the lock by one atomic operation on the word `state`. If that fails, the thread
 /// yields a few times and then locks the mutex `line`. The holder of that mutex is the **head**.
 /// The head reserves the lock against the threads that it would have to wait for, and waits for the
-/// holders to leave. Then it takes the lock and unlocks `line`. The mutex starves no thread, and a
-/// head waits only for threads that already hold the lock. So neither readers nor writers starve.
+/// holders to leave. Then it takes the lock and unlocks `line`. The mutex serves threads strictly
+/// in order, and a head waits only for threads that already hold the lock. So neither readers nor
+/// writers starve, and writers that have lined up together do not each wait for new readers.
 ///
 /// An upgradable reader shares the lock with plain readers, and may be waiting for one. So a thread
 /// that has to wait for the upgradable reader must not hold up `line`. It waits in a second mutex,
@@ -70,8 +71,8 @@ use crate::{Mutex, MutexGuard};
 #[derive(Debug)]
 pub struct RawRwLock {
     state: Word,
-    line: Mutex<()>,
-    aside: Mutex<()>,
+    line: FairMutex<()>,
+    aside: FairMutex<()>,
 }
 
 const WRITER: u32 = 1;
@@ -125,7 +126,8 @@ impl Mode {
 // those of the notes above. A locked lock owns nothing, so it may be moved or dropped. The only
 // panic, for too many readers, happens while the caller holds nothing.
 unsafe impl lock_api::RawRwLock for RawRwLock {
-    const INIT: Self = Self { state: Word::new(0), line: Mutex::new(()), aside: Mutex::new(()) };
+    const INIT: Self =
+        Self { state: Word::new(0), line: FairMutex::new(()), aside: FairMutex::new(()) };
 
     type SharedGuard = GuardNoSend;
     type ExclusiveGuard = GuardNoSend;
@@ -568,7 +570,7 @@ fn upgraded(state: u32) -> u32 {
     state & !(UPGRADABLE | UPGRADING) | WRITER
 }
 
-fn line_up(line: &Mutex<()>, deadline: Option<Instant>) -> Option<MutexGuard<'_, ()>> {
+fn line_up(line: &FairMutex<()>, deadline: Option<Instant>) -> Option<FairMutexGuard<'_, ()>> {
     match deadline {
         Some(deadline) => line.try_lock_until(deadline),
         None => Some(line.lock()),

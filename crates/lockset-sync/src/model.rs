@@ -163,6 +163,8 @@ pub struct Word {
 }
 
 impl Word {
+    pub const APART: u32 = 1 << 31;
+
     pub const fn new(value: u32) -> Self {
         Self { initial: value, watched: Watched::new(), sleepers: Sleepers::new() }
     }

@@ -96,6 +96,10 @@ macro_rules! operations {
 pub struct Word(AtomicU32);
 
 impl Word {
+    /// A mask for [`wait_among`](Self::wait_among) and [`wake_among`](Self::wake_among). On Linux,
+    /// threads with exactly this mask sleep in a queue of their own, which only this mask reaches.
+    pub const APART: u32 = 1 << 31;
+
     /// Creates a word with this value.
     #[must_use]
     pub const fn new(value: u32) -> Self {

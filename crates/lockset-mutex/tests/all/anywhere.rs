@@ -120,6 +120,26 @@ mod fork {
         });
     }
 
+    /// A thread measures anew whether it may spin, perhaps in the middle of a wait. The test needs
+    /// a process of its own, because the measurement also looks at the main thread.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_wait_ends_although_its_thread_gets_more_processors() {
+        use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+
+        assert!(in_a_child(|| {
+            let all = sched_getaffinity(None).unwrap();
+            let mut one = CpuSet::new();
+            one.set(sched_getcpu());
+            let mutex = Mutex::new(());
+            let _held = mutex.lock();
+            [&one, &all].into_iter().cycle().take(12).all(|processors| {
+                sched_setaffinity(None, processors).unwrap();
+                (0..6_000).all(|_| mutex.try_lock_for(Duration::ZERO).is_none())
+            })
+        }));
+    }
+
     #[test]
     fn a_child_can_lock_a_mutex_that_was_held_across_the_fork() {
         a_child_forgets_its_parents_waiters::<Bounded>();

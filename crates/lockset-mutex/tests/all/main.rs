@@ -17,6 +17,7 @@ macro_rules! tests {
 mod anywhere;
 mod condvar;
 mod ladder;
+mod on_thread;
 mod rwlock;
 
 use std::sync::Arc;

@@ -105,3 +105,49 @@ fn a_waiting_upgradable_reader_does_not_hold_up_plain_readers() {
         assert!(second.join().unwrap());
     });
 }
+
+// Not on Windows: only Linux wakes threads in order, and shows whether they sleep.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_new_reader_lines_up_behind_all_waiting_writers() {
+    use std::sync::mpsc;
+    use std::{fs, path::PathBuf};
+
+    let until_asleep = |status: &PathBuf| {
+        while !fs::read_to_string(status).unwrap().contains("(sleeping)") {
+            thread::yield_now();
+        }
+    };
+    static LOCK: RwLock<u32> = RwLock::new(0);
+    static GATE: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let (enter, has_entered) = mpsc::channel();
+    thread::scope(|scope| {
+        let start_waiting = |wait: Box<dyn FnOnce() -> u32 + Send>| {
+            let (send, receive) = mpsc::channel();
+            let waiter = scope.spawn(move || {
+                send.send(fs::canonicalize("/proc/thread-self/status").unwrap()).unwrap();
+                wait()
+            });
+            let status = receive.recv().unwrap();
+            until_asleep(&status);
+            (waiter, status)
+        };
+        let write = move || {
+            let mut count = LOCK.write();
+            enter.send(()).unwrap();
+            drop(GATE.lock());
+            *count += 1;
+            *count
+        };
+        let closed = GATE.lock();
+        let first_reader = LOCK.read();
+        let writers = [(); 3].map(|()| start_waiting(Box::new(write.clone())));
+        drop(first_reader);
+        has_entered.recv().unwrap();
+        // The first writer stays inside, the second is the head, and the third sleeps behind it.
+        until_asleep(&writers[1].1);
+        let (reader, _) = start_waiting(Box::new(|| *LOCK.read()));
+        drop(closed);
+        assert_eq!(reader.join().unwrap(), 3);
+    });
+}

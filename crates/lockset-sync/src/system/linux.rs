@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use rustix::thread::futex::{self, Flags, Timespec};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::Waited;
+use crate::{Waited, Word};
 
 /// The mask that reaches all sleepers. Each sleeper and each wake-up has a mask, and the kernel
 /// wakes only sleepers whose mask has a bit in common with the wake-up's mask.
@@ -44,7 +44,7 @@ pub(super) fn wake_among(word: &AtomicU32, mask: u32, count: u32) -> bool {
     // The kernel reads the count as a signed number, and treats a negative count as 1.
     let count = count.min(i32::MAX.unsigned_abs());
     // The call cannot fail for a valid, aligned word.
-    futex::wake_bitset(word, Flags::PRIVATE, count, mask).is_ok_and(|woken| woken > 0)
+    futex::wake_bitset(word, queue_of(mask), count, mask).is_ok_and(|woken| woken > 0)
 }
 
 fn sleep(
@@ -55,7 +55,13 @@ fn sleep(
 ) -> Result<(), Errno> {
     let mask = NonZeroU32::new(mask).ok_or(Errno::INVAL)?;
     let timeout = deadline.map(on_the_clock);
-    futex::wait_bitset(word, Flags::PRIVATE, expected, timeout.as_ref(), mask)
+    futex::wait_bitset(word, queue_of(mask), expected, timeout.as_ref(), mask)
+}
+
+/// Selects the kernel's queue. A wake-up searches its queue from the front for a fitting mask. The
+/// kernel has one queue for the private futex of a word, and another for its shared futex.
+fn queue_of(mask: NonZeroU32) -> Flags {
+    if mask.get() == Word::APART { Flags::empty() } else { Flags::PRIVATE }
 }
 
 /// Converts the deadline to an absolute time on CLOCK_MONOTONIC, which is the clock that `Instant`
