@@ -66,6 +66,7 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     }
 
     /// Takes the lock of `key` if it is free.
+    #[must_use = "a dropped guard unlocks at once"]
     pub fn try_lock(&self, key: K) -> Option<KeyedGuard<K>> {
         let (user, lock) = self.join(key);
         Some(KeyedGuard { _permit: try_take(lock, 1).ok()?, user })
@@ -83,6 +84,7 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     /// assert!(users.lock_until("ada", soon).is_none());
     /// assert!(block_on(users.lock_until_async("bob", soon)).is_some());
     /// ```
+    #[must_use = "a dropped guard unlocks at once"]
     pub fn lock_until(&self, key: K, deadline: Deadline) -> Option<KeyedGuard<K>> {
         let (user, lock) = self.join(key);
         Some(KeyedGuard { _permit: take_until(lock, 1, deadline)?, user })
@@ -140,6 +142,8 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
             drop(table);
             let user = User { locks: self.clone(), place };
             if *entry.key.lock() == key {
+                // If this panicked during the return, it would leak the user.
+                drop(copy);
                 return (Joined { _user: user, key }, entry);
             }
             untried.id = place.id + 1;

@@ -45,6 +45,14 @@ impl<S: Handle> Permit<S> {
         Permit::new(handle, mem::take(&mut self.count))
     }
 
+    /// Releases `other`, and returns `self`. The release may call a waker that panics. At the end
+    /// of a function, such a panic would leak the value that the function is about to return.
+    #[inline]
+    pub(crate) fn releasing<T: Handle>(self, other: Permit<T>) -> Self {
+        drop(other);
+        self
+    }
+
     /// Returns the number of permits.
     #[must_use]
     pub const fn count(&self) -> usize {

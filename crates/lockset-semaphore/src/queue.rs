@@ -55,6 +55,11 @@ impl Queue {
         self.list.len()
     }
 
+    /// Returns how many permits all waiters want together, or `usize::MAX` if that is not known.
+    pub(crate) fn wanted(&self) -> usize {
+        self.sizes.total(self.list.len())
+    }
+
     /// Takes the permits if the policy allows that now. Otherwise adds `node` to the queue, and
     /// moves the waiter's thread or task from `wake` into the node.
     ///
@@ -79,7 +84,9 @@ impl Queue {
             if is_closed(seen) {
                 return Joined::Closed;
             }
-            let change = if has(seen, node.wants) && self.lets_pass(rules, seen) {
+            // A release serves one waiter at a time. What none of them needs is free meanwhile.
+            let is_spare = has(seen, node.wants.saturating_add(self.wanted()));
+            let change = if is_spare || has(seen, node.wants) && self.lets_pass(rules, seen) {
                 Some((seen - units(node.wants), Joined::Granted))
             } else if seen & WAITERS == 0 && self.called.is_none() {
                 Some((seen | WAITERS, Joined::Queued(place)))
@@ -297,8 +304,9 @@ impl Queue {
             self.called = None;
         }
         // SAFETY: the caller's promise.
+        self.sizes.remove(node, unsafe { self.list.wants(node) });
+        // SAFETY: as above.
         unsafe { self.list.remove(node) };
-        self.sizes.remove(node);
         if self.list.is_empty() {
             self.sizes = Sizes::new();
         }

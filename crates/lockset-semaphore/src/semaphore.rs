@@ -200,8 +200,9 @@ impl<P: Policy> SemaphoreWith<P> {
         acquire::acquire_until(Arc::clone(self), n, deadline)
     }
 
-    /// Takes `n` permits if they are free and no request waits, and returns `Ok(None)` otherwise.
-    /// With the policy [`Barging`](crate::Barging), takes free permits even if requests wait.
+    /// Takes `n` permits if they are free and no request has to wait, and returns `Ok(None)`
+    /// otherwise. With the policy [`Barging`](crate::Barging), takes free permits even if requests
+    /// wait.
     ///
     /// ```
     /// let gateway = lockset::Semaphore::new(1);
@@ -295,9 +296,35 @@ impl<P: Policy> SemaphoreWith<P> {
         limit::take(&self.word, n, P::RULES.obstacles())
     }
 
+    /// Like [`take`](Self::take), for a caller that will not join the queue.
+    #[inline]
+    pub(crate) fn take_now(&self, n: usize) -> Try {
+        match self.take(n) {
+            Try::Busy if !P::RULES.is_open => self.take_spare(n),
+            answer => answer,
+        }
+    }
+
+    /// Takes `n` permits if enough remain for all waiters. A release serves one waiter at a time,
+    /// so such waiters are still in the queue while the first of them already runs.
+    #[cold]
+    fn take_spare(&self, n: usize) -> Try {
+        if self.available() < n {
+            return Try::Busy;
+        }
+        let queue = self.queue.lock();
+        let wanted = queue.wanted();
+        let taken = limit::take(&self.word, n.saturating_add(wanted), 0);
+        if taken == Try::Taken {
+            // The release that freed these permits has yet to serve the queue.
+            self.give_back(wanted);
+        }
+        taken
+    }
+
     #[inline]
     fn try_take(&self, n: usize) -> Result<Option<()>, AcquireError> {
-        match self.take(n) {
+        match self.take_now(n) {
             Try::Taken => Ok(Some(())),
             Try::Closed => Err(AcquireError::Closed),
             Try::Busy if n > self.most() => {

@@ -1,16 +1,18 @@
-//! Finds the waiters that a lowered limit has to refuse, without searching the queue.
+//! Answers questions about the sizes of all waiting requests, without searching the queue.
 
 use core::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Knows how many permits the waiters of a queue want. `W` identifies a waiter.
 ///
-/// Usually an upper bound is enough. Only once the limit falls below that bound is there an index,
-/// so most queues never allocate.
+/// To find the waiters that a lowered limit refuses, an upper bound is usually enough. Only once
+/// the limit falls below that bound is there an index, so most queues never allocate.
 #[derive(Debug)]
 pub(crate) struct Sizes<W> {
     /// No waiter wants more permits than this.
     bound: usize,
+    /// What all waiters want together. The sum may wrap around.
+    sum: usize,
     /// If there is an index, it has exactly the waiters of the queue.
     index: Option<Box<Index<W>>>,
 }
@@ -18,22 +20,29 @@ pub(crate) struct Sizes<W> {
 impl<W: Copy + Ord> Sizes<W> {
     /// Returns the sizes of an empty queue.
     pub(crate) const fn new() -> Self {
-        Self { bound: 0, index: None }
+        Self { bound: 0, sum: 0, index: None }
     }
 
     pub(crate) fn add(&mut self, waiter: W, wants: usize) {
         self.bound = self.bound.max(wants);
+        self.sum = self.sum.wrapping_add(wants);
         if let Some(index) = &mut self.index {
             index.add(waiter, wants);
         }
     }
 
-    pub(crate) fn remove(&mut self, waiter: W) {
+    pub(crate) fn remove(&mut self, waiter: W, wants: usize) {
+        self.sum = self.sum.wrapping_sub(wants);
         if let Some(index) = &mut self.index
             && let Some(rank) = index.ranks.remove(&waiter)
         {
             index.waiters.remove(&rank);
         }
+    }
+
+    /// Returns what all `waiters` want together, or `usize::MAX` if the sum may be more than that.
+    pub(crate) fn total(&self, waiters: usize) -> usize {
+        self.bound.checked_mul(waiters).map_or(usize::MAX, |_| self.sum)
     }
 
     /// Returns a waiter that wants more than `most` permits, if there is one. `queue` lists all

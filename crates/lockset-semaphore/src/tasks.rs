@@ -118,7 +118,7 @@ pub(crate) fn take_blocking<H: Handle>(lock: H, n: usize) -> Permit<H> {
 /// Like [`take`], but does not wait.
 #[inline]
 pub(crate) fn try_take<H: Handle>(lock: H, n: usize) -> Result<Permit<H>, TryLockError> {
-    match lock.semaphore().take(n) {
+    match lock.semaphore().take_now(n) {
         Try::Taken => Ok(Permit::new(lock, n)),
         Try::Busy | Try::Closed => Err(TryLockError),
     }

@@ -149,6 +149,13 @@ twins! {
     reentrant_guard_writes: { let lock = lockset::ReentrantMutex::new(0); _ = *lock.lock() + 1; }
     but not { let lock = lockset::ReentrantMutex::new(0); *lock.lock() += 1; }
 
+    // A trait object would implement `Outlives`, however brief it is.
+    outlives_is_an_object: { fn f<'b>(_: &(dyn Send + 'b)) {} }
+    but not { fn f<'b>(_: &(dyn Outlives<Arc<RwLock<()>>> + 'b)) {} }
+
+    subtrait_is_an_object: { trait Own<'b>: Outlives<&'static lockset::Semaphore> {} }
+    but not { trait Own<'b>: Outlives<&'static lockset::Semaphore> {} fn f<'b>(_: &(dyn Own<'b> + 'b)) {} }
+
     // No other crate can declare that a type outlives a handle.
     outlives_is_declared: { struct Own; impl Outlives<Own> for Text<'_> {} }
     but not { impl Outlives<&'static lockset::Semaphore> for Text<'_> {} }

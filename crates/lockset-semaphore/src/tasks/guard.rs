@@ -52,7 +52,11 @@ pub trait DataHandle: Handle {
 /// So the old type has to outlive the handle, unless it is the lock's own data. The new type of a
 /// [`ReadGuard`] has to do so as well, because that guard is covariant: a lifetime in its type may
 /// be replaced later. In generic code, write the bound as `T: 'a`, or `T: 'static` for an `Arc`.
-pub trait Outlives<H> {}
+pub trait Outlives<H> {
+    /// Rules out `dyn Outlives<H> + 'b`, which would implement this trait for any `'b`.
+    #[doc(hidden)]
+    const IS_NOT_DYN: () = ();
+}
 
 // These two cover every handle of a part, so no other crate can add an implementation for one.
 impl<'a, T: ?Sized + 'a> Outlives<&'a Semaphore> for T {}
@@ -145,7 +149,7 @@ impl<T: ?Sized, H: DataHandle<Data = T> + Deref<Target = RwLock<T>>> WriteGuard<
     pub fn downgrade(self) -> ReadGuard<H::ForPart, T> {
         let Self(mut all) = self;
         let Some(one) = all.split(1) else { unreachable!("a writer holds at least one permit") };
-        ReadGuard::of(one)
+        ReadGuard::of(one.releasing(all))
     }
 
     /// Like [`downgrade`](Self::downgrade), and narrows the guard to a part of the data.

@@ -137,14 +137,14 @@ impl<T: ?Sized> RwLock<T> {
     /// Cancel-safe.
     pub async fn upgradable_read(&self) -> RwLockUpgradableReadGuard<'_, T> {
         let turn = take(&self.turn, MAX_PERMITS).await;
-        RwLockUpgradableReadGuard { share: take(self, 1).await, _turn: turn }
+        RwLockUpgradableReadGuard { share: take(self, 1).await, turn }
     }
 
     /// Waits until the lock is granted to this task alone. Cancel-safe.
     #[inline]
     pub async fn write(&self) -> RwLockWriteGuard<'_, T> {
-        let _turn = take(&self.turn, 1).await;
-        WriteGuard(take(self, self.readers).await)
+        let turn = take(&self.turn, 1).await;
+        WriteGuard(take(self, self.readers).await.releasing(turn))
     }
 
     /// Like [`write`](Self::write), with a guard that does not borrow the lock.
@@ -180,8 +180,8 @@ impl<T: ?Sized> RwLock<T> {
     ///
     /// If the lock is held, or another writer waits for it.
     pub fn try_write(&self) -> Result<RwLockWriteGuard<'_, T>, TryLockError> {
-        let _turn = try_take(&self.turn, 1)?;
-        try_take(self, self.readers).map(WriteGuard)
+        let turn = try_take(&self.turn, 1)?;
+        Ok(WriteGuard(try_take(self, self.readers)?.releasing(turn)))
     }
 
     /// Like [`try_write`](Self::try_write), with a guard that does not borrow the lock.
@@ -195,8 +195,8 @@ impl<T: ?Sized> RwLock<T> {
 
     /// Blocks the thread until the lock is granted to it alone. Do not call it in a task.
     pub fn blocking_write(&self) -> RwLockWriteGuard<'_, T> {
-        let _turn = take_blocking(&self.turn, 1);
-        WriteGuard(take_blocking(self, self.readers))
+        let turn = take_blocking(&self.turn, 1);
+        WriteGuard(take_blocking(self, self.readers).releasing(turn))
     }
 
     /// Returns the data without locking, since the caller has the only reference to the lock.
@@ -209,24 +209,24 @@ impl<T: ?Sized> RwLock<T> {
 #[must_use = "a dropped guard unlocks at once"]
 pub struct RwLockUpgradableReadGuard<'a, T: ?Sized> {
     share: Permit<&'a RwLock<T>>,
-    _turn: Permit<&'a Semaphore>,
+    turn: Permit<&'a Semaphore>,
 }
 
 impl<'a, T: ?Sized> RwLockUpgradableReadGuard<'a, T> {
     /// Waits until the other readers have left. No writer gets the lock in between. Dropping the
     /// future releases the lock.
     pub async fn upgrade(self) -> RwLockWriteGuard<'a, T> {
-        let Self { mut share, _turn } = self;
+        let Self { mut share, turn } = self;
         let lock = *share.handle();
         let rest = take(lock, lock.readers - 1).await;
         let merged = share.merge(rest);
         debug_assert!(merged.is_ok(), "both permits are of the same lock");
-        WriteGuard(share)
+        WriteGuard(share.releasing(turn))
     }
 
     /// Becomes a plain reader, which lets the next upgradable reader in.
     pub fn downgrade(self) -> RwLockReadGuard<'a, T> {
-        ReadGuard::of(self.share)
+        ReadGuard::of(self.share.releasing(self.turn))
     }
 }
 

@@ -3,6 +3,8 @@
 use core::fmt;
 use std::sync::Arc;
 
+use lockset_api::AsyncPermits;
+
 use super::{OwnedSemaphorePermit, SemaphorePermit};
 use crate::limit::Try;
 use crate::permit::Reach;
@@ -164,6 +166,15 @@ impl Semaphore {
     }
 }
 
+impl AsyncPermits for Semaphore {
+    type Permit<'a> = SemaphorePermit<'a>;
+    type Error = AcquireError;
+
+    async fn acquire_async(&self, n: usize) -> Result<SemaphorePermit<'_>, AcquireError> {
+        Acquire::new(self, n).await.map(TaskPermit)
+    }
+}
+
 impl AsRef<crate::Semaphore> for Semaphore {
     fn as_ref(&self) -> &crate::Semaphore {
         &self.0
@@ -231,7 +242,7 @@ impl fmt::Display for TryAcquireError {
 impl core::error::Error for TryAcquireError {}
 
 fn try_acquire<H: Handle>(semaphore: H, n: u32) -> Result<TaskPermit<H>, TryAcquireError> {
-    match semaphore.semaphore().take(n as usize) {
+    match semaphore.semaphore().take_now(n as usize) {
         Try::Taken => Ok(TaskPermit(Permit::new(semaphore, n as usize))),
         Try::Busy => Err(TryAcquireError::NoPermits),
         Try::Closed => Err(TryAcquireError::Closed),

@@ -88,3 +88,42 @@ fn keys_with_one_hash_are_different_locks() {
     drop((first, third));
     assert!(locks.is_empty(), "the panic left a key behind");
 }
+
+/// All these keys are equal. A clone of `Original` panics when it is dropped.
+#[derive(Eq)]
+enum Fragile {
+    Sturdy,
+    Original,
+    Copy,
+}
+
+impl Hash for Fragile {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl PartialEq for Fragile {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Clone for Fragile {
+    fn clone(&self) -> Self {
+        if matches!(self, Self::Sturdy) { Self::Sturdy } else { Self::Copy }
+    }
+}
+
+impl Drop for Fragile {
+    fn drop(&mut self) {
+        assert!(!matches!(self, Self::Copy), "broken");
+    }
+}
+
+#[test]
+fn a_key_whose_drop_panics_leaves_nothing_behind() {
+    let locks = Keyed::new();
+    let held = locks.lock(Fragile::Sturdy);
+    catch_unwind(|| locks.try_lock(Fragile::Original).is_some()).unwrap_err();
+    drop(held);
+    assert!(locks.is_empty());
+}

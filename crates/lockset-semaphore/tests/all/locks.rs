@@ -1,9 +1,10 @@
 //! Tests the locks that are built on the semaphore: the module `tasks`, and `Keyed`.
 
 use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use lockset_api::{Blocking, Deadline, Lock, block_on};
@@ -216,4 +217,62 @@ fn a_semaphore_with_tokios_methods_grows_and_closes() {
     semaphore.close();
     assert_eq!(semaphore.try_acquire().err(), Some(TryAcquireError::Closed));
     assert!(block_on(semaphore.acquire()).is_err());
+}
+
+/// A waker that calls a function.
+struct Calls<F>(F);
+
+impl<F: Fn()> Wake for Calls<F> {
+    fn wake(self: Arc<Self>) {
+        self.0();
+    }
+}
+
+fn wait_with(future: Pin<&mut impl Future>, wake: impl Fn() + Send + Sync + 'static) {
+    let waker = Waker::from(Arc::new(Calls(wake)));
+    assert!(future.poll(&mut Context::from_waker(&waker)).is_pending());
+}
+
+/// The first reader runs while the release has yet to serve the second.
+#[test]
+fn readers_that_are_being_served_keep_no_reader_out() {
+    static LOCK: RwLock<()> = RwLock::new(());
+    let writer = LOCK.blocking_write();
+    let (tried, results) = mpsc::channel();
+    let mut first = pin!(LOCK.read());
+    wait_with(first.as_mut(), move || {
+        tried.send([LOCK.try_read().is_ok(), poll(pin!(LOCK.read())).is_some()]).unwrap();
+    });
+    let mut second = pin!(LOCK.read());
+    assert!(poll(second.as_mut()).is_none());
+    drop(writer);
+    assert_eq!(results.try_recv(), Ok([true, true]));
+    assert!(poll(second).is_some());
+}
+
+#[test]
+fn a_waker_that_panics_leaks_no_guard() {
+    /// Calls `step`, in which the waker of `waiter` panics.
+    fn panics(waiter: impl Future, step: impl FnOnce()) {
+        let mut waiter = pin!(waiter);
+        wait_with(waiter.as_mut(), || panic!("a bad waker"));
+        catch_unwind(AssertUnwindSafe(step)).unwrap_err();
+    }
+    let lock = RwLock::new(());
+
+    let writer = lock.blocking_write();
+    panics(lock.read(), || drop(writer.downgrade()));
+    let upgradable = block_on(lock.upgradable_read());
+    panics(lock.write(), || drop(upgradable.downgrade()));
+    let upgradable = block_on(lock.upgradable_read());
+    panics(lock.write(), || drop(block_on(upgradable.upgrade())));
+
+    let reader = lock.blocking_read();
+    let mut writer = Box::pin(lock.write());
+    assert!(poll(writer.as_mut()).is_none());
+    panics(lock.upgradable_read(), || {
+        drop(reader);
+        drop(block_on(writer));
+    });
+    assert!(lock.try_write().is_ok());
 }

@@ -220,7 +220,7 @@ fn a_static_can_hold_a_semaphore_and_a_struct_its_future() {
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 #[test]
 fn the_semaphore_and_its_future_are_small() {
-    assert_eq!(size_of::<Semaphore>(), 80);
+    assert_eq!(size_of::<Semaphore>(), 88);
     assert!(size_of::<Acquire<&Semaphore>>() <= 96, "{}", size_of::<Acquire<&Semaphore>>());
 }
 

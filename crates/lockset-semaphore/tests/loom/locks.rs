@@ -11,6 +11,7 @@ use lockset_semaphore::tasks::{Mutex, MutexGuard, RwLock};
 use lockset_sync::explore as model;
 use loom::cell::UnsafeCell;
 use loom::future::block_on;
+use loom::thread;
 
 use crate::{Guarded, spawn};
 
@@ -157,6 +158,27 @@ fn no_reader_passes_a_writer_when_the_writer_ahead_gives_up() {
         assert!(!reader.join().unwrap());
         drop(held);
         add_one(&block_on(second));
+    });
+}
+
+/// The release serves two readers, one at a time.
+#[test]
+fn a_reader_gets_in_while_other_readers_are_served() {
+    model(Some(2), || {
+        let lock = rwlock();
+        let writer = lock.blocking_write();
+        let first = spawn(&lock, |lock| {
+            let _guard = lock.blocking_read();
+            read(&lock.try_read().expect("there is no writer"))
+        });
+        thread::yield_now();
+        let mut second = Box::pin(lock.read());
+        assert!(second.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        add_one(&writer);
+        drop(writer);
+        assert_eq!(read(&block_on(second)), 1);
+        assert_eq!(first.join().unwrap(), 1);
+        assert!(lock.try_write().is_ok(), "permits got lost");
     });
 }
 
