@@ -58,7 +58,10 @@ fn check_order(holder: &Arc<Holder>, hold: &Hold, wanted: &Wanted<'_>, gates: &B
     };
     let (from, to) = (hold.lock.node(), wanted.lock.node());
     if hold.lock.id == wanted.lock.id {
-        if hold.lock.rules().excludes(hold.claim, wanted.claim) {
+        // A reader that is also the upgradable reader has no waiting writer ahead of it.
+        let reads_again = hold.claim == Claim::Shared && wanted.claim == Claim::Shared;
+        let is_harmless = reads_again && gates.contains(&hold.lock.id);
+        if !is_harmless && hold.lock.rules().excludes(hold.claim, wanted.claim) {
             report::report(&Cycle::new(vec![step()]));
         }
         return;

@@ -231,6 +231,13 @@ impl<L: Clone> Clone for Checked<L> {
     }
 }
 
+impl<L: Default> Default for Checked<L> {
+    #[track_caller]
+    fn default() -> Self {
+        Self::new(L::default())
+    }
+}
+
 impl<L: fmt::Debug> fmt::Debug for Checked<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Checked").field("lock", &self.lock).finish_non_exhaustive()

@@ -117,6 +117,12 @@ impl<G: fmt::Debug> fmt::Debug for CheckedGuard<G> {
     }
 }
 
+impl<G: fmt::Display> fmt::Display for CheckedGuard<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.guard.fmt(f)
+    }
+}
+
 /// A guard's entry in the held set of a thread or task. Dropping it, on any thread, removes the
 /// lock from that set.
 pub(crate) struct HeldEntry {

@@ -176,6 +176,8 @@ impl Rules {
             (_, Claim::Upgrade, _) => held == Claim::Shared,
             (Claim::Permits(_), _, None) | (_, Claim::Permits(_), None) => false,
             (_, _, None) => true,
+            // Such a request is refused, and does not wait.
+            (_, _, Some(permits)) if wanted.count() > permits => false,
             (_, _, Some(permits)) => held.count().saturating_add(wanted.count()) > permits,
         }
     }

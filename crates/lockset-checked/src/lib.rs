@@ -15,12 +15,14 @@ mod identity;
 mod methods;
 mod report;
 mod upgradable;
+mod write;
 
 pub use checked::Checked;
 pub use guard::CheckedGuard;
 pub use holder::{Task, task};
 pub use report::{Cycle, Step, on_cycle, panic_with};
 pub use upgradable::Downgrade;
+pub use write::LockError;
 
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]

@@ -29,6 +29,7 @@ impl<L: Lock<Error = Infallible>> Checked<L> {
 
     /// Like [`Lock::try_lock`], for a lock that cannot fail.
     #[track_caller]
+    #[must_use = "dropping the guard releases the lock"]
     pub fn try_lock(&self) -> Option<CheckedGuard<L::Guard<'_>>> {
         let Ok(guard) = Lock::try_lock(self);
         guard
@@ -36,6 +37,7 @@ impl<L: Lock<Error = Infallible>> Checked<L> {
 
     /// Like [`Lock::lock_until`], for a lock that cannot fail.
     #[track_caller]
+    #[must_use = "dropping the guard releases the lock"]
     pub fn lock_until(&self, deadline: Deadline) -> Option<CheckedGuard<L::Guard<'_>>> {
         let Ok(guard) = Lock::lock_until(self, deadline);
         guard
@@ -52,6 +54,7 @@ impl<L: SharedLock<Error = Infallible>> Checked<L> {
 
     /// Like [`SharedLock::try_read`], for a lock that cannot fail.
     #[track_caller]
+    #[must_use = "dropping the guard releases the lock"]
     pub fn try_read(&self) -> Option<CheckedGuard<L::SharedGuard<'_>>> {
         let Ok(guard) = SharedLock::try_read(self);
         guard
@@ -59,27 +62,10 @@ impl<L: SharedLock<Error = Infallible>> Checked<L> {
 
     /// Like [`SharedLock::read_until`], for a lock that cannot fail.
     #[track_caller]
+    #[must_use = "dropping the guard releases the lock"]
     pub fn read_until(&self, deadline: Deadline) -> Option<CheckedGuard<L::SharedGuard<'_>>> {
         let Ok(guard) = SharedLock::read_until(self, deadline);
         guard
-    }
-
-    /// The same as [`lock`](Self::lock).
-    #[track_caller]
-    pub fn write(&self) -> CheckedGuard<L::Guard<'_>> {
-        self.lock()
-    }
-
-    /// The same as [`try_lock`](Self::try_lock).
-    #[track_caller]
-    pub fn try_write(&self) -> Option<CheckedGuard<L::Guard<'_>>> {
-        self.try_lock()
-    }
-
-    /// The same as [`lock_until`](Self::lock_until).
-    #[track_caller]
-    pub fn write_until(&self, deadline: Deadline) -> Option<CheckedGuard<L::Guard<'_>>> {
-        self.lock_until(deadline)
     }
 }
 

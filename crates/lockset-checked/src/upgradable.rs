@@ -39,6 +39,7 @@ impl<R: RawRwLockUpgradeTimed<Instant = Instant>, T> Checked<RwLock<R, T>> {
 
     /// Like [`upgradable_read`](Self::upgradable_read), but does not wait.
     #[track_caller]
+    #[must_use = "dropping the guard releases the lock"]
     pub fn try_upgradable_read(&self) -> Option<CheckedGuard<RwLockUpgradableReadGuard<'_, R, T>>> {
         let this = self.informed_by(Lock::admission_rules);
         let Ok(guard) = this.attempt(Claim::Upgradable, Location::caller(), |lock| {

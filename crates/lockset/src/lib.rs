@@ -52,7 +52,9 @@
 //! | [`RemoteSemaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async`; `request(n, deadline)` returns a future that borrows nothing |
 //! | any [`Lock`], any [`AsyncLock`] | `try_lock`, `try_lock_async` | `lock_until(deadline)` | `lock_until_async` |
 //!
-//! A lock that has `read` also has `write`, in the same forms.
+//! A lock that has `read` also has `write`, in the same forms. In the traits, `write` is `lock`.
+//! `Ok` does not mean that the lock was granted: a lock that can fail is busy if it returns
+//! `Ok(None)`.
 //!
 //! Every async wait is cancel-safe, so your runtime's `timeout` and `select!` work as well.
 //!

@@ -46,6 +46,7 @@ fn three_permits_are_known(semaphore: impl Permits) {
     let _one = semaphore.acquire(1).unwrap();
     drop(semaphore.acquire(2).unwrap());
     report(|| drop(semaphore.acquire(3))).expect("only two permits are left");
+    assert!(semaphore.acquire(4).is_err(), "this is refused, and cannot deadlock");
 }
 
 #[test]
@@ -55,6 +56,20 @@ fn every_semaphore_reports_its_permits() {
     three_permits_are_known(Blocking::new(Arc::new(Semaphore::new(3))));
     three_permits_are_known(&remote);
     three_permits_are_known(Blocking::new(&remote));
+}
+
+/// Another task may add permits to it at any time.
+#[test]
+fn a_semaphore_with_tokios_methods_needs_its_total() {
+    let twice = |semaphore: Checked<tasks::Semaphore>| {
+        block_on(task(async {
+            let _all = semaphore.acquire_async(2).await.unwrap();
+            semaphore.inner().add_permits(1);
+            drop(semaphore.acquire_async(1).await.unwrap());
+        }));
+    };
+    twice(Checked::new(tasks::Semaphore::new(2)));
+    report(|| twice(Checked::new(tasks::Semaphore::new(2)).permits(2))).expect("none is left");
 }
 
 #[test]
@@ -76,6 +91,21 @@ fn write_is_checked() {
     assert_eq!(*writer, 2);
     let text = report(|| drop(lock.write())).expect("the thread is the writer already");
     assert!(text.contains(file!()), "{text}");
+
+    let dir = Dir::new();
+    let file = Checked::new(dir.file("lock"));
+    let _writer = file.write().unwrap();
+    assert!(file.try_write().unwrap().is_none());
+    report(|| drop(file.write())).expect("the thread is the writer already");
+
+    let lock = Checked::<tasks::RwLock<u8>>::default();
+    let twice = async {
+        let writer = lock.write_until_async(Deadline::NEVER).await.unwrap().unwrap();
+        assert_eq!(writer.to_string(), "0");
+        assert!(lock.try_write_async().await.unwrap().is_none());
+        drop(lock.write_async().await);
+    };
+    report(|| block_on(task(twice))).expect("the task is the writer already");
 }
 
 #[test]
@@ -86,6 +116,7 @@ fn an_upgradable_reader_may_read_but_not_write() {
     report(|| drop(lock.write())).expect("the writer waits for the upgradable reader");
     report(|| drop(lock.upgradable_read())).expect("there is only one upgradable reader");
     let reader = lock.read();
+    drop(lock.read());
     let upgradable = CheckedGuard::try_upgrade(upgradable).expect_err("there is a reader");
     report(|| drop(CheckedGuard::upgrade(upgradable))).expect("the upgrade waits for the reader");
     drop(reader);
