@@ -227,14 +227,13 @@ pub(crate) fn take(word: &Word, n: usize, obstacles: usize) -> Try {
     // Acquire: a thread that finds the semaphore closed sees what happened before the closing.
     let mut seen = word.load(Acquire);
     loop {
-        if is_closed(seen) {
-            return Try::Closed;
-        }
-        if n == 0 {
-            return Try::Taken;
-        }
-        if seen & obstacles != 0 || !has(seen, n) {
-            return Try::Busy;
+        // One test covers all flags, which keeps the usual case short.
+        if seen & (CLOSED | obstacles) != 0 || n == 0 || !has(seen, n) {
+            return match n {
+                _ if is_closed(seen) => Try::Closed,
+                0 => Try::Taken,
+                _ => Try::Busy,
+            };
         }
         // Acquire on success: the thread sees what happened before the permits were released. On
         // failure: as for the load above.

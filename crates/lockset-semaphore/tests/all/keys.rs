@@ -1,7 +1,7 @@
 //! Tests `Keyed` with keys whose own code misbehaves.
 
 use std::hash::{Hash, Hasher};
-use std::panic::catch_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{LazyLock, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -84,7 +84,7 @@ fn keys_with_one_hash_are_different_locks() {
     drop(second);
     let is_free = [1, 2, 3].map(|key| locks.try_lock(Collides(key)).is_some());
     assert_eq!(is_free, [false, true, false]);
-    catch_unwind(|| locks.try_lock(Collides(13)).is_some()).unwrap_err();
+    catch_unwind(AssertUnwindSafe(|| locks.try_lock(Collides(13)).is_some())).unwrap_err();
     drop((first, third));
     assert!(locks.is_empty(), "the panic left a key behind");
 }
@@ -123,7 +123,7 @@ impl Drop for Fragile {
 fn a_key_whose_drop_panics_leaves_nothing_behind() {
     let locks = Keyed::new();
     let held = locks.lock(Fragile::Sturdy);
-    catch_unwind(|| locks.try_lock(Fragile::Original).is_some()).unwrap_err();
+    catch_unwind(AssertUnwindSafe(|| locks.try_lock(Fragile::Original).is_some())).unwrap_err();
     drop(held);
     assert!(locks.is_empty());
 }
