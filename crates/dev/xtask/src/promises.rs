@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::process::{cargo, output_of, run as run_command, target_dir};
+use crate::process::{cargo, output_of, run as run_command, say, target_dir};
 use crate::programs::Program;
 use crate::report::Tally;
 use crate::tools::ensure_tool;
@@ -137,9 +137,31 @@ pub(crate) fn semver() -> Result<Tally> {
         let mut check = cargo(&["semver-checks", "--release-type", "minor"]);
         check.arg("--baseline-rustdoc").arg(earlier.join(&file));
         check.arg("--current-rustdoc").arg(current.join(&file));
-        tally += run_command(&mut check).map_or(Tally::FAILED, |()| Tally::PASSED);
+        say(&check);
+        let ended = check.args(["--color", "never"]).stderr(Stdio::inherit()).output()?;
+        let report = String::from_utf8_lossy(&ended.stdout);
+        print!("{report}");
+        let is_kept = ended.status.success() || breaks_only_unsound_programs(&report);
+        tally += if is_kept { Tally::PASSED } else { Tally::FAILED };
     }
     Ok(tally)
+}
+
+/// Changes that refuse unsound programs, which is no break. Each has the lint of
+/// cargo-semver-checks, and the item that the lint names.
+const SOUNDNESS_FIXES: &[(&str, &str)] = &[("trait_no_longer_dyn_compatible", "trait Outlives")];
+
+/// Returns whether `report` has failures, and all of them are [`SOUNDNESS_FIXES`].
+fn breaks_only_unsound_programs(report: &str) -> bool {
+    let is_fix = |failure: &str| {
+        let Some((about, items)) = failure.split_once("Failed in:") else { return false };
+        items.trim().lines().all(|line| {
+            let found = (about.split(':').next(), line.trim().split(" in file ").next());
+            SOUNDNESS_FIXES.iter().any(|(lint, item)| found == (Some(lint), Some(item)))
+        })
+    };
+    let failures: Vec<_> = report.split("--- failure ").skip(1).collect();
+    !failures.is_empty() && failures.into_iter().all(is_fix)
 }
 
 /// Packages the published crates, and builds and runs a program that depends on the packages as
@@ -218,4 +240,22 @@ fn unpack(file: &Path, home: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.arg("-xf").arg(file).arg("-C").arg(folder).arg("--strip-components=1");
     output_of(&mut tar).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::breaks_only_unsound_programs as is_accepted;
+
+    #[test]
+    fn only_the_listed_changes_are_accepted() {
+        let report = |lint: &str, items: &[&str]| {
+            let lines = items.iter().map(|item| format!("  trait {item} in file a.rs:1\n"));
+            format!("--- failure {lint}: why ---\n\nFailed in:\n{}\n", lines.collect::<String>())
+        };
+        let listed = report("trait_no_longer_dyn_compatible", &["Outlives"]);
+        assert!(is_accepted(&listed));
+        assert!(!is_accepted(""));
+        assert!(!is_accepted(&report("trait_no_longer_dyn_compatible", &["Outlives", "DynLock"])));
+        assert!(!is_accepted(&(listed + &report("trait_missing", &["Outlives"]))));
+    }
 }
