@@ -93,7 +93,7 @@ pub use thread_id::RawThreadId;
 /// panic releases the mutex, and does not poison it: for that, put the data into a [`Poison`].
 /// A thread that locks it twice waits forever. Do not hold the guard across an `.await`.
 ///
-/// Like std's mutex, it never allocates, so a global allocator can use it. It also works across a
+/// Like std's mutex, it does not allocate, so a global allocator can use it. It also works across a
 /// fork, and with real-time priorities.
 ///
 /// This is [`lock_api::Mutex`] over [`RawMutex`], so it has the methods of parking_lot's `Mutex`.

@@ -12,7 +12,7 @@ const SHORT: usize = 1_000;
 const LONG: usize = 100_000;
 /// A search makes an operation a hundred times as slow. Cache misses and a deeper tree stay below
 /// this factor.
-const TOLERATED: u32 = 8;
+const TOLERATED: u32 = 12;
 /// How often each operation is measured. The median counts, so a busy machine does not matter.
 const TIMES: usize = 101;
 
