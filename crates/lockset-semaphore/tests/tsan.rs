@@ -19,12 +19,14 @@
 //! number of accesses: with more rounds, it finds fewer races.
 
 use std::cell::UnsafeCell;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, block_on};
+use lockset_api::Deadline;
 use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
 
 /// How many threads share the semaphore: two, so that each usually has a processor of its own.
@@ -59,6 +61,26 @@ impl<P: Policy> Guarded<P> {
     fn number(&self) -> u64 {
         // SAFETY: as above.
         unsafe { *self.number.get() }
+    }
+}
+
+/// Like `lockset::block_on`, which waits under a mutex of std.
+fn block_on<F: Future>(future: F) -> F::Output {
+    struct Unpark(lockset_sync::Thread);
+
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    let waker = Waker::from(Arc::new(Unpark(lockset_sync::current())));
+    let mut future = pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => lockset_sync::park(None),
+        }
     }
 }
 
