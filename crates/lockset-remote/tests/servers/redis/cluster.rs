@@ -113,6 +113,8 @@ fn paused_node_leaves_others_working() {
     let [alive, stuck] = [0, 1]
         .map(|node| locks.mutex(&name_on(&cluster, node)).unwrap().with_ttl(LONG / 6).unwrap());
     let held = alive.lock().unwrap();
+    // Without a connection, nothing would be sent, and the outcome would be known.
+    release(stuck.lock().unwrap());
     cluster.node(1).pause().unwrap();
     let short = Duration::from_secs(3);
     let brief = stuck.clone().with_ttl(short).unwrap();
