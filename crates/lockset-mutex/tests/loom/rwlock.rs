@@ -9,7 +9,6 @@ use std::time::Instant;
 use lock_api::{RawRwLock as Raw, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard};
 use lockset_mutex::RawRwLock;
 use lockset_mutex::sync::expire_deadlines;
-use lockset_sync::Parker;
 use loom::cell::UnsafeCell;
 use loom::thread::{self, JoinHandle};
 
@@ -290,35 +289,6 @@ fn a_downgrade_to_an_upgradable_reader_lets_a_reader_pass_the_head() {
         assert!(counter.try_read().is_some());
         assert_eq!(reader.join().unwrap(), 0);
         drop(upgradable);
-        writer.join().unwrap();
-        assert_eq!(count(&counter), 1);
-    });
-}
-
-/// The successor enters as a plain reader. Meanwhile a writer may become the head, and a reader may
-/// line up behind that writer. The successor leaves only after that reader.
-#[test]
-fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
-    model(Some(1), || {
-        let counter = counter::<RawRwLock>();
-        let has_read = Arc::new(Parker::new());
-        let held = counter.write();
-        let successor = thread::spawn({
-            let counter = Arc::clone(&counter);
-            let has_read = Arc::clone(&has_read);
-            move || {
-                let _upgradable = counter.upgradable_read();
-                has_read.park(None);
-            }
-        });
-        let_the_waiter_fall_asleep();
-        drop(held);
-        thread::yield_now();
-        let writer = spawn(&counter, |counter| add_one(&counter.write()));
-        let_the_waiter_fall_asleep();
-        read(&counter.read());
-        has_read.unpark();
-        successor.join().unwrap();
         writer.join().unwrap();
         assert_eq!(count(&counter), 1);
     });

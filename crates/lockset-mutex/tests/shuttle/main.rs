@@ -21,7 +21,7 @@ use lock_api::{MutexGuard, RawMutex, RawMutexTimed};
 use lockset_mutex::for_each_stage;
 use lockset_mutex::ladder::ThreeState;
 use lockset_mutex::sync::expire_deadlines;
-use lockset_mutex::{Condvar, Mutex};
+use lockset_mutex::{Condvar, Mutex, RwLock};
 use lockset_sync::explore;
 use shuttle::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use shuttle::thread::{self, JoinHandle};
@@ -205,5 +205,35 @@ fn each_of_many_waiters_is_notified() {
         }));
         threads.into_iter().for_each(|thread| thread.join().unwrap());
         assert_eq!(*gate.0.lock(), 0);
+    });
+}
+
+/// The upgradable reader enters as a plain reader. Before it is promoted, a writer may become the
+/// head, and a reader may line up behind that writer. The upgradable reader leaves only after that
+/// reader.
+#[test]
+fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
+    explore(SCHEDULES, || {
+        let lock = Arc::new(RwLock::new(0));
+        // Uses every atomic before it is shared, as `lockset-sync` requires under a model checker.
+        // SAFETY: the raw lock is only printed.
+        let _ = format!("{:?}", unsafe { lock.raw() });
+        let mut held = lock.write();
+        *held += 1;
+        let reader = thread::spawn({
+            let lock = Arc::clone(&lock);
+            move || drop(lock.read())
+        });
+        let upgradable = thread::spawn({
+            let lock = Arc::clone(&lock);
+            move || {
+                let _upgradable = lock.upgradable_read();
+                reader.join().unwrap();
+            }
+        });
+        drop(held);
+        *lock.write() += 1;
+        upgradable.join().unwrap();
+        assert_eq!(*lock.read(), 2);
     });
 }
