@@ -238,7 +238,9 @@ fn unpack(file: &Path, home: &Path) -> Result<()> {
     let folder = home.join(name);
     fs::create_dir_all(&folder)?;
     let mut tar = Command::new("tar");
-    tar.arg("-xf").arg(file).arg("-C").arg(folder).arg("--strip-components=1");
+    // All files of a package have the same old date. Without `-m`, Cargo would take them for
+    // unchanged, and reuse an earlier build.
+    tar.arg("-xmf").arg(file).arg("-C").arg(folder).arg("--strip-components=1");
     output_of(&mut tar).map(drop)
 }
 
