@@ -105,7 +105,8 @@ fn opposite_orders_of_readers() {
 
 #[test]
 fn more_permits_than_two_can_use_up() {
-    let (three, a) = (Checked::new(Semaphore::new(3)), mutex());
+    let three = Checked::new(Semaphore::new(3));
+    let a = mutex();
     drop((three.acquire(1).unwrap(), a.lock()));
     drop((a.lock(), three.acquire(2).unwrap()));
     drop((three.acquire(1).unwrap(), three.acquire(2).unwrap()));
@@ -116,7 +117,8 @@ fn more_permits_than_two_can_use_up() {
 
 #[test]
 fn permits_of_a_growing_semaphore() {
-    let (some, a) = (Checked::new(Semaphore::growing(2)), mutex());
+    let some = Checked::new(Semaphore::growing(2));
+    let a = mutex();
     drop((some.acquire(1).unwrap(), a.lock()));
     drop((a.lock(), some.acquire(1).unwrap()));
     drop((some.acquire(1).unwrap(), some.acquire(1).unwrap()));

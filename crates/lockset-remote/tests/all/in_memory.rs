@@ -89,7 +89,8 @@ async fn dropped_lease_is_released_before_the_next_attempt() -> Result<(), Error
 #[tokio::test(start_paused = true)]
 async fn revoked_holder_is_told_at_once() -> Result<(), Error> {
     let locks = Locks::in_memory();
-    let (began, both) = (now(), locks.mutex_of_all(&["a", "b"])?.lock_async().await?);
+    let began = now();
+    let both = locks.mutex_of_all(&["a", "b"])?.lock_async().await?;
     let next = locks.mutex("b")?.request(Deadline::NEVER);
     let holder = locks.inspect_async("a").await?.holders[0].id;
     assert_eq!(locks.revoke_async("c", holder).await?, Withdrawn::NotHeld);
@@ -105,7 +106,8 @@ async fn revoked_holder_is_told_at_once() -> Result<(), Error> {
 async fn waiter_follows_the_expiry_of_a_new_holder() -> Result<(), Error> {
     let lock = Locks::in_memory().mutex("job")?.with_renewal(Renewal::Never);
     let long = lock.clone().with_ttl(DAY)?.lock_async().await?;
-    let (_short, last) = (lock.request(Deadline::NEVER), lock.request(Deadline::NEVER));
+    let _short = lock.request(Deadline::NEVER);
+    let last = lock.request(Deadline::NEVER);
     let began = now();
     long.release_async().await?;
     assert!(last.await?.is_some());

@@ -168,7 +168,8 @@ fn release_signals_next_waiter() {
 fn waiter_is_woken_without_polling() {
     let file = File::new();
     let (here, there) = (file.locks(), file.locks());
-    let (ours, theirs) = (here.mutex("job").unwrap(), there.mutex("job").unwrap());
+    let ours = here.mutex("job").unwrap();
+    let theirs = there.mutex("job").unwrap();
     let mut times: Vec<_> = (0..41)
         .map(|_| {
             let held = ours.lock().unwrap();

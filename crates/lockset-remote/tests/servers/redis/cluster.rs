@@ -66,7 +66,8 @@ fn dead_node_leaves_others_working() {
     let lock = locks.mutex(&alive).unwrap();
     // A lease with this TTL expires within `SOON`, unless it is renewed.
     let short = lock.clone().with_ttl(Duration::from_secs(6)).unwrap();
-    let (held, gone) = (short.lock().unwrap(), locks.mutex(&dead).unwrap().lock().unwrap());
+    let held = short.lock().unwrap();
+    let gone = locks.mutex(&dead).unwrap().lock().unwrap();
     cluster.node_mut(1).kill().unwrap();
     let lock_there = locks.mutex(&dead).unwrap();
     // A request on the old connection may fail with an unknown outcome at first.
