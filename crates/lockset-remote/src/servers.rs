@@ -30,6 +30,9 @@ mod line;
 ))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod net;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[allow(dead_code, reason = "no server needs all of it")]
+mod pool;
 #[cfg(any(
     feature = "etcd-tls",
     feature = "mysql-tls",

@@ -6,7 +6,7 @@
 //! turn in this process.
 
 use core::pin::pin;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::servers::net::longest_silence;
 use crate::store::{Attempt, Party, StoreError, Wake};
 use crate::{Mode, Request, RequestId};
 
@@ -30,16 +31,18 @@ const FORGOTTEN: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(crate) struct Lines(Mutex<HashMap<Name, Line>>);
 
+/// The waiters for one lock. No operation searches them, so a turn costs the same in a long line.
 #[derive(Default)]
 struct Line {
-    waiters: VecDeque<Waiter>,
-    /// Why the first waiter's latest attempt failed. The other waiters get the same error, so they
+    /// The waiters by their numbers, which rise in order of arrival.
+    waiters: BTreeMap<u64, Waiter>,
+    numbers: HashMap<RequestId, u64>,
+    next_number: u64,
+    /// The readers with lower numbers have had their [early try](Waiter::may_try).
+    tried_below: u64,
+    /// How the latest attempt of a first waiter ended. The other waiters get the same error, so they
     /// do not wait for a server that is gone.
-    trouble: Option<StoreError>,
-    /// Whether any attempt from this line has got through: either the server has answered the
-    /// attempt, or the server may have executed it. While this field is false, one failed attempt
-    /// ends all waits at once, as if each waiter's own first attempt had failed.
-    works: bool,
+    latest: Option<Result<(), StoreError>>,
 }
 
 struct Waiter {
@@ -47,6 +50,9 @@ struct Waiter {
     since: Instant,
     /// The latest recorded time at which the waiter's future was polled.
     polled: Instant,
+    /// Whether the engine has been told that the request is queued. Only then is it certain to call
+    /// `release`, and only then does the request outlast an outage.
+    is_queued: bool,
     /// Whether the waiter has asked the server since it became first. If so, the waiter waits on
     /// the server.
     has_asked: bool,
@@ -63,7 +69,8 @@ impl Lines {
     /// their line instead.
     ///
     /// After the answer [`Attempt::Queued`], the request stays in the line until it is granted the
-    /// lock or [leaves](Self::leave).
+    /// lock or [leaves](Self::leave). That answer is given only if the first waiter's latest attempt
+    /// has got through. Otherwise a new request shares the outcome of the first waiter's next one.
     pub(crate) async fn attempt<F>(
         &self,
         request: &Request,
@@ -81,24 +88,45 @@ impl Lines {
             }
             return answer;
         }
-        let turn = self.turn(request)?;
-        let patience = match turn {
-            Turn::Later => return Ok(Attempt::Queued { held: request.ttl }),
-            Turn::Try => Duration::ZERO,
-            Turn::Now => patience,
+        let began = now();
+        let mut asking = Asking { lines: self, request, is_on_server: false };
+        let queued = Attempt::Queued { held: request.ttl };
+        let answer = loop {
+            let turn = self.turn(request)?;
+            if let Turn::Unknown(news) = &turn
+                && timeout(longest_silence(request.ttl), news.notified()).await.is_ok()
+            {
+                continue;
+            }
+            match turn {
+                Turn::Later => break queued,
+                // Without news, either the server is silent or the first waiter's future is not
+                // polled. Only the server can show which.
+                Turn::Try | Turn::Unknown(_) => match ask(Duration::ZERO).await {
+                    Err(error) if error.is_not_now() => break queued,
+                    answer => break answer?,
+                },
+                Turn::Now => {
+                    let left = patience.saturating_sub(now().saturating_duration_since(began));
+                    asking.is_on_server = true;
+                    let answer = ask(left.max(Duration::from_millis(1))).await;
+                    asking.is_on_server = false;
+                    self.answered(request, answer.as_ref().err());
+                    break answer?;
+                }
+            }
         };
-        let mut asking = Asking { lines: self, request, turn, is_answered: false };
-        let answer = ask(patience).await;
-        asking.is_answered = true;
-        match &answer {
-            Ok(Attempt::Granted(_) | Attempt::GrantedAs(..)) => self.granted(request),
-            _ if turn == Turn::Try => {}
-            answer => self.answered(request, answer.as_ref().err()),
-        }
         match answer {
-            // The server has not queued the request, but the request is queued in this line.
-            Ok(Attempt::Busy { held }) => Ok(Attempt::Queued { held }),
-            answer => answer,
+            // If the server has not queued the request, the request is still queued in this line.
+            Attempt::Busy { held } | Attempt::Queued { held } => {
+                self.with_waiter(request, |waiter| waiter.is_queued = true);
+                Ok(Attempt::Queued { held })
+            }
+            Attempt::Granted(_) | Attempt::GrantedAs(..) => {
+                self.granted(request);
+                Ok(answer)
+            }
+            Attempt::Stranger => Ok(answer),
         }
     }
 
@@ -113,7 +141,7 @@ impl Lines {
         let mut wait = pin!(async {
             let Some(news) = news else { return on_server.await };
             news.notified().await;
-            self.failure(request).map_or(Ok(Wake::Retry), Err)
+            Ok(Wake::Retry)
         });
         let wake = loop {
             match timeout(SIGN_OF_LIFE, &mut wait).await {
@@ -135,7 +163,9 @@ impl Lines {
     pub(crate) fn leave(&self, request: &Request, pass: impl FnOnce(&Request)) -> bool {
         let waits_here = self.news(request).is_some();
         self.remove(request, |line| {
-            let Some(Waiter { request: next, .. }) = line.waiters.front() else { return };
+            // The engine might never release a request that is not queued yet.
+            let next = line.waiters.values().next().filter(|next| next.is_queued);
+            let Some(Waiter { request: next, .. }) = next else { return };
             if (next.mode, next.ttl, &next.note) == (request.mode, request.ttl, &request.note) {
                 pass(next);
             }
@@ -146,7 +176,7 @@ impl Lines {
     /// Returns, in order, the waiters that wait only in this process and not on the server.
     pub(crate) fn waiters(&self, name: &Name) -> Vec<Party> {
         let lines = self.0.lock();
-        let waiters = lines.get(name).into_iter().flat_map(|line| &line.waiters);
+        let waiters = lines.get(name).into_iter().flat_map(|line| line.waiters.values());
         let here = waiters.filter(|waiter| !waiter.has_asked);
         here.map(|Waiter { request, since, .. }| {
             let (holder, weight) = (request.holder.to_string(), request.mode.weight());
@@ -161,77 +191,67 @@ impl Lines {
     fn turn(&self, request: &Request) -> Result<Turn, StoreError> {
         let mut lines = self.0.lock();
         let line = lines.entry(request.names[0].clone()).or_default();
-        let (place, now) = (line.place(request.id), now());
-        if place.is_none() {
-            line.waiters.push_back(Waiter {
-                request: request.clone(),
-                since: now,
-                polled: now,
-                has_asked: false,
-                may_try: false,
-                news: Arc::default(),
-            });
-        }
-        let (is_new, place) = (place.is_none(), place.unwrap_or(line.waiters.len() - 1));
-        let waiter = &mut line.waiters[place];
-        waiter.polled = now;
-        waiter.has_asked |= place == 0;
+        let known = line.numbers.get(&request.id).copied();
+        let number = known.unwrap_or_else(|| line.join(request));
+        let is_first = line.is_first(number);
+        let waiter = line.waiters.get_mut(&number).expect("each number has a waiter");
+        waiter.polled = now();
+        waiter.has_asked |= is_first;
         let may_try = core::mem::take(&mut waiter.may_try);
-        match &line.trouble {
-            _ if place == 0 => Ok(Turn::Now),
-            Some(trouble) if !is_new => Err(trouble.for_another()),
-            _ if may_try => Ok(Turn::Try),
-            _ => Ok(Turn::Later),
+        match &line.latest {
+            _ if is_first => Ok(Turn::Now),
+            Some(Ok(())) if may_try => Ok(Turn::Try),
+            Some(Ok(())) => Ok(Turn::Later),
+            Some(Err(error)) if known.is_some() => Err(error.for_another()),
+            None if waiter.is_queued => Ok(Turn::Later),
+            // An error from before the request's arrival may be out of date.
+            Some(Err(_)) | None => Ok(Turn::Unknown(Arc::clone(&waiter.news))),
         }
     }
 
     /// Returns the request's wake-up signal, or `None` if the request waits on the server or is not
     /// in a line.
     fn news(&self, request: &Request) -> Option<Arc<Notify>> {
-        let lines = self.0.lock();
-        let line = lines.get(&request.names[0])?;
-        let waiter = &line.waiters[line.place(request.id)?];
-        (!waiter.has_asked).then(|| Arc::clone(&waiter.news))
+        self.with_waiter(request, |waiter| (!waiter.has_asked).then(|| Arc::clone(&waiter.news)))?
     }
 
-    /// Returns the error that ends all waits in the request's line, if there is such an error.
-    fn failure(&self, request: &Request) -> Option<StoreError> {
-        let lines = self.0.lock();
-        let line = lines.get(&request.names[0]).filter(|line| !line.works)?;
-        line.trouble.as_ref().map(StoreError::for_another)
+    fn with_waiter<T>(&self, request: &Request, act: impl FnOnce(&mut Waiter) -> T) -> Option<T> {
+        self.0.lock().get_mut(&request.names[0])?.waiter(request.id).map(act)
     }
 
-    /// Records that a waiter's future is polled. Removes the waiters whose futures have not been
+    /// Records that a waiter's future is polled. Removes first waiters whose futures have not been
     /// polled for `FORGOTTEN`. A removed waiter joins the line again at its next poll.
     fn polled(&self, request: &Request) {
         let mut lines = self.0.lock();
         let Some(line) = lines.get_mut(&request.names[0]) else { return };
-        let Some(place) = line.place(request.id) else { return };
+        let Some(waiter) = line.waiter(request.id) else { return };
         let now = now();
-        line.waiters[place].polled = now;
-        line.waiters.retain(|waiter| {
-            let is_polled = now < waiter.polled + FORGOTTEN;
-            if !is_polled {
-                waiter.news.notify_one();
-            }
-            is_polled
-        });
-        // A removal may have made another waiter first, so wake the first waiter. The line is not
-        // empty, because `request` is still in it.
-        line.waiters[0].news.notify_one();
+        waiter.polled = now;
+        // The line never becomes empty, because `request` stays in it.
+        while let Some(first) = line.waiters.first_entry()
+            && first.get().polled + FORGOTTEN <= now
+        {
+            let forgotten = first.remove();
+            line.numbers.remove(&forgotten.request.id);
+            forgotten.news.notify_one();
+            line.wake_first();
+        }
     }
 
     /// Removes a request that was granted the lock. If that request is a reader, the readers right
     /// behind it can share the lock at once.
     fn granted(&self, request: &Request) {
         self.remove(request, |line| {
-            (line.trouble, line.works) = (None, true);
-            if request.mode == Mode::Shared {
-                let readers = line.waiters.iter_mut();
-                for reader in readers.take_while(|next| next.request.mode == Mode::Shared) {
-                    reader.may_try = true;
-                    reader.news.notify_one();
-                }
+            line.record(Ok(()));
+            if request.mode != Mode::Shared {
+                return;
+            }
+            let untried = line.waiters.range_mut(line.tried_below..);
+            let readers = untried.take_while(|(_, next)| next.request.mode == Mode::Shared);
+            for (number, reader) in readers {
+                reader.may_try = true;
+                reader.news.notify_one();
+                line.tried_below = number + 1;
             }
         });
     }
@@ -241,44 +261,73 @@ impl Lines {
     fn remove(&self, request: &Request, first_left: impl FnOnce(&mut Line)) {
         let mut lines = self.0.lock();
         let Some(line) = lines.get_mut(&request.names[0]) else { return };
-        let Some(place) = line.place(request.id) else { return };
-        line.waiters.remove(place);
-        if place == 0 {
+        let Some(number) = line.numbers.remove(&request.id) else { return };
+        let was_first = line.is_first(number);
+        line.waiters.remove(&number);
+        if was_first {
             first_left(line);
+            line.wake_first();
         }
-        match line.waiters.front() {
-            Some(next) if place == 0 => next.news.notify_one(),
-            Some(_) => {}
-            None => drop(lines.remove(&request.names[0])),
+        if line.waiters.is_empty() {
+            lines.remove(&request.names[0]);
         }
     }
 
-    /// Records how the first waiter's attempt ended. If it failed, notifies the other waiters.
+    /// Records how the first waiter's attempt ended.
     fn answered(&self, request: &Request, error: Option<&StoreError>) {
-        let mut lines = self.0.lock();
-        let Some(line) = lines.get_mut(&request.names[0]) else { return };
-        line.works |= error.is_none_or(StoreError::may_have_acted);
-        line.trouble = error.map(StoreError::for_another);
-        if error.is_some() {
-            line.waiters.iter().skip(1).for_each(|waiter| waiter.news.notify_one());
-        }
-        if !line.works {
-            drop(lines);
-            // The engine does not repeat a failed first attempt, and might never call `release` for
-            // it. So remove the request here.
-            self.leave(request, |_| {});
+        if let Some(line) = self.0.lock().get_mut(&request.names[0]) {
+            line.record(error.map(StoreError::for_another).map_or(Ok(()), Err));
         }
     }
 }
 
 impl Line {
-    fn place(&self, id: RequestId) -> Option<usize> {
-        self.waiters.iter().position(|waiter| waiter.request.id == id)
+    /// Adds a request at the end, and returns its number.
+    fn join(&mut self, request: &Request) -> u64 {
+        let number = self.next_number;
+        self.next_number += 1;
+        let waiter = Waiter {
+            request: request.clone(),
+            since: now(),
+            polled: now(),
+            is_queued: false,
+            has_asked: false,
+            may_try: false,
+            news: Arc::default(),
+        };
+        self.waiters.insert(number, waiter);
+        self.numbers.insert(request.id, number);
+        number
+    }
+
+    fn waiter(&mut self, id: RequestId) -> Option<&mut Waiter> {
+        self.waiters.get_mut(self.numbers.get(&id)?)
+    }
+
+    fn is_first(&self, number: u64) -> bool {
+        self.waiters.keys().next() == Some(&number)
+    }
+
+    fn wake_first(&self) {
+        if let Some(first) = self.waiters.values().next() {
+            first.news.notify_one();
+        }
+    }
+
+    /// Records the outcome of an attempt, and wakes the waiters for which it is news. One success
+    /// after another is news for none.
+    fn record(&mut self, outcome: Result<(), StoreError>) {
+        let is_failure = outcome.is_err();
+        let before = self.latest.replace(outcome);
+        if is_failure || !matches!(before, Some(Ok(()))) {
+            let here = self.waiters.values().filter(|waiter| !waiter.has_asked);
+            let concerned = here.filter(|waiter| is_failure || !waiter.is_queued);
+            concerned.for_each(|waiter| waiter.news.notify_one());
+        }
     }
 }
 
 /// What a request may do.
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
     /// Wait on the server.
     Now,
@@ -286,22 +335,28 @@ enum Turn {
     Try,
     /// Wait in the line.
     Later,
+    /// Wait for this signal, which comes when the first waiter's attempt has ended.
+    Unknown(Arc<Notify>),
 }
 
+/// An attempt in progress.
 struct Asking<'a> {
     lines: &'a Lines,
     request: &'a Request,
-    turn: Turn,
-    is_answered: bool,
+    /// Whether the request is first, and awaits the server's answer.
+    is_on_server: bool,
 }
 
 impl Drop for Asking<'_> {
-    /// Records a failure if the attempt was not answered. The engine drops an attempt that takes
-    /// too long.
+    /// Records a failure if the attempt was not answered: the engine drops an attempt that takes
+    /// too long. Removes a request that was never queued, which the engine might never release.
     fn drop(&mut self) {
-        if !self.is_answered && self.turn == Turn::Now {
+        if self.is_on_server {
             let late = StoreError::interrupted("it does not answer");
             self.lines.answered(self.request, Some(&late));
+        }
+        if self.lines.with_waiter(self.request, |waiter| waiter.is_queued) == Some(false) {
+            self.lines.remove(self.request, |_| {});
         }
     }
 }
@@ -384,18 +439,41 @@ mod tests {
         assert_eq!(attempt(&lines, &c, Some(GRANTED)).unwrap(), QUEUED, "the error remained");
     }
 
+    /// Bug to avoid: a request that counts as queued outlasts an outage. With a wrong address, it
+    /// would wait forever.
     #[test]
-    fn failed_first_attempt_ends_all_waits() {
-        let (lines, [a, b]) = (Lines::default(), [(); 2].map(|()| request(Mode::Exclusive)));
-        let asked = lines.attempt(&a, LONG, |_| async {
-            assert_eq!(lines.attempt(&b, LONG, |_| pending()).await.unwrap(), QUEUED);
+    fn failed_first_attempt_fails_those_behind() {
+        let lines = Lines::default();
+        let [a, b, c] = [(); 3].map(|()| request(Mode::Exclusive));
+        let fail = |_| async {
+            tokio::task::yield_now().await;
             Err(StoreError::unreachable("no answer"))
-        });
-        run(asked).unwrap_err();
-        let error = run(lines.wait(&b, pending())).unwrap_err();
-        assert!(error.to_string().contains("no answer"), "{error}");
-        lines.leave(&b, |_| {});
+        };
+        let attempt = |request| lines.attempt(request, LONG, fail);
+        let answers = run(async { tokio::join!(attempt(&a), attempt(&b), attempt(&c)) });
+        for answer in <[_; 3]>::from(answers) {
+            let error = answer.unwrap_err();
+            assert!(error.to_string().contains("no answer"), "{error}");
+        }
         assert!(lines.0.lock().is_empty());
+    }
+
+    /// Bug to avoid: if each grant let all readers try again, a turn would cost the server as many
+    /// attempts as there are readers in the line.
+    #[test]
+    fn reader_tries_early_only_once() {
+        let lines = Lines::default();
+        let readers = [(); 3].map(|()| request(Mode::Shared));
+        for reader in &readers {
+            assert_eq!(attempt(&lines, reader, Some(BUSY)).unwrap(), QUEUED);
+        }
+        assert_eq!(attempt(&lines, &readers[0], Some(GRANTED)).unwrap(), GRANTED);
+        assert_eq!(attempt(&lines, &readers[2], Some(BUSY)).unwrap(), QUEUED);
+        let last = request(Mode::Shared);
+        assert_eq!(attempt(&lines, &last, None).unwrap(), QUEUED);
+        assert_eq!(attempt(&lines, &readers[1], Some(GRANTED)).unwrap(), GRANTED);
+        assert_eq!(lines.with_waiter(&readers[2], |waiter| waiter.may_try), Some(false));
+        assert_eq!(lines.with_waiter(&last, |waiter| waiter.may_try), Some(true));
     }
 
     /// Bug to avoid: if a program kept the first waiter's future without polling it, all other

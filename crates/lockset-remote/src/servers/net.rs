@@ -128,6 +128,15 @@ impl<C: Connection> Idle<C> {
         drop(ended);
     }
 
+    /// Closes the oldest sessions, so that at most `most` are left.
+    pub(crate) fn truncate(&self, most: usize) {
+        let mut sessions = self.sessions.lock();
+        let surplus = sessions.len().saturating_sub(most);
+        let closed: Vec<_> = sessions.drain(..surplus).collect();
+        drop(sessions);
+        drop(closed);
+    }
+
     /// Closes all sessions, because their server may have restarted.
     pub(crate) fn clear(&self) {
         let sessions = core::mem::take(&mut *self.sessions.lock());
