@@ -27,7 +27,7 @@ use rustix::time::{
     timerfd_settime,
 };
 
-use link::{Cut, Life, Link};
+use link::{Cut, Fate, Life, Link, Mishap};
 
 /// A TCP proxy on a free loopback port. Its connections and its thread end when it is dropped.
 ///
@@ -136,6 +136,38 @@ impl Proxy {
         lock(&self.wire).once.is_some()
     }
 
+    /// Holds back a message in this direction, and all that follows it on its connection, until
+    /// [`let_go`](Self::let_go) is called. The message arrives even if its sender has closed the
+    /// connection by then, as in TCP.
+    ///
+    /// A message is what the proxy reads at once. `skipped` messages of any connection pass first.
+    pub fn hold_message(&self, skipped: u64, direction: Direction) {
+        lock(&self.wire).mishap = Some(Mishap { skipped, direction, fate: Fate::Held });
+    }
+
+    /// Like [`hold_message`](Self::hold_message), but closes the connection in place of the message.
+    pub fn lose_message(&self, skipped: u64, direction: Direction) {
+        lock(&self.wire).mishap = Some(Mishap { skipped, direction, fate: Fate::Lost });
+    }
+
+    /// Forwards the message that was held back, and waits until the server has answered or closed
+    /// the connection, for a second at most. Returns false if no message has been held back or lost.
+    #[must_use]
+    pub fn let_go(&self) -> bool {
+        let mut wire = lock(&self.wire);
+        let has_happened = wire.mishap.take().is_none();
+        let held = wire.links.iter_mut().find_map(|(place, link)| link.let_go().then_some(*place));
+        let Some(place) = held else { return has_happened };
+        let replies = wire.traffic[place].replies;
+        wire.forward(place);
+        drop(wire);
+        crate::wait::poll_for(Duration::from_secs(1), || {
+            let wire = lock(&self.wire);
+            !wire.links.contains_key(&place) || wire.traffic[place].replies > replies
+        });
+        true
+    }
+
     /// Returns what each connection has forwarded so far, in the order in which the connections
     /// were made. Closed connections are included.
     ///
@@ -238,6 +270,8 @@ struct Wire {
     cut: Option<Cut>,
     /// The cut that happens once, on any connection.
     once: Option<Cut>,
+    /// The message that is still to be held back or lost.
+    mishap: Option<Mishap>,
     /// The open connections, by their index in `traffic`.
     links: BTreeMap<usize, Link>,
     /// The traffic of every connection so far, in the order of acceptance.
@@ -261,7 +295,7 @@ impl Wire {
     /// due.
     fn transfer(&mut self, place: usize) {
         let Some(link) = self.links.get_mut(&place) else { return };
-        link.receive(self.delay, &mut self.traffic[place]);
+        link.receive(self.delay, &mut self.mishap, &mut self.traffic[place]);
         self.forward(place);
     }
 

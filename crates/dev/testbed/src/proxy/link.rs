@@ -46,14 +46,30 @@ impl Link {
         }
     }
 
+    /// Stops holding data back. Returns whether the link did that.
+    pub(crate) fn let_go(&mut self) -> bool {
+        self.lanes.iter_mut().any(|lane| std::mem::take(&mut lane.is_held))
+    }
+
     /// Reads what both ends have sent.
-    pub(crate) fn receive(&mut self, delay: Duration, traffic: &mut Traffic) {
+    pub(crate) fn receive(
+        &mut self,
+        delay: Duration,
+        mishap: &mut Option<Mishap>,
+        traffic: &mut Traffic,
+    ) {
         for lane in &mut self.lanes {
             let source = match lane.direction {
                 Direction::Requests => &self.client,
                 Direction::Replies => &self.server,
             };
             let received_any = lane.receive(source, delay);
+            if received_any && let Some(fate) = Mishap::strikes(mishap, lane.direction) {
+                match fate {
+                    Fate::Held => lane.is_held = true,
+                    Fate::Lost => self.cut = Some(Cut::after(0, lane.direction)),
+                }
+            }
             if received_any && lane.direction == Direction::Requests {
                 traffic.round_trips += u64::from(!self.is_asked);
                 self.is_asked = true;
@@ -132,6 +148,32 @@ impl Cut {
     }
 }
 
+/// Something that happens to one message, after `skipped` others in its direction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Mishap {
+    pub(crate) skipped: u64,
+    pub(crate) direction: Direction,
+    pub(crate) fate: Fate,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Fate {
+    Held,
+    Lost,
+}
+
+impl Mishap {
+    /// Counts a message. Returns its fate, if the mishap happens to this message.
+    fn strikes(planned: &mut Option<Self>, direction: Direction) -> Option<Fate> {
+        let mishap = planned.as_mut().filter(|mishap| mishap.direction == direction)?;
+        if mishap.skipped > 0 {
+            mishap.skipped -= 1;
+            return None;
+        }
+        planned.take().map(|mishap| mishap.fate)
+    }
+}
+
 /// How many bytes to read at once: more than a remote lock usually sends or receives in one
 /// exchange.
 const CHUNK: usize = 16 * 1024;
@@ -148,11 +190,19 @@ struct Lane {
     /// Whether the receiver accepts no more data for now. The proxy tries again at the link's next
     /// event.
     is_blocked: bool,
+    /// Whether the queue is held back until the test lets it go.
+    is_held: bool,
 }
 
 impl Lane {
     fn new(direction: Direction) -> Self {
-        Self { direction, queue: VecDeque::new(), state: State::Open, is_blocked: false }
+        Self {
+            direction,
+            queue: VecDeque::new(),
+            state: State::Open,
+            is_blocked: false,
+            is_held: false,
+        }
     }
 
     fn is_over(&self) -> bool {
@@ -162,7 +212,7 @@ impl Lane {
     /// Returns the time at which the next data is due, or `None` if no data is queued or the
     /// receiver accepts no more for now.
     fn due(&self) -> Option<Instant> {
-        self.queue.front().filter(|_| !self.is_blocked).map(|(due, _)| *due)
+        self.queue.front().filter(|_| !self.is_blocked && !self.is_held).map(|(due, _)| *due)
     }
 
     /// Reads everything that `source` has sent, to be forwarded after `delay`. Returns whether
@@ -204,7 +254,9 @@ impl Lane {
         allows: impl FnOnce(usize) -> usize,
     ) -> Sent {
         self.is_blocked = false;
-        let Some((_, parcel)) = self.queue.front_mut().filter(|(due, _)| *due <= now) else {
+        let Some((_, parcel)) =
+            self.queue.front_mut().filter(|(due, _)| *due <= now && !self.is_held)
+        else {
             return Sent::Nothing;
         };
         let Parcel::Bytes(bytes) = parcel else {

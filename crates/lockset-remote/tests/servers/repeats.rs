@@ -1,0 +1,135 @@
+//! Delays or loses one message at a time, of every exchange and in both directions. The client then
+//! repeats its request, so the server may get the request twice, and a copy after the release.
+
+use std::thread;
+use std::time::Duration;
+
+use lockset_api::{Deadline, Error, ErrorKind, block_on};
+use lockset_remote::{Locks, SlotState};
+use testbed::Direction::{self, Replies, Requests};
+
+use crate::server::{HOUR, Server, behind, locks, release, soon};
+
+macro_rules! repeats {
+    ($($name:ident: $server:ident;)+) => { $(
+        mod $name {
+            use super::*;
+
+            #[test]
+            #[ignore = "slow: cargo xtask prove"]
+            fn late_messages_do_no_harm() {
+                disturb_each_message::<testbed::$server>(Fate::Late);
+            }
+
+            #[test]
+            fn lost_messages_do_no_harm() {
+                disturb_each_message::<testbed::$server>(Fate::Lost);
+            }
+        }
+    )+ };
+}
+
+repeats! {
+    etcd: Etcd;
+    mysql: MariaDb;
+    postgres: Postgres;
+    redis: Redis;
+    zookeeper: ZooKeeper;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    /// The message arrives when the client has done everything else.
+    Late,
+    /// The connection breaks instead.
+    Lost,
+}
+
+/// How many rounds run side by side. Most of them wait for a time limit.
+const SIDE_BY_SIDE: u64 = 8;
+
+/// Longer than the time limit of an exchange.
+const GIVEN_UP: Duration = Duration::from_secs(6);
+
+fn disturb_each_message<S: Server>(fate: Fate) {
+    let server = S::own();
+    let direct = locks(&S::url_at(&server.addrs()));
+    direct.record_slot("first", 0).unwrap();
+    release(direct.mutex("first").unwrap().lock().unwrap());
+    for direction in [Requests, Replies] {
+        let mut disturbed = 0;
+        for first in (0..).step_by(SIDE_BY_SIDE as usize) {
+            let round = |message| round(&server, &direct, fate, direction, message);
+            let hits = thread::scope(|scope| {
+                let messages = first..first + SIDE_BY_SIDE;
+                let rounds: Vec<_> = messages.map(|n| scope.spawn(move || round(n))).collect();
+                rounds.into_iter().map(|round| u64::from(round.join().unwrap())).sum::<u64>()
+            });
+            disturbed += hits;
+            if hits < SIDE_BY_SIDE {
+                break;
+            }
+        }
+        assert!(disturbed >= 5, "a round had only {disturbed} messages");
+    }
+}
+
+/// Makes every kind of exchange, and disturbs one message. Returns false if there were not that
+/// many messages.
+fn round<S: Server>(
+    server: &S,
+    direct: &Locks,
+    fate: Fate,
+    direction: Direction,
+    message: u64,
+) -> bool {
+    let name = format!("{fate:?}-{direction:?}-{message}");
+    let (wire, url) = behind(server);
+    let client = locks(&url);
+    // A lease that is left behind outlasts the test.
+    let lock = client.mutex(&name).unwrap().with_ttl(HOUR).unwrap();
+    let other = direct.mutex(&name).unwrap().with_ttl(HOUR).unwrap();
+    release(lock.lock().unwrap());
+    match fate {
+        Fate::Late => wire.hold_message(message, direction),
+        Fate::Lost => wire.lose_message(message, direction),
+    }
+
+    let slot = unless_disturbed(client.record_slot(&name, 1));
+    assert_ne!(slot, Some(SlotState::Old), "{name}: a new slot counts as run");
+    if let Some(lease) = unless_disturbed(lock.lock_until(Deadline::after(GIVEN_UP))).flatten() {
+        unless_disturbed(lease.renew());
+        unless_disturbed(lease.release());
+    }
+    // A late release keeps the lock taken.
+    if let Some(held) = other.lock_until(Deadline::after(GIVEN_UP)).unwrap() {
+        let tried = unless_disturbed(lock.try_lock()).flatten();
+        assert!(tried.is_none(), "{name}: two holders");
+        let waiting = lock.request(Deadline::after(GIVEN_UP * 2));
+        unless_disturbed(client.inspect(&name));
+        let fence = held.fence();
+        release(held);
+        if let Some(next) = unless_disturbed(block_on(waiting)).flatten() {
+            assert!(next.fence() > fence, "{name}: the fence fell");
+            unless_disturbed(next.release());
+        }
+    }
+    // Let the client finish its releases, if it can do that without the late message.
+    if let Some(held) = other.lock_until(Deadline::after(GIVEN_UP)).unwrap() {
+        release(held);
+    }
+
+    let was_disturbed = wire.let_go();
+    let free = other.lock_until(soon()).unwrap();
+    release(free.unwrap_or_else(|| panic!("{name}: the lock stays taken")));
+    if slot.is_some() {
+        assert_eq!(direct.record_slot(&name, 1).unwrap(), SlotState::Old, "{name}");
+    }
+    was_disturbed
+}
+
+/// Returns the result, or `None` for an error that a late or lost message may cause.
+fn unless_disturbed<T>(outcome: Result<T, Error>) -> Option<T> {
+    let expected = [ErrorKind::Unknown, ErrorKind::Unavailable, ErrorKind::Lost];
+    outcome.inspect_err(|error| assert!(expected.contains(&error.kind()), "{error}")).ok()
+}
