@@ -13,8 +13,8 @@
 //!    allowance for clock drift ([`renewal`]). It uses the monotonic clock, and adds the time for
 //!    which the machine was suspended ([`suspension`]). If the request waits in a queue, the server
 //!    may grant the lock long after the request was sent. In that case, the store reports an
-//!    instant that lies before the grant,
-//!    and the lease counts from that instant.
+//!    instant that lies before the grant, and the lease counts from that instant. If a quarter of
+//!    the TTL has passed since then, the engine renews the lease first ([`contender`]).
 //! 4. A failed renewal is retried until the lease expires by this process's clock. The lease then
 //!    counts as lost, before the server can grant the lock to another holder. The lease is lost
 //!    earlier only if the server itself reports that the lease has ended ([`renewal`]).
@@ -29,10 +29,13 @@
 //!    driver and connections, and does not touch those of its parent ([`process`](crate::process)).
 //! 9. A caller that blocks may make its exchanges itself, but never overtakes a release, or a
 //!    request for the same lock, that the driver has to make ([`backlog`]).
+//! 10. A waiter that has reached its server outlasts a failover or an outage ([`patience`]).
 
 pub(crate) mod acquire;
 mod backlog;
+mod contender;
 pub(crate) mod driver;
+pub(crate) mod patience;
 pub(crate) mod renewal;
 mod suspension;
 mod telemetry;

@@ -61,6 +61,10 @@ impl RemoteLease {
         Ok(self)
     }
 
+    pub(crate) fn held(&self) -> &Held {
+        &self.held
+    }
+
     #[cfg(feature = "etcd")]
     pub(crate) fn request(&self) -> &Request {
         &self.held.request

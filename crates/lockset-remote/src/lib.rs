@@ -16,6 +16,8 @@ mod lock;
 mod locks;
 mod process;
 mod request;
+#[allow(dead_code, reason = "only servers with a login need it")]
+mod secrets;
 mod servers;
 #[cfg(any(feature = "sqlx-mysql", feature = "sqlx-postgres"))]
 pub mod sqlx;
@@ -69,7 +71,8 @@ pub mod backend {
 
     pub use crate::request::{Mode, Request};
     pub use crate::store::{
-        Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Raised, Renewed, StoreError, Wake,
+        Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Passed, Raised, Renewed,
+        StoreError, Wake,
     };
     #[doc(no_inline)]
     pub use crate::{LeaseStore, Party, RequestId, SlotState, Status, Withdrawn};

@@ -1,6 +1,7 @@
 //! The three kinds of locks on a server, and [`Claim`], the part that they have in common.
 
 use core::fmt;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +10,9 @@ use lockset_api::{
     Permits, Released, SharedLock,
 };
 
-use crate::engine::acquire::{Acquire, Patience};
+use crate::engine::acquire::Acquire;
 use crate::engine::driver::Caller;
+use crate::engine::patience::Patience;
 use crate::engine::renewal::{Renewal, Terms};
 use crate::lease::RemoteLease;
 use crate::locks::{Locks, Observer};
@@ -191,10 +193,14 @@ impl RemoteLock {
 
     /// Starts to wait for the lock until `deadline`. If the deadline has passed, makes one attempt.
     ///
-    /// If the first attempt fails, for example because the server cannot be reached, the wait ends
-    /// with an error at once. If the server fails later, attempts continue for one TTL (5 s at
-    /// most). After that time, the next failure ends the wait with an error. A temporary refusal
-    /// does not end the wait, for example while the server is out of memory.
+    /// If the first attempt gets no answer, the wait ends with an error at once, because the
+    /// address may be wrong. Once the server has answered, the wait outlasts failovers, outages and
+    /// temporary refusals, such as "starting up" or "too many connections". If the latest attempt
+    /// before the deadline has failed, the wait ends with that error instead of `Ok(None)`.
+    ///
+    /// Two kinds of refusal end a wait earlier. A refusal for good, such as a missing permission,
+    /// ends it at once, or after 5 s at most if the request was already waiting. And a wait without
+    /// a deadline ends if the server refuses all its attempts for the first minute.
     ///
     /// ```
     /// use lockset::{Deadline, Locks, block_on};
@@ -833,9 +839,9 @@ impl Claim {
         if names.is_empty() {
             return Err(Error::new(ErrorKind::Config, "a lock needs at least one name"));
         }
-        if let Some(twice) = names.iter().enumerate().find(|(i, name)| names[..*i].contains(name)) {
+        if let Some(twice) = listed_twice(&names) {
             let why = "the name is listed twice";
-            return Err(Error::new(ErrorKind::Config, why).with_lock(twice.1));
+            return Err(Error::new(ErrorKind::Config, why).with_lock(twice));
         }
         for &mode in modes {
             let refused = locks.engine.store.check(&names, mode);
@@ -918,6 +924,14 @@ impl Claim {
         lock.field("name", &DisplayNames(&self.names).to_string());
         lock.field("ttl", &self.terms.ttl).field("renewal", &self.terms.renewal).finish()
     }
+}
+
+fn listed_twice(names: &[Name]) -> Option<&Name> {
+    if names.len() == 1 {
+        return None;
+    }
+    let mut seen = HashSet::with_capacity(names.len());
+    names.iter().find(|name| !seen.insert(*name))
 }
 
 fn timed_out() -> Error {

@@ -130,12 +130,25 @@ impl Locks {
     /// holds one name while it waits for another name. So two such requests cannot deadlock, in
     /// whatever order the names are given.
     ///
+    /// Nor does it deadlock with a caller that takes the same names one by one. While the request
+    /// waits, it keeps its place in the queue of each name, so a free name stays free for it. But
+    /// after 100 ms, it lets the waiters of its free names pass. Each time that a waiter has passed,
+    /// the request keeps these names twice as long, so it does not starve.
+    ///
     /// # Errors
     ///
     /// [`Unsupported`](ErrorKind::Unsupported) if the server cannot lock several names at once,
-    /// [`Config`](ErrorKind::Config) for an empty list or a duplicate name, and otherwise as
-    /// [`mutex`](Self::mutex).
+    /// [`Config`](ErrorKind::Config) for an empty list, a duplicate name or more than 10,000 names,
+    /// and otherwise as [`mutex`](Self::mutex).
     pub fn mutex_of_all(&self, names: &[&str]) -> Result<RemoteLock, Error> {
+        if names.len() > MOST_NAMES {
+            let count = names.len();
+            let why = format!(
+                "a lock has at most {MOST_NAMES} names, not {count}; lock them in batches, or lock \
+                 one name that stands for them all"
+            );
+            return Err(Error::new(ErrorKind::Config, why));
+        }
         let names = names.iter().map(|&name| Name::new(name)).collect::<Result<_, _>>()?;
         Ok(RemoteLock { claim: Claim::new(self, names, &[Mode::Exclusive])? })
     }
@@ -243,7 +256,13 @@ impl Locks {
                 }
             }
         });
-        async move { resumed.await?.received().map_err(|lost| ended(&lost.request)) }
+        async move {
+            let lease = resumed.await?;
+            if lease.held().is_stale() {
+                lease.renew_async().await?;
+            }
+            lease.received().map_err(|lost| ended(&lost.request))
+        }
     }
 
     /// Returns who holds the lock of this name, and who waits for it.
@@ -328,8 +347,9 @@ impl Locks {
     /// # Errors
     ///
     /// [`Config`](ErrorKind::Config) for a slot above `i64::MAX`, and otherwise as
-    /// [`revoke`](Self::revoke). If the server's answer is lost, the slot may be recorded although
-    /// no call returns `New`.
+    /// [`revoke`](Self::revoke). If the server's answer is lost, the store asks again and
+    /// recognises its own record. If that fails too, the slot may be recorded although no call
+    /// returns `New`.
     pub fn record_slot(&self, name: &str, slot: u64) -> Result<SlotState, Error> {
         self.engine.driver.block_on(self.record_slot_async(name, slot))
     }
@@ -360,6 +380,10 @@ impl Locks {
         self.engine.on_driver(answer).await
     }
 }
+
+/// The most names of one lock. A server takes them in one step, and serves no other client
+/// meanwhile.
+const MOST_NAMES: usize = 10_000;
 
 fn ended(request: &Request) -> Error {
     let why = "the lease of this ticket has expired or was released";

@@ -211,14 +211,18 @@ impl Mode {
     }
 }
 
-/// Formats several names as "a and b".
+/// Formats several names as "a and b". Of a long list, shows the first names and counts the rest.
 pub(crate) struct DisplayNames<'a>(pub(crate) &'a [Name]);
 
 impl fmt::Display for DisplayNames<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, name) in self.0.iter().enumerate() {
+        let (shown, rest) = self.0.split_at(self.0.len().min(8));
+        for (i, name) in shown.iter().enumerate() {
             f.write_str(if i == 0 { "" } else { " and " })?;
             name.fmt(f)?;
+        }
+        if !rest.is_empty() {
+            write!(f, " and {} more", rest.len())?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 //! crate that is the same for all servers.
 
 use core::fmt;
+use core::iter::successors;
 use core::pin::Pin;
 use std::error::Error as StdError;
 use std::sync::Arc;
@@ -36,9 +37,18 @@ pub type Op<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send +
 /// 3. [`renew`](Self::renew) and [`release`](Self::release) act only on the request with the given
 ///    id, however late they arrive.
 /// 4. If a request has several names, they are granted together or not at all.
+/// 5. If the store sends an exchange again, the server recognises the earlier copy. A copy of an
+///    attempt that arrives after the request's release leaves nothing behind. The engine never
+///    attempts with an id that it has released.
 pub trait LeaseStore: Send + Sync + 'static {
     /// Returns the server's name for messages: its URL, without secrets.
     fn label(&self) -> &str;
+
+    /// Removes the store's passwords from `text`, which may quote the server. The engine passes the
+    /// text of each [`StoreError`] through this method. By default, it changes nothing.
+    fn redact(&self, text: &mut String) {
+        let _ = text;
+    }
 
     /// Returns an error for locks that this server cannot provide. Nothing is sent. By default, a
     /// store provides exclusive locks with one name, which may be any [`Name`].
@@ -78,6 +88,18 @@ pub trait LeaseStore: Send + Sync + 'static {
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
         let _ = request;
         Pauses::COMMON.wait(round, held)
+    }
+
+    /// Grants the lock to waiters that wait only because this request is ahead of them. The engine
+    /// calls this now and then while a request for several names is queued. Such a waiter may hold
+    /// one of the request's other names, so the two could wait for each other for ever.
+    ///
+    /// In each queue in which the request is first, the store visits the waiters in order. It grants
+    /// the lock to each waiter for which all its names have room. It stops at the first waiter that
+    /// has a single name and no room. The request keeps its places. By default, no waiter passes.
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        let _ = request;
+        Box::pin(async { Ok(Passed::None) })
     }
 
     /// Makes the lease last for [`Request::ttl`] from now, if the request still holds the lock.
@@ -281,6 +303,16 @@ impl Grant {
     }
 }
 
+/// Whether waiters have [passed](LeaseStore::let_pass) a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::exhaustive_enums, reason = "there is no third answer")]
+pub enum Passed {
+    /// At least one waiter was granted its lock.
+    Some,
+    /// No waiter could be served.
+    None,
+}
+
 /// The server's answer to a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -455,9 +487,14 @@ impl StoreError {
     /// Creates the error for a server that refuses only temporarily, for example because it is out
     /// of memory. The refused request must have changed nothing.
     ///
-    /// The engine repeats a release that fails in this way, and a waiter continues to wait.
+    /// The engine repeats a release that fails in this way, and a waiter continues to wait, even
+    /// if this is the answer to its first attempt.
     pub fn not_now(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         Self { fault: Fault::NotNow, source: source.into() }
+    }
+
+    pub(crate) const fn fault(&self) -> Fault {
+        self.fault
     }
 
     /// Whether the request may have reached the server, but was not answered.
@@ -466,11 +503,13 @@ impl StoreError {
     }
 
     /// Whether the server refuses only temporarily.
+    #[allow(dead_code, reason = "only some servers need it")]
     pub(crate) fn is_not_now(&self) -> bool {
         self.fault == Fault::NotNow
     }
 
     /// Whether the server has certainly not seen the request.
+    #[allow(dead_code, reason = "only some servers need it")]
     pub(crate) fn is_unreachable(&self) -> bool {
         self.fault == Fault::Unreachable
     }
@@ -503,6 +542,7 @@ impl StoreError {
 
     /// Converts the error into an [`Error`] for the user. `doing` says what was attempted.
     pub(crate) fn explain(self, store: &dyn LeaseStore, doing: &str) -> Error {
+        let source = redacted(self.source, store);
         let store = store.label();
         let (kind, detail) = match self.fault {
             Fault::Unreachable => {
@@ -516,7 +556,7 @@ impl StoreError {
             }
             Fault::Refused => (ErrorKind::Denied, format!("{store} refused to {doing}")),
         };
-        Error::new(kind, detail).with_source(self.source)
+        Error::new(kind, detail).with_source(source)
     }
 }
 
@@ -539,11 +579,32 @@ impl StdError for StoreError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+pub(crate) enum Fault {
     Unreachable,
     Interrupted,
     NotNow,
     Refused,
+}
+
+/// Returns `source` itself, or its text without passwords if it shows any.
+fn redacted(
+    source: Box<dyn StdError + Send + Sync>,
+    store: &dyn LeaseStore,
+) -> Box<dyn StdError + Send + Sync> {
+    let first: &(dyn StdError + 'static) = &*source;
+    let mut texts = Vec::new();
+    let mut has_secret = false;
+    for cause in successors(Some(first), |&cause| cause.source()) {
+        let shown = [cause.to_string(), format!("{cause:?}")];
+        let mut clean = shown.clone();
+        clean.iter_mut().for_each(|text| store.redact(text));
+        has_secret |= clean != shown;
+        let [text, _] = clean;
+        if !texts.iter().any(|outer: &String| outer.contains(&text)) {
+            texts.push(text);
+        }
+    }
+    if has_secret { texts.join(": ").into() } else { source }
 }
 
 /// Appends an error's causes to its text, except those that the text already contains. Joins the

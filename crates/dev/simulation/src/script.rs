@@ -82,12 +82,13 @@ impl Script {
     async fn acquire(&mut self, lock: &RemoteLock) -> Option<(RemoteLease, u64)> {
         let (began, asked, missed) = (self.step(), now(), self.shared.missed.count());
         let patience = self.within(self.shared.ttl * 3);
-        let ttl = self.shared.ttl;
+        // A single attempt may be followed by a renewal.
+        let one_try = self.shared.ttl * 3 / 2;
         let (limit, answer) = match self.rng.u8(..10) {
-            0..=1 => (ttl, lock.try_lock_async().await),
+            0..=1 => (one_try, lock.try_lock_async().await),
             2..=5 => {
                 let deadline = Deadline::at(asked + patience);
-                (patience.max(ttl), lock.lock_until_async(deadline).await)
+                (patience.max(one_try), lock.lock_until_async(deadline).await)
             }
             6 => {
                 // The future is dropped if the lock is not granted in time.

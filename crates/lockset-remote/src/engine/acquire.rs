@@ -1,25 +1,26 @@
-//! Acquires a lease for a request. If that fails or the caller gives up, undoes whatever the
-//! request has done on the server.
+//! Connects a caller with the [`Contender`] that acquires its lease. If the acquisition fails or
+//! the caller gives up, undoes whatever the request has done on the server.
 
 use core::fmt;
 use core::future::pending;
-use core::mem;
 use core::pin::{Pin, pin};
 use core::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, Error, Fence};
+use lockset_api::{End, Error, Loss};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, sleep_until};
 
 use super::backlog::Backlog;
+use super::contender::{Contender, Progress, Won};
 use super::driver::{Caller, Outcome, answer};
+use super::patience::Patience;
 use super::renewal::{Held, Terms};
 use super::{Engine, telemetry};
-use crate::clock::{limited, now};
+use crate::clock::now;
 use crate::lease::RemoteLease;
 use crate::process::Unfinished;
-use crate::store::{Attempt, StoreError, Wake};
+use crate::store::StoreError;
 use crate::{Request, RequestId};
 
 type Answer = Result<Option<RemoteLease>, Error>;
@@ -31,7 +32,8 @@ type Answer = Result<Option<RemoteLease>, Error>;
 /// granted later, it is released.
 ///
 /// The lease is renewed from the moment when the future returns it. If the future is not polled for
-/// so long that the lease expires, the future's next poll requests the lock again.
+/// half a TTL after the grant, its next poll first renews the lease. If the lease has expired by
+/// then, that poll requests the lock again.
 #[must_use = "dropping the future gives up the wait"]
 pub struct Acquire {
     state: State,
@@ -55,19 +57,21 @@ impl Acquire {
             };
             let backlog = (caller != Caller::Blocks).then(|| engine.backlog_of(&request));
             let (reply, answer) = answer();
-            let unfinished = engine.driver.unfinished();
             let driver = engine.driver.clone();
-            let began = driver.clock()();
-            let task =
-                Task { engine, request, terms, patience, began, caller, backlog, unfinished };
-            let span = telemetry::Span::acquire(&*task.engine.store, &task.request);
-            let work = Box::pin(telemetry::waiting(span, task.run(reply)));
+            let span = telemetry::Span::acquire(&*engine.store, &request);
+            let client = Client {
+                reply,
+                deadline: patience.deadline(),
+                began: driver.clock()(),
+                engine: engine.clone(),
+                request: request.clone(),
+            };
+            let contender = Contender::new(engine, request, terms, patience, caller);
+            let task = Task { contender, backlog, unfinished: driver.unfinished() };
+            let work = Box::pin(telemetry::waiting(span, task.run(client)));
             Ok(Outcome::of(driver.start(work, caller)?, answer))
         });
-        let state = match started {
-            Ok(outcome) => State::Waiting(outcome),
-            Err(error) => State::Failed(Some(error)),
-        };
+        let state = started.map_or_else(|error| State::Failed(Some(error)), State::Waiting);
         Self { state, patience }
     }
 
@@ -84,12 +88,18 @@ impl Future for Acquire {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Answer> {
         loop {
             let answer = match &mut self.state {
-                State::Waiting(outcome) => ready!(Pin::new(outcome).poll(context)).flatten(),
+                State::Waiting(outcome) | State::Renewing(outcome) => {
+                    ready!(Pin::new(outcome).poll(context)).flatten()
+                }
                 State::Failed(error) => {
                     Err(error.take().expect("`Acquire` was polled again after its error"))
                 }
             };
             let Ok(Some(lease)) = answer else { return Poll::Ready(answer) };
+            if matches!(self.state, State::Waiting(_)) && lease.held().is_stale() {
+                self.state = State::Renewing(renew(lease)?);
+                continue;
+            }
             match lease.received() {
                 Ok(lease) => return Poll::Ready(Ok(Some(lease))),
                 Err(lost) => *self = Self::again(&lost, self.patience),
@@ -106,253 +116,157 @@ impl fmt::Debug for Acquire {
 
 enum State {
     Waiting(Outcome<Answer>),
+    /// The caller came late for its lease.
+    Renewing(Outcome<Answer>),
     /// The wait could not be started.
     Failed(Option<Error>),
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Patience {
-    Try,
-    /// The deadline is on the driver's clock.
-    Until(Deadline),
-}
-
-impl Patience {
-    /// Returns the time until the deadline. The server may keep the request in its queue for that
-    /// long.
-    fn left(self) -> Duration {
-        match self {
-            Self::Try => Duration::ZERO,
-            Self::Until(deadline) => deadline
-                .instant()
-                .map_or(Duration::MAX, |instant| instant.saturating_duration_since(now())),
+/// Renews a lease that the caller has not received yet. If that fails, the lease counts as lost.
+fn renew(lease: RemoteLease) -> Result<Outcome<Answer>, Error> {
+    let (reply, answer) = answer();
+    let driver = lease.held().engine.driver.clone();
+    let work = Box::pin(async move {
+        if lease.held().renew().await.is_err() {
+            lease.held().term.end(End::Lost(Loss::Expired));
         }
-    }
+        drop(reply.send(Ok(Some(lease))));
+    });
+    Ok(Outcome::of(driver.start(work, Caller::GoesOn)?, answer))
 }
 
 /// One acquisition, as the driver or the caller runs it.
 struct Task {
-    engine: Engine,
-    request: Request,
-    terms: Terms,
-    patience: Patience,
-    began: Instant,
-    caller: Caller,
+    contender: Contender,
     /// Dropped before the last answer is sent, so that the caller's next call finds no backlog.
     backlog: Option<Backlog>,
     /// Delays the exit of the process until the request is answered or undone.
     unfinished: Option<Unfinished>,
 }
 
-type Reply = oneshot::Sender<Answer>;
+/// How long a waiter pauses once its process has begun to exit. Normally the process is gone by
+/// then. If not, an exit handler may be waiting for the waiter's thread.
+const EXIT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Task {
-    async fn run(mut self, mut reply: Reply) {
-        // The time at which attempts began to fail. If the very first attempt fails, the wait ends.
-        // Later failures are tolerated for a limited period. That period starts at the end of the
-        // first failed attempt, because a single attempt on a silent server may last the whole
-        // period.
-        let mut trouble = None;
-        // Whether the server may have queued or granted the request.
-        let mut queued = false;
-        for round in 1.. {
-            let (suspended, asked) = (self.engine.suspended(), now());
-            let Some((back, attempt)) = self.attempt(reply, asked).await else { return };
-            reply = back;
-            let held = match attempt {
-                Ok(Attempt::Granted(fence)) => return self.grant(reply, fence, asked, suspended),
-                Ok(Attempt::GrantedAs(fence, id)) => {
-                    self.request.id = id;
-                    return self.grant(reply, fence, asked, suspended);
+    async fn run(mut self, mut client: Client) {
+        loop {
+            match self.contend(client).await {
+                Ending::Won(client, won) => return self.grant(client, &won),
+                Ending::Answered => return self.contender.undo().await,
+                Ending::Exiting(unanswered) => client = unanswered,
+            }
+            // Boxed, because it is rare and would enlarge the future of every acquisition.
+            tokio::select! {
+                biased;
+                () = Box::pin(self.pause_for_exit()) => {}
+                () = client.gives_up() => {
+                    client.refuse(None);
+                    return self.contender.undo().await;
                 }
-                Ok(Attempt::Stranger) => {
-                    let why = StoreError::refused("it does not know that it is in a quorum");
-                    return self.fail(reply, why, queued).await;
-                }
-                Ok(Attempt::Busy { .. }) if matches!(self.patience, Patience::Try) => {
-                    self.backlog = None;
-                    return self.refuse(reply);
-                }
-                Ok(Attempt::Busy { held }) => held,
-                Ok(Attempt::Queued { held }) => {
-                    queued = true;
-                    held
-                }
-                Err(error) => {
-                    queued |= error.may_have_acted();
-                    // A temporary refusal shows that the server works, so the wait continues.
-                    trouble = if error.is_not_now() { None } else { trouble.or(Some(now())) };
-                    let is_over =
-                        trouble.is_some_and(|since| since + self.terms.patience() < now());
-                    if round == 1 || is_over {
-                        return self.fail(reply, error, queued).await;
-                    }
-                    let Some(back) = self.pause(reply).await else { return };
-                    reply = back;
-                    continue;
-                }
-            };
-            trouble = None;
-            let Some((back, news)) = self.wait(reply, round, held, queued).await else { return };
-            reply = back;
-            match news {
-                Ok(Wake::Retry) => {}
-                Ok(Wake::Granted(grant)) => {
-                    self.request.id = grant.held_as.unwrap_or(self.request.id);
-                    let until = self.terms.deadline(grant.since + suspended);
-                    if until > now() + self.engine.suspended() {
-                        return self.grant(reply, grant.fence, grant.since, suspended);
-                    }
-                    // The lease has expired already. Release it before the next attempt.
-                    let Some(back) = self.undo(reply).await else { return };
-                    reply = back;
-                }
-                Err(error) => return self.fail(reply, error, queued).await,
+            }
+            if let Err(error) = self.contender.change_id() {
+                return client.refuse(Some(error));
             }
         }
     }
 
-    /// Makes one attempt. If the caller gives up, this method completes the attempt, undoes it, and
-    /// returns `None`.
-    async fn attempt(
-        &self,
-        reply: Reply,
-        asked: Instant,
-    ) -> Option<(Reply, Result<Attempt, StoreError>)> {
-        // A grant is useless if it arrives after its lease has expired, so stop waiting by then.
-        let until = self.terms.deadline(asked).min(asked + self.terms.patience());
-        let (request, patience) = (&self.request, self.patience.left());
-        // Zero `patience` tells the store that the caller only tries, and may be blocked. But it is
-        // also zero at the deadline, and then the caller must not be blocked.
-        let may_block = !patience.is_zero() || matches!(self.patience, Patience::Try);
-        let attempt = match self.engine.direct() {
-            Some(store) if self.caller == Caller::Blocks && may_block => {
-                store.attempt_blocking(request, patience)
+    /// Runs the contender until it has a result, the caller gives up, or the process begins to exit.
+    async fn contend(&mut self, mut client: Client) -> Ending {
+        let progress = Progress::new();
+        let mut pursuit = pin!(self.contender.pursue(&progress));
+        let ending = tokio::select! {
+            biased;
+            result = &mut pursuit => {
+                let error = match result {
+                    Ok(Some(won)) => return Ending::Won(client, won),
+                    Ok(None) => {
+                        self.backlog = None;
+                        None
+                    }
+                    Err(error) => Some(error),
+                };
+                client.refuse(error);
+                return Ending::Answered;
             }
-            _ => self.engine.store.attempt(request, patience),
+            () = client.gives_up() => {
+                // The driver takes over from a caller that has made the exchanges itself.
+                self.backlog.get_or_insert_with(|| client.engine.backlog_of(&client.request));
+                client.refuse(progress.take_failure());
+                Ending::Answered
+            }
+            () = process_ends(self.unfinished.as_ref()) => Ending::Exiting(client),
         };
-        let mut attempt = pin!(limited(until, attempt));
-        if let Some(answer) = self.unless_given_up(reply, &mut attempt).await {
-            return Some(answer);
-        }
-        let _backlog = self.engine.backlog_of(request);
-        let id = match attempt.await {
-            Ok(Attempt::GrantedAs(_, id)) => id,
-            _ => self.request.id,
-        };
-        let request = Request { id, ..self.request.clone() };
-        self.engine.withdraw(&request, self.terms).await;
-        None
+        progress.stop();
+        drop(pursuit.await);
+        ending
     }
 
-    /// Waits until the lock is granted or another attempt is due. Returns `None` if the caller
-    /// gives up meanwhile. In that case, first withdraws the request if the server may have queued
-    /// it.
-    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    async fn wait(
-        &self,
-        reply: Reply,
-        round: u32,
-        held: Duration,
-        queued: bool,
-    ) -> Option<(Reply, Result<Wake, StoreError>)> {
-        let news = self.engine.store.wait(&self.request, round, held);
-        let news = self.unless_given_up(reply, news).await;
-        if news.is_none() && queued {
-            self.withdraw().await;
-        }
-        news
+    /// Undoes the request, lets the process exit, and returns if the process still runs later.
+    async fn pause_for_exit(&mut self) {
+        self.contender.undo().await;
+        self.unfinished = None;
+        sleep(EXIT_PAUSE).await;
     }
 
-    /// Pauses before the next attempt. Returns `None` if the caller has given up.
-    async fn pause(&self, reply: Reply) -> Option<Reply> {
-        let waited = self.unless_given_up(reply, sleep(self.terms.retry_after())).await;
-        if waited.is_none() {
-            self.withdraw().await;
-        }
-        waited.map(|(reply, ())| reply)
+    fn grant(self, client: Client, won: &Won) {
+        drop(self.backlog);
+        let Contender { engine, request, terms, .. } = self.contender;
+        let held = Held::start(engine, request, terms, won.fence, won.since, won.suspended);
+        // If the caller has gone, the lease is dropped, which releases the lock.
+        client.answer("granted", Ok(Some(RemoteLease::of(held))));
     }
+}
 
-    /// Withdraws the request before the next attempt. Returns `None` if the caller has given up.
-    async fn undo(&self, reply: Reply) -> Option<Reply> {
-        let mut withdrawn = pin!(self.withdraw());
-        let undone = self.unless_given_up(reply, &mut withdrawn).await;
-        if undone.is_none() {
-            withdrawn.await;
-        }
-        undone.map(|(reply, ())| reply)
+enum Ending {
+    Won(Client, Won),
+    /// The caller has been told that it gets no lease.
+    Answered,
+    /// The process has begun to exit. The caller has no answer yet.
+    Exiting(Client),
+}
+
+async fn process_ends(unfinished: Option<&Unfinished>) {
+    match unfinished {
+        Some(unfinished) => unfinished.process_ends().await,
+        None => pending().await,
     }
+}
 
-    /// Returns the result of `work`. If the caller gives up first, this method replies that the
-    /// lock was not granted, and returns `None`.
-    ///
-    /// The work also ends when the process begins to exit. In that case, waiting threads get no
-    /// answer, because they are about to end too.
-    async fn unless_given_up<T>(
-        &self,
-        mut reply: Reply,
-        work: impl Future<Output = T>,
-    ) -> Option<(Reply, T)> {
+/// The caller of an acquisition, as its task sees it.
+struct Client {
+    reply: oneshot::Sender<Answer>,
+    deadline: Option<Instant>,
+    began: Instant,
+    engine: Engine,
+    request: Request,
+}
+
+impl Client {
+    /// Resolves when the caller has gone or its deadline has passed.
+    async fn gives_up(&mut self) {
+        let Some(deadline) = self.deadline else { return self.reply.closed().await };
         tokio::select! {
             biased;
-            done = work => return Some((reply, done)),
-            () = self.given_up(&mut reply) => self.refuse(reply),
-            () = self.process_ends() => mem::forget(reply),
-        }
-        None
-    }
-
-    async fn process_ends(&self) {
-        match &self.unfinished {
-            Some(unfinished) => unfinished.process_ends().await,
-            None => pending().await,
+            () = self.reply.closed() => {}
+            () = sleep_until(deadline.into()) => {}
         }
     }
 
-    /// Resolves when the caller has gone or its deadline has passed.
-    async fn given_up(&self, reply: &mut Reply) {
-        let Patience::Until(deadline) = self.patience else { return reply.closed().await };
-        let Some(instant) = deadline.instant() else { return reply.closed().await };
-        tokio::select! {
-            () = reply.closed() => {}
-            () = sleep_until(instant.into()) => {}
-        }
-    }
-
-    /// Sends a lease to the caller. The lease's time counts from `since`. `suspended` is the value
-    /// that [`Engine::suspended`] returned before the instant `since`.
-    fn grant(self, reply: Reply, fence: Fence, since: Instant, suspended: Duration) {
-        telemetry::acquired(&*self.engine.store, &self.request, "granted", self.began);
-        drop(self.backlog);
-        let lease = Held::start(self.engine, self.request, self.terms, fence, since, suspended);
-        let lease = RemoteLease::of(lease);
-        // If the caller has gone, `send` returns the lease, and dropping the lease releases the
-        // lock.
-        drop(reply.send(Ok(Some(lease))));
-    }
-
-    fn refuse(&self, reply: Reply) {
-        telemetry::acquired(&*self.engine.store, &self.request, "refused", self.began);
-        drop(reply.send(Ok(None)));
-    }
-
-    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    async fn fail(&self, reply: Reply, error: StoreError, queued: bool) {
-        telemetry::acquired(&*self.engine.store, &self.request, "failed", self.began);
-        // The request is undone even after a refusal: the server may have done part of the work
-        // before it refused.
-        let undo = queued || !(error.is_unreachable() || error.is_not_now());
+    /// Answers that there is no lease, because of `error` or because the lock is taken.
+    fn refuse(self, error: Option<StoreError>) {
+        let Some(error) = error else { return self.answer("refused", Ok(None)) };
         let error = error
             .explain(&*self.engine.store, "take the lock")
             .with_lock(self.request.display_names())
             .with_waited(now() - self.began);
-        drop(reply.send(Err(error)));
-        if undo {
-            self.withdraw().await;
-        }
+        self.answer("failed", Err(error));
     }
 
-    async fn withdraw(&self) {
-        self.engine.withdraw(&self.request, self.terms).await;
+    fn answer(self, outcome: &str, answer: Answer) {
+        telemetry::acquired(&*self.engine.store, &self.request, outcome, self.began);
+        // The caller may drop the store as soon as it has the answer.
+        drop(self.engine);
+        drop(self.reply.send(answer));
     }
 }

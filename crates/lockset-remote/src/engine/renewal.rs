@@ -122,6 +122,17 @@ impl Terms {
         self.ttl / 3
     }
 
+    /// Returns the age up to which a grant is handed to its caller without a renewal.
+    pub(crate) fn fresh_for(&self) -> Duration {
+        self.ttl / 4
+    }
+
+    /// Returns the age at which a lease is too old for a caller to receive it. The time between
+    /// [`fresh_for`](Self::fresh_for) and this age is for the caller to wake up.
+    pub(crate) fn stale_after(&self) -> Duration {
+        self.ttl / 2
+    }
+
     /// Returns the time limit of one exchange with the server.
     ///
     /// A healthy server answers within milliseconds. A server that has not answered in this time
@@ -194,6 +205,13 @@ impl Held {
         let held = Arc::new(Self { engine, request, terms, term, fence, since, next, _span });
         held.engine.store.watch(&held.request, LossNotice(Arc::downgrade(&held)));
         held
+    }
+
+    /// Returns whether the lease still lasts, but should be renewed before its caller receives it.
+    pub(crate) fn is_stale(&self) -> bool {
+        let whole = self.terms.deadline(self.since) - self.since;
+        let left = self.term.remaining();
+        !left.is_zero() && left + self.terms.stale_after() < whole
     }
 
     /// Starts the background renewals, once the lease has been handed to the caller that requested

@@ -137,6 +137,8 @@ mod tests {
     struct Elsewhere {
         during_attempt: std::sync::Mutex<Duration>,
         grants: AtomicU64,
+        /// Whether the latest grant has expired during its attempt.
+        has_expired: std::sync::Mutex<bool>,
     }
 
     impl LeaseStore for Elsewhere {
@@ -145,14 +147,17 @@ mod tests {
         }
 
         fn attempt<'a>(&'a self, _: &'a Request, _: Duration) -> Op<'a, Attempt> {
-            suspend(std::mem::take(&mut *self.during_attempt.lock().unwrap()));
+            let suspension = std::mem::take(&mut *self.during_attempt.lock().unwrap());
+            suspend(suspension);
+            *self.has_expired.lock().unwrap() = suspension >= TTL;
             // Relaxed: the counter guards no other data.
             let fence = Fence::new(self.grants.fetch_add(1, Ordering::Relaxed) + 1);
             Box::pin(async move { Ok(Attempt::Granted(fence)) })
         }
 
         fn renew<'a>(&'a self, _: &'a Request) -> Op<'a, Renewed> {
-            Box::pin(async { Ok(Renewed::Yes) })
+            let has_expired = *self.has_expired.lock().unwrap();
+            Box::pin(async move { Ok(if has_expired { Renewed::Gone } else { Renewed::Yes }) })
         }
 
         fn release<'a>(&'a self, _: &'a Request) -> Op<'a, Withdrawn> {

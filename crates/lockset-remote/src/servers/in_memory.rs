@@ -1,7 +1,7 @@
 //! Leases in the memory of this process, for tests and for programs with a single process.
 
 use core::{fmt, mem};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Party, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, LeaseStore, LossNotice, Op, Party, Passed, Renewed, SlotState, Status, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId};
 
@@ -91,6 +91,10 @@ impl LeaseStore for InMemory {
             let _ = timeout(held, news.unwrap_or_default().notified()).await;
             Ok(Wake::Retry)
         })
+    }
+
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        Box::pin(async move { Ok(self.with(|state, now| state.let_pass(request, now))) })
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
@@ -218,7 +222,7 @@ impl State {
     fn attempt(&mut self, request: &Request, patience: Duration, now: Instant) -> Attempt {
         if !self.entries.contains_key(&request.id) {
             self.enqueue(request, now);
-            self.grant(request.id, now);
+            self.grant_in_turn(request.id, now);
         }
         if let Some(fence) = self.renew(request, now) {
             return Attempt::Granted(fence);
@@ -251,12 +255,39 @@ impl State {
     }
 
     /// Grants a waiter its names, if it is first in each queue and each name has room for it.
+    fn grant_in_turn(&mut self, id: RequestId, now: Instant) -> Option<Fence> {
+        let names = &self.entries.get(&id)?.request.names;
+        let is_first = names.iter().all(|name| self.locks[name].first() == Some(id));
+        is_first.then(|| self.grant(id, now)).flatten()
+    }
+
+    fn let_pass(&mut self, request: &Request, now: Instant) -> Passed {
+        let mut passed = Passed::None;
+        for name in request.names.iter() {
+            let Some(lock) = self.locks.get(name) else { continue };
+            if lock.first() != Some(request.id) || lock.taken >= Mode::MOST.into() {
+                continue;
+            }
+            let behind: Vec<_> = lock.queue.values().skip(1).copied().collect();
+            for id in behind {
+                if self.grant(id, now).is_some() {
+                    passed = Passed::Some;
+                    self.to_wake.push(Arc::clone(&self.entries[&id].news));
+                    self.serve(self.entries[&id].request.names.to_vec(), now);
+                } else if self.entries[&id].request.names.len() == 1 {
+                    break;
+                }
+            }
+        }
+        passed
+    }
+
+    /// Grants a waiter its names, if each name has room for it.
     fn grant(&mut self, id: RequestId, now: Instant) -> Option<Fence> {
-        let entry = self.entries.get_mut(&id)?;
+        let entry = self.entries.get_mut(&id).filter(|entry| entry.fence.is_none())?;
         let Request { names, mode, ttl, .. } = &entry.request;
         let (weight, limit) = (u64::from(mode.weight()), u64::from(mode.limit()));
-        let admits = |lock: &Record| lock.first() == Some(id) && lock.taken + weight <= limit;
-        if !names.iter().all(|name| admits(&self.locks[name])) {
+        if names.iter().any(|name| self.locks[name].taken + weight > limit) {
             return None;
         }
         self.fence += 1;
@@ -320,10 +351,16 @@ impl State {
 
     /// Serves the queues of `names`, and the queues that move up as a result.
     fn serve(&mut self, mut names: Vec<Name>, now: Instant) {
+        // A waiter that cannot be served is tried once, not once for each of its names.
+        let mut blocked = HashSet::new();
         while let Some(name) = names.pop() {
             let Some(first) = self.locks[&name].first() else { continue };
-            if self.grant(first, now).is_some() {
+            if !blocked.insert(first) {
+                continue;
+            }
+            if self.grant_in_turn(first, now).is_some() {
                 names.extend_from_slice(&self.entries[&first].request.names);
+                blocked.clear();
             }
             // A first waiter that is not served is woken too. The store has no timer, so that
             // waiter has to learn when the lease of a new holder can expire.

@@ -115,6 +115,40 @@ async fn waiter_follows_the_expiry_of_a_new_holder() -> Result<(), Error> {
     Ok(())
 }
 
+/// The holders of two names take turns without a gap, so both names are never free by chance.
+#[tokio::test(start_paused = true)]
+async fn several_names_do_not_starve() -> Result<(), Error> {
+    let locks = Locks::in_memory();
+    for name in ["a", "a", "b", "b"] {
+        let lock = locks.mutex(name)?;
+        tokio::spawn(async move {
+            while let Ok(_lease) = lock.lock_async().await {
+                pass(LONG).await;
+            }
+        });
+        pass(LONG / 4).await;
+    }
+    let both = locks.mutex_of_all(&["a", "b"])?;
+    assert!(both.lock_until_async(Deadline::after(LONG * 20)).await?.is_some());
+    Ok(())
+}
+
+#[test]
+fn too_many_names_are_refused() {
+    let names: Vec<_> = (0..=10_000).map(|number| number.to_string()).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let locks = Locks::in_memory();
+    let refused = locks.mutex_of_all(&names).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Config);
+    assert!(refused.to_string().contains("at most 10000 names, not 10001"), "{refused}");
+    let most = locks.mutex_of_all(&names[1..]).unwrap();
+    assert!(format!("{most:?}").contains("7 and 8 and 9992 more"), "{most:?}");
+    let held = most.lock().unwrap();
+    let waiting = queue::in_line(&locks, "1", 0, || most.request(Deadline::NEVER));
+    queue::release(held);
+    queue::release(queue::granted(waiting));
+}
+
 #[tokio::test(start_paused = true)]
 async fn ticket_is_resumed_until_it_expires() -> Result<(), Error> {
     let locks = Locks::in_memory();

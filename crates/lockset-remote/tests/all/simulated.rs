@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Released};
 use lockset_remote::{
-    Attempt, Grant, LeaseStore, Locks, Op, RemoteLock, Renewal, Renewed, Request, StoreError, Wake,
-    Withdrawn,
+    Attempt, Grant, LeaseStore, Locks, Op, RemoteLock, Renewal, Renewed, Request, RequestId,
+    StoreError, Wake, Withdrawn,
 };
 use tokio::runtime::{Builder, Handle};
 
@@ -142,14 +142,32 @@ fn lease_that_is_not_received_expires() {
 }
 
 #[test]
-fn lease_that_is_received_late_is_renewed_at_once() {
+fn lease_that_is_received_late_is_renewed_first() {
     simulate(Scripted::default(), |lock, _| async move {
         let acquire = lock.request(Deadline::NEVER);
         pass(TTL * 9 / 10).await;
         let lease = acquire.await.unwrap().unwrap();
-        assert!(lease.remaining() < TTL / 10);
-        pass(Duration::from_millis(2)).await;
-        assert!(lease.remaining() > TTL * 9 / 10, "{:?} left", lease.remaining());
+        assert_eq!(lease.remaining(), CERTAIN);
+    });
+}
+
+#[test]
+fn slow_grant_is_renewed_before_it_arrives() {
+    simulate(Scripted { delay: TTL * 2 / 5, ..Scripted::default() }, |lock, did| async move {
+        let lease = lock.try_lock_async().await.unwrap().unwrap();
+        assert_eq!(lease.remaining(), CERTAIN);
+        assert_eq!(what(&did), [Did::Grant, Did::Renew]);
+    });
+}
+
+#[test]
+fn old_handover_is_renewed_before_it_arrives() {
+    let attempts = Mutex::new([Attempt::Queued { held: TTL * 9 / 10 }].into());
+    let wakes = Mutex::new([Wake::Granted(Grant::new(Fence::new(7), Instant::now()))].into());
+    simulate(Scripted { attempts, wakes, ..Scripted::default() }, |lock, _| async move {
+        let lease = lock.lock_async().await.unwrap();
+        assert_eq!(lease.fence(), Fence::new(7));
+        assert_eq!(lease.remaining(), CERTAIN);
     });
 }
 
@@ -263,11 +281,15 @@ fn late_handover_is_released_and_retried() {
     // when the wait ends.
     let late = Wake::Granted(Grant::new(Fence::new(7), Instant::now()));
     let wakes = Mutex::new([late].into());
-    simulate(Scripted { attempts, wakes, ..Scripted::default() }, |lock, did| async move {
-        let lease = lock.lock_async().await.unwrap();
-        assert_eq!(lease.fence(), Fence::new(1), "the caller must not get the expired lease");
-        assert_eq!(what(&did), [Did::Release, Did::Grant]);
-    });
+    let renewals = Mutex::new([Ok(Renewed::Gone)].into());
+    simulate(
+        Scripted { attempts, wakes, renewals, ..Scripted::default() },
+        |lock, did| async move {
+            let lease = lock.lock_async().await.unwrap();
+            assert_eq!(lease.fence(), Fence::new(1), "the caller must not get the expired lease");
+            assert_eq!(what(&did), [Did::Renew, Did::Release, Did::Grant]);
+        },
+    );
 }
 
 /// A server may refuse temporarily, for example while it is out of memory. A waiter must keep
@@ -295,14 +317,71 @@ fn waiter_survives_silent_attempt() {
 }
 
 #[test]
+fn waiter_outlasts_an_outage() {
+    let faults = Mutex::new(vec![Fault::Outage; 10_000]);
+    let attempts = Mutex::new([Attempt::Queued { held: TTL }].into());
+    simulate(Scripted { attempts, faults, ..Scripted::default() }, |lock, _| async move {
+        let began = now();
+        drop(lock.lock_async().await.unwrap());
+        assert!(now() - began > TTL * 360, "the outage lasted for {:?} only", now() - began);
+    });
+}
+
+/// A server whose answers are lost may grant each attempt. The waiter must not keep that lease.
+#[test]
+fn waiter_without_answers_starts_over() {
+    let faults = Mutex::new(vec![Fault::Silence; 2]);
+    let attempts = Mutex::new([Attempt::Queued { held: TTL }].into());
+    simulate(Scripted { attempts, faults, ..Scripted::default() }, |lock, did| async move {
+        let _lease = lock.lock_async().await.unwrap();
+        assert_eq!(what(&did), [Did::Release, Did::Grant]);
+    });
+}
+
+#[test]
+fn newcomer_waits_while_server_refuses_for_now() {
+    let faults = Mutex::new(vec![Fault::NotNow; 1000]);
+    simulate(Scripted { faults, ..Scripted::default() }, |lock, _| async move {
+        assert!(lock.lock_until_async(Deadline::after(TTL * 100)).await.unwrap().is_some());
+    });
+}
+
+#[test]
 fn newcomer_learns_that_server_refuses_for_now() {
-    let faults = Mutex::new(vec![Fault::NotNow]);
-    simulate(Scripted { faults, ..Scripted::default() }, |lock, did| async move {
+    let minute = Duration::from_secs(60);
+    for (timeout, lasts) in
+        [(Some(Duration::ZERO), Duration::ZERO), (Some(TTL), TTL), (None, minute)]
+    {
+        let faults = Mutex::new(vec![Fault::NotNow; 1000]);
+        simulate(Scripted { faults, ..Scripted::default() }, |lock, did| async move {
+            let began = now();
+            let deadline = timeout.map_or(Deadline::NEVER, Deadline::after);
+            let error = lock.lock_until_async(deadline).await.unwrap_err();
+            assert_eq!((now() - began).as_secs(), lasts.as_secs());
+            assert_eq!(error.kind(), ErrorKind::Unavailable);
+            assert!(error.to_string().contains("scripted refuses for now"), "{error}");
+            pass(TTL).await;
+            assert_eq!(what(&did), [], "a request that changed nothing must not be undone");
+        });
+    }
+}
+
+#[test]
+fn newcomer_learns_at_once_that_server_is_missing() {
+    let faults = Mutex::new(vec![Fault::Outage]);
+    simulate(Scripted { faults, ..Scripted::default() }, |lock, _| async move {
+        assert_eq!(lock.lock_async().await.unwrap_err().kind(), ErrorKind::Unavailable);
+    });
+}
+
+#[test]
+fn lasting_refusal_ends_wait_without_secret() {
+    let faults = Mutex::new(vec![Fault::Echo; 1000]);
+    let attempts = Mutex::new([Attempt::Queued { held: TTL }].into());
+    simulate(Scripted { attempts, faults, ..Scripted::default() }, |lock, _| async move {
         let error = lock.lock_async().await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Unavailable);
-        assert!(error.to_string().contains("scripted refuses for now"), "{error}");
-        pass(TTL).await;
-        assert_eq!(what(&did), [], "a request that changed nothing must not be undone");
+        assert_eq!(error.kind(), ErrorKind::Denied);
+        assert!(error.to_string().ends_with("unknown: AUTH ***"), "{error}");
     });
 }
 
@@ -458,6 +537,7 @@ struct Scripted {
     refused_releases: Mutex<u32>,
     wakes: Mutex<VecDeque<Wake>>,
     renewals: Mutex<VecDeque<Result<Renewed, ()>>>,
+    released: Mutex<Vec<RequestId>>,
     did: Log,
     /// How long attempts take.
     delay: Duration,
@@ -478,13 +558,20 @@ impl LeaseStore for Scripted {
         "scripted"
     }
 
-    fn attempt<'a>(&'a self, _: &'a Request, _: Duration) -> Op<'a, Attempt> {
+    fn redact(&self, text: &mut String) {
+        *text = text.replace("hunter2", "***");
+    }
+
+    fn attempt<'a>(&'a self, request: &'a Request, _: Duration) -> Op<'a, Attempt> {
         Box::pin(async {
+            assert!(!self.released.lock().unwrap().contains(&request.id), "a released id is used");
             pass(self.delay).await;
             let next = self.attempts.lock().unwrap().pop_front();
             let fault = next.is_none().then(|| self.faults.lock().unwrap().pop()).flatten();
             match fault {
                 Some(Fault::NotNow) => return Err(StoreError::not_now("as the script says")),
+                Some(Fault::Outage) => return Err(StoreError::unreachable("as the script says")),
+                Some(Fault::Echo) => return Err(StoreError::refused("unknown: AUTH hunter2")),
                 Some(Fault::Silence) => std::future::pending::<()>().await,
                 None => {}
             }
@@ -515,8 +602,9 @@ impl LeaseStore for Scripted {
         })
     }
 
-    fn release<'a>(&'a self, _: &'a Request) -> Op<'a, Withdrawn> {
+    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         Box::pin(async {
+            self.released.lock().unwrap().push(request.id);
             if spend(&self.refused_releases) {
                 return Err(StoreError::not_now("as the script says"));
             }
@@ -530,6 +618,10 @@ impl LeaseStore for Scripted {
 enum Fault {
     /// The server refuses with a temporary error.
     NotNow,
+    /// The server cannot be reached.
+    Outage,
+    /// The server refuses for good, and quotes the password.
+    Echo,
     /// The server does not answer.
     Silence,
 }

@@ -6,6 +6,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, Output, exit};
+use std::sync::Mutex;
+use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -42,6 +44,21 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
             let soon = Deadline::after(Duration::from_millis(200));
             assert!(open(address).mutex(name).unwrap().lock_until(soon).unwrap().is_none());
         }
+        "join-at-exit" => {
+            // SAFETY: `atexit` only stores the function. It is registered before the library's own
+            // function, and so runs after it.
+            unsafe { libc::atexit(join_waiter) };
+            let locks = open(address);
+            let lock = locks.mutex(name).unwrap();
+            let waiter = thread::spawn(move || {
+                assert!(lock.lock_until(Deadline::after(PATIENCE)).unwrap().is_none());
+            });
+            testbed::eventually("the thread waits", || {
+                waiter.is_finished()
+                    || locks.inspect(name).is_ok_and(|status| status.waiters.len() == 1)
+            });
+            *WAITER.lock().unwrap() = Some(waiter);
+        }
         "wait" => {
             let locks = open(address);
             let lock = locks.mutex(name).unwrap().with_ttl(LONG).unwrap();
@@ -57,6 +74,16 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
     unsafe { libc::exit(0) }
 }
 
+/// The thread that an exit handler joins, and how long that thread waits for its lock.
+static WAITER: Mutex<Option<JoinHandle<()>>> = Mutex::new(None);
+const PATIENCE: Duration = Duration::from_millis(500);
+
+extern "C" fn join_waiter() {
+    let waiter = WAITER.lock().unwrap().take().unwrap();
+    testbed::eventually("the wait has ended", || waiter.is_finished());
+    waiter.join().unwrap();
+}
+
 /// Returns several locks. A single lock would not be enough for the test: even a program that does
 /// not wait for its releases may send the first few releases before it ends.
 fn several(locks: &Locks, name: &str) -> [RemoteLock; 8] {
@@ -67,6 +94,7 @@ fn several(locks: &Locks, name: &str) -> [RemoteLock; 8] {
 }
 
 /// Runs programs that end right after they drop their leases, give up a wait, or start a wait.
+/// One of them joins its waiter in an exit handler.
 /// Checks that the locks are free, and that the queue is empty. `locks` must use the store at
 /// `address`.
 pub(crate) fn ended_program_leaves_nothing(test: &str, address: &str, name: &str, locks: &Locks) {
@@ -76,7 +104,7 @@ pub(crate) fn ended_program_leaves_nothing(test: &str, address: &str, name: &str
         release(next.expect("a dropped lease still holds the lock"));
     }
     let held = locks.mutex(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
-    for order in ["give-up", "wait"] {
+    for order in ["give-up", "wait", "join-at-exit"] {
         run(test, order, address, name);
         assert_eq!(locks.inspect(name).unwrap().waiters, [], "{order}");
     }

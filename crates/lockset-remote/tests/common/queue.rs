@@ -5,7 +5,7 @@ use std::time::Duration;
 use lockset_api::{Deadline, ErrorKind, Released, block_on};
 use lockset_remote::{Acquire, Locks, RemoteLease};
 
-use super::LONG;
+use super::{LONG, soon};
 
 /// Defines a test for each function that is named here. `$keeper` creates a server or a file that
 /// lives as long as the test, and `$locks` opens the store there.
@@ -15,7 +15,7 @@ macro_rules! tests {
             waiting_writer_blocks_later_readers
             permits_are_granted_in_order
             several_names_are_granted_all_or_none
-            several_names_wait_behind_earlier_requests
+            several_names_do_not_deadlock_with_single_ones
             cancelled_waiter_leaves_queue
             many_readers_enter_together
             inspect_lists_holders_and_waiters
@@ -99,20 +99,21 @@ pub(crate) fn several_names_are_granted_all_or_none(open: Open<'_>) {
     assert_eq!(locks.mutex_of_all(&["a", "a"]).unwrap_err().kind(), ErrorKind::Config);
 }
 
-/// A request for several names has its turn when it is first in the queue of each name.
-pub(crate) fn several_names_wait_behind_earlier_requests(open: Open<'_>) {
+/// A request for several names is first in the queue of a free name. The holder of its other name
+/// then asks for the free name.
+pub(crate) fn several_names_do_not_deadlock_with_single_ones(open: Open<'_>) {
     let locks = open();
-    let [a, c] = ["a", "c"].map(|name| locks.mutex(name).unwrap());
-    let (held_a, held_c) = (a.lock().unwrap(), c.lock().unwrap());
-    let [bc, ab] = [["b", "c"], ["a", "b"]].map(|names| locks.mutex_of_all(&names).unwrap());
-    let first = in_line(&locks, "b", 0, || bc.request(Deadline::NEVER));
-    let second = in_line(&locks, "b", 1, || ab.request(Deadline::NEVER));
-    release(held_a);
-    // Both `a` and `b` are free, but the request for `b` and `c` is first in the queue of `b`.
-    assert_eq!((waiters(&locks, "a"), waiters(&locks, "b")), (1, 2));
-    release(held_c);
-    release(granted(first));
-    release(granted(second));
+    let both = locks.mutex_of_all(&["a", "b"]).unwrap();
+    for [one, other] in [["a", "b"], ["b", "a"]] {
+        let first = locks.mutex(one).unwrap().lock().unwrap();
+        let waiting = in_line(&locks, other, 0, || both.request(Deadline::NEVER));
+        let behind = in_line(&locks, other, 1, || both.request(Deadline::NEVER));
+        let second = locks.mutex(other).unwrap().lock_until(soon()).unwrap();
+        release(second.expect("each waits for the other"));
+        release(first);
+        release(granted(waiting));
+        release(granted(behind));
+    }
 }
 
 /// A waiter that gives up leaves the queue, and the waiters behind it move up.

@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
+use lockset_remote::backend::Passed;
 use lockset_remote::{
-    Attempt, LeaseStore, Locks, Op, Raised, Renewed, Request, SlotState, Withdrawn,
+    Attempt, LeaseStore, Locks, Mode, Op, Raised, Renewed, Request, SlotState, Withdrawn,
 };
 use tokio::runtime::{Builder, Runtime};
 
@@ -18,6 +19,7 @@ macro_rules! tests {
     ($open:expr) => {
         $crate::common::store::tests! { $open;
             request_owns_only_its_grant expired_lease_is_not_renewed silent_waiter_loses_place
+            several_names_wait_behind_earlier_requests
         }
     };
     ($open:expr; $($promise:ident)+) => { $(
@@ -66,6 +68,34 @@ pub(crate) fn request_owns_only_its_grant(store: &dyn LeaseStore) {
     assert_eq!(ask(&runtime, store.release(&brief)), Withdrawn::NotHeld);
     assert_eq!(ask(&runtime, store.renew(&stranger)), Renewed::Yes);
     assert_eq!(ask(&runtime, store.release(&stranger)), Withdrawn::Freed);
+}
+
+/// A request for several names has its turn when it is first in the queue of each name, unless an
+/// earlier request lets it pass.
+pub(crate) fn several_names_wait_behind_earlier_requests(store: &dyn LeaseStore) {
+    runtime().block_on(async {
+        let [a, c, bc, ab] = [&["a"][..], &["c"], &["b", "c"], &["a", "b"]].map(|names| {
+            let names = names.iter().map(|name| Name::new(*name).unwrap()).collect();
+            Request::of(names, Mode::Exclusive, LONG).unwrap()
+        });
+        let holds = async |request| {
+            matches!(store.attempt(request, LONG).await.unwrap(), Attempt::Granted(_))
+        };
+        assert!(holds(&a).await);
+        assert!(holds(&c).await);
+        assert!(!holds(&bc).await);
+        assert!(!holds(&ab).await);
+        assert_eq!(store.let_pass(&bc).await.unwrap(), Passed::None);
+        store.release(&a).await.unwrap();
+        // Both `a` and `b` are free, but the request for `b` and `c` is first in the queue of `b`.
+        assert!(!holds(&ab).await);
+        assert_eq!(store.let_pass(&bc).await.unwrap(), Passed::Some);
+        assert!(holds(&ab).await);
+        store.release(&c).await.unwrap();
+        assert!(!holds(&bc).await);
+        store.release(&ab).await.unwrap();
+        assert!(holds(&bc).await);
+    });
 }
 
 /// An expired lease cannot be renewed, even if no other request has taken the lock since.

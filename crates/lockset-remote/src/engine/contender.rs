@@ -1,0 +1,279 @@
+//! The exchanges of one request with its server, from the first attempt to the grant.
+//!
+//! A *round* is one attempt, and the wait that follows if the lock is taken. The contender makes
+//! rounds until it has a grant, until an error ends the wait, or until it is told to stop.
+
+use std::time::{Duration, Instant};
+
+use lockset_api::Fence;
+use tokio::time::{sleep, sleep_until};
+
+use super::Engine;
+use super::driver::Caller;
+use super::patience::{Failures, Patience, Verdict};
+use super::renewal::Terms;
+use crate::clock::{limited, now};
+use crate::mutex::Mutex;
+use crate::store::{Attempt, Grant, Passed, Renewed, StoreError, Wake};
+use crate::{Request, RequestId};
+
+/// A request that competes for its lock.
+pub(super) struct Contender {
+    pub(super) engine: Engine,
+    pub(super) request: Request,
+    pub(super) terms: Terms,
+    patience: Patience,
+    caller: Caller,
+    rounds: u32,
+    trace: Trace,
+    failures: Failures,
+    /// `None` until a request for several names waits for the first time.
+    passing: Option<Passing>,
+}
+
+/// A grant that is about to become a lease.
+pub(super) struct Won {
+    pub(super) fence: Fence,
+    /// The lease counts from this instant.
+    pub(super) since: Instant,
+    /// The value of [`Engine::suspended`], read before `since`.
+    pub(super) suspended: Duration,
+}
+
+/// What a running contender shares with the code that watches its caller.
+pub(super) struct Progress {
+    /// Has no permits, and is closed to stop the contender.
+    stop: tokio::sync::Semaphore,
+    /// The error of the latest attempt, if it failed.
+    failure: Mutex<Option<StoreError>>,
+}
+
+impl Contender {
+    pub(super) fn new(
+        engine: Engine,
+        request: Request,
+        terms: Terms,
+        patience: Patience,
+        caller: Caller,
+    ) -> Self {
+        let failures = Failures::new(patience, terms);
+        let trace = Trace::None;
+        Self { engine, request, terms, patience, caller, rounds: 0, trace, failures, passing: None }
+    }
+
+    /// Returns the grant, or `None` if the caller only tries a lock that is taken.
+    ///
+    /// After [`Progress::stop`], the contender completes the exchange that is in progress, and
+    /// returns. The future must not be dropped instead, because the exchange could then reach the
+    /// server after [`undo`](Self::undo).
+    pub(super) async fn pursue(&mut self, progress: &Progress) -> Result<Option<Won>, StoreError> {
+        while !progress.is_stopped() {
+            match self.round(progress).await {
+                Ok(Round::Won(won)) => return Ok(Some(won)),
+                Ok(Round::Taken) => break,
+                Ok(Round::Again) => {}
+                Err(error) => self.recover(error, progress).await?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Releases whatever the request may have on the server.
+    pub(super) async fn undo(&self) {
+        if self.trace != Trace::None {
+            self.engine.withdraw(&self.request, self.terms).await;
+        }
+    }
+
+    /// Gives the request a new id. A store may refuse an id that was released, so no attempt uses
+    /// such an id.
+    pub(super) fn change_id(&mut self) -> Result<(), StoreError> {
+        self.request.id = RequestId::random().map_err(StoreError::refused)?;
+        self.trace = Trace::None;
+        Ok(())
+    }
+
+    async fn round(&mut self, progress: &Progress) -> Result<Round, StoreError> {
+        self.rounds = self.rounds.saturating_add(1);
+        if self.trace == Trace::Spoiled {
+            let until = now() + self.terms.patience();
+            limited(until, self.engine.store.release(&self.request)).await?;
+            self.change_id()?;
+            return Ok(Round::Again);
+        }
+        let suspended = self.engine.suspended();
+        let asked = now();
+        let attempt = self.attempt(asked).await?;
+        if matches!(attempt, Attempt::Queued { .. }) {
+            self.trace = Trace::Possible;
+        }
+        let grant = match attempt {
+            Attempt::Granted(fence) => Grant::new(fence, asked),
+            Attempt::GrantedAs(fence, id) => Grant::new(fence, asked).held_as(id),
+            Attempt::Stranger => {
+                return Err(StoreError::refused("it does not know that it is in a quorum"));
+            }
+            Attempt::Busy { .. } | Attempt::Queued { .. } if self.patience.is_try() => {
+                return Ok(Round::Taken);
+            }
+            Attempt::Busy { held } | Attempt::Queued { held } => {
+                self.failures.accepted();
+                progress.take_failure();
+                match progress.unless_stopped(self.wait(held)).await.transpose()? {
+                    Some(Wake::Granted(grant)) => grant,
+                    Some(Wake::Retry) | None => return Ok(Round::Again),
+                }
+            }
+        };
+        self.request.id = grant.held_as.unwrap_or(self.request.id);
+        // If no lease comes of this grant, it has to be released.
+        self.trace = Trace::Spoiled;
+        self.freshen(Won { fence: grant.fence, since: grant.since, suspended }).await
+    }
+
+    async fn attempt(&self, asked: Instant) -> Result<Attempt, StoreError> {
+        // A grant is useless if it arrives after its lease has expired, so stop waiting by then.
+        let until = self.terms.deadline(asked).min(asked + self.terms.patience());
+        let time_left = self.patience.left();
+        // With no time left, the store takes the attempt for a try, which may block the caller. But
+        // a caller that has reached its deadline must not be blocked.
+        let may_block = !time_left.is_zero() || self.patience.is_try();
+        let attempt = match self.engine.direct() {
+            Some(store) if self.caller == Caller::Blocks && may_block => {
+                store.attempt_blocking(&self.request, time_left)
+            }
+            _ => self.engine.store.attempt(&self.request, time_left),
+        };
+        limited(until, attempt).await
+    }
+
+    /// Waits until the lock is granted or another attempt is due.
+    async fn wait(&mut self, held: Duration) -> Result<Wake, StoreError> {
+        let mut news = self.engine.store.wait(&self.request, self.rounds, held);
+        if self.request.names.len() == 1 || self.trace == Trace::None {
+            return news.await;
+        }
+        let passing = self.passing.get_or_insert_with(Passing::new);
+        loop {
+            let let_pass = async {
+                sleep_until(passing.due.into()).await;
+                let until = now() + self.terms.patience();
+                limited(until, self.engine.store.let_pass(&self.request)).await
+            };
+            tokio::select! {
+                biased;
+                news = &mut news => return news,
+                // If the server has failed, the wait reports that.
+                passed = let_pass => passing.plan_next(passed.unwrap_or(Passed::None)),
+            }
+        }
+    }
+
+    /// Renews a grant that is no longer fresh, so that no lease arrives almost expired.
+    async fn freshen(&self, won: Won) -> Result<Round, StoreError> {
+        let suspended = self.engine.suspended();
+        let asked = now();
+        let age = (asked + suspended).saturating_duration_since(won.since + won.suspended);
+        if age <= self.terms.fresh_for() {
+            return Ok(Round::Won(won));
+        }
+        let until = asked + self.terms.stale_after().min(self.terms.patience());
+        match limited(until, self.engine.store.renew(&self.request)).await? {
+            Renewed::Yes => Ok(Round::Won(Won { since: asked, suspended, ..won })),
+            Renewed::Gone if self.patience.is_try() => {
+                Err(StoreError::interrupted("the lease had ended when its grant arrived"))
+            }
+            Renewed::Gone => Ok(Round::Again),
+        }
+    }
+
+    /// Pauses after a failed round, or returns the error if it ends the wait.
+    async fn recover(&mut self, error: StoreError, progress: &Progress) -> Result<(), StoreError> {
+        // Even a server that refuses may have done a part of the work.
+        if self.trace == Trace::None && (error.may_have_acted() || error.is_refusal()) {
+            self.trace = Trace::Possible;
+        }
+        match self.failures.judge(&error) {
+            Verdict::Retry => {}
+            Verdict::StartOver => self.trace = Trace::Spoiled,
+            Verdict::GiveUp => return Err(error),
+        }
+        *progress.failure.lock() = Some(error);
+        progress.unless_stopped(sleep(self.terms.retry_after())).await;
+        Ok(())
+    }
+}
+
+impl Progress {
+    pub(super) const fn new() -> Self {
+        Self { stop: tokio::sync::Semaphore::const_new(0), failure: Mutex::new(None) }
+    }
+
+    pub(super) fn stop(&self) {
+        self.stop.close();
+    }
+
+    pub(super) fn take_failure(&self) -> Option<StoreError> {
+        self.failure.lock().take()
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stop.is_closed()
+    }
+
+    /// Returns the result of `work`, or drops it when the contender is stopped.
+    async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            _ = self.stop.acquire() => None,
+            done = work => Some(done),
+        }
+    }
+}
+
+enum Round {
+    Won(Won),
+    /// The lock is taken, and the caller does not wait.
+    Taken,
+    Again,
+}
+
+/// What the server has under the request's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trace {
+    None,
+    /// Perhaps a place in the queue, or a grant. The next attempt finds it.
+    Possible,
+    /// Perhaps a grant that the caller will not get. It is released before the next attempt.
+    Spoiled,
+}
+
+/// When a queued request for several names next lets other waiters pass.
+///
+/// Such a request keeps free names for itself while it waits for the others. But the holder of
+/// another name may be waiting for one of these free names, and would wait for ever.
+struct Passing {
+    due: Instant,
+    pause: Duration,
+}
+
+impl Passing {
+    /// Most locks are held for less, so most requests are served strictly in order.
+    const FIRST_PAUSE: Duration = Duration::from_millis(100);
+    /// The pause grows up to this length while no waiter passes, which bounds the server's work.
+    const IDLE_PAUSE: Duration = Duration::from_secs(1);
+
+    fn new() -> Self {
+        Self { due: now() + Self::FIRST_PAUSE, pause: Self::FIRST_PAUSE }
+    }
+
+    /// Doubles the pause whenever a waiter has passed. So the pause eventually outlasts the holders,
+    /// and the request does not starve.
+    fn plan_next(&mut self, passed: Passed) {
+        self.pause = match passed {
+            Passed::Some => self.pause * 2,
+            Passed::None => (self.pause * 2).min(Self::IDLE_PAUSE).max(self.pause),
+        };
+        self.due = now() + self.pause;
+    }
+}

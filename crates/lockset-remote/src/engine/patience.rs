@@ -1,0 +1,108 @@
+//! How long a request waits, and which failures end its wait.
+
+use std::time::{Duration, Instant};
+
+use lockset_api::Deadline;
+
+use super::renewal::Terms;
+use crate::clock::now;
+use crate::store::{Fault, StoreError};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Patience {
+    Try,
+    /// The deadline is on the driver's clock.
+    Until(Deadline),
+}
+
+impl Patience {
+    pub(super) const fn is_try(self) -> bool {
+        matches!(self, Self::Try)
+    }
+
+    pub(super) fn deadline(self) -> Option<Instant> {
+        match self {
+            Self::Try => None,
+            Self::Until(deadline) => deadline.instant(),
+        }
+    }
+
+    /// Returns the time until the deadline. The server may keep the request in its queue for that
+    /// long.
+    pub(super) fn left(self) -> Duration {
+        match self.deadline() {
+            Some(deadline) => deadline.saturating_duration_since(now()),
+            None if self.is_try() => Duration::ZERO,
+            None => Duration::MAX,
+        }
+    }
+}
+
+/// The failures of one request so far.
+pub(super) struct Failures {
+    patience: Patience,
+    /// The time limit of one exchange.
+    limit: Duration,
+    contact: Contact,
+    /// The kind of the latest failure, and the end of the first such failure in a row.
+    streak: Option<(Fault, Instant)>,
+}
+
+/// What a request does after a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Retry,
+    /// Release the request, and go on with a new id.
+    StartOver,
+    GiveUp,
+}
+
+/// How long a request without a deadline waits for a server that has never accepted it. A start or
+/// a failover takes less. A server that refuses for longer needs an operator, who should be told.
+const LONGEST_REFUSAL: Duration = Duration::from_secs(60);
+
+impl Failures {
+    pub(super) fn new(patience: Patience, terms: Terms) -> Self {
+        Self { patience, limit: terms.patience(), contact: Contact::None, streak: None }
+    }
+
+    /// Records that the server has answered an attempt.
+    pub(super) const fn accepted(&mut self) {
+        self.contact = Contact::Accepted;
+        self.streak = None;
+    }
+
+    pub(super) fn judge(&mut self, error: &StoreError) -> Verdict {
+        let fault = error.fault();
+        let now = now();
+        self.streak.take_if(|(before, _)| *before != fault);
+        let (_, since) = *self.streak.get_or_insert((fault, now));
+        let is_lasting = now - since > self.limit;
+        if fault == Fault::NotNow && self.contact == Contact::None {
+            self.contact = Contact::PutOff(now);
+        }
+        let has_no_deadline = self.patience.deadline().is_none();
+        match (self.contact, fault) {
+            _ if self.patience.is_try() => Verdict::GiveUp,
+            // The address may be wrong.
+            (Contact::None, _) | (Contact::PutOff(_), Fault::Refused) => Verdict::GiveUp,
+            (Contact::PutOff(first), _) if has_no_deadline && now - first > LONGEST_REFUSAL => {
+                Verdict::GiveUp
+            }
+            (_, Fault::Refused) if is_lasting => Verdict::GiveUp,
+            // The server may get the attempts although its answers are lost. Each further attempt
+            // would then renew a lease that the caller never receives.
+            (_, Fault::Interrupted) if is_lasting => Verdict::StartOver,
+            _ => Verdict::Retry,
+        }
+    }
+}
+
+/// The best answer that a request has had from its server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contact {
+    None,
+    /// The server has refused for now, first at this instant.
+    PutOff(Instant),
+    Accepted,
+}
