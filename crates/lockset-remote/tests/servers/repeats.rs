@@ -8,7 +8,7 @@ use lockset_api::{Deadline, Error, ErrorKind, block_on};
 use lockset_remote::{Locks, SlotState};
 use testbed::Direction::{self, Replies, Requests};
 
-use crate::server::{HOUR, Server, behind, locks, release, soon};
+use crate::server::{Server, behind, locks, release, soon};
 
 macro_rules! repeats {
     ($($name:ident: $server:ident;)+) => { $(
@@ -48,6 +48,9 @@ enum Fate {
 /// How many rounds run side by side. Most of them wait for a time limit.
 const SIDE_BY_SIDE: u64 = 8;
 
+/// A lease that is left behind outlasts its round. ZooKeeper allows no longer TTL.
+const TTL: Duration = Duration::from_secs(90);
+
 /// Longer than the time limit of an exchange.
 const GIVEN_UP: Duration = Duration::from_secs(6);
 
@@ -86,9 +89,8 @@ fn round<S: Server>(
     let name = format!("{fate:?}-{direction:?}-{message}");
     let (wire, url) = behind(server);
     let client = locks(&url);
-    // A lease that is left behind outlasts the test.
-    let lock = client.mutex(&name).unwrap().with_ttl(HOUR).unwrap();
-    let other = direct.mutex(&name).unwrap().with_ttl(HOUR).unwrap();
+    let lock = client.mutex(&name).unwrap().with_ttl(TTL).unwrap();
+    let other = direct.mutex(&name).unwrap().with_ttl(TTL).unwrap();
     release(lock.lock().unwrap());
     match fate {
         Fate::Late => wire.hold_message(message, direction),
