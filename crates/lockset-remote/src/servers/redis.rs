@@ -130,6 +130,7 @@ mod direct;
 mod error;
 #[cfg(feature = "redis-connection-manager")]
 mod manager;
+mod script;
 mod sentinel;
 mod status;
 mod wait;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use lockset_api::{Fence, Name};
 use redis::aio::ConnectionLike;
 use redis::{
-    Cmd, ErrorKind, FromRedisValue, ParsingError, RedisResult, Script, ServerErrorKind,
-    ToRedisArgs, Value,
+    Cmd, ErrorKind, FromRedisValue, ParsingError, RedisResult, ServerErrorKind, ToRedisArgs, Value,
 };
 
 use super::Redis;
+use super::script::Script;
 use crate::Request;
 use crate::servers::net::withdrawn;
 use crate::store::{Attempt, Enrolled, Memory, Raised, Renewed, SlotState, StoreError, Withdrawn};
@@ -271,31 +271,31 @@ impl<'a> Call<'a> {
         manner: Manner,
         progress: impl Fn(),
     ) -> RedisResult<T> {
-        match self.run_once(connection, manner).await {
+        match Self::send(&self.command, connection, manner).await {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
                 progress();
                 // Loading is rare. Its future is boxed, because it would otherwise enlarge the
                 // future of every call.
-                Box::pin(self.script.load_async(connection)).await?;
+                let command = Box::pin(self.script.load(connection, &self.command)).await?;
                 progress();
-                self.run_once(connection, manner).await
+                Self::send(&command, connection, manner).await
             }
             answer => answer,
         }
     }
 
-    async fn run_once<T: FromRedisValue>(
-        &self,
+    async fn send<T: FromRedisValue>(
+        command: &Cmd,
         connection: &mut impl ConnectionLike,
         manner: Manner,
     ) -> RedisResult<T> {
         match manner {
-            Manner::Plain | Manner::Direct => self.command.query_async(connection).await,
+            Manner::Plain | Manner::Direct => command.query_async(connection).await,
             Manner::Asking => {
                 // Both commands are sent in one pipeline, because `ASKING` applies only to the next
                 // command, and other callers share the connection.
                 let mut both = redis::pipe();
-                both.cmd("ASKING").ignore().add_command(self.command.clone());
+                both.cmd("ASKING").ignore().add_command(command.clone());
                 let (answer,) = Box::pin(both.query_async(connection)).await?;
                 Ok(answer)
             }

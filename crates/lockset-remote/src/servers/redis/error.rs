@@ -88,6 +88,14 @@ fn has_code(error: &RedisError, codes: &[&str]) -> bool {
     codes.iter().any(|&code| error.code() == Some(code) || detail.contains(&format!("-{code} ")))
 }
 
+/// Whether the server does not know a command: it is old, the command was renamed, or a proxy does
+/// not pass it on.
+pub(super) fn is_unknown_command(error: &RedisError) -> bool {
+    let detail = error.detail().unwrap_or_default().to_lowercase();
+    let phrases = ["unknown command", "unknown subcommand", "unsupported command"];
+    phrases.iter().any(|phrase| detail.contains(phrase))
+}
+
 /// Returns the `redis` crate's error behind a store error, if there is one.
 pub(super) fn server_error(error: &StoreError) -> Option<&RedisError> {
     error.source()?.downcast_ref()
