@@ -33,6 +33,10 @@ mod net;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod pool;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod room;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod session_ttls;
 #[cfg(any(
     feature = "etcd-tls",
     feature = "mysql-tls",

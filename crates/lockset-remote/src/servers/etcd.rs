@@ -20,7 +20,29 @@
 //! that begin with `lockset/`, and no others.
 //!
 //! Each [recorded slot](crate::Locks::record_slot) of a job has the key `lockset/slot/NAME/SLOT`,
-//! which belongs to no session and does not expire.
+//! which belongs to no session and does not expire. Its value is a random id of the call that has
+//! recorded it, so that the call recognises its own record after a lost answer.
+//!
+//! # etcd needs compaction
+//!
+//! A free lock has no key. But etcd keeps the history of all changes, two for each use of a lock,
+//! until that history is *compacted*. By default, it never is. The database then grows until it
+//! reaches its quota (2 GiB by default), and etcd refuses new requests with `database space
+//! exceeded`. Lockset does not compact, because that would also delete the history of other
+//! programs. It needs no history itself, so start each server with these options:
+//!
+//! ```text
+//! --auto-compaction-mode=periodic --auto-compaction-retention=5m
+//! ```
+//!
+//! If the database is full already, run these commands. `etcdctl endpoint status -w json` shows the
+//! current REVISION.
+//!
+//! ```text
+//! etcdctl compact REVISION
+//! etcdctl defrag --cluster
+//! etcdctl alarm disarm
+//! ```
 //!
 //! # Round trips
 //!
@@ -30,6 +52,26 @@
 //!
 //! All locks of one [`Etcd`] with the same TTL share a session. Creating the session takes one more
 //! exchange. The session expires about a TTL after its last holder or waiter has gone.
+//!
+//! # Costs
+//!
+//! These bounds hold for one [`Etcd`], whatever the number of names, waiters and TTLs:
+//!
+//! | what | at most |
+//! |---|---|
+//! | connections | 1, apart from replaced ones whose last exchanges are ending |
+//! | streams of watches | 1 on that connection |
+//! | sessions, each with a stream of keep-alives | 22 |
+//! | attempts in transit | 128; further attempts wait |
+//! | threads | none of its own |
+//!
+//! Up to four TTLs at a time get a session each. A further TTL shares a session whose TTL is at most
+//! twice as long, or one second.
+//!
+//! Joining a queue and taking a turn need the same messages and bytes however long the queue is.
+//! The server still scans the queue's keys for each read, because it has no index of their order.
+//! There are two exceptions. A reader behind more than 14 other readers reads the whole queue. A
+//! waiter that more than 32 holders of permits block reads it too, and is told of every release.
 //!
 //! # Fences
 //!
@@ -49,8 +91,8 @@
 //! etcd reports to a waiter through a watch, so the waiter does not poll. The waiter needs no
 //! keep-alive of its own either: one keep-alive serves all requests of a session. A waiter for the
 //! exclusive lock watches the two keys before its own. So a release wakes only the next two
-//! waiters: the first gets the lock, and the second reads the queue again. `etcd/wait.rs` explains
-//! why no waiter misses a release.
+//! waiters: the first gets the lock, and the second reads the keys ahead of it again. `etcd/wait.rs`
+//! explains why no waiter misses a release.
 //!
 //! # What bounds the safety
 //!
@@ -75,7 +117,7 @@
 //! seconds. By default, that minimum is 2 s. etcd looks for expired leases twice a second. So a
 //! lease with a TTL of 10 s ends after up to 10.5 s, and a lease with a TTL of 300 ms ends after up
 //! to 2.5 s. If a leader is elected in that time, the new leader starts the TTL anew, and adds an
-//! election timeout (1 s).
+//! election timeout (1 s). If the lease shares the session of a longer TTL, that TTL counts.
 //!
 //! If a process is still running, but has lost a lease or stopped renewing it, the process itself
 //! removes the lease's key after the TTL.
@@ -84,8 +126,13 @@
 //!
 //! The store talks to one server at a time. It changes to the next server if the connection breaks,
 //! if the server is silent for a second, or if the server refuses temporarily. A server refuses
-//! temporarily if it has too many requests, or if it is a learner: a server that only copies the
-//! data of the others. If the URL names only one server, that server gets a new connection instead.
+//! temporarily if it has too many requests, if it has no leader, or if it is a learner: a server
+//! that only copies the data of the others. If the URL names only one server, that server gets a new
+//! connection instead. With a TTL below three seconds, an attempt waits for a silent server for only
+//! a third of the TTL.
+//!
+//! While the servers have no leader, each exchange is repeated for up to three seconds. A caller
+//! that waits for a lock waits longer, until its deadline.
 //!
 //! The store can safely repeat an attempt, because the attempt's key contains the request's id. If
 //! an attempt is not answered, the server may carry it out at any later time, even after the store
@@ -95,16 +142,21 @@
 //! or a role, the store logs in again and repeats the request.
 //!
 //! If the database is full (`database space exceeded`), leases are still renewed and released, and
-//! waiters get their turn. New requests fail until an administrator has made room.
+//! waiters get their turn. New requests fail until an administrator has made room: see
+//! [above](#etcd-needs-compaction).
 
 mod acquire;
 mod config;
 mod connection;
 mod error;
 mod loss;
+mod queue;
 mod requests;
+mod session;
+mod slots;
 mod status;
 mod wait;
+mod watch;
 
 use core::fmt;
 use std::sync::Arc;
@@ -113,6 +165,7 @@ use std::time::Duration;
 use etcd_client::{Compare, CompareOp};
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::secrets::Secrets;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
 };
@@ -254,6 +307,10 @@ impl LeaseStore for Etcd {
         &self.label
     }
 
+    fn redact(&self, text: &mut String) {
+        Secrets::new(self.inner.cluster.password()).redact(text);
+    }
+
     fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {
         match names {
             [_] => Ok(()),
@@ -304,7 +361,7 @@ impl LeaseStore for Etcd {
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(acquire::record_slot(&self.inner, name, slot))
+        Box::pin(slots::record(&self.inner, name, slot))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

@@ -22,7 +22,9 @@
 //! The server removes an ephemeral node when the session that created it ends.
 //!
 //! A request's node contains what `inspect` shows: the session's timeout, who made the request, and
-//! why.
+//! why. The node of a queue contains the beginning of the name of its newest request. A slot's node
+//! contains a random id of the call that has recorded it, so that the call recognises its own record
+//! after a lost answer.
 //!
 //! # The queue
 //!
@@ -33,23 +35,23 @@
 //! enough permits. In each case, all earlier requests must have room as well. So no request is
 //! overtaken, even if the requests have different limits.
 //!
-//! The transaction that creates the node also makes an empty write to the node of the queue itself.
-//! The answer says how many nodes are in the queue. So if the queue already exists and the request
-//! is alone in it, the request knows after one round trip that it holds the lock. A request that is
-//! not alone lists the queue next. New nodes are added at the end, so the number of nodes ahead of
-//! the request can only fall.
+//! The transaction that creates the node also writes to the node of the queue itself. The answer
+//! says how many nodes are in the queue. So if the queue already exists and the request is alone in
+//! it, the request knows after one round trip that it holds the lock. In the same round trip, the
+//! request reads what its predecessor has written there. If the predecessor is a writer and still
+//! exists, the request needs to know no more. Otherwise it lists the queue. New nodes are added at
+//! the end, so the number of nodes ahead of the request can only fall.
 //!
 //! A waiter *watches* some of the nodes before its own: it asks the server to report when they
-//! change. It watches only a minimal set of nodes that together block it. A reader or a writer
-//! watches one such node, which belongs to the nearest writer before it. If a writer has only
-//! readers before it, it watches the nearest reader instead. A request for permits watches at most
-//! one such node for each permit.
+//! change. A reader or a writer watches the nearest writer before it. A writer that has only readers
+//! before it watches them all. A request for permits watches a minimal set of nodes that together
+//! block it, at most one for each permit, and the node before them.
 //!
-//! When the blocking nodes are gone, the waiter should hold the lock without another exchange. For
-//! that, its list of the queue must be fresh. So the waiter also watches the node before the
-//! blocking ones. When that node is gone, the waiter lists the queue, usually while its predecessor
-//! holds the lock. If all requests are exclusive, a release notifies only two waiters, no matter
-//! how long the queue is: the next holder, and the waiter behind it.
+//! A writer that releases the lock writes to its node and removes it, in one transaction. The write
+//! tells the watchers that this node was the first, so they need not list the queue. If a watched
+//! node goes in any other way, and other nodes may be left, the waiter lists the queue. If all
+//! requests are exclusive, a release notifies only the next holder. So do not write to a request's
+//! node by hand.
 //!
 //! The server numbers the nodes of a queue with 31 bits. When a queue has used up its numbers, no
 //! further request joins it. New requests retry until the queue is empty, and then replace that
@@ -65,6 +67,9 @@
 //!
 //! Each [`ZooKeeper`] value uses one session for all its locks that have the same TTL. The
 //! session's timeout is a third longer than the TTL, and at least the server's `minSessionTimeout`.
+//! Up to four TTLs at a time get a session each. A further TTL shares a session whose TTL is at most
+//! twice as long, or one second, so a dead holder may keep such a lock for that long.
+//!
 //! The server ends a silent session up to one tick (its unit of time, `tickTime`) after the
 //! timeout. If the connection breaks or the server is silent for a few seconds, the client connects
 //! again, perhaps to another server. As long as the session lives, its nodes and watches stay. When
@@ -78,13 +83,34 @@
 //! A [`Ticket`](crate::Ticket) passes a lease to another holder. The ticket can be resumed only
 //! through the [`ZooKeeper`] value that acquired the lease, because that value has the session.
 //!
+//! # Costs
+//!
+//! These bounds hold for one [`ZooKeeper`] value, whatever the number of names, waiters and TTLs:
+//!
+//! | what | at most |
+//! |---|---|
+//! | sessions, each with one connection | 10 with the default `maxSessionTimeout` of 40 s, and 22 with any |
+//! | threads | 1 of the client library, for the whole process |
+//! | while no connection succeeds | 1 more thread and connection, to ask the servers why |
+//! | queues of free locks | the 1,000 that it has created last |
+//!
+//! The server removes these last queues too, in its next round: by default, once a minute.
+//!
+//! A turn of a writer or a reader costs the same however long the queue is, and so does joining the
+//! queue behind a writer. ZooKeeper can only list a queue as a whole. That happens when a request
+//! joins behind a reader or at the same moment as another process, when a watched waiter gives up or
+//! a holder dies, and in each turn of a semaphore.
+//!
 //! # What may go wrong
 //!
 //! - *No answer to the creation of a node.* The node may exist or not. Its name contains the
 //!   request's id, so the request can find it on the next connection, and then use or remove it.
 //!   The search begins with a `sync`, so that a server that lags behind does not hide the node.
 //! - *No server accepts the connection.* The servers may be electing a leader. So the request tries
-//!   again for almost four seconds, or for three quarters of the TTL if that is shorter.
+//!   again for almost four seconds, or for three quarters of the TTL if that is shorter. Meanwhile
+//!   the store asks the servers why, with the command `srvr`. If a server is not serving, has no
+//!   majority or has too many connections, the refusal is temporary, and a caller waits until its
+//!   deadline. A port for TLS does not answer `srvr`, so there only the last reason is recognised.
 //! - *No answer to the removal of a node.* The removal is repeated. If the node is gone by then,
 //!   the first removal has succeeded.
 //! - *No connection for the removal.* A waiter that gives up need not wait for a connection: the
@@ -127,6 +153,11 @@
 mod acquire;
 mod config;
 mod connection;
+mod join;
+mod probe;
+mod queue;
+mod sessions;
+mod slots;
 mod status;
 mod wait;
 
@@ -136,13 +167,15 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::secrets::Secrets;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId};
 use acquire::Requests;
-use config::Ensemble;
-use connection::{Sessions, Transport};
+use connection::Transport;
+use join::Queues;
+use sessions::Sessions;
 
 /// A store that keeps leases in ZooKeeper, on one server or an ensemble.
 pub struct ZooKeeper {
@@ -150,6 +183,7 @@ pub struct ZooKeeper {
     /// The path of the parent node of all locks.
     root: String,
     requests: Arc<Requests>,
+    queues: Queues,
 }
 
 impl ZooKeeper {
@@ -168,12 +202,12 @@ impl ZooKeeper {
         connection::check_process()?;
         let ensemble = config::parse(url)?;
         let transport = Transport::new(&ensemble)?;
-        Ok(Self::of(ensemble, transport))
+        Ok(Self::of(Sessions::new(ensemble, transport)))
     }
 
-    fn of(ensemble: Ensemble, transport: Transport) -> Self {
-        let root = format!("{}/lockset", ensemble.chroot);
-        Self { sessions: Sessions::new(ensemble, transport), root, requests: Arc::default() }
+    fn of(sessions: Sessions) -> Self {
+        let root = format!("{}/lockset", sessions.ensemble.chroot);
+        Self { sessions, root, requests: Arc::default(), queues: Queues::default() }
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's.
@@ -189,7 +223,7 @@ impl ZooKeeper {
             let why = "certificates need TLS: use a URL with zks://";
             return Err(Error::new(ErrorKind::Config, why));
         }
-        Ok(Self::of(ensemble, Transport::Tls(config::tls::trusting(roots)?)))
+        Ok(Self::of(Sessions::new(ensemble, Transport::Tls(config::tls::trusting(roots)?))))
     }
 
     fn path(&self, name: &Name) -> String {
@@ -207,6 +241,11 @@ impl fmt::Debug for ZooKeeper {
 impl LeaseStore for ZooKeeper {
     fn label(&self) -> &str {
         &self.sessions.ensemble.label
+    }
+
+    fn redact(&self, text: &mut String) {
+        let login = self.sessions.ensemble.digest.as_deref().and_then(|user| user.split_once(':'));
+        Secrets::new(login.map(|(_, password)| password)).redact(text);
     }
 
     fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {
@@ -238,8 +277,7 @@ impl LeaseStore for ZooKeeper {
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
         connection::check_process()?;
-        let (sessions, root) = (self.sessions.reopen(), self.root.clone());
-        Ok(Some(Arc::new(Self { sessions, root, requests: Arc::default() })))
+        Ok(Some(Arc::new(Self::of(self.sessions.reopen()))))
     }
 
     fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
@@ -249,7 +287,7 @@ impl LeaseStore for ZooKeeper {
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(async move {
             let job = format!("{}-slots/{}", self.root, encoded(name));
-            self.sessions.any().await?.record_slot(&job, slot).await.map_err(connection::failed)
+            slots::record(self, &job, slot).await
         })
     }
 

@@ -17,18 +17,22 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use etcd_client::{
-    Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, PutOptions, Txn, TxnOp,
-    TxnOpResponse, TxnResponse,
+    Compare, CompareOp, GetOptions, KeyValue, PutOptions, Txn, TxnOp, TxnOpResponse, TxnResponse,
 };
-use lockset_api::{Fence, Name};
+use lockset_api::Fence;
+use tokio::sync::SemaphorePermit;
+use tokio::time::timeout;
 
-use super::connection::{Session, term};
-use super::error::failed;
-use super::requests::{Claim, Inner, parse_key, queue_prefix, recall, recalls_key, request_key};
-use super::wait::{Earlier, Queue};
+use super::connection::{Answer, revision, term};
+use super::error::{after_write, ends_in_not_now, failed};
+use super::queue::{Queue, nearest};
+use super::requests::{
+    Claim, Inner, MOST_ATTEMPTS, queue_prefix, recall, recalls_key, request_key,
+};
+use super::session::Session;
 use crate::Request;
 use crate::servers::net::withdrawn;
-use crate::store::{Attempt, Renewed, SlotState, StoreError, Withdrawn};
+use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 
 /// Makes one attempt, with as many exchanges as it takes to get an answer.
 pub(super) async fn attempt(
@@ -36,11 +40,47 @@ pub(super) async fn attempt(
     request: &Request,
     patience: Duration,
 ) -> Result<Attempt, StoreError> {
-    let session = store.session(request.ttl).await?;
+    let _admitted = admit(store, request, patience).await?;
+    let was_known = store.requests.of(request.id).is_some();
+    match attempt_in_any_session(store, request, patience).await {
+        // A try was not answered, and then a server refused temporarily, as when a leader dies.
+        // That must not end a wait.
+        Err(error) if ends_in_not_now(&error) && !patience.is_zero() => {
+            if !was_known && store.requests.of(request.id).is_some() {
+                // The request may be in the queue, so the engine has to withdraw it in the end.
+                return Ok(Attempt::Queued { held: request.ttl });
+            }
+            Err(StoreError::not_now(error))
+        }
+        answer => answer,
+    }
+}
+
+/// Waits until fewer than [`MOST_ATTEMPTS`] are in transit. A waiter that is not admitted soon is
+/// refused temporarily, because the engine limits the time of a single attempt.
+async fn admit<'a>(
+    store: &'a Inner,
+    request: &Request,
+    patience: Duration,
+) -> Result<SemaphorePermit<'a>, StoreError> {
+    let soon = (request.ttl / 4).min(Duration::from_secs(1));
+    let limit = if patience.is_zero() { Duration::MAX } else { soon };
+    let admitted = timeout(limit, store.attempts.acquire()).await.ok().and_then(Result::ok);
+    admitted.ok_or_else(|| {
+        StoreError::not_now(format!("{MOST_ATTEMPTS} other attempts of this store await an answer"))
+    })
+}
+
+async fn attempt_in_any_session(
+    store: &Arc<Inner>,
+    request: &Request,
+    patience: Duration,
+) -> Result<Attempt, StoreError> {
+    let session = store.session(request).await?;
     match attempt_in(store, &session, request, patience).await {
         // The session had ended unnoticed, or was given up meanwhile.
         Err(error) if session.is_lost_after(&error) => {
-            let session = store.session(request.ttl).await?;
+            let session = store.session(request).await?;
             attempt_in(store, &session, request, patience).await
         }
         answer => answer,
@@ -58,12 +98,15 @@ async fn attempt_in(
     let mut in_doubt = claim.in_doubt;
     loop {
         let recalls = session.recalls();
-        let taken = store.cluster.run(|link| {
+        let taken = store.cluster.run_within(request.ttl, |link| {
             let txn = transaction(request, &claim, session, recalls, allowed);
-            let mut client = link.client.kv_client();
-            session.with_keep_alive(link, async move {
-                let answer = client.txn(txn).await.map_err(failed)?;
-                Ok((taken(request, recalls, &answer)?, term(answer.header())))
+            session.with_keep_alive(Arc::clone(&link), async move {
+                let answer = link.client.kv_client().txn(txn).await.map_err(failed)?;
+                let mut taken = taken(request, recalls, &answer)?;
+                if let Taken::There(_, queue) | Taken::NotThere(_, queue) = &mut taken {
+                    queue.settle(&link).await.map_err(after_write)?;
+                }
+                Ok((taken, term(answer.header())))
             })
         });
         let taken = taken.await.inspect_err(|error| {
@@ -86,9 +129,13 @@ async fn attempt_in(
                     Attempt::Queued { held: request.ttl }
                 });
             }
-            Taken::NotThere(queue) if queue.is_its_turn() => allowed = Allowed::Since(queue.seen),
-            Taken::NotThere(_) => {
-                if !in_doubt {
+            Taken::NotThere(seen, queue) if queue.is_its_turn() => allowed = Allowed::Since(seen),
+            Taken::NotThere(..) => {
+                if in_doubt {
+                    // The engine does not release a request that was refused, so recall its
+                    // unanswered tries here.
+                    remove(store, request).await.map_err(StoreError::interrupted)?;
+                } else {
                     store.requests.forget(request.id);
                 }
                 return Ok(Attempt::Busy { held: request.ttl });
@@ -113,8 +160,9 @@ enum Taken {
     /// The request is in the queue. The fields are the revision at which it joined, and the
     /// requests ahead of it.
     There(i64, Queue),
-    /// The request was not added, because of other requests in the queue. The field lists them.
-    NotThere(Queue),
+    /// The request was not added, because of other requests in the queue. The fields are the
+    /// store's revision at that time, and these requests.
+    NotThere(i64, Queue),
     /// The session's attempts were recalled. The field is the current count of recalls.
     Recalled(i64),
 }
@@ -139,9 +187,10 @@ fn transaction(
         note(request, claim),
         Some(PutOptions::new().with_lease(session.id)),
     );
-    let read = TxnOp::get(queue, Some(GetOptions::new().with_prefix().with_keys_only()));
+    let own = TxnOp::get(claim.key.as_str(), Some(GetOptions::new().with_keys_only()));
+    let read = TxnOp::get(queue, Some(nearest(request.mode)));
     let recalled = TxnOp::get(count, None);
-    Txn::new().when(when).and_then([put, read.clone()]).or_else([recalled, read])
+    Txn::new().when(when).and_then([put, own.clone(), read.clone()]).or_else([recalled, own, read])
 }
 
 /// Returns the value of a key, for display: the holder, the note, and the time of the first
@@ -153,8 +202,8 @@ fn note(request: &Request, claim: &Claim) -> String {
 }
 
 fn taken(request: &Request, recalls: i64, answer: &TxnResponse) -> Result<Taken, StoreError> {
-    let mut parts = answer.op_responses().into_iter();
-    let (Some(first), Some(TxnOpResponse::Get(read))) = (parts.next(), parts.next()) else {
+    let parts = answer.op_responses();
+    let [first, TxnOpResponse::Get(own), TxnOpResponse::Get(read)] = &parts[..] else {
         return Err(StoreError::refused("etcd sent an unexpected answer"));
     };
     if let TxnOpResponse::Get(count) = first {
@@ -163,38 +212,12 @@ fn taken(request: &Request, recalls: i64, answer: &TxnResponse) -> Result<Taken,
             return Ok(Taken::Recalled(recalled));
         }
     }
-    let seen = answer.header().map_or(0, |header| header.revision());
-    let (own, queue) = read_queue(request, &read, seen)?;
+    let own = own.kvs().first().map(KeyValue::create_revision);
+    let queue = Queue::new(request, own, read)?;
     Ok(match own {
         Some(revision) => Taken::There(revision, queue),
-        None => Taken::NotThere(queue),
+        None => Taken::NotThere(revision(answer.header()), queue),
     })
-}
-
-/// Returns the revision at which the request's key was created, and the requests that are ahead of
-/// this request. If the key does not exist, returns `None` and all requests.
-pub(super) fn read_queue(
-    request: &Request,
-    read: &GetResponse,
-    seen: i64,
-) -> Result<(Option<i64>, Queue), StoreError> {
-    let prefix = queue_prefix(&request.names[0]);
-    let mut all = read.kvs().iter().map(|kv| {
-        let (id, mode) = parse_key(kv.key(), &prefix).ok_or_else(|| foreign_key(kv))?;
-        let key = String::from_utf8_lossy(kv.key()).into_owned();
-        Ok((kv.create_revision(), id, Earlier { key, mode }))
-    });
-    let mut all: Vec<_> = all.by_ref().collect::<Result<_, StoreError>>()?;
-    all.sort_by_key(|(revision, ..)| *revision);
-    let own = all.iter().find(|(_, id, _)| *id == request.id).map(|(revision, ..)| *revision);
-    let earlier = all.into_iter().filter(|(revision, ..)| own.is_none_or(|own| *revision < own));
-    let earlier = earlier.map(|(.., earlier)| earlier).collect();
-    Ok((own, Queue::new(request.mode, earlier, seen)))
-}
-
-fn foreign_key(kv: &KeyValue) -> StoreError {
-    let key = String::from_utf8_lossy(kv.key());
-    StoreError::refused(format!("the key {key:?} in a lock's queue was not created by Lockset"))
 }
 
 /// Converts a revision to a fence. Revisions start at 1, and rise with each change in the store.
@@ -242,11 +265,11 @@ pub(super) async fn renew(store: &Arc<Inner>, request: &Request) -> Result<Renew
 
 /// Renews a lease from another process's ticket, by moving its key to this process's session.
 async fn take_over(store: &Arc<Inner>, request: &Request) -> Result<Renewed, StoreError> {
-    let session = store.session(request.ttl).await?;
+    let session = store.session(request).await?;
     match take_over_in(store, &session, request).await {
         // The session had ended unnoticed, or was given up meanwhile.
         Err(error) if session.is_lost_after(&error) => {
-            let session = store.session(request.ttl).await?;
+            let session = store.session(request).await?;
             take_over_in(store, &session, request).await
         }
         answer => answer,
@@ -260,21 +283,22 @@ async fn take_over_in(
 ) -> Result<Renewed, StoreError> {
     let claim = store.claim(request, session)?;
     let key = claim.key.as_str();
-    let ours = PutOptions::new().with_lease(session.id).with_ignore_value();
-    let is_there = Compare::create_revision(key, CompareOp::Greater, 0);
-    let keys_only = GetOptions::new().with_keys_only();
-    let txn = Txn::new()
-        .when([is_there])
-        .and_then([TxnOp::put(key, "", Some(ours)), TxnOp::get(key, Some(keys_only))]);
     let taken = store.cluster.run(|link| {
-        let (mut client, txn) = (link.client.kv_client(), txn.clone());
+        let mut client = link.client.kv_client();
         session.with_keep_alive(link, async move {
-            let answer = client.txn(txn).await.map_err(failed)?;
-            let revision = answer.op_responses().into_iter().find_map(|part| match part {
-                TxnOpResponse::Get(read) => read.kvs().first().map(|kv| kv.create_revision()),
-                _ => None,
-            });
-            Ok((revision, term(answer.header())))
+            loop {
+                let keys_only = GetOptions::new().with_keys_only();
+                let read = client.get(key, Some(keys_only)).await.map_err(failed)?;
+                let Some(kv) = read.kvs().first() else { return Ok((None, term(read.header()))) };
+                // The lease may be passed on again. A late copy must not take its key back.
+                let unchanged = Compare::mod_revision(key, CompareOp::Equal, kv.mod_revision());
+                let ours = PutOptions::new().with_lease(session.id).with_ignore_value();
+                let txn = Txn::new().when([unchanged]).and_then([TxnOp::put(key, "", Some(ours))]);
+                let answer = client.txn(txn).await.map_err(failed)?;
+                if answer.succeeded() {
+                    return Ok((Some(kv.create_revision()), term(answer.header())));
+                }
+            }
         })
     });
     match taken.await?.value.0 {
@@ -291,11 +315,21 @@ async fn take_over_in(
 
 /// Removes the request's key, and makes sure that it cannot appear again.
 pub(super) async fn release(store: &Inner, request: &Request) -> Result<Withdrawn, StoreError> {
+    let had_key = store.requests.of(request.id).is_some_and(|claim| claim.has_key());
+    let removed = remove(store, request).await?;
+    // If a repeated transaction finds no key although the request had one, then the first
+    // transaction has removed the key. Only a removal by hand in the last second may have gone
+    // unnoticed.
+    withdrawn(removed.value || (removed.repeated && had_key), removed.repeated)
+}
+
+/// Removes the request's key and its claim. The answer says whether the key existed.
+async fn remove(store: &Inner, request: &Request) -> Result<Answer<bool>, StoreError> {
     let claim = store.requests.of(request.id);
-    let had_key = claim.as_ref().is_some_and(Claim::has_key);
     let txn = removal(request, claim.as_ref());
     let removed = store.cluster.run(|link| {
-        let (mut client, txn) = (link.client.kv_client(), txn.clone());
+        let mut client = link.client.kv_client();
+        let txn = txn.clone();
         Box::pin(async move {
             let answer = client.txn(txn).await.map_err(failed)?;
             let deleted = answer.op_responses().into_iter().find_map(|part| match part {
@@ -312,15 +346,11 @@ pub(super) async fn release(store: &Inner, request: &Request) -> Result<Withdraw
                 return Err(error);
             }
             // The key has ended with its session.
-            store.requests.forget(request.id);
-            return Ok(Withdrawn::NotHeld);
+            Answer { value: false, repeated: false }
         }
     };
     store.requests.forget(request.id);
-    // If a repeated transaction finds no key although the request had one, then the first
-    // transaction has removed the key. Only a removal by hand in the last second may have gone
-    // unnoticed.
-    withdrawn(removed.value || (removed.repeated && had_key), removed.repeated)
+    Ok(removed)
 }
 
 /// Returns the transaction that removes a request's key.
@@ -340,33 +370,4 @@ fn removal(request: &Request, claim: Option<&Claim>) -> Txn {
         }
         _ => Txn::new().and_then([delete]),
     }
-}
-
-/// Records a slot, which is the number of one run of a scheduled job. If too many slots are
-/// recorded for `name`, removes the lowest ones.
-pub(super) async fn record_slot(
-    store: &Inner,
-    name: &Name,
-    slot: u64,
-) -> Result<SlotState, StoreError> {
-    let prefix = &queue_prefix(name).replacen("/lock/", "/slot/", 1);
-    // With leading zeros, etcd sorts the keys by their numbers.
-    let key = &format!("{prefix}{slot:020}");
-    let recorded = store.cluster.run(|link| {
-        Box::pin(async move {
-            let mut client = link.client.kv_client();
-            let is_missing = Compare::version(key.as_str(), CompareOp::Equal, 0);
-            let add = Txn::new().when([is_missing]).and_then([TxnOp::put(key.as_str(), "", None)]);
-            let is_added = client.txn(add).await.map_err(failed)?.succeeded();
-            let keys = GetOptions::new().with_prefix().with_keys_only();
-            let all = client.get(prefix.as_str(), Some(keys)).await.map_err(failed)?;
-            let Some(least) = all.kvs().iter().nth_back(SlotState::KEPT - 1) else {
-                return Ok(is_added);
-            };
-            let less = DeleteOptions::new().with_range(least.key());
-            client.delete(prefix.as_str(), Some(less)).await.map_err(failed)?;
-            Ok(is_added && key.as_bytes() >= least.key())
-        })
-    });
-    Ok(SlotState::new_if(recorded.await?.value))
 }

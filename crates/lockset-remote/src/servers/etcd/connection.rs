@@ -1,5 +1,4 @@
-//! The connection that all locks share, and the sessions (etcd leases) that are kept alive over it.
-//! The connection goes to one server at a time.
+//! The connection that all locks share. It goes to one server at a time.
 //!
 //! If the connection breaks or the server is silent, the next server is used. If there is only one
 //! server, the store reconnects to it, because a router may have forgotten the old connection. The
@@ -7,18 +6,17 @@
 //! server that has stopped. In a cluster of three, that server would get every third request.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use etcd_client::{
-    Channel, Client, ConnectOptions, Error, LeaseKeepAliveStream, LeaseKeeper, ResponseHeader,
-};
+use etcd_client::{Channel, Client, ConnectOptions, ResponseHeader};
 use lockset_api::ErrorKind;
-use tokio::sync::{Mutex as AsyncMutex, watch};
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
 
 use super::config::{Servers, Tls, endpoints};
-use super::error::{NOT_FOUND, failed, is_about_connection, is_session_gone, login_failed};
+use super::error::{after_write, has_no_leader, is_about_connection, login_failed};
+use super::watch::Watches;
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::net::{Connection, Shared, Silence, Tries};
@@ -37,6 +35,13 @@ const ASK_ANOTHER: Duration = Duration::from_secs(1);
 /// gone. The server needs up to two seconds to notice that.
 const LEAST_TRIES: usize = 3;
 
+/// How long an exchange is repeated while the servers have no leader. By default, an election takes
+/// up to two seconds.
+const ELECTION: Duration = Duration::from_secs(3);
+
+/// The pause before the servers are asked again whether they have a leader.
+const ELECTION_PAUSE: Duration = Duration::from_millis(100);
+
 /// The servers of one etcd, and the connection to one of them.
 pub(super) struct Cluster {
     user: Option<(String, String)>,
@@ -50,6 +55,7 @@ pub(super) struct Cluster {
 pub(super) struct Link {
     pub(super) client: Client,
     pub(super) broken: Flag,
+    pub(super) watches: Watches,
     silence: Silence,
 }
 
@@ -63,6 +69,10 @@ impl Cluster {
     pub(super) fn new(servers: Servers, tls: &Tls) -> Result<Self, lockset_api::Error> {
         let endpoints = endpoints(&servers, tls)?;
         Self::of(servers.user, endpoints)
+    }
+
+    pub(super) fn password(&self) -> Option<&str> {
+        self.user.as_ref().map(|(_, password)| password.as_str())
     }
 
     /// Returns a copy that has the same servers, but no open connection.
@@ -91,39 +101,85 @@ impl Cluster {
         &self,
         exchange: impl Fn(Arc<Link>) -> Op<'a, T>,
     ) -> Result<Answer<T>, StoreError> {
+        self.run_within(Duration::MAX, exchange).await
+    }
+
+    /// Like [`run`](Self::run), for a caller that waits for only `time`. If that time is short, a
+    /// silent server is given up sooner, so that another server is asked in time.
+    pub(super) async fn run_within<'a, T>(
+        &self,
+        time: Duration,
+        exchange: impl Fn(Arc<Link>) -> Op<'a, T>,
+    ) -> Result<Answer<T>, StoreError> {
+        let until = now() + ELECTION.min(time / 2);
         let mut tries = Tries::default();
-        // An idle connection may have broken unnoticed, so a try on it does not count towards the
-        // number of tries.
-        let servers = self.endpoints.len();
-        let most = (servers + usize::from(self.link.working().is_some())).max(LEAST_TRIES);
-        let mut limit = ASK_ANOTHER;
-        for _ in 1..most {
-            match self.run_once(&exchange, limit).await {
-                Err(error) if is_about_connection(&error) => tries.failed(error),
-                answer => {
-                    let repeated = tries.may_have_run();
-                    return answer.map(|value| Answer { value, repeated });
+        loop {
+            let began = now();
+            match self.ask_all(time, &exchange, &mut tries).await {
+                Ok(value) => return Ok(Answer { value, repeated: tries.may_have_run() }),
+                // Ask again only if another round like this one would end in time.
+                Err(error) if has_no_leader(&error) && now() + (now() - began) < until => {
+                    sleep(ELECTION_PAUSE).await;
                 }
-            }
-            if servers == 1 {
-                // The server may only be slow, so it gets more time for the next try.
-                limit *= 2;
+                Err(error) if error.is_not_now() && tries.may_have_run() => {
+                    return Err(after_write(error));
+                }
+                Err(error) if error.is_refusal() => return Err(error),
+                Err(error) => return Err(tries.error(error)),
             }
         }
-        // If there is only one server, the last try lasts as long as the caller waits.
-        let limit = if servers == 1 { Duration::MAX } else { ASK_ANOTHER };
-        match self.run_once(&exchange, limit).await {
-            Ok(value) => Ok(Answer { value, repeated: tries.may_have_run() }),
-            Err(last) => Err(tries.error(last)),
+    }
+
+    /// Asks each server until one answers. If none does, prefers a temporary refusal to other
+    /// errors, because the refusal shows that the cluster is alive.
+    async fn ask_all<'a, T>(
+        &self,
+        time: Duration,
+        exchange: impl Fn(Arc<Link>) -> Op<'a, T>,
+        tries: &mut Tries,
+    ) -> Result<T, StoreError> {
+        // The first server is asked twice. Its connection may have broken unnoticed, or the server
+        // may have been silent because it had not yet noticed the loss of its leader.
+        let servers = self.endpoints.len();
+        let most = (servers + 1).max(LEAST_TRIES);
+        let mut refusal = None;
+        let mut tried = 0;
+        loop {
+            let is_last = tried + 1 == most;
+            // No server gets more than a third of the time, unless there is no other to ask.
+            let share = if servers == 1 || is_last { Duration::MAX } else { time / 3 };
+            let limit = match servers {
+                // The last try at a single server lasts as long as the caller waits.
+                1 if is_last => Duration::MAX,
+                // The server may only be slow, so it gets more time for each try.
+                1 => ASK_ANOTHER * (1 << tried),
+                _ => ASK_ANOTHER.min(share),
+            };
+            let error = match self.run_once(&exchange, CONNECT_TIMEOUT.min(share), limit).await {
+                Err(error) if is_about_connection(&error) => error,
+                answer => return answer,
+            };
+            if error.is_not_now() {
+                refusal = Some(error);
+            } else if is_last && refusal.is_none() {
+                return Err(error);
+            } else {
+                tries.failed(error);
+            }
+            if let Some(refusal) = refusal.take_if(|_| is_last) {
+                return Err(refusal);
+            }
+            tried += 1;
         }
     }
 
     async fn run_once<'a, T>(
         &self,
         exchange: impl Fn(Arc<Link>) -> Op<'a, T>,
+        connect_limit: Duration,
         limit: Duration,
     ) -> Result<T, StoreError> {
-        let link = self.link().await?;
+        let link = self.link_within(connect_limit).await?;
         let in_flight = link.silence.begin(|| link.broken.set());
         let in_time = timeout(limit, exchange(Arc::clone(&link))).await;
         let answer = in_time.unwrap_or_else(|silent| Err(StoreError::interrupted(silent)));
@@ -136,8 +192,12 @@ impl Cluster {
 
     /// Returns the connection, and opens it if needed.
     pub(super) async fn link(&self) -> Result<Arc<Link>, StoreError> {
+        self.link_within(CONNECT_TIMEOUT).await
+    }
+
+    async fn link_within(&self, limit: Duration) -> Result<Arc<Link>, StoreError> {
         let open = async {
-            let link = timeout(CONNECT_TIMEOUT, self.connect(self.next_endpoint())).await;
+            let link = timeout(limit, self.connect(self.next_endpoint())).await;
             link.map_err(StoreError::unreachable)?.map(Arc::new)
         };
         self.link.get_or_open(open).await
@@ -154,13 +214,16 @@ impl Cluster {
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Link, StoreError> {
         let channel = endpoint.connect().await.map_err(StoreError::unreachable)?;
-        let mut options = ConnectOptions::new();
+        // A server without a leader then refuses requests at once, and ends its streams. Otherwise
+        // a server that is cut off would keep its waiters, and tell them nothing.
+        let mut options = ConnectOptions::new().with_require_leader(true);
         if let Some((user, password)) = &self.user {
             options = options.with_user(user, password).with_auto_token_refresh(true);
         }
         let client = Client::from_channel(Channel::Tonic(channel), Some(options)).await;
         let client = client.map_err(login_failed)?;
-        Ok(Link { client, broken: Flag::default(), silence: Silence::new() })
+        let watches = Watches::default();
+        Ok(Link { client, broken: Flag::default(), watches, silence: Silence::new() })
     }
 }
 
@@ -196,200 +259,12 @@ impl Flag {
     }
 }
 
-/// A lease of etcd. The lease and its keys exist as long as this process keeps the lease alive.
-///
-/// Only the leader answers a keep-alive, from its memory. A leader that was replaced without
-/// noticing may answer as well (etcd before 3.4.31 and 3.5.13, issue 15247), but its answer means
-/// nothing. So with each keep-alive, the client sends a read that a majority has to confirm. Both
-/// answers contain the term of their leader (`raft_term`). If the keep-alive's term is at least as
-/// high as the read's term, the current leader has answered. The holders then count the TTL from a
-/// point in time before both requests were sent.
-///
-/// The server counts the TTL from a later point in time. If the leader that answered is still the
-/// leader, it started the TTL anew when it answered. If that leader has been replaced since, the
-/// new leader started the TTL anew when it took over.
-pub(super) struct Session {
-    /// The id of etcd's lease.
-    pub(super) id: i64,
-    /// The TTL that holders rely on. The server gets this TTL rounded up to whole seconds.
-    pub(super) ttl: Duration,
-    /// Set when the session has ended on the server, or was given up.
-    pub(super) lost: Flag,
-    state: Mutex<State>,
-    /// Only one keep-alive is sent at a time. A caller that waits for this mutex can often use the
-    /// answer that the previous caller received.
-    stream: AsyncMutex<Option<Stream>>,
-}
-
-struct State {
-    /// The latest keep-alive that was answered.
-    kept: KeepAlive,
-    /// A point in time before the session was created, or before its latest valid keep-alive was
-    /// sent. The server started to count the TTL later than that.
-    proven: Instant,
-    /// The number of times that the session's unanswered attempts were cancelled (*recalled*), as
-    /// far as this process knows: see `acquire.rs`.
-    recalls: i64,
-}
-
-#[derive(Clone, Copy)]
-struct KeepAlive {
-    /// An instant just before the keep-alive was sent.
-    asked: Instant,
-    /// The Raft term of the leader that answered it.
-    term: u64,
-}
-
-/// A stream of keep-alives and their answers, in the same order.
-struct Stream {
-    link: Arc<Link>,
-    requests: LeaseKeeper,
-    answers: LeaseKeepAliveStream,
-}
-
-impl Session {
-    pub(super) async fn begin(link: Arc<Link>, ttl: Duration) -> Result<Self, StoreError> {
-        let asked = now();
-        // etcd counts in whole seconds.
-        let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
-        let seconds = i64::try_from(seconds).map_err(StoreError::refused)?;
-        let granted = link.client.lease_client().grant(seconds, None).await.map_err(failed)?;
-        if granted.ttl() < seconds {
-            let why = format!("it refused a TTL of {seconds} s, and offered {} s", granted.ttl());
-            return Err(StoreError::refused(why));
-        }
-        // The creation of the session counts as a valid keep-alive under any leader, because a
-        // majority has confirmed the creation.
-        let kept = KeepAlive { asked, term: u64::MAX };
-        let state = Mutex::new(State { kept, proven: asked, recalls: 0 });
-        let (lost, stream) = (Flag::default(), AsyncMutex::default());
-        Ok(Self { id: granted.id(), ttl, lost, state, stream })
-    }
-
-    /// Ends a session that was given up, which deletes all its keys. Does nothing for `None`.
-    pub(super) async fn end(link: Arc<Link>, session: Option<Arc<Self>>) -> Result<(), StoreError> {
-        let Some(session) = session else { return Ok(()) };
-        match link.client.lease_client().revoke(session.id).await.map_err(failed) {
-            Err(error) if !is_session_gone(&error) => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    /// Whether new requests can use this session.
-    pub(super) fn is_good(&self) -> bool {
-        !self.lost.is_set() && self.proven() + self.ttl > now()
-    }
-
-    /// Gives the session up and returns true if its TTL is over, as far as this process knows.
-    ///
-    /// All its holders have lost their leases by then, and no later keep-alive is accepted. So the
-    /// session can be ended on the server without harm.
-    pub(super) fn give_up(&self) -> bool {
-        let state = self.state.lock();
-        let is_over = state.proven + self.ttl <= now();
-        if is_over {
-            // Set while the state is locked, so that no keep-alive is accepted in between.
-            self.lost.set();
-        }
-        is_over
-    }
-
-    /// Marks the session as lost if `error` says that the session is gone. Returns whether the
-    /// session is lost.
-    pub(super) fn is_lost_after(&self, error: &StoreError) -> bool {
-        if is_session_gone(error) {
-            self.lost.set();
-        }
-        self.lost.is_set()
-    }
-
-    /// Returns an instant that is certainly before the server last started to count the TTL.
-    pub(super) fn proven(&self) -> Instant {
-        self.state.lock().proven
-    }
-
-    pub(super) fn recalls(&self) -> i64 {
-        self.state.lock().recalls
-    }
-
-    pub(super) fn were_recalled(&self, recalls: i64) {
-        self.state.lock().recalls = recalls;
-    }
-
-    /// Runs an exchange together with a keep-alive. `exchange` returns its value and the Raft term
-    /// of the leader that answered the exchange. This function returns the value and an instant:
-    /// the server keeps the session for at least its TTL from that instant on.
-    pub(super) fn with_keep_alive<'a, T: Send + 'a>(
-        &'a self,
-        link: Arc<Link>,
-        exchange: impl Future<Output = Result<(T, u64), StoreError>> + Send + 'a,
-    ) -> Op<'a, (T, Instant)> {
-        Box::pin(async move { self.run_with_keep_alive(&link, exchange).await })
-    }
-
-    async fn run_with_keep_alive<T>(
-        &self,
-        link: &Arc<Link>,
-        exchange: impl Future<Output = Result<(T, u64), StoreError>>,
-    ) -> Result<(T, Instant), StoreError> {
-        let asked = now();
-        let ((value, term), mut kept) = tokio::try_join!(exchange, self.keep_alive(link, asked))?;
-        if kept.term < term {
-            // The leader that answered the keep-alive has been replaced, perhaps before the
-            // keep-alive was sent. This server knows the new leader by now, so ask again.
-            kept = self.keep_alive(link, now()).await?;
-        }
-        if kept.term < term {
-            return Err(StoreError::interrupted("the leader was replaced meanwhile"));
-        }
-        let mut state = self.state.lock();
-        if self.lost.is_set() {
-            // The error is a refusal, because the connection is not at fault.
-            return Err(StoreError::refused("the session was given up meanwhile"));
-        }
-        state.proven = state.proven.max(asked);
-        Ok((value, asked))
-    }
-
-    /// Returns a keep-alive that was sent at `asked` or later, and sends one if needed.
-    async fn keep_alive(&self, link: &Arc<Link>, asked: Instant) -> Result<KeepAlive, StoreError> {
-        if let Some(kept) = self.keep_alive_since(asked) {
-            return Ok(kept);
-        }
-        let mut stream = self.stream.lock().await;
-        if let Some(kept) = self.keep_alive_since(asked) {
-            return Ok(kept);
-        }
-        // Take the stream out until the answer has arrived, so that dropping this call drops the
-        // stream, too. Otherwise, the next call would mistake the late answer for its own.
-        let open = stream.take().filter(|stream| Arc::ptr_eq(&stream.link, link));
-        let mut open = match open {
-            Some(open) => open,
-            None => {
-                let (requests, answers) =
-                    link.client.lease_client().keep_alive(self.id).await.map_err(failed)?;
-                Stream { link: Arc::clone(link), requests, answers }
-            }
-        };
-        let sent = now();
-        open.requests.keep_alive().await.map_err(failed)?;
-        let answer = open.answers.message().await.map_err(failed)?;
-        let answer = answer.ok_or_else(|| StoreError::interrupted("etcd ended the keep-alives"))?;
-        if answer.ttl() <= 0 {
-            return Err(failed(Error::LeaseKeepAliveError(NOT_FOUND.into())));
-        }
-        let kept = KeepAlive { asked: sent, term: term(answer.header()) };
-        *stream = Some(open);
-        self.state.lock().kept = kept;
-        Ok(kept)
-    }
-
-    fn keep_alive_since(&self, asked: Instant) -> Option<KeepAlive> {
-        Some(self.state.lock().kept).filter(|kept| kept.asked >= asked)
-    }
-}
-
 /// Returns the Raft term of the leader that gave an answer. The term rises with each election.
 pub(super) fn term(header: Option<&ResponseHeader>) -> u64 {
     header.map_or(0, ResponseHeader::raft_term)
+}
+
+/// Returns the store's revision at the time of an answer.
+pub(super) fn revision(header: Option<&ResponseHeader>) -> i64 {
+    header.map_or(0, ResponseHeader::revision)
 }

@@ -3,6 +3,7 @@
 //! permanently.
 
 use core::error::Error as _;
+use core::fmt;
 
 use etcd_client::Error;
 use tonic::Code;
@@ -12,6 +13,7 @@ use crate::store::StoreError;
 /// Converts the error of an exchange on an open connection.
 pub(super) fn failed(error: Error) -> StoreError {
     match &error {
+        Error::GRpcStatus(status) if status.message().contains(FULL) => StoreError::not_now(Full),
         Error::GRpcStatus(status) if is_for_now(status.message()) => StoreError::not_now(error),
         Error::GRpcStatus(status) => match status.code() {
             // The server returns these codes before it does anything.
@@ -48,8 +50,9 @@ fn is_for_now(message: &str) -> bool {
         "too many requests",
         "not capable",
         "not leader",
-        "no leader",
-        FULL,
+        NO_LEADER,
+        // The leader is handing over to another server, or has too many unconfirmed writes.
+        "raft proposal dropped",
     ];
     REASONS.iter().any(|reason| message.contains(reason))
 }
@@ -58,12 +61,47 @@ fn is_for_now(message: &str) -> bool {
 /// server then refuses all writes of new data until an administrator has made room.
 const FULL: &str = "database space exceeded";
 
+/// The refusal of a server whose database is full.
+#[derive(Debug)]
+struct Full;
+
+impl fmt::Display for Full {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{FULL}: etcd keeps every change until its history is compacted; run `etcdctl compact \
+             REVISION`, `etcdctl defrag --cluster` and `etcdctl alarm disarm`, and start the \
+             servers with --auto-compaction-mode=periodic --auto-compaction-retention=5m"
+        )
+    }
+}
+
+impl core::error::Error for Full {}
+
+/// Part of the error message of a server that is electing a leader, or is cut off from the majority.
+const NO_LEADER: &str = "no leader";
+
+pub(super) fn has_no_leader(error: &StoreError) -> bool {
+    server_error(error).is_some_and(|status| status.message().contains(NO_LEADER))
+}
+
+/// Converts the error of an exchange that has followed a write, or an unanswered exchange. A
+/// temporary refusal would claim that nothing has changed, so it becomes an interruption.
+pub(super) fn after_write(error: StoreError) -> StoreError {
+    if error.is_not_now() { StoreError::interrupted(error) } else { error }
+}
+
+/// Whether [`after_write`] has made this error of a temporary refusal.
+pub(super) fn ends_in_not_now(error: &StoreError) -> bool {
+    error.source().and_then(|source| source.downcast_ref()).is_some_and(StoreError::is_not_now)
+}
+
 /// Whether the request may succeed on another connection, which goes to another server or has a new
 /// login.
 pub(super) fn is_about_connection(error: &StoreError) -> bool {
     // If one server is full, so are the others. Renewals and most releases still work, so the
     // connection is kept for them.
-    let is_full = server_error(error).is_some_and(|status| status.message().contains(FULL));
+    let is_full = error.source().is_some_and(|source| source.is::<Full>());
     !error.is_refusal() && !is_full
 }
 
@@ -74,7 +112,7 @@ pub(super) const NOT_FOUND: &str = "lease not found";
 /// the server has been reached.
 pub(super) fn login_failed(error: Error) -> StoreError {
     let error = failed(error);
-    if error.is_refusal() { error } else { StoreError::unreachable(error) }
+    if error.may_have_acted() { StoreError::unreachable(error) } else { error }
 }
 
 /// Whether the exchange failed because its session has ended.

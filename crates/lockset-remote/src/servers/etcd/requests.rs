@@ -8,65 +8,107 @@ use std::time::{Duration, Instant, SystemTime};
 
 use etcd_client::{Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp};
 use lockset_api::Name;
-use tokio::sync::Mutex as AsyncMutex;
+use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{sleep, sleep_until, timeout};
 
-use super::connection::{Cluster, Flag, Link, Session, term};
+use super::connection::{Cluster, Flag, Link, term};
 use super::error::failed;
 use super::loss;
-use super::wait::Queue;
+use super::queue::Queue;
+use super::session::Session;
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::servers::session_ttls::session_ttl;
 use crate::store::{Op, StoreError};
 use crate::{Mode, Request, RequestId};
+
+/// How many attempts of a store may be in transit. Without a limit, a burst of attempts would delay
+/// the renewals behind it, and make the connection look silent.
+pub(super) const MOST_ATTEMPTS: usize = 128;
 
 /// The state of a store, which its methods share with the maintenance tasks.
 pub(super) struct Inner {
     pub(super) cluster: Cluster,
     pub(super) requests: Requests,
-    /// The latest session for each TTL.
-    sessions: Mutex<HashMap<Duration, Arc<Session>>>,
+    /// Has one permit for each attempt that may be in transit.
+    pub(super) attempts: Semaphore,
+    /// The sessions that this process has not ended yet.
+    sessions: Mutex<Vec<Arc<Session>>>,
     /// Held while a session is created, so that concurrent requests share one.
     beginning: AsyncMutex<()>,
 }
 
 impl Inner {
     pub(super) fn new(cluster: Cluster) -> Self {
-        let (requests, sessions) = (Requests::default(), Mutex::default());
-        Self { cluster, requests, sessions, beginning: AsyncMutex::default() }
+        Self {
+            cluster,
+            requests: Requests::default(),
+            attempts: Semaphore::new(MOST_ATTEMPTS),
+            sessions: Mutex::default(),
+            beginning: AsyncMutex::default(),
+        }
     }
 
-    /// Returns the session for this TTL. Creates a new session if there is none, or if the latest
-    /// session has expired or is lost.
-    pub(super) async fn session(&self, ttl: Duration) -> Result<Arc<Session>, StoreError> {
-        if let Some(session) = self.good_session(ttl) {
+    /// Returns the session for a request. A request stays in its session as long as that lasts.
+    /// Creates a new session if no other suits the request's TTL.
+    ///
+    /// An attempt in a session that was given up may still take effect, and would move a key from
+    /// its new session to the old one. So this method first ends all such sessions on the server.
+    pub(super) async fn session(&self, request: &Request) -> Result<Arc<Session>, StoreError> {
+        if let Some(Claim { session, .. }) = self.requests.of(request.id)
+            && !session.give_up()
+            && !session.lost.is_set()
+        {
+            return Ok(session);
+        }
+        if let Ok(session) = self.good_session(request.ttl) {
             return Ok(session);
         }
         let _alone = self.beginning.lock().await;
-        if let Some(session) = self.good_session(ttl) {
-            return Ok(session);
+        loop {
+            let new_ttl = match self.good_session(request.ttl) {
+                Ok(session) => return Ok(session),
+                Err(new_ttl) => new_ttl,
+            };
+            let mut over = self.sessions.lock().clone();
+            over.retain(|session| session.give_up() || session.lost.is_set());
+            let over = &over;
+            let replace = |link: Arc<Link>| -> Op<'_, _> {
+                Box::pin(async move {
+                    let begin = async {
+                        let Some(ttl) = new_ttl else { return Ok(None) };
+                        Session::begin(Arc::clone(&link), ttl).await.map(Some)
+                    };
+                    let end = async {
+                        for session in over {
+                            session.end(&link).await?;
+                        }
+                        Ok(())
+                    };
+                    tokio::try_join!(begin, end).map(|(session, ())| session.map(Arc::new))
+                })
+            };
+            let begun = self.cluster.run_within(request.ttl, replace).await?.value;
+            let mut sessions = self.sessions.lock();
+            sessions.retain(|session| !over.iter().any(|over| Arc::ptr_eq(over, session)));
+            if let Some(session) = begun {
+                sessions.push(Arc::clone(&session));
+                return Ok(session);
+            }
         }
-        let before = self.sessions.lock().get(&ttl).cloned();
-        let over = match before {
-            Some(session) if session.give_up() => Some(session),
-            Some(session) if !session.lost.is_set() => return Ok(session),
-            _ => None,
-        };
-        let begin = |link: Arc<Link>| -> Op<'_, _> {
-            // An attempt in the old session may still take effect, and would move a key from the
-            // new session to the old session. So nothing is sent in the new session before the old
-            // one has ended.
-            let end = Session::end(Arc::clone(&link), over.clone());
-            let begin = Session::begin(link, ttl);
-            Box::pin(async move { tokio::try_join!(begin, end).map(|(session, ())| session) })
-        };
-        let session = Arc::new(self.cluster.run(begin).await?.value);
-        self.sessions.lock().insert(ttl, Arc::clone(&session));
-        Ok(session)
     }
 
-    fn good_session(&self, ttl: Duration) -> Option<Arc<Session>> {
-        self.sessions.lock().get(&ttl).filter(|session| session.is_good()).cloned()
+    /// Returns a session for this TTL, if there is one and no session has to be ended first.
+    /// Otherwise returns the TTL of the session to create, if one is needed.
+    fn good_session(&self, ttl: Duration) -> Result<Arc<Session>, Option<Duration>> {
+        let sessions = self.sessions.lock();
+        let good: Vec<_> = sessions.iter().filter(|session| session.is_good()).collect();
+        let ttl = session_ttl(ttl, &good.iter().map(|session| session.ttl).collect::<Vec<_>>());
+        let session = good.into_iter().find(|session| session.ttl == ttl).ok_or(Some(ttl))?;
+        if sessions.iter().any(|session| session.lost.is_set()) {
+            return Err(None);
+        }
+        Ok(Arc::clone(session))
     }
 
     /// Registers an attempt before it is sent, and starts its session's maintenance task if needed.
@@ -143,13 +185,23 @@ impl Inner {
             return Ok(());
         }
         let key = claim.key.as_str();
-        let ours = Compare::lease(key, CompareOp::Equal, claim.session.id);
-        let recall: Vec<_> = claim.in_doubt.then(|| recall(&claim.session)).into_iter().collect();
-        let delete = [recall.clone(), vec![TxnOp::delete(key, None)]].concat();
-        let txn = Txn::new().when([ours]).and_then(delete).or_else(recall);
         let removed = self.cluster.run(|link| {
-            let (mut client, txn) = (link.client.kv_client(), txn.clone());
-            Box::pin(async move { client.txn(txn).await.map_err(failed) })
+            Box::pin(async move {
+                let mut client = link.client.kv_client();
+                if claim.in_doubt {
+                    let recall = Txn::new().and_then([recall(&claim.session)]);
+                    client.txn(recall).await.map_err(failed)?;
+                }
+                let keys_only = GetOptions::new().with_keys_only();
+                let read = client.get(key, Some(keys_only)).await.map_err(failed)?;
+                let Some(own) = read.kvs().iter().find(|kv| kv.lease() == claim.session.id) else {
+                    return Ok(());
+                };
+                // The request may queue again. A late copy must not delete its new key.
+                let unchanged = Compare::mod_revision(key, CompareOp::Equal, own.mod_revision());
+                let txn = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
+                client.txn(txn).await.map(drop).map_err(failed)
+            })
         });
         match removed.await {
             // The claim stays, so the removal is tried again, even if the server refused it because
@@ -196,12 +248,13 @@ impl Requests {
         });
         if claim.life == Life::Ends {
             let why = "the request has expired, and its key is being removed";
-            return Err(StoreError::unreachable(why));
+            return Err(StoreError::not_now(why));
         }
         let is_moved = !Arc::ptr_eq(&claim.session, session);
         if claim.gone.is_set() || is_moved {
             // The attempt creates a new key, or moves the key to this session.
-            (claim.gone, claim.revision) = (Arc::default(), None);
+            claim.gone = Arc::default();
+            claim.revision = None;
         }
         // The earlier session has ended on the server, so its attempts cannot take effect.
         claim.in_doubt &= !is_moved;
@@ -246,18 +299,21 @@ impl Requests {
     pub(super) fn wait(&self, id: RequestId) -> Option<(Claim, Queue, i64, Waiting<'_>)> {
         let mut state = self.0.lock();
         let claim = state.claims.get_mut(&id).filter(|claim| claim.life != Life::Ends)?;
-        let (queue, revision) = (claim.queue.take()?, claim.revision?);
+        let queue = claim.queue.take()?;
+        let revision = claim.revision?;
         claim.life = Life::Waits;
         Some((claim.clone(), queue, revision, Waiting(self, id)))
     }
 
-    /// Returns the keys of a session's requests, each with the flag to set when the key is gone.
-    pub(super) fn keys(&self, session: &Arc<Session>) -> Vec<(String, Arc<Flag>)> {
+    /// Returns the keys of a session's requests.
+    pub(super) fn keys(&self, session: &Arc<Session>) -> Vec<OwnKey> {
         let state = self.0.lock();
-        let there = state.claims.values().filter(|claim| {
-            claim.is_alive_in(session) && claim.revision.is_some() && !claim.gone.is_set()
+        let alive = state.claims.values().filter(|claim| claim.is_alive_in(session));
+        let own = alive.filter_map(|claim| {
+            let created = claim.revision?;
+            Some(OwnKey { key: claim.key.clone(), created, gone: Arc::clone(&claim.gone) })
         });
-        there.map(|claim| (claim.key.clone(), Arc::clone(&claim.gone))).collect()
+        own.collect()
     }
 
     /// Records that no attempt is in transit, and that the latest attempt has changed nothing. The
@@ -324,6 +380,15 @@ impl Requests {
         }
         next
     }
+}
+
+/// The key of one of this process's requests.
+pub(super) struct OwnKey {
+    pub(super) key: String,
+    /// The revision at which the key was created.
+    pub(super) created: i64,
+    /// The flag to set when the key is gone.
+    pub(super) gone: Arc<Flag>,
 }
 
 #[derive(Default)]

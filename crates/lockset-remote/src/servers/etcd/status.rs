@@ -12,9 +12,9 @@ use super::acquire::fence;
 use super::connection::Link;
 use super::error::failed;
 use super::requests::{Inner, parse_key, queue_prefix};
-use super::wait::{Earlier, Queue};
 use crate::RequestId;
 use crate::servers::net::withdrawn;
+use crate::servers::room::Room;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 
 pub(super) async fn inspect(store: &Inner, name: &Name) -> Result<Status, StoreError> {
@@ -22,19 +22,20 @@ pub(super) async fn inspect(store: &Inner, name: &Name) -> Result<Status, StoreE
     let (kvs, left) = answer.await?.value;
     let prefix = queue_prefix(name);
     let mut status = Status::default();
-    let mut earlier = Vec::new();
+    let mut room = Room::default();
+    let mut is_held = true;
     for kv in &kvs {
         let Some((id, mode)) = parse_key(kv.key(), &prefix) else { continue };
         let (holder, note, since) = notes(kv.value());
         let remaining = left.get(&kv.lease()).copied().unwrap_or_default();
         let party = Party::new(id, holder, mode.weight(), since, remaining).with_note(note);
-        if Queue::new(mode, earlier.clone(), 0).is_its_turn() {
+        is_held &= room.has_room_for(mode.into());
+        if is_held {
             status.fence = Some(fence(kv.create_revision()));
             status.holders.push(party);
         } else {
             status.waiters.push(party);
         }
-        earlier.push(Earlier { key: String::new(), mode });
     }
     Ok(status)
 }

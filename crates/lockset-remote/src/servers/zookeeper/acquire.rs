@@ -12,7 +12,10 @@ use tokio::time::{sleep, sleep_until};
 use zookeeper_client::Error;
 
 use super::connection::{Session, failed, is_interrupted};
-use super::wait::{Ahead, Node, RETRY_AFTER, in_order};
+use super::join::Joined;
+use super::queue::{Ahead, Node, in_order};
+use super::sessions::{self, time_limit};
+use super::wait::RETRY_AFTER;
 use super::{ZooKeeper, status};
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -24,28 +27,49 @@ pub(super) async fn attempt(
     request: &Request,
     patience: Duration,
 ) -> Result<Attempt, StoreError> {
-    match attempt_once(store, request, patience).await {
+    let began = now();
+    let had_place = store.requests.of(request.id).is_some();
+    let answer = match attempt_once(store, request, patience, sessions::patience(request.ttl)).await
+    {
         // The connection broke, but the session is still alive. So the second try waits for a new
         // connection, and finds the node that the first try may have created.
-        Err(error) if error.may_have_acted() => attempt_once(store, request, patience).await,
+        Err(error) if error.may_have_acted() => {
+            attempt_once(store, request, patience, began + time_limit(request.ttl) * 9 / 10).await
+        }
+        answer => answer,
+    };
+    match answer {
+        // The request may have a node now. The engine must know that, or the node would block the
+        // queue as long as its session lives.
+        Err(error) if !had_place && store.requests.of(request.id).is_some() => {
+            if error.is_not_now() && !patience.is_zero() {
+                Ok(Attempt::Queued { held: RETRY_AFTER })
+            } else if error.is_not_now() || error.is_unreachable() {
+                Err(StoreError::interrupted(error))
+            } else {
+                Err(error)
+            }
+        }
         answer => answer,
     }
 }
 
+/// `until` limits the wait for a connection.
 async fn attempt_once(
     store: &ZooKeeper,
     request: &Request,
     patience: Duration,
+    until: Instant,
 ) -> Result<Attempt, StoreError> {
     let asked = now();
     let own = loop {
         let again = match store.requests.of(request.id) {
-            Some(place) => current_place(store, request, place).await?,
+            Some(place) => current_place(store, request, place, until).await?,
             None => None,
         };
         let own = match again {
             Some(own) => own,
-            None => create_place(store, request).await?,
+            None => create_place(store, request, until).await?,
         };
         if own.node.has_own_number() {
             break own;
@@ -71,33 +95,31 @@ async fn attempt_once(
     Ok(Attempt::Queued { held: RETRY_AFTER })
 }
 
-async fn create_place(store: &ZooKeeper, request: &Request) -> Result<OwnNode, StoreError> {
-    let session = store.sessions.of(request.ttl).await?;
+async fn create_place(
+    store: &ZooKeeper,
+    request: &Request,
+    until: Instant,
+) -> Result<OwnNode, StoreError> {
+    let session = store.sessions.of(request.ttl, until).await?;
     let at = Location { session, lock: store.path(&request.names[0]) };
     let data = status::record(request, at.session.lasts);
     let prefix = Node::prefix(request.id, request.mode);
     // From here on the node may exist, even if the answer is lost or this future is dropped.
     store.requests.put(request.id, Place::Unknown(at.clone()));
     let asked = now();
-    let created = at.session.create_node(&at.lock, &prefix, data.as_bytes()).await;
+    let created = store.queues.join(&at, &prefix, data.as_bytes()).await;
     let created = created.map_err(|error| {
         if !is_interrupted(&error) {
             store.requests.forget(request.id);
         }
         failed(error)
     })?;
-    let (node, zxid, ahead) = (created.node, created.zxid, Ahead::default());
-    let mut own = OwnNode { at, node, zxid, ahead, confirmed: asked };
+    let Joined { node, zxid, ahead } = created;
+    let mut own = OwnNode { at, node, zxid, ahead: Ahead::UNKNOWN, confirmed: asked };
     store.requests.put(request.id, Place::Waits(own.clone()));
-    if !created.is_alone {
-        own.ahead = ahead_of(&own).await.map_err(failed)?;
-    }
+    own.ahead = ahead;
+    own.update().await.map_err(failed)?;
     Ok(own)
-}
-
-async fn ahead_of(own: &OwnNode) -> Result<Ahead, Error> {
-    let names = own.at.session.queue(&own.at.lock).await?;
-    Ok(Ahead::of(&own.node, &names))
 }
 
 /// Looks up the node of a request that has made an attempt before, and the nodes ahead of that
@@ -106,8 +128,9 @@ async fn current_place(
     store: &ZooKeeper,
     request: &Request,
     place: Place,
+    until: Instant,
 ) -> Result<Option<OwnNode>, StoreError> {
-    place.at().session.connected().await?;
+    store.sessions.connected(&place.at().session, until).await?;
     let asked = now();
     let own = find_again(request, place).await.map_err(failed)?;
     if own.is_none() {
@@ -122,7 +145,7 @@ async fn find_again(request: &Request, place: Place) -> Result<Option<OwnNode>, 
         Place::Unknown(at) => {
             let Some(node) = find_nodes(&at, request.id).await?.pop() else { return Ok(None) };
             let Some(zxid) = at.session.zxid(&at.path(&node.name)).await? else { return Ok(None) };
-            OwnNode { at, node, zxid, ahead: Ahead::default(), confirmed: now() }
+            OwnNode { at, node, zxid, ahead: Ahead::UNKNOWN, confirmed: now() }
         }
         // Wait until the old node is gone. Then the caller can create a new one.
         Place::Removing(_, removal) => {
@@ -135,7 +158,7 @@ async fn find_again(request: &Request, place: Place) -> Result<Option<OwnNode>, 
         Err(Error::NoNode) => return Ok(None),
         confirmed => confirmed?,
     }
-    own.ahead = ahead_of(&own).await?;
+    own.update().await?;
     Ok(Some(own))
 }
 
@@ -160,7 +183,7 @@ pub(super) async fn renew(store: &ZooKeeper, request: &Request) -> Result<Renewe
     };
     let at = &own.at;
     let asked = now();
-    at.session.connected().await?;
+    store.sessions.connected(&at.session, sessions::patience(request.ttl)).await?;
     let path = own.path();
     // If the answer is lost, the confirmation is sent again. The lease's time counts from `asked`,
     // which is before the first try.
@@ -221,7 +244,8 @@ impl Requests {
     /// node is removed at `since + ttl`. ZooKeeper itself keeps the node as long as the session
     /// lives.
     pub(super) fn hold(self: &Arc<Self>, own: OwnNode, since: Instant, ttl: Duration) {
-        let (id, until) = (own.node.id, since + ttl);
+        let id = own.node.id;
+        let until = since + ttl;
         let mut places = self.0.lock();
         remove_entry(&mut places, id);
         let end = tokio::spawn(Arc::clone(self).end_in_time(id)).abort_handle();
@@ -236,7 +260,8 @@ impl Requests {
             drop(places);
             return notice.tell();
         };
-        let (session, path) = (Arc::clone(&own.at.session), own.path());
+        let session = Arc::clone(&own.at.session);
+        let path = own.path();
         let telling = tokio::spawn(async move {
             session.lost(&path).await;
             notice.tell();
@@ -374,6 +399,19 @@ impl OwnNode {
     pub(super) fn is_its_turn(&self) -> bool {
         self.ahead.leave_room_for(&self.node)
     }
+
+    /// Lists the queue, unless the request holds the lock or a known node still blocks it.
+    async fn update(&mut self) -> Result<(), Error> {
+        let session = &self.at.session;
+        let is_current = match self.ahead.blocker(&self.node) {
+            Some(blocker) => session.zxid(&self.at.path(&blocker.name)).await?.is_some(),
+            None => self.is_its_turn(),
+        };
+        if !is_current {
+            self.ahead = Ahead::of(&self.node, &session.queue(&self.at.lock).await?);
+        }
+        Ok(())
+    }
 }
 
 /// The end of a holder's lease.
@@ -447,6 +485,7 @@ async fn remove_node(
 async fn try_to_remove(place: &Place, id: RequestId) -> Outcome {
     let session = &place.at().session;
     match place {
+        Place::Holds(own, _) if own.node.is_writer() => session.remove_first(&own.path()).await,
         Place::Holds(own, _) => session.remove(&own.path()).await,
         Place::Waits(own) => session.remove(&own.path()).await.map(|_| Withdrawn::NotHeld),
         Place::Unknown(at) | Place::Removing(at, _) => {

@@ -1,24 +1,19 @@
-//! Sessions, their connections, and what their errors mean for a lock. A session is how the
+//! A session, its connection, and what its errors mean for a lock. A session is how the
 //! ZooKeeper servers know that this process is alive.
 
 use core::future::pending;
-use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use lockset_api::ErrorKind;
-use tokio::sync::Mutex as AsyncMutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use zookeeper_client::{
-    Acls, CheckWriteError, Client, Connector, CreateMode, Error, EventType, MultiWriteError,
-    MultiWriteResult, OneshotWatcher, SessionState, Stat,
+    Acls, CheckWriteError, Client, Connector, Error, EventType, OneshotWatcher, SessionState, Stat,
 };
 
 use super::config::Ensemble;
-use super::wait::Node;
-use crate::mutex::Mutex;
 use crate::process::Process;
-use crate::store::{Pauses, SlotState, StoreError, Withdrawn};
+use crate::store::{Pauses, StoreError, Withdrawn};
 
 /// A session's timeout is a third longer than the TTL of its leases: `TTL + TTL / MARGIN`. The
 /// margin is needed because the servers may count the timeout from an earlier message than the
@@ -53,88 +48,12 @@ pub(super) fn check_process() -> Result<(), lockset_api::Error> {
     Err(lockset_api::Error::new(ErrorKind::Unsupported, why))
 }
 
-/// Returns how long a request waits for a connection. Most elections of a ZooKeeper leader take
-/// less time. This wait ends before the whole attempt times out. So the caller gets an error which
-/// says that nothing was sent, and which is more precise than a timeout.
-fn patience(ttl: Duration) -> Duration {
-    ttl.min(Duration::from_secs(5)) * 3 / 4
-}
-
-/// The sessions with one ensemble (a group of ZooKeeper servers). Locks with the same TTL share a
-/// session.
-pub(super) struct Sessions {
-    pub(super) ensemble: Ensemble,
-    transport: Transport,
-    by_ttl: Mutex<HashMap<Duration, Arc<Session>>>,
-    /// Held while a session is created, so that concurrent requests share that session.
-    connecting: AsyncMutex<()>,
-}
-
 /// A session with the servers, and its current connection, if it has one.
 pub(super) struct Session {
-    client: Client,
-    acls: Acls<'static>,
-    /// How long to wait for a connection.
-    patience: Duration,
+    pub(super) client: Client,
+    pub(super) acls: Acls<'static>,
     /// The session's timeout: how long the servers keep it without hearing from this process.
     pub(super) lasts: Duration,
-}
-
-pub(super) struct Created {
-    pub(super) node: Node,
-    /// The number of the transaction that created the node.
-    pub(super) zxid: u64,
-    /// Whether the node was alone in the queue when it was created.
-    pub(super) is_alone: bool,
-}
-
-impl Sessions {
-    pub(super) fn new(ensemble: Ensemble, transport: Transport) -> Self {
-        Self { ensemble, transport, by_ttl: Mutex::default(), connecting: AsyncMutex::new(()) }
-    }
-
-    /// Returns a copy that has the same servers, but no sessions.
-    pub(super) fn reopen(&self) -> Self {
-        Self::new(self.ensemble.clone(), self.transport.clone())
-    }
-
-    /// Returns a connected session for leases of this TTL.
-    pub(super) async fn of(&self, ttl: Duration) -> Result<Arc<Session>, StoreError> {
-        self.shared(ttl, |its_ttl| its_ttl == ttl).await
-    }
-
-    /// Returns any connected session, for reads. Creates one if there is none.
-    pub(super) async fn any(&self) -> Result<Arc<Session>, StoreError> {
-        self.shared(Duration::from_secs(10), |_| true).await
-    }
-
-    /// Returns a connected session whose TTL satisfies the predicate `suits`. If there is none,
-    /// creates one for `ttl`.
-    async fn shared(
-        &self,
-        ttl: Duration,
-        suits: impl Fn(Duration) -> bool,
-    ) -> Result<Arc<Session>, StoreError> {
-        let living = || {
-            let sessions = self.by_ttl.lock();
-            let mut living = sessions.iter().filter(|(_, session)| !session.is_over());
-            living.find(|(ttl, _)| suits(**ttl)).map(|(_, session)| Arc::clone(session))
-        };
-        if let Some(session) = living() {
-            session.connected().await?;
-            return Ok(session);
-        }
-        let begun = timeout(patience(ttl), async {
-            let _alone = self.connecting.lock().await;
-            if let Some(session) = living() {
-                return Ok(session);
-            }
-            let session = Arc::new(Session::begin(&self.ensemble, &self.transport, ttl).await?);
-            self.by_ttl.lock().insert(ttl, Arc::clone(&session));
-            Ok(session)
-        });
-        begun.await.map_err(|_| StoreError::unreachable(self.transport.no_answer()))?
-    }
 }
 
 /// Returns how long a server may be silent before the client gives up the connection.
@@ -146,14 +65,20 @@ fn silence(session: Duration) -> Duration {
     (session / 5).clamp(SILENT.min(session * 2 / 5), LONGEST_SILENCE)
 }
 
+/// Returns the timeout of a session for leases of this TTL.
+fn timeout_for(ttl: Duration) -> Duration {
+    // The protocol counts in whole milliseconds, so round up.
+    ttl + ttl / MARGIN + Duration::from_millis(1)
+}
+
 impl Session {
-    async fn begin(
+    /// Asks for a session that suits leases of this TTL. The server may allow only a shorter one.
+    pub(super) async fn begin(
         ensemble: &Ensemble,
         transport: &Transport,
         ttl: Duration,
     ) -> Result<Self, StoreError> {
-        // The protocol counts in whole milliseconds, so round up.
-        let wanted = ttl + ttl / MARGIN + Duration::from_millis(1);
+        let wanted = timeout_for(ttl);
         // During an election, an ensemble rejects all clients, so the client tries again. It does
         // so even if the URL has only one address, because that address may lead to an ensemble.
         let mut connector = Client::connector()
@@ -164,7 +89,14 @@ impl Session {
         }
         CONNECTED.get_or_init(Process::current);
         let client = transport.connect(connector, &ensemble.hosts).await?;
-        let lasts = client.session_timeout();
+        let acls = if ensemble.digest.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
+        Ok(Self { lasts: client.session_timeout(), client, acls })
+    }
+
+    /// Fails if the session's timeout is too short for leases of this TTL.
+    pub(super) fn check_ttl(&self, ttl: Duration) -> Result<(), StoreError> {
+        let lasts = self.lasts;
+        let wanted = timeout_for(ttl);
         if lasts + Duration::from_millis(1) < wanted {
             let longest = lasts * MARGIN / (MARGIN + 1);
             let why = format!(
@@ -174,8 +106,7 @@ impl Session {
             );
             return Err(StoreError::refused(why));
         }
-        let acls = if ensemble.digest.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
-        Ok(Self { client, acls, patience: patience(ttl), lasts })
+        Ok(())
     }
 
     /// Whether the session has ended, which also removes its nodes and watches. A broken connection
@@ -214,86 +145,14 @@ impl Session {
         }
     }
 
-    /// Waits for a connection, with a time limit. Also succeeds if the session has ended: the next
-    /// request then reports the end of the session.
-    pub(super) async fn connected(&self) -> Result<(), StoreError> {
-        let waited = timeout(self.patience, self.connected_or_over()).await;
-        waited.map_err(|_| StoreError::unreachable("not connected"))
-    }
-
-    /// Like [`connected`](Self::connected), without a time limit.
-    async fn connected_or_over(&self) {
+    /// Waits for a connection. Also returns if the session has ended: the next request then reports
+    /// the end of the session.
+    pub(super) async fn connected_or_over(&self) {
         let mut states = self.client.state_watcher();
         let mut state = self.client.state();
         while state == SessionState::Disconnected {
             state = states.changed().await;
         }
-    }
-
-    /// Adds a node to the queue at `lock`, and creates the queue if needed: see `zookeeper.rs`.
-    pub(super) async fn create_node(
-        &self,
-        lock: &str,
-        prefix: &str,
-        data: &[u8],
-    ) -> Result<Created, Error> {
-        // Once a minute, the server removes the queues that have become empty. So the queue may be
-        // gone again before the node is added, but that cannot happen twice in a row.
-        for _ in 0..2 {
-            match self.create_in_queue(lock, prefix, data).await {
-                Err(Error::NoNode) => {
-                    let container = CreateMode::Container.with_acls(self.acls);
-                    self.client.mkdir(lock, &container).await?;
-                }
-                entered => return entered,
-            }
-        }
-        self.create_in_queue(lock, prefix, data).await
-    }
-
-    async fn create_in_queue(
-        &self,
-        lock: &str,
-        prefix: &str,
-        data: &[u8],
-    ) -> Result<Created, Error> {
-        let mut writer = self.client.new_multi_writer();
-        let options = CreateMode::EphemeralSequential.with_acls(self.acls);
-        writer.add_create(&format!("{lock}/{prefix}"), data, &options)?;
-        writer.add_set_data(lock, &[], None)?;
-        let results = writer.commit().await.map_err(|error| match error {
-            MultiWriteError::RequestFailed { source }
-            | MultiWriteError::OperationFailed { source, .. } => source,
-        })?;
-        let [MultiWriteResult::Create { path, .. }, MultiWriteResult::SetData { stat: queue }] =
-            &results[..]
-        else {
-            return Err(Error::UnexpectedError(format!("the answer to two writes is {results:?}")));
-        };
-        let name = path.rsplit('/').next().unwrap_or_default();
-        let (node, zxid) = (Node::parse(name), u64::try_from(queue.mzxid));
-        let (Some(node), Ok(zxid)) = (node, zxid) else {
-            return Err(Error::UnexpectedError(format!("the server named a node {path:?}")));
-        };
-        Ok(Created { node, zxid, is_alone: queue.num_children == 1 })
-    }
-
-    /// Records that a job has run in the time slot `slot`, by adding a node below the node `job`.
-    /// Removes the slots with the lowest numbers if there are too many.
-    pub(super) async fn record_slot(&self, job: &str, slot: u64) -> Result<SlotState, Error> {
-        let (options, slot) = (CreateMode::Persistent.with_acls(self.acls), format!("{slot:020}"));
-        self.retried(|| self.client.mkdir(job, &options)).await?;
-        match self.client.create(&format!("{job}/{slot}"), &[], &options).await {
-            Err(Error::NodeExists) => return Ok(SlotState::Old),
-            created => created?,
-        };
-        let mut slots = self.retried(|| self.client.list_children(job)).await?;
-        slots.sort_unstable();
-        let (surplus, kept) = slots.split_at(slots.len().saturating_sub(SlotState::KEPT));
-        for old in surplus {
-            self.remove(&format!("{job}/{old}")).await?;
-        }
-        Ok(SlotState::new_if(kept.contains(&slot)))
     }
 
     /// Removes a lock's queue. Returns `None` if it is not empty.
@@ -308,7 +167,8 @@ impl Session {
     /// before this call.
     pub(super) async fn synced_queue(&self, lock: &str) -> Result<Vec<String>, Error> {
         // Both requests are sent at once, and are answered in this order.
-        let (synced, listed) = (self.client.sync(lock), self.client.list_children(lock));
+        let synced = self.client.sync(lock);
+        let listed = self.client.list_children(lock);
         synced.await?;
         listed.await
     }
@@ -357,10 +217,29 @@ impl Session {
     /// no node. That also counts as `Freed`, because no other Lockset client removes the node while
     /// the session lives.
     pub(super) async fn remove(&self, path: &str) -> Result<Withdrawn, Error> {
+        self.remove_with(|| self.client.delete(path, None)).await
+    }
+
+    /// Like [`remove`](Self::remove), for a node that is the first in its queue. A write in the
+    /// same transaction tells the node's watchers that no earlier node is left.
+    pub(super) async fn remove_first(&self, path: &str) -> Result<Withdrawn, Error> {
+        let write_and_delete = || async {
+            let mut writer = self.client.new_multi_writer();
+            writer.add_set_data(path, &[], None)?;
+            writer.add_delete(path, None)?;
+            writer.commit().await.map(drop).map_err(Error::from)
+        };
+        self.remove_with(write_and_delete).await
+    }
+
+    async fn remove_with<F>(&self, delete: impl Fn() -> F) -> Result<Withdrawn, Error>
+    where
+        F: Future<Output = Result<(), Error>>,
+    {
         let mut in_vain = 0;
         loop {
             self.ready_again(in_vain).await;
-            match self.client.delete(path, None).await {
+            match delete().await {
                 Ok(()) => return Ok(Withdrawn::Freed),
                 Err(Error::NoNode) if in_vain > 0 => return Ok(Withdrawn::Freed),
                 Err(Error::NoNode) => return Ok(Withdrawn::NotHeld),
@@ -441,7 +320,7 @@ impl Transport {
     }
 
     /// Returns the message for servers that could not be reached. The client does not report why.
-    const fn no_answer(&self) -> &'static str {
+    pub(super) const fn no_answer(&self) -> &'static str {
         match self {
             Self::Plain => {
                 "no server answers in time; if the servers want TLS, write zks:// in the URL"

@@ -8,7 +8,8 @@ use zookeeper_client::Error;
 use super::ZooKeeper;
 use super::acquire::{Location, find_nodes};
 use super::connection::{Session, failed};
-use super::wait::{Node, Room, in_order};
+use super::queue::{Node, in_order};
+use crate::servers::room::Room;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 use crate::{Request, RequestId};
 
@@ -40,7 +41,8 @@ async fn read_queue(session: &Session, lock: &str) -> Result<Status, Error> {
     let paths: Vec<_> = nodes.iter().map(|node| format!("{lock}/{}", node.name)).collect();
     let asked: Vec<_> = paths.iter().map(|path| session.entry(path)).collect();
     let mut status = Status::default();
-    let (mut room, mut is_held) = (Room::default(), true);
+    let mut room = Room::default();
+    let mut is_held = true;
     for (node, entry) in nodes.into_iter().zip(asked) {
         let (data, stat) = match entry.await {
             // The node was removed after the queue was listed.
@@ -49,7 +51,7 @@ async fn read_queue(session: &Session, lock: &str) -> Result<Status, Error> {
         };
         // The first request for which the lock has no room is a waiter, and so are all requests
         // behind it.
-        is_held &= room.has_room_for(&node);
+        is_held &= room.has_room_for(node.share);
         // If another program has written the node's content, count the node, but do not report it.
         let Some(party) = party(&node, &data, stat.ctime) else { continue };
         if is_held {
@@ -71,7 +73,7 @@ fn party(node: &Node, data: &[u8], made: i64) -> Option<Party> {
     let made = UNIX_EPOCH + Duration::from_millis(made.try_into().ok()?);
     // The node's age, which is zero if this machine's clock is behind the server's.
     let since = SystemTime::now().duration_since(made).unwrap_or_default();
-    let party = Party::new(node.id, holder.to_owned(), node.weight, since, remaining);
+    let party = Party::new(node.id, holder.to_owned(), node.share.weight, since, remaining);
     let note = (!note.is_empty()).then(|| note.to_owned());
     Some(party.with_note(note))
 }

@@ -1,0 +1,155 @@
+//! What a request knows of the requests that are ahead of it in a lock's queue.
+//!
+//! A request reads only the nearest of them, as many as it usually needs to see that it is blocked.
+//! So the answers are equally short in a short and in a long queue.
+
+use etcd_client::{GetOptions, GetResponse, KeyValue, SortOrder, SortTarget};
+
+use super::connection::Link;
+use super::error::failed;
+use super::requests::{parse_key, queue_prefix};
+use crate::servers::room::{Share, blocking, leave_room};
+use crate::store::StoreError;
+use crate::{Mode, Request};
+
+/// How many keys a reader reads at first. If none of them blocks it, it reads the rest.
+const READERS_PAGE: usize = 16;
+
+/// The requests that are ahead of a waiter, as the waiter last saw them.
+///
+/// The queue is ordered by the creation of the keys. New keys are always last, so the number of
+/// requests ahead of a waiter can only fall. An outdated list may contain requests that are gone,
+/// but from its oldest entry on, it contains every request that is still ahead. So if a complete
+/// list leaves room for the waiter's own request, the waiter holds the lock.
+#[derive(Clone, Debug)]
+pub(super) struct Queue {
+    prefix: String,
+    mode: Mode,
+    /// Oldest first.
+    earlier: Vec<Earlier>,
+    /// Keys that were created before this revision may be missing. `None` if the list is complete.
+    unknown_before: Option<i64>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Earlier {
+    pub(super) key: String,
+    /// The revision at which the key was created.
+    pub(super) created: i64,
+    share: Share,
+}
+
+impl Queue {
+    /// Creates the list from the answer to a read with the options [`nearest`]. `own` is the
+    /// revision at which the request has joined the queue, if it has.
+    pub(super) fn new(
+        request: &Request,
+        own: Option<i64>,
+        read: &GetResponse,
+    ) -> Result<Self, StoreError> {
+        let prefix = queue_prefix(&request.names[0]);
+        let mut queue =
+            Self { prefix, mode: request.mode, earlier: Vec::new(), unknown_before: None };
+        queue.replace_before(own.unwrap_or(i64::MAX), read)?;
+        Ok(queue)
+    }
+
+    /// Whether the request holds the lock.
+    pub(super) fn is_its_turn(&self) -> bool {
+        self.unknown_before.is_none() && !self.is_blocked()
+    }
+
+    fn is_blocked(&self) -> bool {
+        !leave_room(self.earlier.iter().map(|earlier| earlier.share), self.mode.into())
+    }
+
+    /// Reads further until the list is complete, or shows that the request is blocked.
+    pub(super) async fn settle(&mut self, link: &Link) -> Result<(), StoreError> {
+        while let Some(before) = self.unknown_before.filter(|_| !self.is_blocked()) {
+            let is_short = self.earlier.len() + 1 < page(self.mode);
+            let options = if is_short { nearest(self.mode) } else { all() };
+            self.read_before(link, before, options).await?;
+        }
+        Ok(())
+    }
+
+    /// Records that the key of the revision `created` is gone. If the request is still blocked,
+    /// reads which of the keys before that key are left.
+    pub(super) async fn deleted(&mut self, link: &Link, created: i64) -> Result<(), StoreError> {
+        self.earlier.retain(|earlier| earlier.created != created);
+        if !self.is_its_turn() {
+            // A read may have passed the key, so do not skip the keys that are unknown since then.
+            let before = created.max(self.unknown_before.unwrap_or(0));
+            self.read_before(link, before, nearest(self.mode)).await?;
+        }
+        self.settle(link).await
+    }
+
+    /// Reads all keys that were created before the revision `own`.
+    pub(super) async fn complete(&mut self, link: &Link, own: i64) -> Result<(), StoreError> {
+        self.read_before(link, own, all()).await
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) {
+        self.earlier.retain(|earlier| earlier.key.as_bytes() != key);
+    }
+
+    /// Returns the requests that together block this request, and the request just before them.
+    pub(super) fn watched(&self) -> Vec<&Earlier> {
+        let shares: Vec<_> = self.earlier.iter().map(|earlier| earlier.share).collect();
+        let blocking = blocking(&shares, self.mode.into());
+        let before = blocking.first().and_then(|first| first.checked_sub(1));
+        before.into_iter().chain(blocking).map(|index| &self.earlier[index]).collect()
+    }
+
+    async fn read_before(
+        &mut self,
+        link: &Link,
+        before: i64,
+        options: GetOptions,
+    ) -> Result<(), StoreError> {
+        // The first key of a store has the revision 2, so this is never 0, which means no limit.
+        let options = options.with_max_create_revision(before - 1);
+        let read = link.client.kv_client().get(self.prefix.as_str(), Some(options)).await;
+        self.replace_before(before, &read.map_err(failed)?)
+    }
+
+    /// Replaces the entries that are older than the revision `before` with those of a read.
+    fn replace_before(&mut self, before: i64, read: &GetResponse) -> Result<(), StoreError> {
+        let older = read.kvs().iter().rev().filter(|kv| kv.create_revision() < before);
+        let mut earlier = older.map(|kv| self.entry(kv)).collect::<Result<Vec<_>, _>>()?;
+        let oldest = earlier.first().map_or(before, |oldest| oldest.created);
+        self.unknown_before = read.more().then_some(oldest);
+        earlier.extend(self.earlier.drain(..).filter(|nearer| nearer.created >= before));
+        self.earlier = earlier;
+        Ok(())
+    }
+
+    fn entry(&self, kv: &KeyValue) -> Result<Earlier, StoreError> {
+        let key = String::from_utf8_lossy(kv.key()).into_owned();
+        let Some((_, mode)) = parse_key(kv.key(), &self.prefix) else {
+            let why = format!("the key {key:?} in a lock's queue was not created by Lockset");
+            return Err(StoreError::refused(why));
+        };
+        Ok(Earlier { key, created: kv.create_revision(), share: mode.into() })
+    }
+}
+
+/// Returns the options that read the newest keys of a queue, newest first.
+pub(super) fn nearest(mode: Mode) -> GetOptions {
+    all().with_limit(i64::try_from(page(mode)).unwrap_or(i64::MAX))
+}
+
+fn all() -> GetOptions {
+    let keys = GetOptions::new().with_prefix().with_keys_only();
+    keys.with_sort(SortTarget::Create, SortOrder::Descend)
+}
+
+/// Returns how many keys a request reads at once: its own key, the keys that block it, and one more.
+fn page(mode: Mode) -> usize {
+    match mode {
+        Mode::Exclusive => 3,
+        Mode::Shared => READERS_PAGE,
+        Mode::Permits { of, .. } => of as usize + 2,
+    }
+}

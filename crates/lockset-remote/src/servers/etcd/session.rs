@@ -1,0 +1,208 @@
+//! Sessions, which etcd calls leases, and the keep-alives that prove how long a session lasts.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use etcd_client::{Error, LeaseKeepAliveStream, LeaseKeeper};
+use tokio::sync::Mutex as AsyncMutex;
+
+use super::connection::{Flag, Link, term};
+use super::error::{NOT_FOUND, after_write, failed, is_session_gone};
+use crate::clock::now;
+use crate::mutex::Mutex;
+use crate::servers::session_ttls::whole_seconds;
+use crate::store::{Op, StoreError};
+
+/// A lease of etcd. The lease and its keys exist as long as this process keeps the lease alive.
+///
+/// Only the leader answers a keep-alive, from its memory. A leader that was replaced without
+/// noticing may answer as well (etcd before 3.4.31 and 3.5.13, issue 15247), but its answer means
+/// nothing. So with each keep-alive, the client sends a read that a majority has to confirm. Both
+/// answers contain the term of their leader (`raft_term`). If the keep-alive's term is at least as
+/// high as the read's term, the current leader has answered. The holders then count the TTL from a
+/// point in time before both requests were sent.
+///
+/// The server counts the TTL from a later point in time. If the leader that answered is still the
+/// leader, it started the TTL anew when it answered. If that leader has been replaced since, the
+/// new leader started the TTL anew when it took over.
+pub(super) struct Session {
+    /// The id of etcd's lease.
+    pub(super) id: i64,
+    /// The TTL that holders rely on. The server gets this TTL rounded up to whole seconds.
+    pub(super) ttl: Duration,
+    /// Set when the session has ended on the server, or was given up.
+    pub(super) lost: Flag,
+    state: Mutex<State>,
+    /// Only one keep-alive is sent at a time. A caller that waits for this mutex can often use the
+    /// answer that the previous caller received.
+    stream: AsyncMutex<Option<Stream>>,
+}
+
+struct State {
+    /// The latest keep-alive that was answered.
+    kept: KeepAlive,
+    /// A point in time before the session was created, or before its latest valid keep-alive was
+    /// sent. The server started to count the TTL later than that.
+    proven: Instant,
+    /// The number of times that the session's unanswered attempts were cancelled (*recalled*), as
+    /// far as this process knows: see `acquire.rs`.
+    recalls: i64,
+}
+
+#[derive(Clone, Copy)]
+struct KeepAlive {
+    /// An instant just before the keep-alive was sent.
+    asked: Instant,
+    /// The Raft term of the leader that answered it.
+    term: u64,
+}
+
+/// A stream of keep-alives and their answers, in the same order.
+struct Stream {
+    link: Arc<Link>,
+    requests: LeaseKeeper,
+    answers: LeaseKeepAliveStream,
+}
+
+impl Session {
+    pub(super) async fn begin(link: Arc<Link>, ttl: Duration) -> Result<Self, StoreError> {
+        let asked = now();
+        // etcd counts in whole seconds.
+        let seconds = i64::try_from(whole_seconds(ttl)).map_err(StoreError::refused)?;
+        let granted = link.client.lease_client().grant(seconds, None).await.map_err(failed)?;
+        if granted.ttl() < seconds {
+            let why = format!("it refused a TTL of {seconds} s, and offered {} s", granted.ttl());
+            return Err(StoreError::refused(why));
+        }
+        // The creation of the session counts as a valid keep-alive under any leader, because a
+        // majority has confirmed the creation.
+        let kept = KeepAlive { asked, term: u64::MAX };
+        let state = Mutex::new(State { kept, proven: asked, recalls: 0 });
+        let stream = AsyncMutex::default();
+        Ok(Self { id: granted.id(), ttl, lost: Flag::default(), state, stream })
+    }
+
+    /// Ends a session that was given up, which deletes all its keys.
+    pub(super) async fn end(&self, link: &Link) -> Result<(), StoreError> {
+        match link.client.lease_client().revoke(self.id).await.map_err(failed) {
+            Err(error) if !is_session_gone(&error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether new requests can use this session.
+    pub(super) fn is_good(&self) -> bool {
+        !self.lost.is_set() && self.proven() + self.ttl > now()
+    }
+
+    /// Gives the session up and returns true if its TTL is over, as far as this process knows.
+    ///
+    /// All its holders have lost their leases by then, and no later keep-alive is accepted. So the
+    /// session can be ended on the server without harm.
+    pub(super) fn give_up(&self) -> bool {
+        let state = self.state.lock();
+        let is_over = state.proven + self.ttl <= now();
+        if is_over {
+            // Set while the state is locked, so that no keep-alive is accepted in between.
+            self.lost.set();
+        }
+        is_over
+    }
+
+    /// Marks the session as lost if `error` says that the session is gone. Returns whether the
+    /// session is lost.
+    pub(super) fn is_lost_after(&self, error: &StoreError) -> bool {
+        if is_session_gone(error) {
+            self.lost.set();
+        }
+        self.lost.is_set()
+    }
+
+    /// Returns an instant that is certainly before the server last started to count the TTL.
+    pub(super) fn proven(&self) -> Instant {
+        self.state.lock().proven
+    }
+
+    pub(super) fn recalls(&self) -> i64 {
+        self.state.lock().recalls
+    }
+
+    pub(super) fn were_recalled(&self, recalls: i64) {
+        self.state.lock().recalls = recalls;
+    }
+
+    /// Runs an exchange together with a keep-alive. `exchange` returns its value and the Raft term
+    /// of the leader that answered the exchange. This function returns the value and an instant:
+    /// the server keeps the session for at least its TTL from that instant on.
+    pub(super) fn with_keep_alive<'a, T: Send + 'a>(
+        &'a self,
+        link: Arc<Link>,
+        exchange: impl Future<Output = Result<(T, u64), StoreError>> + Send + 'a,
+    ) -> Op<'a, (T, Instant)> {
+        Box::pin(async move { self.run_with_keep_alive(&link, exchange).await })
+    }
+
+    async fn run_with_keep_alive<T>(
+        &self,
+        link: &Arc<Link>,
+        exchange: impl Future<Output = Result<(T, u64), StoreError>>,
+    ) -> Result<(T, Instant), StoreError> {
+        let asked = now();
+        // The exchange may write even if the keep-alive is refused, so wait for its answer.
+        let keep_alive = async { Ok(self.keep_alive(link, asked).await) };
+        let ((value, term), kept) = tokio::try_join!(exchange, keep_alive)?;
+        let mut kept = kept.map_err(after_write)?;
+        if kept.term < term {
+            // The leader that answered the keep-alive has been replaced, perhaps before the
+            // keep-alive was sent. This server knows the new leader by now, so ask again.
+            kept = self.keep_alive(link, now()).await.map_err(after_write)?;
+        }
+        if kept.term < term {
+            return Err(StoreError::interrupted("the leader was replaced meanwhile"));
+        }
+        let mut state = self.state.lock();
+        if self.lost.is_set() {
+            // The error is a refusal, because the connection is not at fault.
+            return Err(StoreError::refused("the session was given up meanwhile"));
+        }
+        state.proven = state.proven.max(asked);
+        Ok((value, asked))
+    }
+
+    /// Returns a keep-alive that was sent at `asked` or later, and sends one if needed.
+    async fn keep_alive(&self, link: &Arc<Link>, asked: Instant) -> Result<KeepAlive, StoreError> {
+        if let Some(kept) = self.keep_alive_since(asked) {
+            return Ok(kept);
+        }
+        let mut stream = self.stream.lock().await;
+        if let Some(kept) = self.keep_alive_since(asked) {
+            return Ok(kept);
+        }
+        // Take the stream out until the answer has arrived, so that dropping this call drops the
+        // stream, too. Otherwise, the next call would mistake the late answer for its own.
+        let open = stream.take().filter(|stream| Arc::ptr_eq(&stream.link, link));
+        let mut open = match open {
+            Some(open) => open,
+            None => {
+                let (requests, answers) =
+                    link.client.lease_client().keep_alive(self.id).await.map_err(failed)?;
+                Stream { link: Arc::clone(link), requests, answers }
+            }
+        };
+        let sent = now();
+        open.requests.keep_alive().await.map_err(failed)?;
+        let answer = open.answers.message().await.map_err(failed)?;
+        let answer = answer.ok_or_else(|| StoreError::interrupted("etcd ended the keep-alives"))?;
+        if answer.ttl() <= 0 {
+            return Err(failed(Error::LeaseKeepAliveError(NOT_FOUND.into())));
+        }
+        let kept = KeepAlive { asked: sent, term: term(answer.header()) };
+        *stream = Some(open);
+        self.state.lock().kept = kept;
+        Ok(kept)
+    }
+
+    fn keep_alive_since(&self, asked: Instant) -> Option<KeepAlive> {
+        Some(self.state.lock().kept).filter(|kept| kept.asked >= asked)
+    }
+}

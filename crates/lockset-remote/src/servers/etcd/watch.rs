@@ -1,0 +1,180 @@
+//! Asks the server to report the deletion of keys. All watches of a connection share one stream,
+//! because each stream costs the server memory and threads.
+//!
+//! A watch reports only what happens after it has started. etcd could also report earlier events,
+//! but it looks for those only ten times a second, which would delay a waiter. So the watcher reads
+//! the key, too.
+
+use std::collections::{HashMap, VecDeque};
+
+use etcd_client::{GetOptions, WatchClient, WatchFilterType, WatchOptions, WatchResponse};
+use tokio::sync::mpsc::{
+    UnboundedReceiver, UnboundedSender, WeakUnboundedSender, unbounded_channel,
+};
+
+use super::connection::{Link, revision};
+use super::error::failed;
+use crate::mutex::Mutex;
+use crate::store::StoreError;
+
+/// Watches that are no longer needed are cancelled when there are this many. Most streams end
+/// before that, which ends their watches without a message.
+const MOST_SPENT: usize = 32;
+
+/// Waits until the key that was created at the revision `created` no longer exists.
+pub(super) async fn until_deleted(link: &Link, key: &str, created: i64) -> Result<(), StoreError> {
+    let mut watch = Watch::start(link, key, WatchOptions::new());
+    let Some(seen) = last_seen(link, key, created).await? else { return Ok(()) };
+    if seen < watch.started().await? && last_seen(link, key, created).await?.is_none() {
+        return Ok(());
+    }
+    watch.deletions().await.map(drop)
+}
+
+/// Returns the store's current revision if the key exists.
+async fn last_seen(link: &Link, key: &str, created: i64) -> Result<Option<i64>, StoreError> {
+    let keys_only = GetOptions::new().with_keys_only();
+    let read = link.client.kv_client().get(key, Some(keys_only)).await.map_err(failed)?;
+    let exists = read.kvs().iter().any(|kv| kv.create_revision() == created);
+    Ok(exists.then(|| revision(read.header())))
+}
+
+/// A watch for deletions. It ends when this value is dropped.
+pub(super) struct Watch {
+    news: UnboundedReceiver<WatchResponse>,
+    orders: UnboundedSender<Order>,
+}
+
+impl Watch {
+    /// Asks for a watch on `key`, or on the range that `options` describes.
+    pub(super) fn start(link: &Link, key: &str, options: WatchOptions) -> Self {
+        let options = options.with_filters([WatchFilterType::NoPut]);
+        let (watcher, news) = unbounded_channel();
+        let orders = link.watches.orders(link);
+        // If the stream has just failed, `news` reports that.
+        drop(orders.send(Order::Start(key.to_owned(), options, watcher)));
+        Self { news, orders }
+    }
+
+    /// Waits until the watch has started, and returns the revision after which it reports.
+    pub(super) async fn started(&mut self) -> Result<i64, StoreError> {
+        Ok(revision(self.message().await?.header()))
+    }
+
+    /// Waits for deletions. The result has at least one event.
+    pub(super) async fn deletions(&mut self) -> Result<WatchResponse, StoreError> {
+        loop {
+            let message = self.message().await?;
+            if !message.events().is_empty() {
+                return Ok(message);
+            }
+        }
+    }
+
+    async fn message(&mut self) -> Result<WatchResponse, StoreError> {
+        self.news.recv().await.ok_or_else(|| StoreError::interrupted("etcd has ended the watch"))
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.news.close();
+        drop(self.orders.send(Order::End));
+    }
+}
+
+/// The stream of a connection. It is open as long as a [`Watch`] exists.
+#[derive(Default)]
+pub(super) struct Watches(Mutex<Option<WeakUnboundedSender<Order>>>);
+
+impl Watches {
+    /// Returns the channel to the task that serves the stream, and starts that task if needed.
+    fn orders(&self, link: &Link) -> UnboundedSender<Order> {
+        let mut latest = self.0.lock();
+        let running = latest.as_ref().and_then(WeakUnboundedSender::upgrade);
+        running.filter(|orders| !orders.is_closed()).unwrap_or_else(|| {
+            let (orders, received) = unbounded_channel();
+            *latest = Some(orders.downgrade());
+            tokio::spawn(serve(link.client.watch_client(), received));
+            orders
+        })
+    }
+}
+
+enum Order {
+    Start(String, WatchOptions, Watcher),
+    End,
+}
+
+type Watcher = UnboundedSender<WatchResponse>;
+
+/// Serves one stream until no watch is left. Any failure ends all watches of the stream.
+async fn serve(mut client: WatchClient, mut orders: UnboundedReceiver<Order>) -> Option<()> {
+    let Order::Start(key, options, first) = orders.recv().await? else { return None };
+    let (mut requests, mut messages) = client.watch(key, Some(options)).await.ok()?.split();
+    let watchers = Mutex::new(Watchers { starting: [first].into(), started: HashMap::new() });
+    let send = async {
+        let mut spent = 0;
+        loop {
+            match orders.recv().await? {
+                Order::Start(key, options, watcher) => {
+                    watchers.lock().starting.push_back(watcher);
+                    requests.watch(key, Some(options)).await.ok()?;
+                }
+                Order::End => spent += 1,
+            }
+            if spent == MOST_SPENT {
+                spent = 0;
+                let ids = watchers.lock().remove_spent();
+                for id in ids {
+                    requests.cancel(id).await.ok()?;
+                }
+            }
+        }
+    };
+    let receive = async {
+        loop {
+            let message = messages.message().await.ok()??;
+            watchers.lock().deliver(message)?;
+        }
+    };
+    // The two run side by side: a server whose messages are not read stops reading requests.
+    tokio::select! {
+        end = send => end,
+        end = receive => end,
+    }
+}
+
+struct Watchers {
+    /// The server confirms new watches in the order of the requests.
+    starting: VecDeque<Watcher>,
+    /// By the server's id for the watch.
+    started: HashMap<i64, Watcher>,
+}
+
+impl Watchers {
+    /// Passes a message to its watcher. Returns `None` if the server has cancelled a watch.
+    ///
+    /// The server does so if it has already deleted (compacted) the history that the watch still
+    /// has to report. It also does so if the stream's login has expired, but reports only that
+    /// access is denied. So a cancellation does not count as a refusal. If the user really lacks a
+    /// permission, the server refuses the next attempt.
+    fn deliver(&mut self, message: WatchResponse) -> Option<()> {
+        let id = message.watch_id();
+        if message.canceled() {
+            let was_requested = !message.created() && !self.started.contains_key(&id);
+            return was_requested.then_some(());
+        }
+        if message.created() {
+            self.started.insert(id, self.starting.pop_front()?);
+        }
+        if let Some(watcher) = self.started.get(&id) {
+            drop(watcher.send(message));
+        }
+        Some(())
+    }
+
+    fn remove_spent(&mut self) -> Vec<i64> {
+        self.started.extract_if(|_, watcher| watcher.is_closed()).map(|(id, _)| id).collect()
+    }
+}

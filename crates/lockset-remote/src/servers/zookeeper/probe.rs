@@ -1,0 +1,105 @@
+//! Finds out why the client gets no connection.
+//!
+//! A server that is electing a leader, has no majority or has too many connections just closes the
+//! connection. The client library then tries again, and reports no reason. But a caller should wait
+//! for such a server, and should not wait for a wrong address.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::mutex::Mutex;
+
+/// The time limit of each step of a probe.
+const STEP: Duration = Duration::from_millis(300);
+
+/// How long a finding counts. That is as long as an attempt may take.
+const VALID: Duration = Duration::from_secs(5);
+
+/// Asks the servers for their state, on at most one thread and one connection at a time.
+///
+/// It uses a thread because a runtime of the caller need not have I/O enabled for ZooKeeper.
+#[derive(Default)]
+pub(super) struct Probe(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    is_running: bool,
+    finding: Option<(Finding, Instant)>,
+}
+
+/// What a server does that is alive.
+#[derive(Clone, Copy)]
+pub(super) enum Finding {
+    ClosesAtOnce,
+    DoesNotServe,
+    /// The server claims to serve, and answers without TLS.
+    Serves,
+}
+
+impl Finding {
+    pub(super) const fn reason(self) -> &'static str {
+        match self {
+            Self::ClosesAtOnce => {
+                "a server closes new connections at once: it may have too many connections from \
+                 this address (maxClientCnxns, 60 by default), or a proxy has no server"
+            }
+            Self::DoesNotServe => {
+                "a server is not serving requests: it is starting, is electing a leader, or has no \
+                 majority"
+            }
+            Self::Serves => {
+                "a server is running, but no session is confirmed in time: the ensemble may have \
+                 lost its majority, or another of its servers hangs"
+            }
+        }
+    }
+}
+
+impl Probe {
+    /// Starts to ask `hosts` (`HOST:PORT,HOST:PORT`), unless a probe is running.
+    pub(super) fn start(&self, hosts: &str) {
+        let mut state = self.0.lock();
+        if state.is_running {
+            return;
+        }
+        let shared = Arc::clone(&self.0);
+        let hosts = hosts.to_owned();
+        let ask_all = move || {
+            let finding = hosts.split(',').find_map(ask).map(|finding| (finding, Instant::now()));
+            *shared.lock() = State { is_running: false, finding };
+        };
+        state.is_running =
+            thread::Builder::new().name("lockset-probe".into()).spawn(ask_all).is_ok();
+    }
+
+    /// Returns what a recent probe has found, or `None` if it has found no living server.
+    pub(super) fn finding(&self) -> Option<Finding> {
+        let (finding, found) = self.0.lock().finding?;
+        (found.elapsed() < VALID).then_some(finding)
+    }
+}
+
+fn ask(host: &str) -> Option<Finding> {
+    let mut addresses = host.to_socket_addrs().ok()?;
+    let mut stream = addresses.find_map(|at| TcpStream::connect_timeout(&at, STEP).ok())?;
+    stream.set_read_timeout(Some(STEP)).ok()?;
+    // Send nothing at first. A port for TLS also closes the connection, but only after a request.
+    match stream.read(&mut [0]).map_err(|error| error.kind()) {
+        Ok(0) | Err(ErrorKind::ConnectionReset) => return Some(Finding::ClosesAtOnce),
+        Err(ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
+        _ => return None,
+    }
+    // Servers allow this command by default.
+    stream.write_all(b"srvr").ok()?;
+    let mut start = [0; 14];
+    stream.read_exact(&mut start).ok()?;
+    match &start {
+        // "This ZooKeeper instance is not currently serving requests"
+        b"This ZooKeeper" => Some(Finding::DoesNotServe),
+        b"Zookeeper vers" => Some(Finding::Serves),
+        _ => None,
+    }
+}
