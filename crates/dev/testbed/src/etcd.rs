@@ -270,6 +270,24 @@ impl EtcdCluster {
         self.nodes.iter().try_for_each(Etcd::wait_ready)
     }
 
+    /// Lets the leader hand over to the server with this index, as `etcdctl move-leader` does.
+    ///
+    /// # Errors
+    ///
+    /// As [`Etcd::post`] and [`EtcdCluster::leader`].
+    ///
+    /// # Panics
+    ///
+    /// As [`node`](Self::node).
+    pub fn move_leader(&self, index: usize) -> Result<(), Error> {
+        let status = self.nodes[index].post("/v3/maintenance/status", "{}")?;
+        let id = status.split(r#""member_id":""#).nth(1).and_then(|rest| rest.split('"').next());
+        let id = id.ok_or_else(|| io::Error::other(format!("no member's id in {status}")))?;
+        let target = format!(r#"{{"targetID":"{id}"}}"#);
+        self.nodes[self.leader()?].post("/v3/maintenance/transfer-leadership", &target)?;
+        Ok(())
+    }
+
     /// Pauses a server. If that server was the leader, returns once another server leads.
     ///
     /// # Errors

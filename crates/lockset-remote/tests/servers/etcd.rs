@@ -8,6 +8,8 @@
 
 mod access;
 mod cluster;
+mod costs;
+mod failovers;
 mod queue;
 
 use std::time::{Duration, Instant};
@@ -286,7 +288,10 @@ fn full_database_costs_no_lease_and_no_place() {
         server.post("/v3/kv/put", &filler).is_err() && alarms().contains("NOSPACE")
     });
     held.renew().unwrap();
-    refused(lock.try_lock(), ErrorKind::Unavailable, "database space exceeded");
+    let said = refused(lock.try_lock(), ErrorKind::Unavailable, "database space exceeded");
+    for advice in ["etcdctl compact", "defrag", "alarm disarm", "--auto-compaction-retention"] {
+        assert!(said.contains(advice), "{said}");
+    }
     drain(held, [waiting]);
 }
 

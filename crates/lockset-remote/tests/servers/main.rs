@@ -5,6 +5,7 @@
 mod common;
 
 mod conformance;
+mod coordinators;
 mod cuts;
 mod etcd;
 mod failovers;

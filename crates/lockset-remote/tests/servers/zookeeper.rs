@@ -3,6 +3,8 @@
 //! behind.
 
 mod access;
+mod costs;
+mod failovers;
 mod queue;
 
 use std::fs;
@@ -83,7 +85,9 @@ fn waiter_without_node_queues_again() {
     let server = server();
     let locks = locks(&server.url());
     let (held, waiting) = held_and_waiting(&server.url(), &job(&server.url(), LONG));
-    eventually("both clients watch their own nodes", || own_watches(&server) == 2);
+    eventually("both nodes are watched, and the holder's also by the waiter", || {
+        data_watches(&server) == 3
+    });
     let waiter = locks.inspect("job").unwrap().waiters[0].id.to_string();
     let line = format!("{}/lockset/job", server.chroot);
     administer(&server, async |client| {
@@ -211,6 +215,26 @@ fn lost_answer_leaves_no_node() {
     eventually("the node is removed", || nodes(&server) == 2);
     release(other);
     release(held);
+}
+
+/// The server creates a request's node, and then cannot be reached for a while. Bug to avoid: the
+/// attempt would report that nothing was sent, so the node would stay as long as its session lives.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn node_of_failed_attempt_is_removed() {
+    let server = space();
+    let proxy = Proxy::start(server.addr()).unwrap();
+    let client = locks(&server.behind(&proxy));
+    let pool = client.semaphore("job", 2).unwrap().with_ttl(LONG).unwrap();
+    // This permit keeps the session and the queue in use.
+    let first = pool.acquire(1).unwrap();
+    proxy.cut_after(0, Direction::Requests);
+    proxy.cut_once_after(0, Direction::Replies);
+    assert!(pool.try_acquire(1).is_err());
+    assert_eq!(nodes(&server), 2);
+    proxy.heal();
+    eventually("the node is removed", || nodes(&server) == 1);
+    release(first);
 }
 
 /// Bug to avoid (Curator #1006 and #1193): after a release has failed on a broken connection, the
@@ -392,12 +416,12 @@ impl Space {
 /// How many watches the waiters have set on nodes ahead of their own. A session has at most one
 /// watch for each node.
 fn watches(server: &Server) -> usize {
-    figure(server, "mntr", "zk_watch_count").saturating_sub(own_watches(server))
+    figure(server, "mntr", "zk_watch_count").saturating_sub(data_watches(server))
 }
 
-/// How many requests watch their own nodes. Such a watch is on the node itself, not on its
-/// children, so the server can count it separately.
-fn own_watches(server: &Server) -> usize {
+/// How many watches are on a node itself, not on its children. Each request has such a watch on its
+/// own node, and a waiter has a second one on the writer ahead of it.
+fn data_watches(server: &Server) -> usize {
     figure(server, "wchs", "Total watches:")
 }
 

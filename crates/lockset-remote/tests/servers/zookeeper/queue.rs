@@ -219,29 +219,60 @@ fn one_of_concurrent_tries_succeeds() {
 /// Bug to avoid (Curator #243): each release would wake all waiters, though only one of them can
 /// have the lock.
 ///
-/// Here each waiter watches only the two nodes right ahead of its own, so a release wakes at most
-/// two waiters.
+/// Here each waiter watches only the node right ahead of its own, so a release wakes one waiter.
 #[test]
 fn release_wakes_few_waiters() {
     let server = server();
     // Each call of `job` opens its own session, as a separate process would.
     let job = || job(&server.url(), LONG);
     let mut lease = job().lock().unwrap();
-    // The total number of watches while `waiters` waiters are queued. The first waiter has only the
-    // holder ahead of it, so it watches one node. Each of the others watches two.
-    let all = |waiters: usize| (2 * waiters).saturating_sub(1);
     let waiting: Vec<_> = (1..=5)
         .map(|count| {
             let waiting = job().request(Deadline::NEVER);
-            eventually("one more waiter is queued", || watches(&server) == all(count));
+            eventually("one more waiter is queued", || watches(&server) == count);
             waiting
         })
         .collect();
     for (left, waiting) in (0..5).rev().zip(waiting) {
         lease = hand_over(lease, waiting);
-        eventually("the others watch as before", || watches(&server) == all(left));
+        eventually("the others watch as before", || watches(&server) == left);
     }
     release(lease);
+}
+
+/// A release writes to the holder's node as it removes the node, which tells the next waiter that no
+/// earlier node is left. A write by hand to a waiter's node must not have that meaning.
+#[test]
+fn written_node_makes_no_second_holder() {
+    let server = space();
+    let store = ZooKeeper::new(&server.url()).unwrap();
+    let [holder, leaving, last] = [(); 3].map(|()| request(Mode::Exclusive));
+    run(async {
+        granted(store.attempt(&holder, LONG).await?);
+        store.attempt(&leaving, LONG).await?;
+        store.attempt(&last, LONG).await?;
+        let mut waiting = store.wait(&last, 1, LONG);
+        assert!(timeout(BRIEF, &mut waiting).await.is_err());
+        let user = zookeeper_client::Client::connect(&server.addr().to_string()).await.unwrap();
+        let line = format!("{}/lockset/pool", server.chroot);
+        let nodes = user.list_children(&line).await.unwrap();
+        let node = nodes.iter().find(|node| node.starts_with(&leaving.id.to_string())).unwrap();
+        user.set_data(&format!("{line}/{node}"), b"x", None).await.unwrap();
+        // The answers on a connection are in order. So after two exchanges, the waiter has heard of
+        // the write, and has seen that the node still exists.
+        for _ in 0..2 {
+            tokio::select! {
+                wake = &mut waiting => panic!("{wake:?}"),
+                status = store.inspect(&last.names[0]) => status?,
+            };
+        }
+        store.release(&leaving).await?;
+        assert!(timeout(BRIEF, &mut waiting).await.is_err(), "granted beside the holder");
+        store.release(&holder).await?;
+        assert!(matches!(waiting.await?, Wake::Granted(_)));
+        store.release(&last).await?;
+        Ok(())
+    });
 }
 
 /// A waiter that gives up must remove its watches. Otherwise the watches would stay until the

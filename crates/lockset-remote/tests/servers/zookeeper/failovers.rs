@@ -1,0 +1,70 @@
+//! Planned and unplanned changes of ZooKeeper's leader, and an ensemble that has none.
+
+use std::time::Duration;
+
+use lockset_api::{Deadline, ErrorKind, block_on};
+use rustix::process::{Pid, Signal, kill_process};
+use testbed::{ZooKeeperCluster, eventually};
+
+use crate::failovers::survives;
+use crate::server::{LONG, Server as _, job, refused, release, until_some};
+
+/// ZooKeeper has no command that moves the leader, so a planned failover is a restart. The leader
+/// is killed during short turns. The other failovers happen while a worker holds the lock.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn failovers_cost_no_lease() {
+    let mut cluster = ZooKeeperCluster::start_wired().unwrap_or_else(|error| panic!("{error}"));
+    // The servers notice a silent leader after four seconds, and then need an election.
+    let seen = survives(&cluster.url(), Duration::from_secs(20), 5, |number| {
+        let leader = until_some("a server leads", || cluster.leader().ok());
+        let is_replaced = |cluster: &ZooKeeperCluster| {
+            eventually("another server leads", || cluster.leader().is_ok_and(|new| new != leader));
+        };
+        match number {
+            0 => {
+                let pid = Pid::from_raw(cluster.node(leader).pid().cast_signed()).unwrap();
+                kill_process(pid, Signal::TERM).unwrap();
+                is_replaced(&cluster);
+                cluster.node_mut(leader).restart().unwrap();
+            }
+            1 | 3 => {
+                cluster.node_mut(leader).kill().unwrap();
+                is_replaced(&cluster);
+                cluster.node_mut(leader).restart().unwrap();
+            }
+            2 => {
+                cluster.node(leader).pause().unwrap();
+                is_replaced(&cluster);
+                cluster.node(leader).resume().unwrap();
+            }
+            _ => {
+                // The clients still reach the leader, but its followers do not.
+                let connections =
+                    || -> usize { cluster.wires().iter().map(|wire| wire.traffic().len()).sum() };
+                let before = connections();
+                cluster.wires()[leader].silence();
+                eventually("the followers connect anew", || connections() > before);
+            }
+        }
+        cluster.wait_complete().unwrap();
+    });
+    println!("{seen:?}");
+    assert_eq!(seen.losses, 0);
+}
+
+/// A server without a majority does not serve. A caller waits for the majority to return.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn first_attempt_waits_for_majority() {
+    let mut cluster = ZooKeeperCluster::own();
+    let url = cluster.url();
+    for n in [0, 1] {
+        cluster.node_mut(n).kill().unwrap();
+    }
+    let waiting = job(&url, LONG).request(Deadline::after(LONG));
+    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(9)));
+    refused(impatient, ErrorKind::Unavailable, "is not serving");
+    cluster.node_mut(0).restart().unwrap();
+    release(block_on(waiting).unwrap().unwrap());
+}
