@@ -59,11 +59,93 @@ impl Postgres {
     ///
     /// As [`start`](Self::start).
     pub fn start_with(settings: &[&str]) -> Result<Self, Error> {
-        on_free_ports(|[addr]| Self::start_at(addr, settings, |_| Ok(())))
+        on_free_ports(|[addr]| Self::start_at(addr, settings, make_cluster))
     }
 
-    /// Like [`start_with`](Self::start_with). `prepare` gets the server's directory, and creates
-    /// the files that the settings refer to.
+    /// Starts a standby, which replicates this server asynchronously.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn standby(&self) -> Result<Self, Error> {
+        on_free_ports(|[addr]| Self::start_at(addr, &[], |dir| self.copy_to(dir)))
+    }
+
+    /// Kills this server, and starts it at the same address as a new standby of `primary`.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn follow(&mut self, primary: &Self) -> Result<(), Error> {
+        self.kill()?;
+        fs::remove_dir_all(self.dir().join("data"))?;
+        primary.copy_to(self.dir())?;
+        self.restart()
+    }
+
+    /// Waits until this standby has everything that `primary` has committed so far.
+    ///
+    /// # Errors
+    ///
+    /// If `primary` does not answer, or if the standby is still behind after 30 seconds.
+    pub fn catch_up(&self, primary: &Self) -> io::Result<()> {
+        let end = primary.query("SELECT pg_current_wal_flush_lsn()")?.concat().concat();
+        let has_all = format!("SELECT pg_last_wal_replay_lsn() >= '{end}'");
+        self.wait_until(&has_all, "the standby did not catch up")
+    }
+
+    /// Makes this standby a primary, and waits until it accepts writes.
+    ///
+    /// # Errors
+    ///
+    /// If the server is no standby, or is still one after 30 seconds.
+    pub fn promote(&self) -> io::Result<()> {
+        self.query("SELECT pg_promote(wait => false)")?;
+        self.wait_until("SELECT NOT pg_is_in_recovery()", "the standby was not promoted")
+    }
+
+    /// Makes transactions read-only by default, in old and new sessions, as in a switchover.
+    ///
+    /// # Errors
+    ///
+    /// If the server does not answer.
+    pub fn make_read_only(&self) -> io::Result<()> {
+        self.query("ALTER SYSTEM SET default_transaction_read_only = on")?;
+        self.query("SELECT pg_reload_conf()")?;
+        let is_read_only = "SELECT current_setting('transaction_read_only')::bool";
+        self.wait_until(is_read_only, "the server still accepts writes")
+    }
+
+    /// Shuts the server down in an orderly way, in PostgreSQL's mode `fast`.
+    ///
+    /// # Errors
+    ///
+    /// If the server has ended before, or has not ended after 30 seconds.
+    pub fn shut_down(&mut self) -> io::Result<()> {
+        kill_process(self.process.pid(), Signal::INT)?;
+        match poll(|| has_ended(self.process.pid())) {
+            true => self.kill(),
+            false => Err(io::Error::new(io::ErrorKind::TimedOut, "the server did not end")),
+        }
+    }
+
+    fn wait_until(&self, is_so: &str, otherwise: &str) -> io::Result<()> {
+        match poll(|| self.query(is_so).is_ok_and(|rows| rows == [["t"]])) {
+            true => Ok(()),
+            false => Err(io::Error::new(io::ErrorKind::TimedOut, otherwise)),
+        }
+    }
+
+    /// Creates the data directory of a standby in `dir`.
+    fn copy_to(&self, dir: &Path) -> Result<(), Error> {
+        let mut command = as_servers_user(path_of(BASEBACKUP)?, dir)?;
+        command.args(["-R", "-c", "fast", "--no-sync", "-U", "postgres", "-h", "127.0.0.1"]);
+        command.args(["-p", &self.addr.port().to_string(), "-D"]).arg(dir.join("data"));
+        run(BASEBACKUP.name, &mut command)
+    }
+
+    /// Like [`start_with`](Self::start_with). `prepare` gets the server's directory. It creates the
+    /// data directory there, and the files that the settings refer to.
     fn start_at(
         addr: SocketAddr,
         settings: &[&str],
@@ -73,7 +155,6 @@ impl Postgres {
         let process = Supervised::start_as(PROGRAM, |dir| {
             let data = dir.join("data");
             let mut command = prefix(dir)?;
-            make_cluster(&command, &data)?;
             prepare(dir)?;
             command.extend([program.into(), "-D".into(), data.into(), "-k".into(), dir.into()]);
             command.extend(["-h", "127.0.0.1", "-p", &addr.port().to_string()].map(Into::into));
@@ -184,6 +265,7 @@ impl PostgresTls {
         let settings = ["ssl=on", "ssl_cert_file=../server.crt", "ssl_key_file=../server.key"];
         on_free_ports(|[addr]| {
             let server = Postgres::start_at(addr, &settings, |dir| {
+                make_cluster(dir)?;
                 make_certificates(dir)?;
                 // Only the owner of the key file may read it, so the server's user must own the
                 // file.
@@ -271,6 +353,7 @@ const MOST_SESSIONS: u32 = 300;
 const PROGRAM: Program = Program { name: "postgres", package: "postgresql" };
 
 const INITDB: Program = Program { name: "initdb", package: PROGRAM.package };
+const BASEBACKUP: Program = Program { name: "pg_basebackup", package: PROGRAM.package };
 const PGBOUNCER: Program = Program { name: "pgbouncer", package: "pgbouncer" };
 const IPCRM: Program = Program { name: "ipcrm", package: "util-linux" };
 
@@ -330,21 +413,27 @@ fn give(path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Creates the data directory of a server that accepts every login. Its only user is `postgres`.
-fn make_cluster(prefix: &[OsString], data: &Path) -> Result<(), Error> {
+/// Returns a command that runs `program` as the user of the server in `dir`.
+fn as_servers_user(program: PathBuf, dir: &Path) -> Result<Command, Error> {
+    let mut words = prefix(dir)?;
+    words.push(program.into());
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]);
+    Ok(command)
+}
+
+/// Creates the data directory in `dir`, for a server that accepts every login. Its only user is
+/// `postgres`.
+fn make_cluster(dir: &Path) -> Result<(), Error> {
     // `fill` copies the data directory from a template. Each version of PostgreSQL needs its own
     // template, so the template's name contains the path of `initdb`.
     let program = fs::canonicalize(path_of(INITDB)?)?;
     let name = format!("testbed-postgres{}", program.display().to_string().replace('/', "-"));
-    fill(data, &name, |data| run_initdb(program, prefix, data))
+    fill(&dir.join("data"), &name, |data| run_initdb(as_servers_user(program, dir)?, data))
 }
 
-fn run_initdb(program: PathBuf, prefix: &[OsString], data: &Path) -> Result<(), Error> {
-    let program = program.into_os_string();
-    let mut words = prefix.iter().chain([&program]);
-    let mut command = Command::new(words.next().unwrap_or(&program));
+fn run_initdb(mut command: Command, data: &Path) -> Result<(), Error> {
     command
-        .args(words)
         .args(["-A", "trust", "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync"])
         // Log segments of 1 MB. By default, a segment takes 16 MB, which is a large part of an
         // empty database.
