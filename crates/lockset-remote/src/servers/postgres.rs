@@ -5,14 +5,14 @@
 //!
 //! Each lease has a session, on a connection of its own. When the session ends, for whatever
 //! reason, the server releases the lock. Waiters share a session if they use the same [`Postgres`]
-//! value and wait for the same lock. So set `max_connections` high enough for all leases that can
-//! exist at once, plus one connection per process for each lock that the process waits for.
+//! value and wait for the same lock. The number of [connections](#connections) is limited.
 //!
 //! | what | where |
 //! |---|---|
 //! | the lock | the advisory lock with the name's [`key`], exclusive or shared |
 //! | the fence | the row of `lockset.granted` with that key, which also records the latest holder and the time |
-//! | the value from which fences continue after a crash | a row of `lockset.reserved` |
+//! | the value from which fences continue after a crash, and the TTL | the row of `lockset.reserved` with that key |
+//! | a bound on the fences of forgotten locks, and the latest promotion | four rows of `lockset.reserved` with the lowest keys |
 //! | the [slots](crate::Locks::record_slot) of a job | rows of `lockset.slots`; the table is created when the first slot is recorded |
 //! | holders and waiters | `pg_locks`, and the sessions' `application_name` |
 //! | the TTL | the session's `idle_session_timeout` |
@@ -31,18 +31,17 @@
 //!   ends the session. The holder gets a [notice](crate::LossNotice) when its own end of the
 //!   connection closes. By then, the next holder may already have the lock. So an unreliable
 //!   network can end a lease. As with any lock that can be lost, the fence protects the resource.
+//! - in a [failover](#failovers).
 //!
 //! A lease can be turned into a [ticket](crate::Ticket), and resumed from it later. Only the
 //! [`Postgres`] value that acquired the lease can resume it, because that value has the session.
 //!
 //! # Exchanges
 //!
-//! Acquiring and releasing a free lock takes two statements, with one round trip each. The first
-//! acquires the lock and computes its fence, and the second releases the lock. A request that may
-//! wait sends a waiting statement along with the first statement. If another holder has the lock,
-//! the waiting statement blocks in the server's own queue, first come, first served. The server
-//! answers that statement once the lock is granted and the fence is computed, so a hand-over is one
-//! round trip.
+//! Acquiring and releasing a free lock take one round trip each. A request sends its statements
+//! together: one tries the lock, one waits for it, and one computes the fence. If another holder has
+//! the lock, the waiting statement blocks in the server's own queue, first come, first served. So a
+//! hand-over is one round trip, too.
 //!
 //! If several requests of one [`Postgres`] value wait for the same lock, only the first waits in
 //! the server's queue. The others wait in the process, in order of arrival. If the first gives up,
@@ -55,17 +54,76 @@
 //! keeps its place.
 //!
 //! The server may refuse requests for a while: during its start or a failover, or because it is
-//! read-only, is full, or has no free connection. Then waiters continue to wait, and a release is
-//! repeated. But a request that has just begun fails, so that its caller learns of the problem.
+//! read-only, is full, has no free connection, or has locked the tables for maintenance. Then a
+//! request is repeated until its deadline. A request that only tries the lock fails.
 //!
 //! A waiter does not know when during its wait the lock was granted, so it counts the lease from
-//! the start of the wait. If it has waited for more than a quarter of the TTL, it first renews the
-//! lease, which takes a second round trip.
+//! the start of the wait. After a long wait, the lease is renewed before the caller gets it.
 //!
 //! If the state of a session is in doubt (after an error, a lost answer or a cancelled wait), the
-//! session is closed and never used again. If the server has confirmed that a session holds
-//! nothing, later requests can use the session for half a minute. At most 16 such sessions are
-//! kept.
+//! session is closed and never used again. The server may not notice that, so the request's next
+//! attempt or release also ends the session with `pg_terminate_backend`.
+//!
+//! # Connections
+//!
+//! A [`Postgres`] value has at most as many connections as its limit. Set the limit with
+//! `connection_limit` in the URL, or with [`Postgres::with_connection_limit`]. By default, it is a
+//! quarter of what the server, the database and the role allow: 24 with `max_connections = 100`. If
+//! they allow fewer than 32, it is a half, up to 8. With more than three busy processes, set a limit.
+//!
+//! Each lease takes one connection, and so does each lock that the process waits for. Two
+//! connections, or one if the limit is below 16, are left for cancellations, checks, slots and
+//! inspections. Further requests wait in the process until their deadline, in order of arrival, and
+//! send nothing. A request that only tries the lock fails instead. So the limit must exceed the
+//! number of leases that a program needs at once in order to make progress.
+//!
+//! A session that holds nothing is reused for half a minute. At most 16 such sessions are kept.
+//!
+//! # Failovers
+//!
+//! A standby has the primary's tables, but not its advisory locks. So **a failover ends all
+//! leases**, and the promoted server grants a lock only once its holder must know that:
+//!
+//! | the old primary | its holder learns of the loss |
+//! |---|---|
+//! | is shut down or killed | at once |
+//! | hangs or is cut off | when the lease expires |
+//! | is made read-only | at the next renewal |
+//! | still accepts writes | within about a second, **but only if the URL lists the new primary too** |
+//!
+//! After its promotion, a server grants no lock for the longest recorded TTL, but at least for 2 s
+//! and at most for 10 s. A lock with a longer TTL is not granted until that TTL has passed. This
+//! may also delay a free lock, unless its last lease was exclusive and had a TTL of over a minute.
+//! The locks of earlier versions of Lockset count with a TTL of 10 s, and their processes do not
+//! wait.
+//!
+//! The time counts from the promotion if the user may see the server's own processes
+//! (`pg_read_all_stats`). Otherwise it counts from the latest checkpoint or from the first
+//! connection of any client, whichever is earlier.
+//!
+//! A promotion shows in the timeline. So there is no delay after a restart, after a switch by
+//! logical replication or shared storage, or on a server that lacks `pg_walfile_name`. If the
+//! server's machine vanishes, TCP tells the holders after 11 s, or within a second of its return.
+//!
+//! A standby grants nothing. Nor does a server with `default_transaction_read_only = on` in its own
+//! settings, even to a superuser. With a single host in the URL, the same default of a database or a
+//! role is overridden, because it does not show a switchover.
+//!
+//! If the URL has several hosts, all are asked at once, and of several primaries the one that was
+//! promoted last is used. Further connections begin with that host. `connect_timeout`, by default
+//! 3 s, limits each host including the login. While a store has sessions, it keeps one connection to
+//! each other host, in addition to its limit, and asks once a second whether that host has been
+//! promoted. If so, all sessions on the old primary are closed.
+//!
+//! # What stays on the server
+//!
+//! The rows of the 100 free locks that were granted last are kept. A store removes the others at its
+//! first release, and whenever it has added 32 rows. So each table has the rows of the locks in use,
+//! 104 more, and up to 32 for each store. The rows that earlier versions have left go too, up to
+//! 1,000 at a time. If the user owns the tables, the store also vacuums them after every 1,000 rows.
+//!
+//! A user without the right to `DELETE` removes nothing. An index does not shrink, so after millions
+//! of old rows have gone, `VACUUM FULL` frees more space.
 //!
 //! # Waiters that are gone
 //!
@@ -80,7 +138,10 @@
 //!
 //! # Waiters, indexes and `VACUUM`
 //!
-//! Each wait is a running statement. `CREATE INDEX CONCURRENTLY` and `REINDEX CONCURRENTLY` wait
+//! Neither holders nor waiters lock a table, so they do not block `VACUUM FULL`, `CLUSTER` or
+//! `ALTER TABLE`.
+//!
+//! But each wait is a running statement. `CREATE INDEX CONCURRENTLY` and `REINDEX CONCURRENTLY` wait
 //! for all statements that were running when they began. So if a lock's holder builds an index, as
 //! in a migration, the holder and a waiter could wait for each other. To prevent that, a waiter
 //! leaves the queue when it detects that such a command is blocked. The detection takes up to 5 s.
@@ -138,9 +199,12 @@
 //! the time at which that second ends. The grant is answered only after this write. After a crash,
 //! fences continue from the bound, and the status reports no fence until the next grant.
 //!
+//! When the rows of a lock are removed, a bound that all locks share is raised above its fence. A
+//! lock without rows continues from that bound, even if the clock has been set back.
+//!
 //! So the fence rises with every grant. It also rises if a restore or a failover has lost the
 //! latest rows, as long as the server's clock is ahead of the last fence. The clock may be behind
-//! if it was set back, or for up to a second after a crash. The tables `lockset.granted` and
+//! if it was set back, or for up to two seconds after a crash. The tables `lockset.granted` and
 //! `lockset.reserved` belong together: if you change or restore only one of them, fences can go
 //! back.
 
@@ -148,10 +212,19 @@ mod acquire;
 mod config;
 mod connection;
 mod error;
+mod hosts;
+mod promotion;
+mod requests;
+mod reserved;
+mod setup;
+mod slots;
+mod statements;
 mod status;
+mod sweep;
 #[cfg(feature = "postgres-tls")]
 mod tls;
 mod transaction;
+mod transport;
 mod wait;
 
 use core::fmt;
@@ -160,13 +233,15 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::secrets::Secrets;
 use crate::servers::line::Lines;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId};
-use acquire::Requests;
 use connection::Server;
+use requests::Requests;
+use transport::Transport;
 
 pub use transaction::limit_waits;
 
@@ -184,7 +259,7 @@ impl Postgres {
     /// Creates a store for the database at `url`, `postgres://USER:PASSWORD@HOST:PORT/DATABASE`.
     /// Only the host is required, and the usual parameters of PostgreSQL's clients may follow.
     /// Parameters that make no difference to a lock, such as `schema`, are ignored. If the URL has
-    /// several hosts, the host that accepts writes is used. Nothing is sent yet.
+    /// several hosts, the [primary](self#failovers) is used. Nothing is sent yet.
     ///
     /// [TLS](self#tls) is used if the URL asks for it (feature `postgres-tls`).
     ///
@@ -193,16 +268,22 @@ impl Postgres {
     /// [`ErrorKind::Config`] for an invalid URL or invalid certificates; [`ErrorKind::Unsupported`]
     /// for TLS without the feature.
     pub fn new(url: &str) -> Result<Self, Error> {
-        let (config, tls, label) = config::parse(url)?;
-        let server = Server::new(config, &tls)?;
+        let config::Settings { config, tls, connection_limit } = config::parse(url)?;
         Ok(Self {
-            label,
+            label: config::label(&config),
+            server: Server::new(config, Transport::new(&tls)?, connection_limit),
             #[cfg(feature = "postgres-tls")]
             tls,
-            server: Arc::new(server),
             requests: Arc::default(),
             lines: Lines::default(),
         })
+    }
+
+    /// Sets how many [connections](self#connections) this store may have, as `connection_limit` in
+    /// the URL does. A limit below two counts as two.
+    #[must_use]
+    pub fn with_connection_limit(self, limit: usize) -> Self {
+        Self { server: self.server.reopen(Some(limit)), ..self }
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's.
@@ -219,8 +300,9 @@ impl Postgres {
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let roots = config::Roots::Given(roots.to_owned());
         let tls = config::TlsSettings { roots, ..self.tls }.checked()?;
-        let server = Server::new(self.server.config.clone(), &tls)?;
-        Ok(Self { tls, server: Arc::new(server), ..self })
+        let limit = self.server.pool.wanted();
+        let server = Server::new(self.server.config.clone(), Transport::new(&tls)?, limit);
+        Ok(Self { tls, server, ..self })
     }
 }
 
@@ -233,6 +315,10 @@ impl fmt::Debug for Postgres {
 impl LeaseStore for Postgres {
     fn label(&self) -> &str {
         &self.label
+    }
+
+    fn redact(&self, text: &mut String) {
+        Secrets::new(self.server.config.get_password().map(String::from_utf8_lossy)).redact(text);
     }
 
     fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {
@@ -253,7 +339,8 @@ impl LeaseStore for Postgres {
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
-        Box::pin(self.lines.wait(request, wait::wait(self, request, round, held)))
+        let on_server = wait::wait(self, request, round, held);
+        Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
@@ -276,7 +363,7 @@ impl LeaseStore for Postgres {
             label: self.label.clone(),
             #[cfg(feature = "postgres-tls")]
             tls: self.tls.clone(),
-            server: Arc::new(self.server.reopen()),
+            server: self.server.reopen(self.server.pool.wanted()),
             requests: Arc::default(),
             lines: Lines::default(),
         })))
@@ -287,7 +374,7 @@ impl LeaseStore for Postgres {
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(acquire::record_slot(self, name, slot))
+        Box::pin(slots::record_slot(self, name, slot))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

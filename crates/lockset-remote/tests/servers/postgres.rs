@@ -4,8 +4,12 @@
 //! grant.
 
 mod access;
+mod failover;
+mod growth;
 mod library;
+mod limit;
 mod queue;
+mod repeats;
 #[cfg(feature = "sqlx-postgres")]
 mod sqlx;
 mod transactions;

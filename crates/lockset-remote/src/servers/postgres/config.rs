@@ -6,16 +6,27 @@ use lockset_api::{Error, ErrorKind};
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
+use crate::servers::pool::limit_of;
 use crate::url::{Url, built_without, encode, is_in, printable};
 
 /// The default time limit for a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// TCP keep-alive: how long a connection may be idle before the first probe, the interval between
+/// The same for each of several hosts, including the login. It is shorter than an attempt's time
+/// limit, so that the caller learns what the other hosts have answered.
+const HOST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The server's TCP keep-alive: how long a connection may be idle before the first probe, the interval between
 /// probes, and how many probes may fail. With these values, TCP detects after 11 s that the other
 /// machine has vanished.
 pub(super) const KEEPALIVE: (Duration, Duration, u32) =
     (Duration::from_secs(5), Duration::from_secs(2), 3);
+
+/// The client's TCP keep-alive, which also gives up after 11 s. A machine that has lost its power
+/// closes no connection, and only a probe tells the holder. So the probes are frequent: one has to
+/// arrive between the start of that machine and the start of its database.
+const CLIENT_KEEPALIVE: (Duration, Duration, u32) =
+    (Duration::from_secs(1), Duration::from_secs(1), 10);
 
 /// How long sent data may remain unacknowledged before TCP closes the connection.
 pub(super) const USER_TIMEOUT: Duration = Duration::from_secs(11);
@@ -31,25 +42,35 @@ const KNOWN: &str = "
 /// that cannot keep a lock. That parameter is still safe to ignore, because the first connection
 /// detects such a pooler.
 const IGNORED: &str = "
-    ApplicationName binary_parameters client_encoding connectTimeout connection_limit currentSchema
+    ApplicationName binary_parameters client_encoding connectTimeout currentSchema
     encoding fallback_application_name gssencmode idle_in_transaction_session_timeout lock_timeout
     loginTimeout max_conns pgbouncer pool pool_max_conns pool_size pool_timeout prepareThreshold
     prepared_statements reWriteBatchedInserts schema search_path socketTimeout socket_timeout
     sslaccept sslcompression sslsni statement-cache-capacity statement_cache_size statement_timeout
     supa timezone uselibpqcompat workaround";
 
-/// Parses a URL. Returns the client's settings, the TLS settings, and the server's label.
-pub(super) fn parse(url: &str) -> Result<(Config, TlsSettings, String), Error> {
+/// What a URL says.
+pub(super) struct Settings {
+    pub(super) config: Config,
+    pub(super) tls: TlsSettings,
+    pub(super) connection_limit: Option<usize>,
+}
+
+pub(super) fn parse(url: &str) -> Result<Settings, Error> {
     let url = Url::parse(url).map_err(not_a_url)?;
     if !["postgres", "postgresql"].contains(&&*url.scheme) {
         return Err(not_a_url("it does not begin with postgres://"));
     }
-    let (mut mode, mut roots, mut query) = (None, None, String::new());
+    let mut mode = None;
+    let mut roots = None;
+    let mut connection_limit = None;
+    let mut query = String::new();
     for (key, value) in &url.parameters {
         match &**key {
             // The client knows only some of the modes, and has no parameter for root certificates.
             "sslmode" => mode = Some(read_mode(value)?),
             "sslrootcert" => roots = Some(read_roots(value)?),
+            "connection_limit" => connection_limit = limit_of(value).map_err(not_a_url)?,
             "ssl" => return refuse("write `sslmode=verify-full` or `sslmode=disable`, not `ssl`"),
             "target_session_attrs" if value == "primary" => {
                 query += "&target_session_attrs=read-write"
@@ -65,7 +86,8 @@ pub(super) fn parse(url: &str) -> Result<(Config, TlsSettings, String), Error> {
         "" => String::new(),
         _ => url.addresses(5432).map_err(not_a_url)?.join(","),
     };
-    let (path, query) = (&url.path, query.trim_start_matches('&'));
+    let path = &url.path;
+    let query = query.trim_start_matches('&');
     let config: Result<Config, _> = format!("postgres://{hosts}{path}?{query}").parse();
     let mut config = config.map_err(|error| not_a_url("a part is invalid").with_source(error))?;
     if config.get_hosts().is_empty() {
@@ -93,16 +115,66 @@ pub(super) fn parse(url: &str) -> Result<(Config, TlsSettings, String), Error> {
         config.target_session_attrs(TargetSessionAttrs::ReadWrite);
     }
     if config.get_connect_timeout().is_none() {
-        config.connect_timeout(CONNECT_TIMEOUT);
+        let is_list = config.get_hosts().len() > 1;
+        config.connect_timeout(if is_list { HOST_TIMEOUT } else { CONNECT_TIMEOUT });
     }
-    let (idle, interval, retries) = KEEPALIVE;
+    let (idle, interval, retries) = CLIENT_KEEPALIVE;
     config.keepalives_idle(idle).keepalives_interval(interval).keepalives_retries(retries);
     config.tcp_user_timeout(USER_TIMEOUT);
-    let label = label(&config);
-    Ok((config, tls, label))
+    Ok(Settings { config, tls, connection_limit })
 }
 
-fn label(config: &Config) -> String {
+/// Returns a copy of the settings for each host. If the lists of hosts, addresses and ports do not
+/// match, returns the settings unchanged, and the client reports the mistake.
+pub(super) fn each_host(config: &Config) -> Vec<Config> {
+    let hosts = config.get_hosts();
+    let addresses = config.get_hostaddrs();
+    let ports = config.get_ports();
+    if ![0, hosts.len()].contains(&addresses.len()) || ![0, 1, hosts.len()].contains(&ports.len()) {
+        return vec![config.clone()];
+    }
+    let of_host = |(i, host): (usize, &Host)| {
+        let mut one = without_hosts(config);
+        match host {
+            Host::Tcp(name) => one.host(name),
+            #[cfg(unix)]
+            Host::Unix(path) => one.host_path(path),
+        };
+        if let Some(address) = addresses.get(i) {
+            one.hostaddr(*address);
+        }
+        if let Some(port) = ports.get(i).or(ports.first()) {
+            one.port(*port);
+        }
+        one
+    };
+    hosts.iter().enumerate().map(of_host).collect()
+}
+
+/// Copies all other settings, because the client cannot remove a host.
+fn without_hosts(config: &Config) -> Config {
+    let mut copy = Config::new();
+    copy.ssl_mode(config.get_ssl_mode())
+        .ssl_negotiation(config.get_ssl_negotiation())
+        .channel_binding(config.get_channel_binding())
+        .target_session_attrs(config.get_target_session_attrs())
+        .load_balance_hosts(config.get_load_balance_hosts())
+        .keepalives(config.get_keepalives())
+        .keepalives_idle(config.get_keepalives_idle());
+    config.get_user().map(|user| copy.user(user));
+    config.get_password().map(|password| copy.password(password));
+    config.get_dbname().map(|name| copy.dbname(name));
+    config.get_options().map(|options| copy.options(options));
+    config.get_application_name().map(|name| copy.application_name(name));
+    config.get_connect_timeout().map(|limit| copy.connect_timeout(*limit));
+    config.get_tcp_user_timeout().map(|limit| copy.tcp_user_timeout(*limit));
+    config.get_keepalives_interval().map(|interval| copy.keepalives_interval(interval));
+    config.get_keepalives_retries().map(|retries| copy.keepalives_retries(retries));
+    copy
+}
+
+/// Returns the URL without secrets.
+pub(super) fn label(config: &Config) -> String {
     let ports = config.get_ports();
     let hosts = config.get_hosts().iter().enumerate().map(|(i, host)| {
         let host = match host {

@@ -1,6 +1,10 @@
 //! Classifies the client's errors. There are three cases: the server has not received the request,
 //! the server may have received it, or the server has refused it.
 
+use core::error::Error as StdError;
+use core::{fmt, iter};
+use std::io;
+
 use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 
@@ -14,6 +18,12 @@ pub(super) fn failed(error: Error) -> StoreError {
     if is_end_of_session(state) || *state == SqlState::QUERY_CANCELED {
         return StoreError::interrupted(error);
     }
+    if *state == SqlState::READ_ONLY_SQL_TRANSACTION {
+        return StoreError::not_now(ReadOnly);
+    }
+    if *state == SqlState::LOCK_NOT_AVAILABLE {
+        return StoreError::not_now(MAINTENANCE);
+    }
     if is_passing(state) {
         return StoreError::not_now(error);
     }
@@ -23,7 +33,9 @@ pub(super) fn failed(error: Error) -> StoreError {
 /// Converts the error of an attempt to open a session. At that point, no request has been sent.
 pub(super) fn not_connected(error: Error) -> StoreError {
     let Some(state) = error.code() else {
-        return if error.is_closed() || is_connection_error(&error) {
+        return if has_found_read_only(&error) {
+            StoreError::not_now(ReadOnly)
+        } else if error.is_closed() || is_connection_error(&error) {
             StoreError::unreachable(error)
         } else {
             StoreError::refused(error)
@@ -31,17 +43,50 @@ pub(super) fn not_connected(error: Error) -> StoreError {
     };
     // Only a connection pooler answers a login with an error of class 08 (connection exception).
     // Such an error means that the pooler has no connection left, or cannot reach the server.
-    if is_passing(state) || state.code().starts_with("08") {
+    let is_pooler = state.code().starts_with("08");
+    // The database has `ALLOW_CONNECTIONS false`.
+    let is_closed = *state == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    if is_passing(state) || is_pooler || is_closed {
         return StoreError::not_now(error);
     }
     if is_end_of_session(state) { StoreError::unreachable(error) } else { refused(error) }
 }
 
-/// Whether the server refuses only temporarily: it is starting, stopping or recovering, accepts no
-/// writes, or has run out of connections, memory or disk space.
+/// The server accepts no writes. Another server may have taken over from it.
+#[derive(Debug)]
+pub(super) struct ReadOnly;
+
+impl ReadOnly {
+    pub(super) fn is_cause_of(error: &StoreError) -> bool {
+        error.source().is_some_and(<dyn StdError>::is::<Self>)
+    }
+}
+
+impl fmt::Display for ReadOnly {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(
+            "it is a standby or read-only, so its locks are independent of the primary's; connect \
+             to the primary, or wait for the end of the failover",
+        )
+    }
+}
+
+impl StdError for ReadOnly {}
+
+const MAINTENANCE: &str = "a table of the schema lockset is locked, by maintenance such as VACUUM \
+     FULL or by an open transaction";
+
+/// Whether the client has given up a connection because of `target_session_attrs=read-write`. The
+/// error has no code of its own.
+fn has_found_read_only(error: &Error) -> bool {
+    causes(error).any(|cause| cause.to_string() == "database does not allow writes")
+}
+
+/// Whether the server refuses only temporarily: it is starting, stopping or recovering, has ended a
+/// deadlock, or has run out of connections, memory or disk space.
 fn is_passing(state: &SqlState) -> bool {
     *state == SqlState::CANNOT_CONNECT_NOW
-        || *state == SqlState::READ_ONLY_SQL_TRANSACTION
+        || *state == SqlState::T_R_DEADLOCK_DETECTED
         || state.code().starts_with("53")
 }
 
@@ -82,9 +127,10 @@ fn wants_tls(message: &str) -> bool {
         .any(|part| message.contains(part))
 }
 
-/// The permissions that a user needs if another user owns the tables.
+/// The permissions that a user needs if another user owns the tables. Without `DELETE`, locks
+/// work, but this user does not remove the rows of unused names.
 pub(super) const GRANTS: &str = "GRANT USAGE ON SCHEMA lockset TO the user; GRANT SELECT, INSERT, \
-                                 UPDATE ON lockset.granted, lockset.reserved TO the user";
+                                 UPDATE, DELETE ON lockset.granted, lockset.reserved TO the user";
 
 /// The error for a connection whose next statement may run in another session.
 pub(super) const POOLED: &str = "the connection has no session of its own: a pooler in front of \
@@ -98,8 +144,11 @@ pub(super) fn described(error: &Error) -> String {
 }
 
 pub(super) fn is_connection_error(error: &Error) -> bool {
-    core::iter::successors(core::error::Error::source(error), |error| error.source())
-        .any(|error| error.is::<std::io::Error>())
+    causes(error).any(<dyn StdError>::is::<io::Error>)
+}
+
+fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
+    iter::successors(error.source(), |&error| error.source())
 }
 
 /// The error for a connection that was accepted, but whose first query was not answered. A pooler

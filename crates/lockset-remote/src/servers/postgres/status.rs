@@ -12,12 +12,14 @@ use tokio_postgres::types::Type;
 use super::connection::Session;
 use super::error::failed;
 use super::{Postgres, key};
+use crate::servers::net::withdrawn;
+use crate::servers::pool::Need;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 use crate::{Mode, Request, RequestId};
 
 pub(super) async fn inspect(store: &Postgres, name: &Name) -> Result<Status, StoreError> {
-    let mut status =
-        store.in_session(Duration::MAX, |session| inspect_in(store, session, name)).await?;
+    let exchange = |session| inspect_in(store, session, name);
+    let mut status = store.in_session(Need::Ordinary, Duration::MAX, exchange).await?;
     status.waiters.extend(store.lines.waiters(name));
     Ok(status)
 }
@@ -45,7 +47,7 @@ async fn inspect_in(
     Ok(status)
 }
 
-/// Ends the session of a holder, and waits for up to two seconds until the server has released that
+/// Ends the session of a holder, and waits for up to 1.5 s until the server has released that
 /// session's locks.
 pub(super) async fn revoke(
     store: &Postgres,
@@ -55,20 +57,29 @@ pub(super) async fn revoke(
     // A single statement both finds and ends the session. Between two statements, the session could
     // begin to serve another request.
     let end = format!(
-        "SELECT pg_terminate_backend(pid, 2000) FROM ({PARTIES}) AS parties
+        "SELECT pg_terminate_backend(pid, 1500) FROM ({PARTIES}) AS parties
          WHERE granted AND (starts_with(application, $2) OR lpad(to_hex(pid), 32, '0') = $2)"
     );
-    let (end, key, holder) = (&end, &key(name), &holder.to_string());
-    let exchange = |session: Arc<Session>| async move {
-        let ended =
-            session.client.query_typed(end, &[(key, Type::INT8), (holder, Type::TEXT)]).await;
-        let ended = ended.map_err(|error| match error.code() {
-            Some(&SqlState::INSUFFICIENT_PRIVILEGE) => StoreError::refused(error),
-            _ => failed(error),
-        })?;
-        Ok(if ended.is_empty() { Withdrawn::NotHeld } else { Withdrawn::Freed })
+    let parameters = [(&key(name) as _, Type::INT8), (&holder.to_string() as _, Type::TEXT)];
+    let mut tries = 0;
+    let exchange = |session: Arc<Session>| {
+        tries += 1;
+        async {
+            let ended = session.client.query_typed(&end, &parameters).await;
+            let ended = ended.map_err(|error| match error.code() {
+                Some(&SqlState::INSUFFICIENT_PRIVILEGE) => StoreError::refused(error),
+                _ => failed(error),
+            })?;
+            store.server.keep(session);
+            Ok(ended)
+        }
     };
-    store.in_session(Duration::MAX, exchange).await
+    let ended = store.in_session(Need::Ordinary, Duration::MAX, exchange).await?;
+    if ended.iter().any(|row| row.try_get(0).ok() != Some(true)) {
+        let why = "the holder's session was told to end, but has not ended yet; inspect the lock";
+        return Err(StoreError::interrupted(why));
+    }
+    withdrawn(!ended.is_empty(), tries > 1)
 }
 
 /// The sessions that hold or wait for the advisory lock `$1`. The waiters are in the order of

@@ -1,20 +1,19 @@
 //! Waits for a lock, and checks that the server still has the waiter in its queue.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lockset_api::Fence;
 use tokio::sync::Mutex as AsyncMutex;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Error, Row};
 
 use super::Postgres;
-use super::acquire::State;
-use super::connection::{SIDE_TIMEOUT, Session, one};
-use super::error::{POOLED, failed, is_end_of_wait};
-use crate::clock::now;
+use super::acquire::fence_of;
+use super::connection::{SIDE_TIMEOUT, Session};
+use super::error::is_end_of_wait;
+use super::requests::State;
+use super::transport::{Pending, one};
 use crate::store::{Grant, Pauses, StoreError, Wake};
 use crate::{Request, RequestId};
 
@@ -27,19 +26,14 @@ pub(super) struct Place {
     pub(super) session: Arc<Session>,
     /// The request for which the statement was sent. If the caller of that request has given up, a
     /// later request may have inherited the place.
-    id: RequestId,
+    pub(super) id: RequestId,
     /// The server starts to count the lease after this instant.
     since: Instant,
-    answer: AsyncMutex<Answer>,
+    answer: AsyncMutex<PendingAnswer>,
 }
 
-pub(super) type PendingAnswer = Pin<Box<dyn Future<Output = Result<Vec<Row>, Error>> + Send>>;
-
-enum Answer {
-    Pending(PendingAnswer),
-    /// The server has granted the lock, with this fence.
-    Granted(Fence),
-}
+/// The answer to the statement that computes the fence once the wait is over.
+pub(super) type PendingAnswer = Pending<'static, Result<Vec<Row>, Error>>;
 
 /// Waits until the lock is granted, or until the waiter has lost its place in the queue.
 pub(super) async fn wait(
@@ -51,18 +45,24 @@ pub(super) async fn wait(
     let Some(place) = store.requests.place(request.id) else {
         return Pauses::COMMON.wait(round, held).await;
     };
-    let granted = match place.granted(store).await {
-        Ok(Some(fence)) => place.grant(fence, request).await.map(Some),
-        other => other.map(|_| None),
+    let answer = place.answer(store).await;
+    let Some(rows) = answer.filter(|rows| !rows.as_ref().is_err_and(|error| error.is_closed()))
+    else {
+        store.requests.abandon(request.id);
+        return Ok(Wake::Retry);
     };
     drop(store.requests.remove(request.id));
-    match granted {
-        Ok(Some(grant)) => {
+    if rows.as_ref().is_err_and(is_end_of_wait) {
+        return Ok(Wake::Retry);
+    }
+    match one(rows).and_then(|row| fence_of(store, &row)) {
+        Ok(fence) => {
             store.requests.insert(place.id, State::Holds(Arc::clone(&place.session)));
-            Ok(Wake::Granted(grant))
+            let grant = Grant::new(fence, place.since);
+            Ok(Wake::Granted(if place.id == request.id { grant } else { grant.held_as(place.id) }))
         }
         Err(error) if error.is_refusal() => Err(error),
-        Ok(None) | Err(_) => Ok(Wake::Retry),
+        Err(_) => Ok(Wake::Retry),
     }
 }
 
@@ -73,52 +73,31 @@ impl Place {
         since: Instant,
         answer: PendingAnswer,
     ) -> Self {
-        Self { session, id, since, answer: AsyncMutex::new(Answer::Pending(answer)) }
+        Self { session, id, since, answer: AsyncMutex::new(answer) }
     }
 
-    /// Waits until the server grants the lock, and returns the fence. Returns `None` if the place
-    /// is lost. Cancel-safe: a later waiter can call this method again.
-    async fn granted(&self, store: &Postgres) -> Result<Option<Fence>, StoreError> {
+    /// Waits for the server's answer. Returns `None` if the place is lost. Cancel-safe: a later
+    /// waiter can call this method again.
+    async fn answer(&self, store: &Postgres) -> Option<Result<Vec<Row>, Error>> {
         let mut answer = self.answer.lock().await;
+        tokio::select! {
+            biased;
+            rows = &mut *answer => Some(rows),
+            () = self.lost(store) => None,
+        }
+    }
+
+    /// Checks the place from time to time, and returns once it is lost.
+    async fn lost(&self, store: &Postgres) {
         let mut has_failed = false;
         loop {
-            let pending = match &mut *answer {
-                Answer::Granted(fence) => return Ok(Some(*fence)),
-                Answer::Pending(pending) => pending,
-            };
-            let until_check = if has_failed { SIDE_TIMEOUT } else { CHECK_INTERVAL };
-            match timeout(until_check, pending).await {
-                Ok(Ok(rows)) => {
-                    let fence: i64 = one(rows)?.try_get(0).map_err(StoreError::refused)?;
-                    *answer = Answer::Granted(Fence::new(fence.cast_unsigned()));
-                    continue;
-                }
-                Ok(Err(error)) if is_end_of_wait(&error) => return Ok(None),
-                Ok(Err(error)) => return Err(failed(error)),
-                Err(_) => {}
-            }
+            sleep(if has_failed { SIDE_TIMEOUT } else { CHECK_INTERVAL }).await;
             match check(store, &self.session).await {
                 Check::Stay => has_failed = false,
                 Check::Unknown if !has_failed => has_failed = true,
-                Check::Leave | Check::Unknown => return Ok(None),
+                Check::Leave | Check::Unknown => return,
             }
         }
-    }
-
-    /// Returns the grant for `request`. The lock may have been granted soon after the wait began,
-    /// so much of the lease may have passed. If more than a quarter of the lease may have passed,
-    /// renews the lease first.
-    async fn grant(&self, fence: Fence, request: &Request) -> Result<Grant, StoreError> {
-        let asked = now();
-        let mut grant = Grant::new(fence, self.since);
-        if asked.saturating_duration_since(self.since) > request.ttl / 4 {
-            // `holder` sends a query in the session, and any query renews the lease.
-            if self.session.holder().await? != self.id.to_string() {
-                return Err(StoreError::refused(POOLED));
-            }
-            grant.since = asked;
-        }
-        Ok(if self.id == request.id { grant } else { grant.held_as(self.id) })
     }
 }
 
@@ -143,7 +122,7 @@ async fn check(store: &Postgres, waiter: &Session) -> Check {
         FROM pg_locks";
 
     let process = [(&waiter.process as _, Type::INT4)];
-    let row = match store.server.ask_aside(PLACE, &process).await {
+    let row = match store.server.ask_aside(waiter, PLACE, &process).await {
         Ok(row) => row,
         // The refusal is temporary, for example for lack of a free connection. The server is
         // running, so its queue still exists.
@@ -156,7 +135,11 @@ async fn check(store: &Postgres, waiter: &Session) -> Check {
             store.server.note_index();
             Check::Leave
         }
-        (Ok(false), _) => Check::Leave,
+        (Ok(false), _) => {
+            // The address may lead to another server by now.
+            store.server.pool.clear();
+            Check::Leave
+        }
         _ => Check::Unknown,
     }
 }

@@ -8,8 +8,8 @@ use lockset_api::{Deadline, ErrorKind, block_on};
 use testbed::{ClosedPort, PgBouncer, eventually};
 
 use super::queue::said;
-use super::{granted_and_awaited, server};
-use crate::server::{LONG, job, locks, refused, release};
+use super::{Server, granted_and_awaited, server};
+use crate::server::{LONG, Server as _, job, locks, refused, release};
 
 #[test]
 fn missing_tables_error_has_statements() {
@@ -40,10 +40,9 @@ fn standby_is_refused() {
     server.kill().unwrap();
     fs::write(signal, "").unwrap();
     server.restart().unwrap();
-    // A new client is denied. A client that has used the server as a primary assumes a failover,
-    // and treats the refusal as temporary.
-    refused(job(&server.url(), LONG).lock(), ErrorKind::Denied, "standby");
-    refused(former_client.lock(), ErrorKind::Unavailable, "standby");
+    // The refusal is temporary, because the standby may be promoted.
+    refused(job(&server.url(), LONG).try_lock(), ErrorKind::Unavailable, "standby");
+    refused(former_client.try_lock(), ErrorKind::Unavailable, "standby");
 }
 
 /// Bug to avoid: waiters would give up when the server refuses connections for a while.
@@ -89,6 +88,13 @@ fn errors_reveal_no_password() {
     assert!(!said.contains("hunter2"), "{said}");
 }
 
+/// The server quotes the name of a role that it does not know.
+#[test]
+fn echo_of_password_is_removed() {
+    let url = Server::shared_url().replace("postgres@", "hunter2:hunter2@");
+    refused(job(&url, LONG).lock(), ErrorKind::Denied, "role \"***\" does not exist");
+}
+
 #[test]
 fn transaction_pooler_is_refused() {
     let server = server();
@@ -125,7 +131,7 @@ fn full_pooler_is_named() {
         let pooler = PgBouncer::start_with(&server, "session", &[setting]);
         let pooler = pooler.unwrap_or_else(|error| panic!("{error}"));
         // The client opens two connections, to see whether each has its own session.
-        let said = refused(job(&pooler.url(), LONG).lock(), ErrorKind::Unavailable, part);
+        let said = refused(job(&pooler.url(), LONG).try_lock(), ErrorKind::Unavailable, part);
         assert!(said.contains("refuses for now"), "{setting}: {said}");
     }
 }

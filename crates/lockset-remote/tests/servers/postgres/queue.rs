@@ -1,9 +1,10 @@
 //! The queue of a PostgreSQL lock, and what waiters leave behind on the server.
 
 use std::fs;
+use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Released, block_on};
+use lockset_api::{Deadline, ErrorKind, Released, block_on};
 use lockset_remote::Party;
 use testbed::{PgBouncer, eventually};
 use tokio_postgres::NoTls;
@@ -11,7 +12,7 @@ use tokio_postgres::NoTls;
 use super::{AWAITING, Server, client, granted_and_awaited, server, sessions};
 use crate::common::queue::in_line;
 use crate::server::{
-    LONG, drain, granted, held_and_waiting, job, locks, release, runtime, soon, wired,
+    LONG, drain, granted, held_and_waiting, job, locks, refused, release, runtime, soon, wired,
 };
 
 /// Bug to avoid: if a request to cancel a wait arrived late, it would cancel the session's next
@@ -140,7 +141,52 @@ fn index_is_built_beside_waiter() {
         client.batch_execute("SET statement_timeout = '30s'").await.unwrap();
         client.batch_execute("CREATE INDEX CONCURRENTLY ON data (id)").await.unwrap();
     });
-    drain(held, waiting);
+    release(held);
+    // The waiters poll now, so either may be first.
+    thread::scope(|scope| {
+        for waiting in waiting {
+            scope.spawn(|| release(granted(waiting)));
+        }
+    });
+}
+
+/// Bug to avoid: the waiting statement would have a lock on Lockset's tables. Maintenance would wait
+/// for that lock, and all other requests would queue behind the maintenance.
+#[test]
+fn maintenance_passes_waiter() {
+    let server = server();
+    let (held, waiting) = held_and_waiting(&server.url(), &job(&server.url(), LONG));
+    let before = server.query(AWAITING).unwrap();
+    for command in [
+        "VACUUM FULL lockset.granted, lockset.reserved",
+        "CLUSTER lockset.granted USING granted_pkey",
+        "REINDEX SCHEMA lockset",
+        "ALTER TABLE lockset.reserved OWNER TO postgres",
+    ] {
+        server.query(command).expect(command);
+    }
+    assert_eq!(server.query(AWAITING).unwrap(), before, "the waiter must keep its place");
+    drain(held, [waiting]);
+}
+
+/// While maintenance has locked Lockset's tables, holders renew and release, and new requests wait.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn requests_outlast_maintenance() {
+    let server = server();
+    let lock = job(&server.url(), LONG);
+    let held = lock.lock().unwrap();
+    let runtime = runtime();
+    let client = runtime.block_on(client(&server.url()));
+    let begin = "BEGIN; LOCK TABLE lockset.granted, lockset.reserved";
+    runtime.block_on(client.batch_execute(begin)).unwrap();
+    held.renew().unwrap();
+    release(held);
+    refused(lock.try_lock(), ErrorKind::Unavailable, "maintenance");
+    let waiting = lock.request(Deadline::NEVER);
+    eventually("four statements have timed out", || said(&server, "due to lock timeout") > 3);
+    runtime.block_on(client.batch_execute("COMMIT")).unwrap();
+    release(granted(waiting));
 }
 
 /// A waiter asks whether it is still in the queue, but gets no answer, because the

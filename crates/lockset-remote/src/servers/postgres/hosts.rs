@@ -1,0 +1,268 @@
+//! Finds the primary among the hosts of a URL, and notices when another server has taken over.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout, timeout_at};
+use tokio_postgres::config::TargetSessionAttrs;
+use tokio_postgres::{Client, Config};
+
+use super::config;
+use super::error::{NO_SESSION, ReadOnly};
+use super::setup::{FIRST_ANSWER, Facts};
+use super::transport::{Link, Task, Transport, number, send};
+use crate::clock::now;
+use crate::mutex::Mutex;
+use crate::store::{StoreError, with_causes};
+
+/// How often the other hosts are asked whether they have been promoted.
+pub(super) const LOOKOUT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the host that worked last may take before the others are asked too.
+const HEAD_START: Duration = Duration::from_secs(1);
+
+/// How long the other hosts may take once a primary has answered. One of them may be its successor.
+const GRACE: Duration = Duration::from_millis(300);
+
+/// A deposed primary is refused for this long after its successor was last reached. The time is
+/// limited because an operator may discard the successor.
+const DEPOSED_FOR: Duration = Duration::from_secs(60);
+
+pub(super) struct Hosts {
+    /// The settings for each host.
+    configs: Vec<Config>,
+    pub(super) transport: Transport,
+    /// The primary that was reached last. Each session watches this, and ends if it is deposed.
+    latest: watch::Sender<Option<Latest>>,
+    /// The task that asks the other hosts. The sessions own it, so it ends with the last one.
+    lookout: Mutex<Weak<Task>>,
+}
+
+/// A new connection to a server that accepts writes.
+pub(super) struct Primary {
+    /// The position in the URL.
+    pub(super) host: usize,
+    pub(super) link: Link,
+    pub(super) facts: Facts,
+    pub(super) lineage: Lineage,
+}
+
+/// Which cluster a primary belongs to, and how many promotions came before it. Each is `None` if
+/// the server does not tell.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Lineage {
+    system: Option<i64>,
+    pub(super) timeline: Option<i64>,
+}
+
+#[derive(Clone, Copy)]
+struct Latest {
+    host: usize,
+    lineage: Lineage,
+    reached: Instant,
+}
+
+impl Hosts {
+    pub(super) fn new(config: &Config, transport: Transport) -> Self {
+        let configs = config::each_host(config);
+        Self { configs, transport, latest: watch::Sender::new(None), lookout: Mutex::default() }
+    }
+
+    pub(super) async fn connect(&self, host: usize) -> Result<Link, StoreError> {
+        let config = &self.configs[host];
+        let connected = self.transport.connect(config);
+        match config.get_connect_timeout() {
+            // The client's own limit does not include the login.
+            Some(limit) if self.configs.len() > 1 => timeout(*limit, connected)
+                .await
+                .map_err(|_| StoreError::unreachable(format!("no login within {limit:?}")))?,
+            _ => connected.await,
+        }
+    }
+
+    /// Connects to the primary. If it has succeeded another one, ends the sessions on that one.
+    pub(super) async fn primary(self: &Arc<Self>) -> Result<Primary, StoreError> {
+        let primary = match self.watched_host() {
+            _ if self.configs.len() == 1 => self.dial(0).await?,
+            None => self.survey().await?,
+            Some(host) => {
+                let others = async {
+                    sleep(HEAD_START).await;
+                    self.survey().await
+                };
+                let first = tokio::select! {
+                    dialed = self.dial(host) => dialed.ok(),
+                    surveyed = others => Some(surveyed?),
+                };
+                match first {
+                    Some(primary) => primary,
+                    None => self.survey().await?,
+                }
+            }
+        };
+        self.adopt(primary.host, primary.lineage)?;
+        Ok(primary)
+    }
+
+    /// Returns a future that resolves once a successor of this primary is known. While the future
+    /// exists, the other hosts are watched.
+    pub(super) fn deposed(self: &Arc<Self>, lineage: Lineage) -> impl Future<Output = ()> + use<> {
+        let lookout = (self.configs.len() > 1).then(|| self.lookout());
+        let mut latest = self.latest.subscribe();
+        async move {
+            let is_deposed =
+                |latest: &Option<Latest>| latest.is_some_and(|it| it.lineage.succeeds(lineage));
+            drop(latest.wait_for(is_deposed).await);
+            drop(lookout);
+        }
+    }
+
+    /// Returns the host that worked last, if a promotion of another host would have been noticed.
+    fn watched_host(&self) -> Option<usize> {
+        let is_watched = self.lookout.lock().strong_count() > 0;
+        self.latest.borrow().filter(|_| is_watched).map(|latest| latest.host)
+    }
+
+    async fn dial(&self, host: usize) -> Result<Primary, StoreError> {
+        let link = self.connect(host).await?;
+        let asked = async {
+            let facts = send(Facts::ask(&link.client));
+            let lineage = send(Lineage::ask(&link.client));
+            Ok::<_, StoreError>((facts.await?, lineage.await?))
+        };
+        let answered = timeout(FIRST_ANSWER, asked).await;
+        let (facts, lineage) = answered.map_err(|_| StoreError::not_now(NO_SESSION))??;
+        if facts.is_standby || facts.is_read_only {
+            return Err(StoreError::not_now(ReadOnly));
+        }
+        Ok(Primary { host, link, facts, lineage })
+    }
+
+    /// Dials all hosts at once. Of several primaries, returns the one that was promoted last, or
+    /// else the first in the URL.
+    async fn survey(self: &Arc<Self>) -> Result<Primary, StoreError> {
+        let mut dialing = JoinSet::new();
+        for host in 0..self.configs.len() {
+            let hosts = Arc::clone(self);
+            dialing.spawn(async move { hosts.dial(host).await.map_err(|error| (host, error)) });
+        }
+        let mut primaries = Vec::new();
+        let mut errors = Vec::new();
+        let mut until = None::<Instant>;
+        loop {
+            let next = match until {
+                Some(until) => timeout_at(until.into(), dialing.join_next()).await.ok().flatten(),
+                None => dialing.join_next().await,
+            };
+            match next.transpose().map_err(StoreError::unreachable)? {
+                Some(Ok(primary)) => {
+                    until.get_or_insert(now() + GRACE);
+                    primaries.push(primary);
+                }
+                Some(Err(error)) => errors.push(error),
+                None => break,
+            }
+        }
+        primaries.sort_by_key(|primary| primary.host);
+        let later = |one: Primary, other: Primary| {
+            if other.lineage.succeeds(one.lineage) { other } else { one }
+        };
+        primaries.into_iter().reduce(later).ok_or_else(|| self.no_primary(errors))
+    }
+
+    /// Combines the errors of all hosts. If one of them may soon grant locks, that counts.
+    fn no_primary(&self, mut errors: Vec<(usize, StoreError)>) -> StoreError {
+        errors.sort_by_key(|(host, _)| *host);
+        let reason = |(host, error): &(usize, StoreError)| {
+            with_causes(config::label(&self.configs[*host]), core::error::Error::source(error))
+        };
+        let reasons = errors.iter().map(reason).collect::<Vec<_>>().join("; ");
+        let any = |is: fn(&StoreError) -> bool| errors.iter().any(|(_, error)| is(error));
+        if any(StoreError::is_not_now) {
+            StoreError::not_now(reasons)
+        } else if any(StoreError::is_refusal) {
+            StoreError::refused(reasons)
+        } else {
+            StoreError::unreachable(reasons)
+        }
+    }
+
+    /// Records that `host` is the primary, unless its successor is known.
+    fn adopt(&self, host: usize, lineage: Lineage) -> Result<(), StoreError> {
+        let reached = now();
+        let mut is_deposed = false;
+        self.latest.send_if_modified(|latest| {
+            is_deposed = latest.is_some_and(|it| {
+                it.lineage.succeeds(lineage) && reached < it.reached + DEPOSED_FOR
+            });
+            // The sessions are woken only if the primary has changed.
+            !is_deposed
+                && latest
+                    .replace(Latest { host, lineage, reached })
+                    .is_none_or(|before| before.lineage != lineage)
+        });
+        if is_deposed {
+            return Err(StoreError::not_now("a standby has been promoted in this server's place"));
+        }
+        Ok(())
+    }
+
+    fn lookout(self: &Arc<Self>) -> Arc<Task> {
+        let mut lookout = self.lookout.lock();
+        lookout.upgrade().unwrap_or_else(|| {
+            let mut watchers = JoinSet::new();
+            for host in 0..self.configs.len() {
+                watchers.spawn(Arc::clone(self).watch(host));
+            }
+            let task = Arc::new(Task::spawn(async move { drop(watchers.join_all().await) }));
+            *lookout = Arc::downgrade(&task);
+            task
+        })
+    }
+
+    /// Adopts `host` as soon as it has succeeded the latest primary. An old primary may still accept
+    /// writes, and then has no way to tell its clients.
+    async fn watch(self: Arc<Self>, host: usize) {
+        let mut config = self.configs[host].clone();
+        config.target_session_attrs(TargetSessionAttrs::Any);
+        let mut kept = None::<Link>;
+        loop {
+            sleep(LOOKOUT_INTERVAL).await;
+            let link = kept.take().filter(|link| !link.client.is_closed());
+            let Some(latest) = self.latest.borrow().filter(|latest| latest.host != host) else {
+                continue;
+            };
+            let asked = async {
+                let link = match link {
+                    Some(link) => link,
+                    None => self.transport.connect(&config).await?,
+                };
+                Ok::<_, StoreError>((Lineage::ask(&link.client).await?, link))
+            };
+            let Ok(Ok((lineage, link))) = timeout(FIRST_ANSWER, asked).await else { continue };
+            kept = Some(link);
+            if lineage.succeeds(latest.lineage) {
+                drop(self.adopt(host, lineage));
+            }
+        }
+    }
+}
+
+impl Lineage {
+    async fn ask(client: &Client) -> Result<Self, StoreError> {
+        const SYSTEM: &str = "SELECT system_identifier FROM pg_control_system()";
+        // The control file has the new timeline only after the next checkpoint.
+        const TIMELINE: &str =
+            "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint
+            WHERE NOT pg_is_in_recovery()";
+        let system = send(number(client, SYSTEM));
+        let timeline = send(number(client, TIMELINE));
+        Ok(Self { system: system.await?, timeline: timeline.await? })
+    }
+
+    fn succeeds(self, other: Self) -> bool {
+        self.system == other.system && other.timeline.is_some() && self.timeline > other.timeline
+    }
+}

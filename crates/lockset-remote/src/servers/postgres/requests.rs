@@ -1,0 +1,94 @@
+//! Remembers the session of each request that holds or waits for a lock.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::connection::Session;
+use super::wait::Place;
+use crate::RequestId;
+use crate::clock::now;
+use crate::mutex::Mutex;
+
+/// How long a doubt is kept if its request is neither repeated nor released.
+const LONGEST_DOUBT: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct Requests(Mutex<HashMap<RequestId, State>>);
+
+pub(super) enum State {
+    Waits(Arc<Place>),
+    Holds(Arc<Session>),
+    /// A session was closed without an answer. If the server has not noticed, that session still
+    /// holds or waits for the lock, under this id.
+    InDoubt(RequestId, Instant),
+}
+
+impl Requests {
+    pub(super) fn insert(&self, id: RequestId, state: State) {
+        let before = self.0.lock().insert(id, state);
+        drop(before);
+    }
+
+    pub(super) fn remove(&self, id: RequestId) -> Option<State> {
+        self.0.lock().remove(&id)
+    }
+
+    /// Records that the request `id` may have a session on the server, under the id `known_as`.
+    pub(super) fn doubt(&self, id: RequestId, known_as: RequestId) {
+        self.insert(id, State::InDoubt(known_as, now()));
+    }
+
+    /// Closes the request's session, if it has one. Returns the id under which the server may still
+    /// have a session of the request.
+    pub(super) fn abandon(&self, id: RequestId) -> Option<RequestId> {
+        let known_as = match self.remove(id)? {
+            State::Waits(place) => place.id,
+            State::Holds(_) => id,
+            State::InDoubt(known_as, _) => known_as,
+        };
+        self.doubt(id, known_as);
+        Some(known_as)
+    }
+
+    /// Returns the session of a request that holds the lock.
+    pub(super) fn held(&self, id: RequestId) -> Option<Arc<Session>> {
+        match self.0.lock().get(&id) {
+            Some(State::Holds(session)) => Some(Arc::clone(session)),
+            _ => None,
+        }
+    }
+
+    /// Returns the place of a request in the server's queue.
+    pub(super) fn place(&self, id: RequestId) -> Option<Arc<Place>> {
+        match self.0.lock().get(&id) {
+            Some(State::Waits(place)) => Some(Arc::clone(place)),
+            _ => None,
+        }
+    }
+
+    /// If the request `id` has a place in the server's queue, passes that place to the request
+    /// `next`.
+    pub(super) fn pass(&self, id: RequestId, next: RequestId) {
+        let mut states = self.0.lock();
+        if let Some(state) = states.remove(&id) {
+            let heir = if matches!(state, State::Waits(_)) { next } else { id };
+            states.insert(heir, state);
+        }
+    }
+
+    /// Removes requests whose sessions have ended. This is needed for a lease that was turned into
+    /// a ticket, in order to pass it to another holder. If the ticket is never used, nothing else
+    /// removes the lease's request.
+    pub(super) fn forget_ended(&self) {
+        let mut states = self.0.lock();
+        let has_ended = |state: &State| match state {
+            State::Waits(place) => place.session.has_ended(),
+            State::Holds(session) => session.has_ended(),
+            State::InDoubt(_, since) => *since + LONGEST_DOUBT < now(),
+        };
+        let ended: Vec<_> = states.extract_if(|_, state| has_ended(state)).collect();
+        drop(states);
+        drop(ended);
+    }
+}

@@ -1,0 +1,166 @@
+//! The statements that take and release a lock.
+//!
+//! The setting `lockset.request` of a session is the id of the request whose lock the session holds.
+//! Each statement checks it, for two reasons. The statements of an attempt are sent together, so
+//! each has to find out what the earlier ones have done. And a pooler may give one session to two
+//! clients, to both of which the server would grant the same lock.
+//!
+//! PostgreSQL does not guarantee the order of independent steps in a statement, so each step uses
+//! data of the previous one.
+
+use tokio_postgres::{Client, Error, Statement};
+
+use super::connection::KEEP;
+use super::reserved::{FLOOR, TENTHS};
+use super::transport::send;
+use crate::transaction::Strength;
+use crate::transaction::postgres::suffix;
+
+/// The prepared statements of a session, for exclusive or for shared locks.
+pub(super) struct Statements {
+    pub(super) attempt: Statement,
+    pub(super) wait: Statement,
+    pub(super) count: Statement,
+    pub(super) unlock: Statement,
+}
+
+impl Statements {
+    pub(super) async fn prepare(client: &Client, strength: Strength) -> Result<Self, Error> {
+        let suffix = suffix(strength);
+        let texts = [attempt(suffix), wait(suffix), count(strength), unlock(suffix)];
+        let [attempt, wait, count, unlock] = texts.each_ref().map(|sql| send(client.prepare(sql)));
+        Ok(Self {
+            attempt: attempt.await?,
+            wait: wait.await?,
+            count: count.await?,
+            unlock: unlock.await?,
+        })
+    }
+}
+
+/// Returns the request whose lock the session holds, and whether the server is read-only. Like any
+/// query, this renews the lease, because the server then counts the session's idle time anew.
+pub(super) const RENEW: &str = "SELECT coalesce(current_setting('lockset.request', true), ''),
+    current_setting('transaction_read_only')::bool";
+
+/// Ends the sessions that hold or wait for a lock for the request `$1`.
+pub(super) const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid, 1000) FROM pg_stat_activity
+    WHERE starts_with(application_name, $1) AND usename = session_user";
+
+/// Removes the TTL from the row of the lock `$1`, which the request `$2` is about to release. The
+/// commit does not wait for the disk: if it is lost, the TTL only stays.
+pub(super) const FORGET_TTL: &str = "WITH ours AS MATERIALIZED (
+        SELECT set_config('synchronous_commit', 'off', true)
+        WHERE current_setting('lockset.request', true) = $2
+    )
+    UPDATE lockset.reserved SET below = below / 1000000 * 1000000
+    WHERE key = $1 AND EXISTS (SELECT FROM ours)";
+
+/// The longest wait in one statement, in milliseconds: ten minutes. After that, the waiter goes to
+/// the end of the queue. The wait is limited because, while the statement runs, `VACUUM` cannot
+/// remove rows that others delete.
+const LONGEST_WAIT: &str = "600000";
+
+/// Takes the lock if it is free, and returns whether it did. Returns NULL if the server is
+/// read-only, and no row if the session holds a lock already.
+///
+/// Parameters: `$1` key, `$2` request, `$3` application name, `$4` TTL.
+fn attempt(suffix: &str) -> String {
+    format!(
+        "WITH locked AS MATERIALIZED (
+            SELECT CASE WHEN NOT current_setting('transaction_read_only')::bool
+                THEN pg_try_advisory_lock{suffix}($1) END AS got
+            WHERE coalesce(current_setting('lockset.request', true), '') = ''
+        )
+        SELECT got, CASE WHEN got THEN set_config('lockset.request', $2, false)
+            || set_config('application_name', $3, false)
+            || set_config('idle_session_timeout', $4, false) END
+        FROM locked"
+    )
+}
+
+/// Waits for the lock, unless the attempt has taken it. The parameters are those of the attempt.
+///
+/// This must not name a table. It would lock the table throughout the wait, `VACUUM FULL` would
+/// wait for that lock, and all other requests would queue behind `VACUUM FULL`.
+fn wait(suffix: &str) -> String {
+    format!(
+        "WITH ours AS MATERIALIZED (
+            SELECT set_config('lock_timeout', '{LONGEST_WAIT}', true)
+                || set_config('application_name', $3, false)
+                || set_config('idle_session_timeout', $4, false) AS settings
+            WHERE coalesce(current_setting('lockset.request', true), '') = ''
+                AND NOT current_setting('transaction_read_only')::bool
+        ), locked AS MATERIALIZED (
+            SELECT pg_advisory_lock{suffix}($1)::text AS got FROM ours WHERE settings IS NOT NULL
+        )
+        SELECT set_config('lockset.request', $2, false) FROM locked WHERE got IS NOT NULL"
+    )
+}
+
+/// Computes and stores the next fence, if the request has the lock: see "Fences" in `postgres.rs`.
+/// Returns the fence, and whether the lock had no row. If a lease of a former primary may still
+/// last, the fence is NULL, and `delay` says for how many milliseconds.
+///
+/// Parameters: `$1` key, `$2` request, `$3` name, `$4` holder and note, `$5` TTL in tenths of a
+/// second, `$6` milliseconds since the promotion.
+///
+/// A lock that has a row in `lockset.granted` has been granted since the promotion, which has
+/// emptied that table. A reader must not shorten the recorded TTL, because other readers may still
+/// hold the lock.
+///
+/// All statements lock the rows in the same order. Otherwise two readers that get the lock at once
+/// could deadlock. `ON CONFLICT` updates the latest committed row, even if that row is newer than
+/// the statement's snapshot.
+fn count(strength: Strength) -> String {
+    let ttl = match strength {
+        Strength::Exclusive => "$5".to_owned(),
+        Strength::Shared => format!("greatest($5, {TENTHS})"),
+    };
+    format!(
+        "WITH ours AS MATERIALIZED (
+            SELECT coalesce((
+                SELECT {TENTHS} * 100 - $6::bigint FROM lockset.reserved AS r
+                WHERE key = $1::bigint AND {TENTHS} * 100 > $6::bigint
+                    AND NOT EXISTS (SELECT FROM lockset.granted WHERE key = $1::bigint)
+            ), 0) AS delay, clock_timestamp() AS now
+            WHERE current_setting('lockset.request', true) = $2::text
+        ), counted AS (
+            INSERT INTO lockset.granted AS g (key, fence, before, name, request, who, granted)
+            SELECT $1, greatest((extract(epoch FROM now) * 1000000)::bigint,
+                    (SELECT max(below) FROM lockset.reserved WHERE key IN ($1, {FLOOR}))),
+                NULL, $3::text, $2, $4::text, now
+            FROM ours WHERE delay = 0
+            ON CONFLICT (key) DO UPDATE SET before = g.fence,
+                fence = greatest(g.fence + 1,
+                    (extract(epoch FROM excluded.granted) * 1000000)::bigint),
+                name = excluded.name, request = excluded.request, who = excluded.who,
+                granted = excluded.granted
+            RETURNING fence, before
+        ), reserved AS (
+            INSERT INTO lockset.reserved AS r (key, below)
+            SELECT $1, (fence / 1000000 + 1) * 1000000 + $5::bigint FROM counted
+            WHERE before IS NULL OR (
+                SELECT r.below / 1000000 > fence / 1000000 AND {TENTHS} >= $5
+                FROM lockset.reserved AS r WHERE key = $1
+            ) IS NOT true
+            ON CONFLICT (key) DO UPDATE
+                SET below = greatest(r.below, excluded.below) / 1000000 * 1000000 + {ttl}
+        )
+        SELECT fence, before IS NULL AS is_new, delay FROM ours LEFT JOIN counted ON true"
+    )
+}
+
+/// Releases the lock `$1` if the request `$2` still holds it, and returns whether it did.
+fn unlock(suffix: &str) -> String {
+    format!(
+        "WITH ours AS MATERIALIZED (
+            SELECT pg_advisory_unlock{suffix}($1) AS held
+            WHERE current_setting('lockset.request', true) = $2::text
+        )
+        SELECT held, set_config('lockset.request', '', false),
+            set_config('application_name', 'lockset', false),
+            set_config('idle_session_timeout', '{KEEP}', false)
+        FROM ours"
+    )
+}

@@ -1,0 +1,141 @@
+//! Makes connections, with or without TLS, and sends statements on them.
+
+use std::future::ready;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use lockset_api::Error;
+use tokio::task::JoinHandle;
+use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
+use tokio_postgres::{CancelToken, Client, Config, NoTls, Row, Socket};
+
+use super::config::TlsSettings;
+use super::error::{POOLED, failed, not_connected};
+use crate::store::StoreError;
+
+/// Makes all connections to a server, including those that cancel statements.
+#[derive(Clone)]
+pub(super) enum Transport {
+    Plain,
+    #[cfg(feature = "postgres-tls")]
+    Tls(tokio_postgres_rustls::MakeRustlsConnect),
+    /// TLS was requested, but cannot be used, for example because the system has no root
+    /// certificates. Each attempt to connect fails with this reason.
+    #[cfg(feature = "postgres-tls")]
+    NoRoots(String),
+}
+
+impl Transport {
+    #[cfg(feature = "postgres-tls")]
+    pub(super) fn new(tls: &TlsSettings) -> Result<Self, Error> {
+        use super::config::{Roots, TlsMode};
+
+        if tls.mode == TlsMode::Disable {
+            return Ok(Self::Plain);
+        }
+        match (super::tls::connector(tls), &tls.roots) {
+            (Ok(connector), _) => Ok(Self::Tls(connector)),
+            (Err(error), Roots::Given(_)) => Err(error),
+            (Err(error), Roots::Unspecified | Roots::System) => {
+                Ok(Self::NoRoots(format!("{error:?}")))
+            }
+        }
+    }
+
+    /// Returns a transport without TLS. A URL that needs TLS has been refused before this call.
+    #[cfg(not(feature = "postgres-tls"))]
+    pub(super) fn new(_: &TlsSettings) -> Result<Self, Error> {
+        Ok(Self::Plain)
+    }
+
+    pub(super) async fn connect(&self, config: &Config) -> Result<Link, StoreError> {
+        let connected = match self {
+            Self::Plain => connect_by(NoTls, config).await,
+            #[cfg(feature = "postgres-tls")]
+            Self::Tls(tls) => connect_by(tls.clone(), config).await,
+            #[cfg(feature = "postgres-tls")]
+            Self::NoRoots(why) => return Err(StoreError::refused(why.clone())),
+        };
+        connected.map_err(not_connected)
+    }
+
+    /// Asks the server to cancel what a session is doing. The server may do so after this returns.
+    pub(super) async fn cancel(&self, token: CancelToken) {
+        match self {
+            Self::Plain => drop(token.cancel_query(NoTls).await),
+            #[cfg(feature = "postgres-tls")]
+            Self::Tls(tls) => drop(token.cancel_query(tls.clone()).await),
+            #[cfg(feature = "postgres-tls")]
+            Self::NoRoots(_) => {}
+        }
+    }
+}
+
+/// A connection. Dropping it closes the connection, even during a statement.
+pub(super) struct Link {
+    pub(super) client: Client,
+    /// Drives the connection, and ends when the connection closes.
+    pub(super) wire: Task,
+}
+
+/// A task that is aborted when this value is dropped.
+pub(super) struct Task(JoinHandle<()>);
+
+impl Task {
+    pub(super) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self(tokio::spawn(work))
+    }
+
+    pub(super) async fn ended(&mut self) {
+        drop((&mut self.0).await);
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// The answer to a statement that has been sent.
+pub(super) type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Sends a statement now, so that several statements take one round trip together.
+///
+/// The server answers in order, and an answer that is neither awaited nor dropped can hold up the
+/// later ones. Dropping an answer does not undo its statement.
+pub(super) fn send<'a, T: Send + 'a>(
+    statement: impl Future<Output = T> + Send + 'a,
+) -> Pending<'a, T> {
+    let mut statement = Box::pin(statement);
+    // The first poll sends the statement. The next poll replaces the waker.
+    match statement.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(answer) => Box::pin(ready(answer)),
+        Poll::Pending => statement,
+    }
+}
+
+/// Returns the only row of an answer. A statement that takes a lock returns no row if it runs in
+/// the session of another request. Only a pooler can cause that.
+pub(super) fn one(rows: Result<Vec<Row>, tokio_postgres::Error>) -> Result<Row, StoreError> {
+    rows.map_err(failed)?.into_iter().next().ok_or_else(|| StoreError::refused(POOLED))
+}
+
+/// Asks for a number. Returns `None` if there is none, or if the server refuses to tell it: managed
+/// servers lack some functions, or forbid them.
+pub(super) async fn number(client: &Client, query: &str) -> Result<Option<i64>, StoreError> {
+    match client.query_typed(query, &[]).await.map_err(failed) {
+        Ok(rows) => Ok(rows.first().and_then(|row| row.try_get(0).ok())),
+        Err(error) if error.is_refusal() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+async fn connect_by<T>(tls: T, config: &Config) -> Result<Link, tokio_postgres::Error>
+where
+    T: MakeTlsConnect<Socket, TlsConnect: Send, Stream: Send + 'static> + Send,
+    <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
+{
+    let (client, connection) = config.connect(tls).await?;
+    Ok(Link { client, wire: Task::spawn(async move { drop(connection.await) }) })
+}
