@@ -160,6 +160,13 @@ pub trait LeaseStore: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether the store has just heard from other servers that can replace a failed one.
+    /// If so, its address is right, and a waiter outlasts a failure even of its first attempt. The
+    /// default is `false`.
+    fn may_fail_over(&self) -> bool {
+        false
+    }
+
     /// Lists who holds a lock and who waits for it.
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         let _ = name;

@@ -193,6 +193,9 @@ impl Contender {
         if self.trace == Trace::None && (error.may_have_acted() || error.is_refusal()) {
             self.trace = Trace::Possible;
         }
+        if self.engine.store.may_fail_over() {
+            self.failures.put_off();
+        }
         match self.failures.judge(&error) {
             Verdict::Retry => {}
             Verdict::StartOver => self.trace = Trace::Spoiled,

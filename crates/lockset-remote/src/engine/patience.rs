@@ -72,6 +72,13 @@ impl Failures {
         self.streak = None;
     }
 
+    /// Records that the server is expected back, although it has not answered.
+    pub(super) fn put_off(&mut self) {
+        if self.contact == Contact::None {
+            self.contact = Contact::PutOff(now());
+        }
+    }
+
     pub(super) fn judge(&mut self, error: &StoreError) -> Verdict {
         let fault = error.fault();
         let now = now();
