@@ -66,7 +66,7 @@ pub use postgres::{PgBouncer, Postgres, PostgresTls};
 #[cfg(target_os = "linux")]
 pub use proxy::{Direction, Proxy, Traffic};
 #[cfg(target_os = "linux")]
-pub use redis::{Redis, RedisCluster, RedisMonitor, RedisSentinel, RedisTls};
+pub use redis::{Redis, RedisCluster, RedisEndpoint, RedisMonitor, RedisSentinel, RedisTls};
 #[cfg(target_os = "linux")]
 pub use supervised::stop;
 pub use wait::eventually;

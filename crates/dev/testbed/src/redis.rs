@@ -1,6 +1,7 @@
 //! A Redis server: alone, with TLS, in a cluster, or under a sentinel.
 
 mod cluster;
+mod endpoint;
 mod sentinel;
 
 use std::ffi::OsString;
@@ -13,6 +14,7 @@ use crate::port::on_free_ports;
 use crate::supervised::{PATIENCE, Program, Supervised, faults_of_a_process, methods_of_a_server};
 use crate::{Error, Tls};
 pub use cluster::RedisCluster;
+pub use endpoint::RedisEndpoint;
 pub use sentinel::RedisSentinel;
 
 /// A Redis server on a free loopback port. It ends when this value is dropped or this process ends.
@@ -48,6 +50,59 @@ impl Redis {
     pub fn start_durable() -> Result<Self, Error> {
         let durable = ["--appendonly", "yes", "--appendfsync", "always"];
         on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(durable.map(Into::into).into())))
+    }
+
+    /// Starts a server with additional arguments, such as `--rename-command SCRIPT ""`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::start`].
+    pub fn start_with(args: &[&str]) -> Result<Self, Error> {
+        on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(args.iter().map(Into::into).collect())))
+    }
+
+    /// Makes this server a replica of `master`, and returns once it has copied the data.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if that takes more than 2 minutes, [`Error::Io`] if a server does not
+    /// answer.
+    pub fn follow(&self, master: &Self) -> Result<(), Error> {
+        // By default, a master waits for more replicas before it sends its data to the first one.
+        master.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"])?;
+        self.command(&["REPLICAOF", "127.0.0.1", &master.addr.port().to_string()])?;
+        self.wait_following(master)
+    }
+
+    /// Waits until this replica has copied the data of `master`, and gets all further writes.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if that takes more than 2 minutes.
+    pub fn wait_following(&self, master: &Self) -> Result<(), Error> {
+        self.process.wait_ready(|| {
+            // After the first copy, a master sends writes only once the replica has acknowledged.
+            let sent = master.command(&["PUBLISH", "testbed", ""]).ok().and(master.offset());
+            self.says("master_link_status:up") && sent.is_some() && self.offset() >= sent
+        })
+    }
+
+    /// Whether the server answers, and is a master.
+    #[must_use]
+    pub fn is_master(&self) -> bool {
+        self.says("role:master")
+    }
+
+    /// Whether the server's replication status contains this line.
+    fn says(&self, line: &str) -> bool {
+        let info = self.command(&["INFO", "replication"]);
+        info.is_ok_and(|info| info.lines().any(|said| said == line))
+    }
+
+    /// Returns how many bytes of the stream of writes the server has.
+    fn offset(&self) -> Option<u64> {
+        let info = self.command(&["INFO", "replication"]).ok()?;
+        info.lines().find_map(|line| line.strip_prefix("master_repl_offset:")?.parse().ok())
     }
 
     /// Starts a server at this address. `more` gets the server's directory and returns additional

@@ -49,6 +49,42 @@ impl RedisCluster {
         Ok(cluster)
     }
 
+    /// Starts a replica of a node, and returns once it has copied the data and all nodes know it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::start`].
+    pub fn start_replica(&self, node: usize) -> Result<Redis, Error> {
+        let replica = start_node()?;
+        let master = &self.nodes[node];
+        for node in &self.nodes {
+            replica.command(&["CLUSTER", "MEET", "127.0.0.1", &node.addr().port().to_string()])?;
+        }
+        let id = master.command(&["CLUSTER", "MYID"])?;
+        let id = id.lines().nth(1).unwrap_or_default();
+        replica.process.wait_ready(|| replica.command(&["CLUSTER", "REPLICATE", id]).is_ok())?;
+        replica.wait_following(master)?;
+        self.wait_replica_known(&replica)?;
+        Ok(replica)
+    }
+
+    /// Waits until all nodes know `replica` as a replica. Only then do they vote
+    /// for it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if that takes more than 2 minutes.
+    pub fn wait_replica_known(&self, replica: &Redis) -> Result<(), Error> {
+        let addr = format!("{}@", replica.addr());
+        // At first, a node lists the replica with "-" in place of its master.
+        let has_master = |line: &str| line.contains("slave ") && !line.contains("slave -");
+        let is_it = |line: &str| line.contains(&addr) && has_master(line);
+        let knows = |node: &Redis| {
+            node.command(&["CLUSTER", "NODES"]).is_ok_and(|nodes| nodes.lines().any(is_it))
+        };
+        replica.process.wait_ready(|| self.nodes.iter().all(knows))
+    }
+
     /// Returns the nodes' URLs. A client needs only one of the URLs to find the other nodes.
     #[must_use]
     pub fn urls(&self) -> [String; NODES] {
@@ -90,7 +126,8 @@ fn start_node() -> Result<Redis, Error> {
     on_free_ports(|[addr]| {
         Redis::start_at(addr, |_| {
             let args = ["--cluster-enabled", "yes", "--cluster-node-timeout", NODE_TIMEOUT];
-            Ok(args.map(Into::into).into())
+            let at_once = ["--repl-diskless-sync-delay", "0"];
+            Ok(args.into_iter().chain(at_once).map(Into::into).collect())
         })
     })
 }

@@ -28,6 +28,8 @@ pub struct RedisSentinel {
     servers: [Redis; 2],
     sentinel: Supervised,
     addr: SocketAddr,
+    /// The sentinels that were [added](Self::add_sentinel).
+    others: Vec<Supervised>,
 }
 
 impl RedisSentinel {
@@ -40,12 +42,60 @@ impl RedisSentinel {
     pub fn start() -> Result<Self, Error> {
         let master = start_server(None)?;
         let replica = start_server(Some(master.addr()))?;
-        replica.process.wait_ready(|| says(&replica, "master_link_status:up"))?;
+        replica.process.wait_ready(|| replica.says("master_link_status:up"))?;
         let (sentinel, addr) = start_sentinel(master.addr())?;
-        let sentinel = Self { servers: [master, replica], sentinel, addr };
+        let sentinel = Self { servers: [master, replica], sentinel, addr, others: Vec::new() };
         let replicas = || sentinel.about("num-slaves").is_ok_and(|number| number == "1");
         sentinel.sentinel.wait_ready(replicas)?;
         Ok(sentinel)
+    }
+
+    /// Starts another sentinel. Returns its address once it knows the replica, and the first
+    /// sentinel knows it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::start`].
+    pub fn add_sentinel(&mut self) -> Result<SocketAddr, Error> {
+        let (other, addr) = start_sentinel(self.master_addr()?)?;
+        let others = (self.others.len() + 1).to_string();
+        other.wait_ready(|| about(addr, "num-slaves").is_ok_and(|number| number == "1"))?;
+        other
+            .wait_ready(|| self.about("num-other-sentinels").is_ok_and(|known| known == others))?;
+        self.others.push(other);
+        Ok(addr)
+    }
+
+    /// Sends one command to the first sentinel: see [`Redis::command`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::command`].
+    pub fn command(&self, words: &[&str]) -> io::Result<String> {
+        ask(self.addr, words)
+    }
+
+    /// Tells the sentinel at `leader` to fail over (`SENTINEL FAILOVER`), and returns as soon as the
+    /// replica is promoted. The sentinel names the new master up to a second later, and the old
+    /// master runs on as a master for about ten seconds.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if that takes more than 2 minutes.
+    pub fn promote(&self, leader: SocketAddr) -> Result<(), Error> {
+        // A sentinel starts a failover only if it has heard from the replica recently.
+        self.sentinel.wait_ready(|| ask(leader, &["SENTINEL", "FAILOVER", MASTER]).is_ok())?;
+        self.sentinel.wait_ready(|| self.servers.iter().all(Redis::is_master))
+    }
+
+    /// Waits until the first sentinel names the server with this index as the master.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if that takes more than 2 minutes.
+    pub fn wait_named(&self, server: usize) -> Result<(), Error> {
+        let addr = self.servers[server].addr();
+        self.sentinel.wait_ready(|| self.master_addr().is_ok_and(|named| named == addr))
     }
 
     /// Returns the sentinel's URL: `redis://127.0.0.1:PORT`.
@@ -108,7 +158,7 @@ impl RedisSentinel {
         self.sentinel.wait_ready(|| {
             new = self.master_addr().unwrap_or(old);
             let master = self.servers.iter().find(|server| server.addr() == new);
-            new != old && master.is_some_and(|server| says(server, "role:master"))
+            new != old && master.is_some_and(Redis::is_master)
         })?;
         Ok(new)
     }
@@ -126,20 +176,24 @@ impl RedisSentinel {
         for server in self.servers.iter_mut().filter(|server| server.addr() != master) {
             server.restart()?;
             server.command(&["REPLICAOF", &ip, &port])?;
-            server.process.wait_ready(|| says(server, "master_link_status:up"))?;
+            server.process.wait_ready(|| server.says("master_link_status:up"))?;
         }
         Ok(())
     }
 
     /// Returns one field of the sentinel's data about the master.
     fn about(&self, field: &str) -> io::Result<String> {
-        let reply = ask(self.addr, &["SENTINEL", "MASTER", MASTER])?;
-        // In the reply, names and values alternate. Each name or value is preceded by a line that
-        // gives its length.
-        let words: Vec<_> = reply.lines().skip(1).filter(|line| !line.starts_with('$')).collect();
-        let value = words.chunks(2).find(|pair| pair[0] == field).and_then(|pair| pair.get(1));
-        value.map(|value| (*value).to_owned()).ok_or_else(|| io::ErrorKind::InvalidData.into())
+        about(self.addr, field)
     }
+}
+
+fn about(sentinel: SocketAddr, field: &str) -> io::Result<String> {
+    let reply = ask(sentinel, &["SENTINEL", "MASTER", MASTER])?;
+    // In the reply, names and values alternate. Each name or value is preceded by a line that
+    // gives its length.
+    let words: Vec<_> = reply.lines().skip(1).filter(|line| !line.starts_with('$')).collect();
+    let value = words.chunks(2).find(|pair| pair[0] == field).and_then(|pair| pair.get(1));
+    value.map(|value| (*value).to_owned()).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 fn start_server(master: Option<SocketAddr>) -> Result<Redis, Error> {
@@ -181,10 +235,4 @@ fn start_sentinel(master: SocketAddr) -> Result<(Supervised, SocketAddr), Error>
         })?;
         Ok((sentinel, addr))
     })
-}
-
-/// Whether the server's replication status contains this line.
-fn says(server: &Redis, line: &str) -> bool {
-    let info = server.command(&["INFO", "replication"]);
-    info.is_ok_and(|info| info.lines().any(|said| said == line))
 }
