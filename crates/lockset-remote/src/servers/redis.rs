@@ -70,7 +70,48 @@
 //! second apart, a store for a single server or for sentinels opens a second connection, unless it
 //! uses TLS. On that connection, the calling thread sends the script and reads the answer itself,
 //! which saves two thread switches. The store closes that connection after half a second without a
-//! blocking call. If the server refuses the connection, the store works without it.
+//! blocking call. If the server refuses the connection, the store works without it. There is no
+//! second connection on Windows, or for a user who may not call `INFO`.
+//!
+//! A store starts no thread, and the number of its connections does not depend on names, waiters or
+//! TTLs:
+//!
+//! | servers | connections |
+//! |---|---|
+//! | one server | 2 |
+//! | sentinels | 2 to the master, and 1 to each listed address and to each sentinel that is found |
+//! | a cluster | 1 to each master and to each listed node |
+//! | a connection manager | none |
+//!
+//! One more connection is open for a moment while the store replaces a silent connection, and one
+//! while it checks where an address leads.
+//!
+//! # Failovers
+//!
+//! A replica never grants or renews a lock, even if it is writable. Leases and waiters follow a new
+//! master. A store with waiters checks once a second whether their server is still the master.
+//!
+//! **Sentinels.** A deposed master runs on as a master for about ten seconds. So its answers count
+//! only if the sentinels still name it, and none of them is promoting a replica. The store asks all
+//! sentinels while the script runs, at most 40 times a second, and also those that the URL does not
+//! list. So a call takes as long as the slowest sentinel needs; a sentinel that hangs is left out. If
+//! a round trip to the master takes more than 50 ms, the sentinels are asked once more after it.
+//!
+//! During a promotion, which takes a little over a second, calls wait. A lease with a TTL of 3 s or
+//! more outlasts that. If fewer than half of the sentinels vouch for the master, its answers count
+//! only if all replicas have acknowledged them (`WAIT`). Otherwise the locks are unavailable,
+//! because the store may be cut off together with a deposed master.
+//!
+//! **A cluster.** `CLUSTER FAILOVER` and the migration of a slot lose nothing. A master that has hung
+//! may have been replaced. So if a node has not answered for half a second, its next answer counts
+//! only if another master still lists it. The store asks that master while the script runs.
+//!
+//! **One address**, such as that of a managed service, may come to lead to another server. The store
+//! connects again if its server becomes a replica or stops answering. It also watches how many
+//! replicas the master has, at most 20 times a second, or once a minute if there are none. While one
+//! is missing, the store checks whether the address leads elsewhere. But it cannot know of a
+//! promotion before the address moves. So make the old master stop accepting writes first, as the
+//! command `FAILOVER` does.
 //!
 //! # In a quorum
 //!
@@ -85,9 +126,10 @@
 //!
 //! # What a server may forget
 //!
-//! After a fail-over to a replica, the latest grants may be forgotten. So use Redis without a
-//! quorum only if the resource checks the fence, or if it is acceptable that work is occasionally
-//! done twice.
+//! A master answers before its replicas have the write. So a replica that lags, or is cut off from
+//! its master, lacks the latest grants and renewals when it is promoted. `CLUSTER FAILOVER` with
+//! `FORCE` or `TAKEOVER` does not wait for them either. So use Redis without a quorum only if the
+//! resource checks the fence, or if it is acceptable that work is occasionally done twice.
 //!
 //! Set `maxmemory-policy` to `noeviction`. Under any other policy, a server whose memory is full
 //! may evict a held lock, because all keys of locks have an expiry. So Lockset refuses a server
@@ -118,6 +160,13 @@
 //! `+hmget +hsetnx` on members of a quorum; `+select` for databases other than 0; `+asking` while
 //! slots of a cluster are migrated.
 //!
+//! If the server lacks the command `SCRIPT`, the store uses `EVAL`, and needs `+eval`.
+//!
+//! On sentinels, also allow `+sentinel|master +sentinel|sentinels +sentinel|myid`. Without them,
+//! Lockset learns of a failover up to a second after the promotion, and a lock that is granted in
+//! that second may have two holders. `+subscribe &+switch-master` there saves a call to the old
+//! master. With `+wait` on the master, locks stay available while most sentinels are not.
+//!
 //! Give the user `+info`, too. Without that command, Lockset does not notice that a server may
 //! evict locks, or that a member of a quorum has restarted with an old snapshot. Either event may
 //! lead to two holders.
@@ -127,9 +176,13 @@ mod cluster;
 mod config;
 mod connection;
 mod direct;
+mod endpoint;
 mod error;
+mod hash_slots;
 #[cfg(feature = "redis-connection-manager")]
 mod manager;
+mod master;
+mod role;
 mod script;
 mod sentinel;
 mod status;
@@ -197,7 +250,7 @@ impl Redis {
     ///
     /// While a slot is being migrated, its locks may be [unavailable](ErrorKind::Unavailable) for
     /// some moments. A release on the new node skips waiters that are still connected to the old
-    /// node. These waiters attempt again on the new node after 10 s at the latest.
+    /// node. These waiters attempt again on the new node within about a second.
     ///
     /// # Errors
     ///
@@ -207,8 +260,8 @@ impl Redis {
     }
 
     /// Creates a store for the master that the sentinels at `urls` know as `master`. If the
-    /// sentinels disagree, the store uses the address that most of them report. The store asks the
-    /// sentinels before each new connection. Nothing is sent yet.
+    /// sentinels disagree, the latest failover decides, and then the majority: see
+    /// [Failovers](self#failovers). Nothing is sent yet.
     ///
     /// If the master needs a user, a password, a database or TLS, `master` is a URL with the
     /// master's name in place of the host: `redis://USER:PASSWORD@NAME/DB`.
@@ -276,6 +329,9 @@ impl Redis {
     ///   `BLPOP`, delays renewals.
     /// - The server's [eviction policy](self#what-a-server-may-forget) is checked before the first
     ///   command and after a connection error, but not after every reconnection.
+    /// - If the server has become a replica, the store closes the manager's connection, so that the
+    ///   manager finds the new master. A command of yours may fail at that moment. The store does not
+    ///   notice a deposed master that runs on as a master.
     /// - A forked child cannot use the store.
     /// - Messages and metrics do not name the server's address. A quorum accepts only one such
     ///   store, because it cannot tell their servers apart.
@@ -324,6 +380,14 @@ impl LeaseStore for Redis {
         &self.config.label
     }
 
+    fn redact(&self, text: &mut String) {
+        self.config.secrets().redact(text);
+    }
+
+    fn may_fail_over(&self) -> bool {
+        self.connections.may_fail_over()
+    }
+
     fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {
         // In a cluster, the text between the first `{` of a key and the next `}` decides the key's
         // slot. If a lock's name started with `}`, this text would be empty. Then the whole key
@@ -345,7 +409,8 @@ impl LeaseStore for Redis {
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
-        Box::pin(wait::wait(&self.waiting, request, round, held))
+        let news = wait::wait(&self.waiting, request, round, held);
+        Box::pin(self.connections.wait(&request.names, news))
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

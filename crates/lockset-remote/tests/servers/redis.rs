@@ -5,6 +5,7 @@ mod access;
 mod client;
 mod cluster;
 mod direct;
+mod endpoint;
 mod fenced;
 #[cfg(feature = "redis-connection-manager")]
 pub(crate) mod manager;

@@ -7,28 +7,31 @@
 //! publish a grant on the waiter's channel, and see only the listeners on their own node. If a
 //! channel has no listener there, the scripts assume that the waiter's connection is lost, and skip
 //! the waiter.
+//!
+//! A master that was paused may have been replaced. When it comes back, it runs the scripts that it
+//! has received before it learns of its successor. So the first answer of a node after a quiet time
+//! counts only if another node still lists it as a master.
 
 use std::collections::HashMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crc::{CRC_16_XMODEM, Crc};
 use lockset_api::{Error, ErrorKind, Name};
-use redis::{ConnectionInfo, FromRedisValue, Value, from_redis_value, from_redis_value_ref};
-use tokio::sync::Mutex as AsyncMutex;
-use tokio::task::JoinSet;
+use redis::{ConnectionInfo, FromRedisValue, Value};
+use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::{sleep, timeout};
 
-use super::acquire::{Call, Manner, key};
-use super::config::{self, Target};
-use super::connection::{Answer, Server};
-use super::error::{Redirection, redirection};
+use super::acquire::{Call, Manner};
+use super::config;
+use super::connection::{Answer, FOLLOW, Server};
+use super::error::{Redirection, reason, redirection};
+use super::hash_slots::{Slots, slot};
 use super::wait::Waiting;
+use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::net::Tries;
-use crate::store::StoreError;
+use crate::store::{StoreError, Wake};
 
 /// The maximum number of tries for a call. More than two tries are needed only while slots move
 /// between nodes.
@@ -42,6 +45,16 @@ const MIGRATION_PAUSE: Duration = Duration::from_millis(20);
 /// nodes are asked at the same time, so the limit matters only if no node answers.
 const PATIENCE: Duration = Duration::from_millis(500);
 
+/// A node that was silent for less than this cannot have been replaced: after its failure is agreed
+/// on, a replica waits at least this long before it asks for votes.
+const QUIET: Duration = Duration::from_millis(500);
+
+/// How long one node may take to give a second opinion, before all nodes are asked.
+const HEDGE: Duration = Duration::from_millis(100);
+
+/// The cluster counts as alive for this long after a node has listed the slots.
+const ALIVE: Duration = Duration::from_secs(2);
+
 pub(super) struct Cluster {
     /// The nodes that were given by URL. There is at least one. The settings of the first node also
     /// apply to all nodes that are not listed.
@@ -51,6 +64,8 @@ pub(super) struct Cluster {
     known: Mutex<Known>,
     /// Held while the nodes are asked for their slots, so that concurrent calls ask only once.
     asking: AsyncMutex<()>,
+    /// The same for a [second opinion](Self::second_opinion).
+    consulting: AsyncMutex<()>,
     /// Whether a node has failed to answer, and may have been replaced.
     may_be_outdated: AtomicBool,
 }
@@ -62,10 +77,15 @@ impl Cluster {
         allows_eviction: bool,
         waiting: &Arc<Waiting>,
     ) -> Self {
-        let (waiting, known, asking) =
-            (Arc::clone(waiting), Mutex::default(), AsyncMutex::default());
-        let may_be_outdated = AtomicBool::new(false);
-        Self { seeds, allows_eviction, waiting, known, asking, may_be_outdated }
+        Self {
+            seeds,
+            allows_eviction,
+            waiting: Arc::clone(waiting),
+            known: Mutex::default(),
+            asking: AsyncMutex::default(),
+            consulting: AsyncMutex::default(),
+            may_be_outdated: AtomicBool::new(false),
+        }
     }
 
     /// Runs a script on the node that has this slot, and follows redirections.
@@ -77,7 +97,7 @@ impl Cluster {
         let mut node = self.owner_of(slot).await?;
         let (mut manner, mut tries) = (Manner::Plain, Tries::default());
         for _ in 0..MAX_CALLS {
-            let error = match self.run_on(&node, manner, call).await {
+            let error = match self.run_on(slot, &node, manner, call).await {
                 Ok(answer) => {
                     let repeated = answer.repeated || tries.may_have_run();
                     return Ok(Answer { repeated, ..answer });
@@ -94,16 +114,127 @@ impl Cluster {
         Err(tries.error(StoreError::not_now(why)))
     }
 
+    /// Waits for the `news` of a waiter in this slot. Rejects a grant by a deposed master.
+    pub(super) async fn wait(
+        &self,
+        slot: u16,
+        news: impl Future<Output = Result<Wake, StoreError>>,
+    ) -> Result<Wake, StoreError> {
+        let Some(node) = self.known_owner_of(slot) else { return Ok(Wake::Retry) };
+        let wake = tokio::select! {
+            biased;
+            wake = news => wake?,
+            () = self.moved_away(slot, &node, FOLLOW) => return Ok(Wake::Retry),
+        };
+        if matches!(wake, Wake::Granted(_)) && self.confirm(&node, now()).await.is_err() {
+            return Ok(Wake::Retry);
+        }
+        Ok(wake)
+    }
+
+    /// Whether a node has answered lately, so that a master that has failed may be replaced.
+    pub(super) fn is_alive(&self) -> bool {
+        self.known.lock().opinion.as_ref().is_some_and(|opinion| opinion.asked + ALIVE > now())
+    }
+
     async fn run_on<'s, T: FromRedisValue>(
         &self,
+        slot: u16,
         node: &Arc<str>,
         manner: Manner,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
-        let mut unfinished = Unfinished { of: self, has_ended: false };
-        let answer = self.server(node).run(manner, call).await;
-        unfinished.has_ended = true;
-        answer
+        let server = self.server(node);
+        let run = async {
+            let mut unfinished = Unfinished { of: self, has_ended: false };
+            let answer = server.run(manner, call).await;
+            unfinished.has_ended = true;
+            (answer, now())
+        };
+        if manner == Manner::Asking {
+            // The node may have no slots yet. The slot's owner has just named it.
+            return run.await.0;
+        }
+        // The other node answers while the script runs, so the call takes one round trip.
+        let both = async { tokio::join!(self.confirm(node, now()), run).1 };
+        let (answer, at) = tokio::select! {
+            biased;
+            answered = both => answered,
+            () = self.moved_away(slot, node, QUIET) => {
+                return Err(StoreError::interrupted("the node has been replaced"));
+            }
+        };
+        let answer = answer?;
+        self.confirm(node, at).await?;
+        self.known.lock().heard.insert(Arc::clone(node), at);
+        Ok(answer)
+    }
+
+    /// Checks that `node`, which has answered at `at`, had not been replaced by then.
+    async fn confirm(&self, node: &Arc<str>, at: Instant) -> Result<(), StoreError> {
+        if self.known.lock().heard.get(node).is_some_and(|heard| *heard + QUIET > at) {
+            return Ok(());
+        }
+        let unconfirmed = |error| {
+            let why = "no other node confirms that it is still a master";
+            StoreError::interrupted(format!("{why} ({})", reason(&error)))
+        };
+        // An earlier list may lack a node that has just become a master, so only a new list counts
+        // against it.
+        for age in [QUIET, Duration::ZERO] {
+            match self.second_opinion(node, at, age).await.map_err(unconfirmed)? {
+                Some(opinion) if opinion.slots.of(node).next().is_none() => {
+                    if age.is_zero() {
+                        self.learn(opinion.slots.clone());
+                    }
+                }
+                _ => return Ok(()),
+            }
+        }
+        // If the other node is the one that is behind, it catches up before the next try.
+        sleep(MIGRATION_PAUSE).await;
+        Err(StoreError::interrupted("the node has been replaced"))
+    }
+
+    /// Returns the slots as another master than `node` has listed them, at most `age` before `at`.
+    /// Returns `None` if there is no other master, and so no vote on a successor.
+    async fn second_opinion(
+        &self,
+        node: &Arc<str>,
+        at: Instant,
+        age: Duration,
+    ) -> Result<Option<Arc<Opinion>>, StoreError> {
+        let recent = || self.known.lock().opinion_on(node).filter(|it| it.asked + age >= at);
+        if let Some(opinion) = recent() {
+            return Ok(Some(opinion));
+        }
+        let _alone = self.consulting.lock().await;
+        if let Some(opinion) = recent() {
+            return Ok(Some(opinion));
+        }
+        let slots = self.slots().unwrap_or_default();
+        let mut others: Vec<_> = slots.owners().filter(|it| *it != node).cloned().collect();
+        others.sort();
+        others.dedup();
+        let latest = self.known.lock().opinion_on(node).map(|it| Arc::clone(&it.of));
+        let Some(first) = latest.or_else(|| others.first().cloned()) else { return Ok(None) };
+        match timeout(HEDGE, self.ask(vec![first])).await {
+            Ok(Ok(opinion)) => Ok(Some(opinion)),
+            _ if others.is_empty() => Ok(None),
+            _ => self.ask(others).await.map(Some),
+        }
+    }
+
+    /// Resolves when the slot belongs to another node than `node`. Asks after each `pause`.
+    async fn moved_away(&self, slot: u16, node: &Arc<str>, pause: Duration) {
+        loop {
+            sleep(pause).await;
+            if let Ok(Some(opinion)) = self.second_opinion(node, now(), pause).await
+                && opinion.slots.owner_of(slot).is_some_and(|owner| owner != node)
+            {
+                return self.learn(opinion.slots.clone());
+            }
+        }
     }
 
     /// Returns where and how to repeat a call after this error of `node`, or `None` to give up.
@@ -126,9 +257,11 @@ impl Cluster {
             }
             None => {
                 // Another node may have taken over the slot.
-                self.refresh_slots().await.ok()?;
-                let owner = self.known_owner_of(slot).filter(|owner| owner != node)?;
-                Some((owner, Manner::Plain))
+                let successor = || self.known_owner_of(slot).filter(|owner| owner != node);
+                if successor().is_none() {
+                    self.refresh_slots().await.ok()?;
+                }
+                Some((successor()?, Manner::Plain))
             }
         }
     }
@@ -161,7 +294,7 @@ impl Cluster {
                 (None, Some((host, port))) => config::at(&self.seeds[0], host, port),
                 (seed, _) => seed.unwrap_or(&self.seeds[0]).clone(),
             };
-            Arc::new(Server::new(Target::Address(server), self.allows_eviction, &self.waiting))
+            Arc::new(Server::new(server, self.allows_eviction, &self.waiting))
         });
         Arc::clone(server)
     }
@@ -197,16 +330,29 @@ impl Cluster {
             // A concurrent call has asked meanwhile.
             return Ok(());
         }
-        let mut asked = JoinSet::new();
-        for node in self.nodes(before.as_deref()) {
-            asked.spawn(slots_of(self.server(&node), node));
+        let opinion = self.ask(self.nodes(before.as_deref())).await?;
+        self.learn(opinion.slots.clone());
+        Ok(())
+    }
+
+    /// Asks these nodes for the list of slots at the same time, and returns the first answer.
+    async fn ask(&self, nodes: Vec<Arc<str>>) -> Result<Arc<Opinion>, StoreError> {
+        let asked = now();
+        let (answer, mut answers) = mpsc::unbounded_channel();
+        for node in nodes {
+            let slots = slots_of(self.server(&node), Arc::clone(&node));
+            let answer = answer.clone();
+            // The slower questions run to their end, or their connections would count as silent.
+            tokio::spawn(async move { drop(answer.send((node, slots.await))) });
         }
+        drop(answer);
         let mut failure = None;
-        while let Some(answer) = asked.join_next().await {
-            match answer.map_err(StoreError::unreachable).and_then(|answer| answer) {
+        while let Some((of, answer)) = answers.recv().await {
+            match answer {
                 Ok(slots) => {
-                    self.learn(slots);
-                    return Ok(());
+                    let opinion = Arc::new(Opinion { of, asked, slots });
+                    self.known.lock().note(&opinion);
+                    return Ok(opinion);
                 }
                 Err(error) => failure = Some(error),
             }
@@ -237,6 +383,7 @@ impl Cluster {
         known
             .servers
             .retain(|node, _| slots.of(node).next().is_some() || self.seed(node).is_some());
+        known.heard.retain(|node, _| slots.of(node).next().is_some());
         known.slots = Some(Arc::new(slots));
         drop(known);
         changed.iter().for_each(|server| server.wake_waiters());
@@ -248,6 +395,37 @@ struct Known {
     /// `None` until the first answer.
     slots: Option<Arc<Slots>>,
     servers: HashMap<Arc<str>, Arc<Server>>,
+    /// When each node last gave an answer that counted.
+    heard: HashMap<Arc<str>, Instant>,
+    /// The latest list of slots.
+    opinion: Option<Arc<Opinion>>,
+    /// The latest list of another node than that of `opinion`.
+    other_opinion: Option<Arc<Opinion>>,
+}
+
+impl Known {
+    fn note(&mut self, opinion: &Arc<Opinion>) {
+        if let Some(before) = self.opinion.replace(Arc::clone(opinion))
+            && before.of != opinion.of
+        {
+            self.other_opinion = Some(before);
+        }
+    }
+
+    /// Returns the latest list of a master other than `node`. A seed does not count unless it is
+    /// listed as a master, because it may be `node` under another name.
+    fn opinion_on(&self, node: &str) -> Option<Arc<Opinion>> {
+        let mut opinions = self.opinion.iter().chain(&self.other_opinion);
+        opinions.find(|it| *it.of != *node && it.slots.of(&it.of).next().is_some()).cloned()
+    }
+}
+
+/// The slots as one node has listed them.
+struct Opinion {
+    of: Arc<str>,
+    /// A point in time before the node answered.
+    asked: Instant,
+    slots: Slots,
 }
 
 /// Refuses a set of names unless all of them are in the same slot, and so on the same node.
@@ -299,61 +477,5 @@ impl Drop for Unfinished<'_> {
             // Relaxed: see `Cluster::owner_of`.
             self.of.may_be_outdated.store(true, Ordering::Relaxed);
         }
-    }
-}
-
-const CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
-
-const SLOTS: u16 = 16384;
-
-/// Returns the slot of a lock's keys.
-///
-/// A key's slot depends on the text between its first `{` and the next `}`. In a lock's keys, that
-/// text is the lock's name. If the name contains a `}`, only the part before the first `}` counts.
-pub(super) fn slot(name: &Name) -> u16 {
-    let key = key(name);
-    let tag = key.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
-    CRC.checksum(tag.map_or(&*key, |(tag, _)| tag).as_bytes()) % SLOTS
-}
-
-/// The master node of each range of slots. If ranges overlap after [`assign`](Self::assign), the
-/// first range applies.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Slots(Vec<(RangeInclusive<u16>, Arc<str>)>);
-
-impl Slots {
-    /// Parses the answer to `CLUSTER SLOTS`. `asked` is the host of the node that answered. Where
-    /// the answer omits a host, `asked` is used.
-    fn parse(answer: &Value, asked: &str) -> Option<Self> {
-        let parts: Vec<Vec<Value>> = from_redis_value_ref(answer).ok()?;
-        let parts = parts.into_iter().map(|part| {
-            let [first, last, master, ..] = <[Value; 3]>::try_from(part.get(..3)?.to_vec()).ok()?;
-            let (first, last) = (from_redis_value(first).ok()?, from_redis_value(last).ok()?);
-            let master: Vec<Value> = from_redis_value(master).ok()?;
-            let host: Option<String> = from_redis_value_ref(master.first()?).ok()?;
-            let port: u16 = from_redis_value_ref(master.get(1)?).ok()?;
-            let host = host.filter(|host| !host.is_empty()).unwrap_or_else(|| asked.to_owned());
-            Some((first..=last, format!("{host}:{port}").into()))
-        });
-        parts.collect::<Option<_>>().map(Self)
-    }
-
-    fn owner_of(&self, slot: u16) -> Option<&Arc<str>> {
-        self.0.iter().find(|(part, _)| part.contains(&slot)).map(|(_, node)| node)
-    }
-
-    /// Assigns one slot to another node. This is for a move that the cluster's own list does not
-    /// show yet.
-    fn assign(&mut self, slot: u16, node: &Arc<str>) {
-        self.0.insert(0, (slot..=slot, Arc::clone(node)));
-    }
-
-    /// Returns all nodes that have slots, some of them more than once.
-    fn owners(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.0.iter().map(|(_, node)| node)
-    }
-
-    fn of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a RangeInclusive<u16>> {
-        self.0.iter().filter(move |(_, owner)| **owner == *node).map(|(part, _)| part)
     }
 }

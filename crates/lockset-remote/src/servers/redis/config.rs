@@ -5,6 +5,7 @@ use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion};
 
 use super::sentinel::Sentinels;
+use crate::secrets::Secrets;
 use crate::servers::net::KEEPALIVE;
 use crate::url::{Url, built_without, decode, printable};
 
@@ -120,6 +121,23 @@ impl Config {
         Ok(Self::of(label, Servers::One(Box::new(master))))
     }
 
+    /// Returns the passwords of all servers and sentinels.
+    pub(super) fn secrets(&self) -> Secrets {
+        let servers: Vec<_> = match &self.servers {
+            Servers::One(target) => match &**target {
+                Target::Address(server) => vec![server],
+                Target::Master(Sentinels { sentinels, master }) => {
+                    sentinels.iter().chain([master]).collect()
+                }
+            },
+            Servers::Cluster(nodes) => nodes.iter().collect(),
+            // A manager does not reveal its settings.
+            #[cfg(feature = "redis-connection-manager")]
+            Servers::Managed(_) => Vec::new(),
+        };
+        Secrets::new(servers.iter().filter_map(|server| server.redis_settings().password()))
+    }
+
     /// Makes every connection trust only these root certificates.
     #[cfg(feature = "redis-tls")]
     pub(super) fn trusting(mut self, roots: &[u8]) -> Result<Self, Error> {
@@ -164,7 +182,7 @@ pub(super) enum Servers {
 #[derive(Clone)]
 pub(super) enum Target {
     Address(ConnectionInfo),
-    /// The master that these sentinels name. They are asked before each new connection.
+    /// The master that these sentinels name.
     Master(Sentinels),
 }
 
@@ -280,10 +298,10 @@ fn for_locks(info: ConnectionInfo) -> ConnectionInfo {
     // cannot run scripts.
     let settings = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
     let keepalive = info.tcp_settings().keepalive().cloned().unwrap_or_else(|| {
-        TcpKeepalive::new()
-            .with_time(KEEPALIVE.idle)
-            .with_interval(KEEPALIVE.interval)
-            .with_retries(KEEPALIVE.probes)
+        let keepalive =
+            TcpKeepalive::new().with_time(KEEPALIVE.idle).with_interval(KEEPALIVE.interval);
+        // Windows Server 2016 lacks this option, and every connection would fail.
+        if cfg!(windows) { keepalive } else { keepalive.with_retries(KEEPALIVE.probes) }
     });
     // Turns off Nagle's algorithm, which could hold back a small command until the server has
     // acknowledged the previous one.

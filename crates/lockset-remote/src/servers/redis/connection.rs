@@ -10,31 +10,42 @@ use std::time::{Duration, Instant};
 use lockset_api::Name;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, PushInfo,
-    PushKind, RedisResult,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, ErrorKind, FromRedisValue,
+    PushInfo, PushKind, RedisResult,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::acquire::{Call, Manner};
-use super::cluster::{Cluster, slot};
+use super::cluster::Cluster;
 use super::config::{Config, Servers, Target};
 use super::direct::Lender;
+use super::endpoint::Endpoint;
 use super::error::{
     failed, from_single_server, is_demoted, not_connected, not_connected_without_tls,
 };
+use super::hash_slots::slot;
 #[cfg(feature = "redis-connection-manager")]
 use super::manager::Managed;
+use super::master::Master;
+use super::role::{Info, Role, on_master};
 use super::wait::{Push, Waiting};
 use crate::RequestId;
 use crate::clock::now;
 use crate::servers::net::{Connection, Shared, Silence, Tries, unless_silent};
-use crate::store::StoreError;
+use crate::store::{StoreError, Wake};
 
 /// The time limit for opening a connection. Subscribing to its channel has the same limit.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How often a store with waiters checks whether their server is still the master.
+pub(super) const FOLLOW: Duration = Duration::from_secs(1);
+
+/// The pause between two tries to replace a silent connection.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+
 pub(super) enum Connections {
-    One(Box<Server>),
+    One(Box<Endpoint>),
+    Master(Box<Master>),
     Cluster(Cluster),
     #[cfg(feature = "redis-connection-manager")]
     Managed(Managed),
@@ -44,9 +55,15 @@ impl Connections {
     pub(super) fn new(config: &Config, waiting: &Arc<Waiting>) -> Self {
         let allows_eviction = config.allows_eviction;
         match &config.servers {
-            Servers::One(target) => {
-                Self::One(Box::new(Server::new((**target).clone(), allows_eviction, waiting)))
-            }
+            Servers::One(target) => match (**target).clone() {
+                Target::Address(settings) => {
+                    let server = Server::new(settings, allows_eviction, waiting);
+                    Self::One(Box::new(Endpoint::new(server)))
+                }
+                Target::Master(sentinels) => {
+                    Self::Master(Box::new(Master::new(sentinels, allows_eviction, waiting)))
+                }
+            },
             Servers::Cluster(nodes) => {
                 Self::Cluster(Cluster::new(nodes.clone(), allows_eviction, waiting))
             }
@@ -59,7 +76,7 @@ impl Connections {
 
     /// Runs a script for the locks with these names, which are on one server. `call` prepares the
     /// call of the script. Its argument is the channel on which that server can push messages,
-    /// or an empty text if the connection receives none. Only a single server heeds `manner`.
+    /// or an empty text if the connection receives none. A cluster and a manager ignore `manner`.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,
         names: &[Name],
@@ -68,8 +85,8 @@ impl Connections {
     ) -> Result<Answer<T>, StoreError> {
         match self {
             Self::One(server) => server.run(manner, &call).await.map_err(from_single_server),
-            // Boxed, so that the cluster's large future does not enlarge the future for a single
-            // server.
+            // Boxed, so that these large futures do not enlarge the future for a single server.
+            Self::Master(master) => Box::pin(master.run(manner, &call)).await,
             Self::Cluster(cluster) => Box::pin(cluster.run(slot(&names[0]), &call)).await,
             #[cfg(feature = "redis-connection-manager")]
             Self::Managed(managed) => {
@@ -86,15 +103,44 @@ impl Connections {
     ) -> Result<Answer<T>, StoreError> {
         match self {
             Self::One(server) => server.run(Manner::Plain, &call).await,
+            Self::Master(master) => Box::pin(master.run(Manner::Plain, &call)).await,
             Self::Cluster(_) => Err(StoreError::refused("a cluster cannot belong to a quorum")),
             #[cfg(feature = "redis-connection-manager")]
             Self::Managed(managed) => Box::pin(managed.run(&call)).await,
         }
     }
+
+    /// Waits for the `news` of a waiter for these names. Ends the wait if the locks move to another
+    /// server, and rejects a grant by a master that is deposed.
+    pub(super) async fn wait(
+        &self,
+        names: &[Name],
+        news: impl Future<Output = Result<Wake, StoreError>>,
+    ) -> Result<Wake, StoreError> {
+        match self {
+            Self::One(endpoint) => endpoint.wait(news).await,
+            Self::Master(master) => Box::pin(master.wait(news)).await,
+            Self::Cluster(cluster) => Box::pin(cluster.wait(slot(&names[0]), news)).await,
+            #[cfg(feature = "redis-connection-manager")]
+            Self::Managed(_) => news.await,
+        }
+    }
+
+    /// Whether sentinels or other nodes have answered lately, and can replace a failed master.
+    pub(super) fn may_fail_over(&self) -> bool {
+        match self {
+            Self::One(_) => false,
+            Self::Master(master) => master.is_watched(),
+            Self::Cluster(cluster) => cluster.is_alive(),
+            #[cfg(feature = "redis-connection-manager")]
+            Self::Managed(_) => false,
+        }
+    }
 }
 
+/// The shared connection to one address.
 pub(super) struct Server {
-    target: Target,
+    settings: ConnectionInfo,
     allows_eviction: bool,
     waiting: Arc<Waiting>,
     connection: Shared<Link>,
@@ -102,9 +148,13 @@ pub(super) struct Server {
 
 impl Server {
     #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    pub(super) fn new(target: Target, allows_eviction: bool, waiting: &Arc<Waiting>) -> Self {
+    pub(super) fn new(
+        settings: ConnectionInfo,
+        allows_eviction: bool,
+        waiting: &Arc<Waiting>,
+    ) -> Self {
         let waiting = Arc::clone(waiting);
-        Self { target, allows_eviction, waiting, connection: Shared::default() }
+        Self { settings, allows_eviction, waiting, connection: Shared::default() }
     }
 
     /// Runs a script.
@@ -148,7 +198,7 @@ impl Server {
 
     async fn run_once<'s, T: FromRedisValue>(
         &self,
-        Link { mut client, state, lender }: Link,
+        Link { mut client, state, lender, role }: Link,
         manner: Manner,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
         progress: &Progress,
@@ -160,6 +210,10 @@ impl Server {
         let value = match lent {
             // An answer on the second connection does not show that the shared one works.
             Some(mut lent) => self.checked(&state, call.run(&mut lent, manner, step).await)?,
+            None if role.is_none() => {
+                let checked = on_master(client.clone(), call.run(&mut client, manner, step));
+                self.exchange(&state, Box::pin(checked)).await?
+            }
             None => self.exchange(&state, call.run(&mut client, manner, step)).await?,
         };
         Ok(Answer { value, repeated: false, asked })
@@ -169,6 +223,51 @@ impl Server {
     pub(super) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, StoreError> {
         let Link { mut client, state, .. } = self.connect().await?;
         self.exchange(&state, command.query_async(&mut client)).await
+    }
+
+    /// Returns how many replicas have all that the server has written so far. Waits up to `limit`
+    /// for `wanted` of them.
+    pub(super) async fn copies(&self, wanted: u32, limit: Duration) -> Result<u32, StoreError> {
+        let Link { mut client, state, .. } = self.connect().await?;
+        // `WAIT` waits for the latest write of its own connection. A message counts as a write.
+        let mut both = redis::pipe();
+        both.cmd("PUBLISH").arg(&*state.channel).arg("").ignore();
+        both.cmd("WAIT").arg(wanted).arg(limit.as_millis().to_string());
+        let (copies,) = self.exchange(&state, both.query_async(&mut client)).await?;
+        Ok(copies)
+    }
+
+    /// Returns the role that the server had when the connection was opened. Returns `None` without
+    /// a connection, or if the user may not call `INFO`.
+    pub(super) fn role_at_connect(&self) -> Option<Role> {
+        self.connection.working()?.role
+    }
+
+    /// Asks the server for its role, if there is a connection.
+    pub(super) async fn role(&self) -> Option<Role> {
+        Role::ask(self.connection.working()?.client).await.ok()?
+    }
+
+    /// Whether a new connection leads to another server than the open one.
+    pub(super) async fn is_elsewhere(&self) -> bool {
+        let Some(Link { state, .. }) = self.connection.working() else { return false };
+        let listeners = async {
+            let config = AsyncConnectionConfig::new().set_response_timeout(None);
+            let server = Client::open(self.settings.clone())?;
+            let mut client = server.get_multiplexed_async_connection_with_config(&config).await?;
+            let mut question = redis::cmd("PUBSUB");
+            question.arg("NUMSUB").arg(&*state.channel);
+            question.query_async::<(String, u32)>(&mut client).await
+        };
+        // Only the server of the open connection has a listener on that connection's channel.
+        matches!(listeners.await, Ok((_, 0)))
+    }
+
+    /// Gives the connection up, and tells its waiters to repeat their attempts.
+    pub(super) fn close(&self) {
+        if let Some(link) = self.connection.working() {
+            link.state.close(&self.waiting);
+        }
     }
 
     /// Runs an exchange. Closes the connection if it has broken, or if its server is silent or has
@@ -210,18 +309,24 @@ impl Server {
     /// Opens a connection in place of `silent`, on which the server has not finished a call.
     ///
     /// Fails if the call makes progress meanwhile. Such a call is only slow, and repeating it would
-    /// run its script twice.
+    /// run its script twice. While the server cannot be reached, tries again, because its address
+    /// may come to lead to another server.
     async fn replace(&self, silent: &Link, progress: &Progress) -> Result<(), StoreError> {
-        let open = async {
-            let before = progress.steps();
-            let link = self.open().await?;
-            if progress.steps() != before {
-                return Err(StoreError::refused("the old connection still works"));
+        let before = progress.steps();
+        loop {
+            let open = async {
+                let link = self.open().await?;
+                if progress.steps() != before {
+                    return Err(StoreError::refused("the old connection still works"));
+                }
+                silent.state.close(&self.waiting);
+                Ok(link)
+            };
+            match self.connection.replace(silent, open).await {
+                Err(error) if error.is_unreachable() => sleep(RECONNECT_PAUSE).await,
+                replaced => return replaced,
             }
-            silent.state.close(&self.waiting);
-            Ok(link)
-        };
-        self.connection.replace(silent, open).await
+        }
     }
 
     async fn open(&self) -> Result<Link, StoreError> {
@@ -242,10 +347,7 @@ impl Server {
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_response_timeout(None)
             .set_push_sender(push);
-        let server = match &self.target {
-            Target::Address(server) => server.clone(),
-            Target::Master(sentinels) => sentinels.master().await?,
-        };
+        let server = self.settings.clone();
         let is_plain = matches!(server.addr(), ConnectionAddr::Tcp(..));
         let lender = Lender::new(&server, &state.channel);
         let server = Client::open(server).map_err(StoreError::refused)?;
@@ -255,11 +357,14 @@ impl Server {
             false => not_connected,
         })?;
         let checked = check_policy(client.clone(), self.allows_eviction);
+        let role = Role::ask(client.clone());
         let subscribed = async { client.subscribe(&*state.channel).await.map_err(not_connected) };
-        // The subscription and the check share one round trip.
-        let both = async { tokio::try_join!(subscribed, checked) };
-        timeout(CONNECT_TIMEOUT, both).await.map_err(StoreError::unreachable)??;
-        Ok(Link { client, state, lender })
+        // The subscription and the questions share one round trip.
+        let all = async { tokio::try_join!(subscribed, checked, role) };
+        let ((), (), role) =
+            timeout(CONNECT_TIMEOUT, all).await.map_err(StoreError::unreachable)??;
+        // Without `INFO`, each script needs a second command: see `on_master`.
+        Ok(Link { client, state, lender: lender.filter(|_| role.is_some()), role })
     }
 }
 
@@ -269,22 +374,15 @@ impl Server {
 /// time. Without a memory limit, the server evicts nothing.
 #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(super) async fn check_policy(
-    mut client: impl ConnectionLike,
+    client: impl ConnectionLike,
     allows_eviction: bool,
 ) -> Result<(), StoreError> {
     if allows_eviction {
         return Ok(());
     }
-    let info: RedisResult<String> = redis::cmd("INFO").arg("memory").query_async(&mut client).await;
-    let info = match info.map_err(not_connected) {
-        // The user lacks the permission for `INFO`. Locks work without that command, so skip
-        // the check.
-        Err(error) if error.is_refusal() => return Ok(()),
-        info => info?,
-    };
-    let value = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
-    match value("maxmemory_policy:") {
-        Some(policy) if policy != "noeviction" && value("maxmemory:") != Some("0") => {
+    let Some(info) = Info::ask(client, "memory").await? else { return Ok(()) };
+    match info.get("maxmemory_policy") {
+        Some(policy) if policy != "noeviction" && info.get("maxmemory") != Some("0") => {
             Err(StoreError::refused(format!(
                 "its maxmemory-policy {policy} may evict held locks: set it to noeviction, or \
                  accept that a lock may have two holders, with ?eviction=allow in the URL or with \
@@ -318,6 +416,8 @@ struct Link {
     state: Arc<State>,
     /// Has the second connection to the same server, which is closed together with this one.
     lender: Option<Arc<Lender>>,
+    /// The server's role when the connection was opened. `None` if the user may not call `INFO`.
+    role: Option<Role>,
 }
 
 impl Connection for Link {

@@ -67,6 +67,8 @@ struct State {
 
 impl Lender {
     /// Returns `None` for a server that is not reached by plain TCP or a Unix socket.
+    ///
+    /// Also returns `None` on Windows, where a socket must be closed once a read has timed out.
     pub(super) fn new(server: &ConnectionInfo, channel: &Arc<str>) -> Option<Arc<Self>> {
         let is_plain = matches!(server.addr(), ConnectionAddr::Tcp(..) | ConnectionAddr::Unix(_));
         let (server, channel, now) = (server.clone(), Arc::clone(channel), Instant::now());
@@ -78,7 +80,8 @@ impl Lender {
             latest: now,
             shared: now,
         };
-        is_plain.then(|| Arc::new(Self { server, channel, state: Mutex::new(state) }))
+        (is_plain && !cfg!(windows))
+            .then(|| Arc::new(Self { server, channel, state: Mutex::new(state) }))
     }
 
     /// Returns the connection if it is open and idle. Opens it in the background if it is worth it.

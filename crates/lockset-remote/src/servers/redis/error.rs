@@ -4,7 +4,7 @@ use core::error::Error as _;
 
 use redis::{ErrorKind, RedisError, ServerErrorKind};
 
-use crate::store::StoreError;
+use crate::store::{Fault, StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
 pub(super) fn failed(error: RedisError) -> StoreError {
@@ -12,6 +12,7 @@ pub(super) fn failed(error: RedisError) -> StoreError {
         // An answer that cannot be parsed counts as a missing answer: the server may have acted.
         ErrorKind::Io | ErrorKind::Parse => StoreError::interrupted(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
+        _ if lacks_command(&error) => missing_command(&error),
         _ if has_code(&error, &["WRONGTYPE"]) => StoreError::refused(format!(
             "another program uses the key of this lock; give the lock another name ({error})"
         )),
@@ -29,6 +30,7 @@ pub(super) fn not_connected(error: RedisError) -> StoreError {
         ErrorKind::Io => StoreError::unreachable(error),
         ErrorKind::Parse if is_cut_off => StoreError::unreachable(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
+        _ if lacks_command(&error) => missing_command(&error),
         _ if has_code(&error, &["NOAUTH"]) => StoreError::refused(format!(
             "the server wants a password: write redis://:PASSWORD@HOST ({error})"
         )),
@@ -57,6 +59,40 @@ pub(super) fn not_connected_to_sentinel(error: RedisError) -> StoreError {
     }
 }
 
+/// Returns the text of an error's causes.
+pub(super) fn reason(error: &StoreError) -> String {
+    with_causes(String::new(), error.source())
+}
+
+/// Returns a copy of an error that several calls share, none of which has been sent.
+pub(super) fn copy(error: &StoreError) -> StoreError {
+    match error.fault() {
+        Fault::Unreachable | Fault::Interrupted => StoreError::unreachable(reason(error)),
+        Fault::NotNow => StoreError::not_now(reason(error)),
+        Fault::Refused => StoreError::refused(reason(error)),
+    }
+}
+
+fn lacks_command(error: &RedisError) -> bool {
+    is_unknown_command(error)
+        || error.kind() == ErrorKind::RESP3NotSupported
+        || has_code(error, &["NOPROTO"])
+}
+
+/// Explains that the server lacks a command. Leaves out the arguments that the server quotes. They
+/// may include the password, or so little of it that it would not be recognised.
+fn missing_command(error: &RedisError) -> StoreError {
+    let detail = error.detail().unwrap_or_default();
+    let said = detail.split_once(", with args").map_or(detail, |(command, _)| command);
+    if !is_unknown_command(error) || said.to_lowercase().contains("hello") {
+        return StoreError::refused(
+            "it does not speak RESP3 (HELLO 3): locks need Redis 6.2 or later, and a proxy has to \
+             pass RESP3 on",
+        );
+    }
+    StoreError::refused(format!("it lacks a command that locks need: {said}"))
+}
+
 /// The codes with which a server refuses commands that it may accept later.
 const NOT_NOW: &[&str] = &[
     "BUSY",
@@ -68,6 +104,7 @@ const NOT_NOW: &[&str] = &[
     "OOM",
     "READONLY",
     "TRYAGAIN",
+    "UNBLOCKED",
 ];
 
 /// The codes with which only a replica refuses commands.
@@ -76,9 +113,11 @@ const OF_REPLICA: &[&str] = &["MASTERDOWN", "READONLY"];
 /// Whether the server refuses only temporarily. If so, the server has changed nothing: it refuses a
 /// script before the script starts, or at the script's first write.
 fn is_not_now(error: &RedisError) -> bool {
-    // This error has no code of its own.
-    let is_full = |detail: &str| detail.starts_with("max number of clients");
-    has_code(error, NOT_NOW) || error.detail().is_some_and(is_full)
+    // The first of these errors has no code of its own. The client drops the code of the second if
+    // it is the answer to `SELECT`.
+    let texts = ["max number of clients", "Redis is busy"];
+    let detail = error.detail().unwrap_or_default();
+    has_code(error, NOT_NOW) || texts.iter().any(|text| detail.starts_with(text))
 }
 
 /// Whether the error has one of these codes. Before Redis 7, a script's error has the code only in

@@ -2,37 +2,46 @@
 //! itself. It passes no pushes on to the store, so the store's waiters have no channel, and poll.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use redis::aio::ConnectionManager;
 use redis::{FromRedisValue, RedisError};
 
 use super::acquire::{Call, Manner};
 use super::connection::{Answer, check_policy};
-use super::error::{failed, server_error};
+use super::error::{failed, is_demoted, server_error};
+use super::role::{Role, on_master};
 use crate::clock::now;
+use crate::mutex::Mutex;
 use crate::servers::net::Tries;
 use crate::store::StoreError;
 
-/// # Notes about memory ordering
-///
-/// `is_checked` guards no other data, so all its accesses are relaxed.
+/// The shortest time between two tries to get the manager away from a replica.
+const LEAVING_PAUSE: Duration = Duration::from_secs(1);
+
 pub(super) struct Managed {
     manager: ConnectionManager,
     allows_eviction: bool,
-    /// Whether the server's eviction policy was accepted, and the connection has not broken since.
-    is_checked: AtomicBool,
+    /// `None` until the server's eviction policy is accepted, and after the connection has broken.
+    checked: Mutex<Option<Checked>>,
+    /// When the store last closed the manager's connection.
+    left: Mutex<Option<Instant>>,
+}
+
+#[derive(Clone, Copy)]
+struct Checked {
+    may_call_info: bool,
 }
 
 impl Managed {
     #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(super) fn new(manager: ConnectionManager, allows_eviction: bool) -> Self {
-        Self { manager, allows_eviction, is_checked: AtomicBool::new(false) }
+        Self { manager, allows_eviction, checked: Mutex::default(), left: Mutex::default() }
     }
 
     /// Runs a script. A manager may notice a broken connection only when a command fails, and does
     /// not repeat that command. So the script is then run once more, on the manager's new
-    /// connection.
+    /// connection. The same happens if the server has become a replica.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
@@ -41,9 +50,10 @@ impl Managed {
         let mut tries = Tries::default();
         match self.run_once(&call).await {
             Err(error) if server_error(&error).is_some_and(is_broken) => tries.failed(error),
+            Err(error) if is_demoted(&error) && self.may_leave() => self.leave().await,
             answer => return answer,
         }
-        self.is_checked.store(false, Ordering::Relaxed);
+        *self.checked.lock() = None;
         match self.run_once(&call).await {
             Ok(answer) => Ok(Answer { repeated: tries.may_have_run(), ..answer }),
             Err(error) => Err(tries.error(error)),
@@ -51,14 +61,43 @@ impl Managed {
     }
 
     async fn run_once<T: FromRedisValue>(&self, call: &Call<'_>) -> Result<Answer<T>, StoreError> {
-        if !self.is_checked.load(Ordering::Relaxed) {
-            check_policy(self.manager.clone(), self.allows_eviction).await?;
-            self.is_checked.store(true, Ordering::Relaxed);
-        }
+        let checked = self.check().await?;
         let asked = now();
         let mut manager = self.manager.clone();
-        let value = call.run(&mut manager, Manner::Plain, || ()).await.map_err(failed)?;
-        Ok(Answer { value, repeated: false, asked })
+        let exchange = call.run(&mut manager, Manner::Plain, || ());
+        let value = match checked.may_call_info {
+            true => exchange.await,
+            false => on_master(self.manager.clone(), exchange).await,
+        };
+        Ok(Answer { value: value.map_err(failed)?, repeated: false, asked })
+    }
+
+    async fn check(&self) -> Result<Checked, StoreError> {
+        if let Some(checked) = *self.checked.lock() {
+            return Ok(checked);
+        }
+        let policy = check_policy(self.manager.clone(), self.allows_eviction);
+        let ((), role) = tokio::try_join!(policy, Role::ask(self.manager.clone()))?;
+        Ok(*self.checked.lock().insert(Checked { may_call_info: role.is_some() }))
+    }
+
+    fn may_leave(&self) -> bool {
+        let mut left = self.left.lock();
+        let is_due = left.is_none_or(|left| left + LEAVING_PAUSE <= now());
+        if is_due {
+            *left = Some(now());
+        }
+        is_due
+    }
+
+    /// Makes the manager open a new connection, which may lead to the new master. By itself, a
+    /// manager stays with a server that has become a replica.
+    async fn leave(&self) {
+        let mut manager = self.manager.clone();
+        // The manager notices the end of its connection only when the next command fails.
+        for command in ["QUIT", "PING"] {
+            drop(redis::cmd(command).exec_async(&mut manager).await);
+        }
     }
 }
 

@@ -124,6 +124,72 @@ fn evicting_cluster_is_refused() {
     assert!(job(&format!("{url}?eviction=allow"), LONG).lock().is_ok());
 }
 
+/// The server quotes the arguments of a command that it does not know, and cuts them short.
+#[test]
+fn missing_hello_is_explained_without_password() {
+    let server = testbed::Redis::start_with(&["--rename-command", "HELLO", ""]).unwrap();
+    let user = "u".repeat(105);
+    for login in [":hunter2".to_owned(), format!("{user}:hunter2-and-much-more")] {
+        let url = format!("redis://{login}@{}", server.addr());
+        let sentinel = format!("redis+sentinel://{}/m?sentinel_password=hunter2", server.addr());
+        let cluster = url.replace("redis:", "redis+cluster:");
+        for url in [format!("client+{url}"), url, sentinel, cluster] {
+            let error = job(&url, LONG).lock().unwrap_err();
+            assert!(!format!("{error:?}").contains("hunt"), "{error:?}");
+            refused(Err::<(), _>(error), ErrorKind::Denied, "RESP3");
+        }
+    }
+}
+
+#[test]
+fn every_password_is_redacted() {
+    let client = redis::Client::open("redis://:hunter1@h").unwrap();
+    for store in [
+        Redis::new("redis://:hunter1@h"),
+        Redis::new("redis+unix:///s?password=hunter1"),
+        Redis::new("redis+sentinel://h/m?sentinel_password=hunter1"),
+        Redis::new("redis+sentinel://:hunter1@h/m"),
+        Redis::sentinel(&["redis://g", "redis://:hunter1@h"], "m"),
+        Redis::sentinel(&["redis://h"], "redis://:hunter1@m"),
+        Redis::cluster(&["redis://g", "redis://:hunter1@h"]),
+        Ok(Redis::from_client(&client)),
+    ] {
+        let store = store.unwrap();
+        let mut text = "no such password: hunter1".to_owned();
+        store.redact(&mut text);
+        assert!(!text.contains("hunter1"), "{store:?}");
+    }
+}
+
+#[test]
+fn eval_replaces_missing_script_command() {
+    let server = testbed::Redis::start_with(&["--rename-command", "SCRIPT", ""]).unwrap();
+    use_every_operation(&server.url()).unwrap();
+}
+
+/// Such a replica accepts writes, but its master never sees them.
+#[test]
+fn writable_replica_grants_and_renews_nothing() {
+    let server = testbed::Redis::start_with(&["--replica-read-only", "no"]).unwrap();
+    server.add_user("me", "secret", &documented_rules()).unwrap();
+    let mut urls = vec![server.url(), format!("redis://me:secret@{}", server.addr())];
+    if cfg!(feature = "redis-connection-manager") {
+        urls.extend(urls.clone().iter().map(|url| format!("manager+{url}")));
+    }
+    let closed = testbed::ClosedPort::take().unwrap();
+    let port = closed.addr().unwrap().port().to_string();
+    for url in urls {
+        let locks = locks(&url);
+        let lock = |name| locks.mutex(name).unwrap().with_ttl(LONG).unwrap();
+        let held = lock("job").lock().unwrap();
+        server.command(&["REPLICAOF", "127.0.0.1", &port]).unwrap();
+        refused(held.renew(), ErrorKind::Unavailable, "replica");
+        refused(lock("other").try_lock(), ErrorKind::Unavailable, "replica");
+        server.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
+        held.release().unwrap();
+    }
+}
+
 /// The URL has the port of a web server.
 #[test]
 fn other_kind_of_server_is_refused() {

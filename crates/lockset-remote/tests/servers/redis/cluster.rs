@@ -1,6 +1,7 @@
 //! Tests with a cluster of three real Redis servers, called nodes. In these tests, a server dies or
 //! is paused, or a slot (a part of the keys) moves to another server.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use lockset_api::{Deadline, ErrorKind, block_on};
@@ -8,7 +9,8 @@ use lockset_remote::{Acquire, Locks, RemoteLease, redis::Redis};
 use testbed::{RedisCluster, eventually};
 
 use crate::common::queue::in_line;
-use crate::server::{LONG, Server as _, drain, refused, release};
+use crate::failovers::survives;
+use crate::server::{LONG, Server as _, drain, refused, release, soon};
 
 /// Without a notification, a waiter tries again after ten seconds, or earlier if the holder's lease
 /// could have expired. So if that lease is long, a waiter that gets the lock within this time was
@@ -72,9 +74,9 @@ fn dead_node_leaves_others_working() {
     let lock_there = locks.mutex(&dead).unwrap();
     // A request on the old connection may fail with an unknown outcome at first.
     eventually("the node is known to be dead", || {
-        lock_there.lock().unwrap_err().kind() == ErrorKind::Unavailable
+        lock_there.try_lock().unwrap_err().kind() == ErrorKind::Unavailable
     });
-    refused(lock_there.lock(), ErrorKind::Unavailable, "Connection refused");
+    refused(lock_there.try_lock(), ErrorKind::Unavailable, "Connection refused");
     assert_eq!(held.lost().wait(Deadline::after(SOON)), None);
     release(held);
     // This lease outlasts `SOON`, so only a notification can wake the waiter in time.
@@ -102,7 +104,7 @@ fn down_cluster_is_unavailable() {
         let info = cluster.node(0).command(&["CLUSTER", "INFO"]);
         info.is_ok_and(|info| info.contains("cluster_state:fail"))
     });
-    refused(lock.lock(), ErrorKind::Unavailable, "ClusterDown");
+    refused(lock.try_lock(), ErrorKind::Unavailable, "ClusterDown");
 }
 
 #[test]
@@ -119,7 +121,7 @@ fn paused_node_leaves_others_working() {
     cluster.node(1).pause().unwrap();
     let short = Duration::from_secs(3);
     let brief = stuck.clone().with_ttl(short).unwrap();
-    refused(brief.lock(), ErrorKind::Unknown, "did not answer");
+    refused(brief.try_lock(), ErrorKind::Unknown, "did not answer");
     // Before the next call, the client asks all nodes again where the slots are. The paused node
     // must not delay that.
     for _ in 0..3 {
@@ -135,14 +137,14 @@ fn paused_node_leaves_others_working() {
 
 #[test]
 fn slots_of_dead_node_are_found() {
-    moved_lock_is_found(|node| node.kill().unwrap(), None);
+    moved_lock_is_found(|node| node.kill().unwrap());
 }
 
-/// A paused node does not even refuse connections. So one call has to fail before the client asks
-/// the other nodes where the slot is.
+/// A paused node does not even refuse connections. So the client has to ask the other nodes where the
+/// slot is while its call is unanswered.
 #[test]
 fn slots_of_paused_node_are_found() {
-    moved_lock_is_found(|node| node.pause().unwrap(), Some(ErrorKind::Unknown));
+    moved_lock_is_found(|node| node.pause().unwrap());
 }
 
 #[test]
@@ -162,7 +164,7 @@ fn lease_and_waiters_follow_slot() {
     held.renew().unwrap();
     // `other` is a lock in the same slot, but has no keys yet. Until the move ends, neither node
     // can serve it.
-    refused(other.lock(), ErrorKind::Unavailable, "migrated");
+    refused(other.try_lock(), ErrorKind::Unavailable, "migrated");
     moving.end();
     // The renewal discovers that the slot has moved, which makes the waiter check its place in the
     // queue on the new node.
@@ -201,13 +203,98 @@ fn waiter_of_moved_slot_is_skipped() {
     moving.end();
     release(held);
     let next = third.mutex("job").unwrap().with_ttl(LONG).unwrap().try_lock().unwrap();
-    let next = next.expect("the waiter was not skipped");
+    // A waiter follows its slot within a second. If this one has, the lock is its own.
+    let Some(next) = next else { return release(block_on(waiting).unwrap().unwrap()) };
     let fence = next.fence();
     eventually("the waiter is queued on the new node", || {
         third.inspect("job").unwrap().waiters.len() == 1
     });
     release(next);
     assert!(block_on(waiting).unwrap().unwrap().fence() > fence, "the lock had two holders");
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn lease_and_waiter_survive_planned_failover() {
+    let cluster = RedisCluster::own();
+    let replica = cluster.start_replica(0).unwrap();
+    let name = name_on(&cluster, 0);
+    let [holder, waiter] = [(); 2].map(|()| locks(&cluster));
+    let held = holder.mutex(&name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+    let lock = waiter.mutex(&name).unwrap();
+    let waiting = in_line(&holder, &name, 0, || lock.request(Deadline::NEVER));
+    let early = Deadline::after(SOON);
+    replica.command(&["CLUSTER", "FAILOVER"]).unwrap();
+    eventually("the waiter listens on the new master", || {
+        replica.command(&["PUBSUB", "CHANNELS", "lockset:*"]).unwrap().starts_with("*1")
+    });
+    assert!(!early.has_passed(), "the waiter stayed until its next regular attempt");
+    held.renew().unwrap();
+    notified(held, waiting);
+}
+
+/// A master that comes back runs the scripts that it has received before it learns of its successor.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn paused_master_grants_nothing_after_its_return() {
+    let cluster = RedisCluster::own();
+    let replica = cluster.start_replica(0).unwrap();
+    let name = name_on(&cluster, 0);
+    let early = locks(&cluster).mutex(&name).unwrap().with_ttl(LONG).unwrap();
+    release(early.lock().unwrap());
+    replica.wait_following(cluster.node(0)).unwrap();
+    cluster.node(0).pause().unwrap();
+    eventually("the replica is promoted", || replica.is_master());
+    let held = locks(&cluster).mutex(&name).unwrap().with_ttl(LONG).unwrap();
+    let held = held.lock_until(soon()).unwrap().unwrap();
+    let late = early.request(Deadline::after(Duration::from_secs(2)));
+    // Meanwhile, the late attempt reaches the paused master.
+    (0..20).for_each(|_| held.renew().unwrap());
+    cluster.node(0).resume().unwrap();
+    assert!(!matches!(block_on(late), Ok(Some(_))), "a second holder");
+    release(held);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn first_attempt_outlasts_failover() {
+    let mut cluster = RedisCluster::own();
+    let _replica = cluster.start_replica(0).unwrap();
+    let name = name_on(&cluster, 0);
+    cluster.node_mut(0).kill().unwrap();
+    release(locks(&cluster).mutex(&name).unwrap().lock_until(soon()).unwrap().unwrap());
+}
+
+/// First the master hangs until its replica takes over. Then `CLUSTER FAILOVER` gives it its slots
+/// back.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn workers_survive_failovers() {
+    let cluster = RedisCluster::own();
+    let node = cluster.node_of(&key("job")).unwrap();
+    let master = cluster.node(node);
+    let replica = cluster.start_replica(node).unwrap();
+    survives(&RedisCluster::url_at(&cluster.addrs()), Duration::from_secs(3), 2, |round| {
+        if round == 0 {
+            master.pause().unwrap();
+            eventually("the replica is promoted", || replica.is_master());
+            master.resume().unwrap();
+            cluster.wait_replica_known(master).unwrap();
+            master.wait_following(&replica).unwrap();
+        } else {
+            master.command(&["CLUSTER", "FAILOVER"]).unwrap();
+            eventually("the first master is back", || master.is_master());
+        }
+    });
+}
+
+#[test]
+fn silent_seed_is_skipped() {
+    // This listener accepts connections, but never answers.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addrs = [listener.local_addr().unwrap(), RedisCluster::shared().addrs()[0]];
+    let lock = crate::server::named(&RedisCluster::url_at(&addrs), &crate::server::unique(), LONG);
+    release(lock.try_lock().unwrap().unwrap());
 }
 
 #[test]
@@ -264,24 +351,22 @@ fn refusals(cluster: &RedisCluster, error: &str) -> u32 {
 }
 
 /// Moves a lock's slot to another node while the old node has a fault, as in a failover to a
-/// replica. The client must find the lock on the new node. If `first_answer` is given, one call
-/// fails with that error first.
-fn moved_lock_is_found(fault: impl FnOnce(&mut testbed::Redis), first_answer: Option<ErrorKind>) {
+/// replica. The client must find the lock on the new node.
+fn moved_lock_is_found(fault: impl FnOnce(&mut testbed::Redis)) {
     let mut cluster = RedisCluster::own();
     everywhere(&cluster, &["CONFIG", "SET", "cluster-require-full-coverage", "no"]);
     let name = name_on(&cluster, 1);
     let lock = locks(&cluster).mutex(&name).unwrap().with_ttl(Duration::from_secs(5)).unwrap();
-    let fence = lock.lock().unwrap().fence();
+    let first = lock.lock().unwrap();
+    let fence = first.fence();
+    release(first);
     let moving = Move::of(&cluster, &name, 0);
     let (slot, id) = (moving.slot, moving.ids[0].clone());
     fault(cluster.node_mut(1));
     for node in [0, 2] {
         cluster.node(node).command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id]).unwrap();
     }
-    if let Some(kind) = first_answer {
-        assert_eq!(lock.lock().unwrap_err().kind(), kind);
-    }
-    let next = lock.lock().unwrap();
+    let next = lock.try_lock().unwrap().unwrap();
     assert!(next.fence() > fence);
     release(next);
 }

@@ -1,14 +1,15 @@
 //! Failovers: Redis Sentinel replaces a master by its replica.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use lockset_api::{Deadline, End, ErrorKind, Loss, Released, block_on};
 use lockset_remote::{Locks, redis::Redis};
-use testbed::{ClosedPort, Redis as Server, RedisSentinel, eventually};
+use testbed::{ClosedPort, Proxy, Redis as Server, RedisSentinel, eventually};
 
 use super::{figure, server};
-use crate::server::{LONG, drain, held_and_waiting, job, refused, release, until_waiting};
+use crate::failovers::survives;
+use crate::server::{LONG, drain, held_and_waiting, job, refused, release, soon, until_waiting};
 
 #[test]
 fn lease_and_waiter_survive_failover() {
@@ -42,6 +43,170 @@ fn unreplicated_grant_is_reported_lost() {
     assert_eq!(held.lost().wait(Deadline::after(LONG)), Some(End::Lost(Loss::Revoked)));
     assert_eq!(held.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
     release(next);
+}
+
+/// After `SENTINEL FAILOVER`, the old master runs on as a master, and for up to a second the sentinel
+/// still names it.
+#[test]
+fn planned_failover_makes_no_second_holder() {
+    let servers = servers();
+    no_second_holder(&servers, servers.addr());
+}
+
+/// Only the sentinel that leads a failover knows of it before the promotion.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn unlisted_sentinel_may_lead_failover() {
+    let mut servers = servers();
+    let leader = servers.add_sentinel().unwrap();
+    no_second_holder(&servers, leader);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn lease_and_waiter_survive_planned_failover() {
+    let servers = servers();
+    let [old, new] = servers.servers();
+    new.wait_following(old).unwrap();
+    let ttl = Duration::from_secs(4);
+    let lock = |locks: Locks| locks.mutex("job").unwrap().with_ttl(ttl).unwrap();
+    let held = lock(locks(&servers)).lock().unwrap();
+    let waiting = lock(locks(&servers)).request(Deadline::NEVER);
+    until_copied(new, 1);
+    servers.promote(servers.addr()).unwrap();
+    // Renewals on the old master would let the lease expire on the new one.
+    assert_eq!(held.lost().wait(Deadline::after(ttl * 5 / 4)), None);
+    assert!(job(&new.url(), LONG).try_lock().unwrap().is_none(), "a second holder");
+    assert_eq!(old.command(&["PUBSUB", "CHANNELS", "lockset:*"]).unwrap(), "*0\r\n");
+    drain(held, [waiting]);
+}
+
+/// Nothing wakes this waiter: its lock's lease is long, and the old master stays connected.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn idle_waiter_leaves_old_master() {
+    let servers = servers();
+    let [old, new] = servers.servers();
+    new.wait_following(old).unwrap();
+    let (_held, _waiting) = held_and_waiting(&old.url(), &locks(&servers).mutex("job").unwrap());
+    servers.promote(servers.addr()).unwrap();
+    let early = Deadline::after(Duration::from_secs(6));
+    eventually("the waiter listens on the new master", || {
+        new.command(&["PUBSUB", "CHANNELS", "lockset:*"]).unwrap().starts_with("*1")
+    });
+    assert!(!early.has_passed(), "the waiter stayed until its next regular attempt");
+}
+
+/// A master that comes back believes that it is still the master.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn paused_master_grants_nothing_after_its_return() {
+    let servers = servers();
+    let [old, new] = servers.servers();
+    new.wait_following(old).unwrap();
+    let [idle, busy] = [(); 2].map(|()| locks(&servers));
+    let held =
+        busy.mutex("held").unwrap().with_ttl(Duration::from_secs(9)).unwrap().lock().unwrap();
+    release(idle.mutex("warm").unwrap().lock().unwrap());
+    new.wait_following(old).unwrap();
+    old.pause().unwrap();
+    let during = busy.mutex("job").unwrap().request(soon());
+    servers.wait_named(1).unwrap();
+    let during = block_on(during).unwrap().unwrap();
+    old.resume().unwrap();
+    assert!(idle.mutex("job").unwrap().try_lock().unwrap().is_none(), "a second holder");
+    held.renew().unwrap();
+    release(held);
+    release(during);
+}
+
+/// The sentinels name a dead master for seconds before they replace it.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn first_attempt_outlasts_failover() {
+    let mut servers = servers();
+    servers.servers_mut()[0].kill().unwrap();
+    release(locks(&servers).mutex("job").unwrap().lock_until(soon()).unwrap().unwrap());
+}
+
+/// Most of the failovers are planned. In the others, the master is killed, or hangs and comes back.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn workers_survive_ten_failovers() {
+    let mut servers = servers();
+    let url = format!("redis+sentinel://{}/{}", servers.addr(), servers.master_name());
+    survives(&url, Duration::from_secs(3), 10, |round| {
+        // The server that is promoted.
+        let next = (round + 1) % 2;
+        let old = &servers.servers()[1 - next];
+        servers.servers()[next].wait_following(old).unwrap();
+        match round {
+            0 | 1 => {
+                old.pause().unwrap();
+                servers.wait_named(next).unwrap();
+                old.resume().unwrap();
+            }
+            2 => {
+                servers.fail_over().unwrap();
+                return servers.rejoin().unwrap();
+            }
+            _ => {
+                servers.promote(servers.addr()).unwrap();
+                servers.wait_named(next).unwrap();
+            }
+        }
+        // The sentinel would do this after ten seconds.
+        old.follow(&servers.servers()[next]).unwrap();
+    });
+}
+
+/// The client and the master are cut off from the sentinels, which may fail over.
+#[test]
+fn without_sentinels_replicas_confirm_master() {
+    let servers = servers();
+    let [old, new] = servers.servers();
+    new.wait_following(old).unwrap();
+    let proxy = Proxy::start(servers.addr()).unwrap();
+    let url = format!("redis+sentinel://{}/{}", proxy.addr(), servers.master_name());
+    let held = job(&url, LONG).lock().unwrap();
+    proxy.sever();
+    eventually("the replica confirms a renewal", || {
+        let is_renewed = held.renew().is_ok();
+        is_renewed && old.command(&["INFO", "commandstats"]).unwrap().contains("cmdstat_wait")
+    });
+    new.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    let error = held.renew().unwrap_err();
+    assert!(error.to_string().contains("may be deposed"), "{error}");
+    refused(held.renew(), ErrorKind::Unavailable, "may be deposed");
+}
+
+#[test]
+fn sentinel_without_master_is_unavailable() {
+    let servers = servers();
+    servers.command(&["SENTINEL", "REMOVE", servers.master_name()]).unwrap();
+    refused(locks(&servers).mutex("job").unwrap().try_lock(), ErrorKind::Unavailable, "yet");
+}
+
+#[test]
+fn address_of_master_is_the_only_needed_permission() {
+    let servers = servers();
+    let rules = ["on", ">hunter2", "+sentinel|get-master-addr-by-name"];
+    servers.command(&[&["ACL", "SETUSER", "me"], &rules[..]].concat()).unwrap();
+    let url = format!("redis://me:hunter2@{}", servers.addr());
+    let locks = Locks::new(Redis::sentinel(&[url], servers.master_name()).unwrap());
+    crate::server::use_every_operation(&locks);
+}
+
+#[test]
+fn store_keeps_one_connection_to_sentinel() {
+    let servers = servers();
+    let proxy = Proxy::start(servers.addr()).unwrap();
+    let url = format!("redis://{}", proxy.addr());
+    let locks = Locks::new(Redis::sentinel(&[url], servers.master_name()).unwrap());
+    let request = |n| locks.mutex(&format!("job/{n}")).unwrap().request(soon());
+    let requests: Vec<_> = (0..300).map(request).collect();
+    requests.into_iter().for_each(|it| release(block_on(it).unwrap().unwrap()));
+    assert_eq!(proxy.traffic().len(), 1);
 }
 
 /// A demoted master still answers, but as a replica. The client must go to the new master.
@@ -183,6 +348,25 @@ fn credentials_are_for_master() {
     master.command(&["ACL", "SETUSER", "default", "off"]).ok();
     let url = format!("redis+sentinel://me:secret@{}/{}/0", servers.addr(), servers.master_name());
     release(job(&url, LONG).lock().unwrap());
+}
+
+/// Lets `leader` fail over, and tries a lock that a client of the new master holds.
+fn no_second_holder(servers: &RedisSentinel, leader: SocketAddr) {
+    let [old, new] = servers.servers();
+    new.wait_following(old).unwrap();
+    let lock = locks(servers).mutex("job").unwrap();
+    release(lock.lock().unwrap());
+    servers.promote(leader).unwrap();
+    let held = job(&new.url(), LONG).lock_until(soon()).unwrap().unwrap();
+    eventually("the failover is over", || match lock.try_lock() {
+        Ok(second) => {
+            assert!(second.is_none(), "the old master has granted the lock");
+            true
+        }
+        Err(_) => false,
+    });
+    release(held);
+    release(lock.lock_until(soon()).unwrap().unwrap());
 }
 
 fn servers() -> RedisSentinel {

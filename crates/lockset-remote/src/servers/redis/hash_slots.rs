@@ -1,0 +1,66 @@
+//! The slots into which a cluster divides its keys, and which node has each slot.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use crc::{CRC_16_XMODEM, Crc};
+use lockset_api::Name;
+use redis::{Value, from_redis_value, from_redis_value_ref};
+
+use super::acquire::key;
+
+const CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
+
+const SLOTS: u16 = 16384;
+
+/// Returns the slot of a lock's keys.
+///
+/// A key's slot depends on the text between its first `{` and the next `}`. In a lock's keys, that
+/// text is the lock's name. If the name contains a `}`, only the part before the first `}` counts.
+pub(super) fn slot(name: &Name) -> u16 {
+    let key = key(name);
+    let tag = key.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
+    CRC.checksum(tag.map_or(&*key, |(tag, _)| tag).as_bytes()) % SLOTS
+}
+
+/// The master node of each range of slots. If ranges overlap after [`assign`](Self::assign), the
+/// first range applies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Slots(Vec<(RangeInclusive<u16>, Arc<str>)>);
+
+impl Slots {
+    /// Parses the answer to `CLUSTER SLOTS`. `asked` is the host of the node that answered. Where
+    /// the answer omits a host, `asked` is used.
+    pub(super) fn parse(answer: &Value, asked: &str) -> Option<Self> {
+        let parts: Vec<Vec<Value>> = from_redis_value_ref(answer).ok()?;
+        let parts = parts.into_iter().map(|part| {
+            let [first, last, master, ..] = <[Value; 3]>::try_from(part.get(..3)?.to_vec()).ok()?;
+            let (first, last) = (from_redis_value(first).ok()?, from_redis_value(last).ok()?);
+            let master: Vec<Value> = from_redis_value(master).ok()?;
+            let host: Option<String> = from_redis_value_ref(master.first()?).ok()?;
+            let port: u16 = from_redis_value_ref(master.get(1)?).ok()?;
+            let host = host.filter(|host| !host.is_empty()).unwrap_or_else(|| asked.to_owned());
+            Some((first..=last, format!("{host}:{port}").into()))
+        });
+        parts.collect::<Option<_>>().map(Self)
+    }
+
+    pub(super) fn owner_of(&self, slot: u16) -> Option<&Arc<str>> {
+        self.0.iter().find(|(part, _)| part.contains(&slot)).map(|(_, node)| node)
+    }
+
+    /// Assigns one slot to another node. This is for a move that the cluster's own list does not
+    /// show yet.
+    pub(super) fn assign(&mut self, slot: u16, node: &Arc<str>) {
+        self.0.insert(0, (slot..=slot, Arc::clone(node)));
+    }
+
+    /// Returns all nodes that have slots, some of them more than once.
+    pub(super) fn owners(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.0.iter().map(|(_, node)| node)
+    }
+
+    pub(super) fn of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a RangeInclusive<u16>> {
+        self.0.iter().filter(move |(_, owner)| **owner == *node).map(|(part, _)| part)
+    }
+}
