@@ -57,7 +57,22 @@ use renewal::{Terms, Timer};
 
 /// A store, with the driver and the timer that do the work for its locks.
 #[derive(Clone)]
-pub(crate) struct Engine(Arc<Parts>);
+pub(crate) struct Engine {
+    parts: Arc<Parts>,
+    /// Shared by the user's `Locks` and locks. Leases and the driver's tasks do without it.
+    _owner: Option<Arc<Owner>>,
+}
+
+/// Tells the store when the user has dropped its last `Locks` and lock.
+struct Owner(Arc<Parts>);
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        if !self.0.process.is_gone() {
+            self.0.store.wind_down();
+        }
+    }
+}
 
 pub(crate) struct Parts {
     pub(crate) store: Arc<dyn LeaseStore>,
@@ -75,7 +90,7 @@ impl Deref for Engine {
     type Target = Parts;
 
     fn deref(&self) -> &Parts {
-        &self.0
+        &self.parts
     }
 }
 
@@ -83,7 +98,8 @@ impl Engine {
     pub(crate) fn new(store: Arc<dyn LeaseStore>, driver: Driver) -> Self {
         let (timer, is_used, heir) = Default::default();
         let process = Process::current();
-        Self(Arc::new(Parts { store, driver, timer, process, is_used, heir }))
+        let parts = Arc::new(Parts { store, driver, timer, process, is_used, heir });
+        Self { _owner: Some(Arc::new(Owner(Arc::clone(&parts)))), parts }
     }
 
     /// Returns the engine for a new exchange with the server. Normally that is `self`. A forked
@@ -105,7 +121,7 @@ impl Engine {
         }
         // Relaxed: only a forked child reads the flag, and the child has a copy of all memory.
         engine.is_used.store(true, Ordering::Relaxed);
-        Ok(engine.clone())
+        Ok(Self { parts: Arc::clone(&engine.parts), _owner: None })
     }
 
     fn for_child(&self) -> Result<Self, Error> {

@@ -88,6 +88,12 @@ impl Home {
         })
     }
 
+    /// Returns the runtime of the driver's thread, if that thread has started and is not this one.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn driver_on_other_thread(&self) -> Option<&Handle> {
+        self.driver.get()?.as_ref().ok().filter(|_| !is_driver())
+    }
+
     /// Returns the description of this process, which `describe` creates at the first call.
     pub(crate) fn holder(&self, describe: fn() -> Arc<str>) -> Arc<str> {
         Arc::clone(self.holder.get_or_init(describe))
@@ -123,6 +129,12 @@ impl Default for Counters {
 
 thread_local! {
     static IS_DRIVER: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether this is the driver's thread.
+#[cfg(feature = "sqlite")]
+pub(crate) fn is_driver() -> bool {
+    IS_DRIVER.get()
 }
 
 fn start() -> Result<Handle, String> {

@@ -6,13 +6,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 
 /// Whether successive files at one path can be distinguished. This module cannot distinguish them,
 /// because a new file has the same path as the file that it replaces.
 pub(crate) const DISTINGUISHES_FILES: bool = false;
 
-/// A file's absolute path, without symbolic links.
+/// A file's absolute path, without symbolic links if its volume can resolve them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Identity(PathBuf);
 
@@ -21,7 +21,12 @@ pub(crate) fn identity(_file: &File, path: &Path) -> io::Result<Identity> {
 }
 
 pub(crate) fn identity_at(path: &Path) -> io::Result<Identity> {
-    fs::canonicalize(path).map(Identity)
+    match fs::canonicalize(path) {
+        // Some volumes of Windows, such as RAM disks, cannot name the final path of a file. There,
+        // two spellings of a path count as two files, like hard links.
+        Err(_) => fs::metadata(path).and_then(|_| path::absolute(path)).map(Identity),
+        Ok(path) => Ok(Identity(path)),
+    }
 }
 
 #[cfg(windows)]

@@ -338,6 +338,10 @@ impl LeaseStore for Redlock {
         self.quorum.nodes.iter().for_each(|node| node.store.detach(request));
     }
 
+    fn wind_down(&self) {
+        self.quorum.nodes.iter().for_each(|node| node.store.wind_down());
+    }
+
     fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         Box::pin(self.renew_by(request, |store, request| store.resume(request)))
     }

@@ -2,16 +2,18 @@
 //!
 //! | table | one row for |
 //! |---|---|
-//! | `lockset_lock` | each lock that ever existed, with its latest `fence` and its `ceiling` (the greatest fence that is reserved for it) |
+//! | `lockset_lock` | each lock that is in use or was used recently, with its latest `fence` and its `ceiling` (the greatest fence that is reserved for it) |
 //! | `lockset_lease` | each holder of a lock |
+//! | `lockset_share` | each lock that has several readers or holders of permits, with their total weight |
 //! | `lockset_waiter` | each waiter for a lock, with its `place` in the queue |
 //! | `lockset_slot` | each [recorded slot](crate::Locks::record_slot); this table is created when the first slot is recorded |
-//! | `lockset_schema` | the database, with the version of these tables, the id of the machine's latest start, and the `base` |
+//! | `lockset_schema` | the database, with the version of these tables, the id of the machine's latest start, the `base`, and the greatest `forgotten` fence |
 //!
 //! Each grant of a lock has a *fence*, a number that is greater than the fences of all earlier
-//! grants. So the rows of locks are kept forever. A power cut may still remove rows that were not
-//! synced to disk. The fences of their locks then continue above the `base`, because no lost fence
-//! is greater than the `base`. "What is synced to disk" below explains the reserved fences.
+//! grants. A lock without a row continues above the greatest `forgotten` fence. A power cut may
+//! remove rows that were not synced to disk. The fences of their locks then continue above the
+//! `base`, because no lost fence is greater than the `base`. "What is synced to disk" below explains
+//! the reserved fences.
 //!
 //! A holder's row says how much of the lock the holder has ([`Mode`]), when the lease began and
 //! when it ends, what its fence is, and who the holder is. A waiter's row says what the waiter asks
@@ -29,6 +31,32 @@
 //! `release`, run their transaction on the calling thread if nothing is in the way. Like any write
 //! to a file, such a call blocks for as long as the disk does not answer. A wait whose deadline is
 //! ahead, but less than 5 s away, uses the store's thread and ends in time even then.
+//!
+//! # What a store keeps and costs
+//!
+//! The rows follow the locks that are in use. Once the table has more than 1,500 locks, stores
+//! forget the free ones, except for the thousand that were used last. So the table has about 2,500
+//! free locks at most, a thousand more for each further store that is busy, and up to one more for
+//! each lock that is held. A forgotten lock has no fence in its status, and its next fence may skip
+//! numbers. Stores also remove the rows of crashed holders and waiters. They do all this in their
+//! first transaction, after every thousand releases, and every minute or two while they are open.
+//!
+//! The database then takes less than 1 MB, and its log 4 MB. A log that has grown beyond 8 MB, for
+//! example during a long read, is emptied. SQLite reuses free pages, but only `VACUUM` makes a
+//! database smaller that was once large.
+//!
+//! A store has one connection, one thread and two sockets, whatever the number of its locks and
+//! waiters. That is five file descriptors, and up to two more during a transaction. A hand-over
+//! costs the same for any number of holders and waiters. A request for several names costs in
+//! proportion to their number, including its wait.
+//!
+//! # Beside versions 0.1.0 and 0.1.1
+//!
+//! These versions can share a database with this one, but expect that no lock is ever forgotten. So
+//! stores forget nothing for a minute after they have upgraded the tables, and for ten minutes after
+//! each grant by an earlier version. If such a process stays idle for longer while locks are
+//! forgotten, a trigger may refuse it the locks that have no row, until the process is restarted.
+//! It never grants a fence that is too low.
 //!
 //! # What is synced to disk
 //!
@@ -79,14 +107,19 @@
 //! A holder can rely on its lease for the TTL. The TTL is counted on the machine's monotonic clock,
 //! which cannot be set, and which all processes share. A restart of the machine ends all holders.
 //! So the database must be on a disk of this machine, and all processes that open it must run on
-//! one kernel, in one time namespace.
+//! one kernel. A store allows for the offset of its time namespace. Earlier versions do not. So a
+//! store with an offset cannot be opened while they hold a lease, and once it has been opened, their
+//! requests are refused until the machine restarts.
 //!
 //! All processes must also find the same SQLite log, which is in the file's folder. So a file with
 //! a hard link is refused, and so is a file that is mounted without its folder, for example in a
-//! container. Network file systems are refused because they break SQLite's own locks.
+//! container. Network file systems are refused because they break SQLite's own locks. Of
+//! the FUSE file systems, Linux's stores refuse well-known remote ones by their type, such as
+//! sshfs, GlusterFS, rclone and virtiofs. Others cannot be told from local ones.
 //!
 //! Fences rise as long as the file exists. While the machine runs, the file must not lose written
-//! data, as it would on a disk that is unplugged. If the file or its log is deleted or replaced
+//! data, as it would on a disk that is unplugged, or if a backup were restored.
+//! If the file or its log is deleted or replaced
 //! while a process has the file open, the process refuses to acquire, renew or release locks there.
 //!
 //! # Waiting
@@ -105,8 +138,9 @@
 //! waiter is in another network namespace, or the system is macOS. And if a holder dies, no
 //! process releases its lock. So while a store has waiters, it also checks the database and the
 //! holders' processes itself: on Linux and Windows every 100 ms, elsewhere every 10 ms. One check
-//! serves all its waiters, and costs two reads, which block no other process. So the next waiter
-//! gets the lock within about two such intervals after the lease has ended.
+//! serves all its waiters, and only reads, so it blocks no other process. So the next waiter gets
+//! the lock within about two such intervals after the lease has ended. A store that waits for
+//! thousands of names checks less often, so that the checks take a tenth of its time at most.
 //!
 //! To keep its place in the queue, a waiter repeats its attempt at least every 10 s. After 30 s
 //! without an attempt, it loses its place.
@@ -114,28 +148,50 @@
 //! A waiter's lease starts with the transaction that grants it, not when the waiter learns of the
 //! grant.
 //!
+//! # Closing
+//!
+//! The database is closed when the last [`Locks`](crate::Locks) or lock of its store is dropped, or
+//! when the last lease is released by [`release`](crate::RemoteLease::release). That call waits for
+//! the leases that were dropped before, and for the disk: usually for milliseconds, and for 6 s at
+//! most. It does not wait for a long transaction of another program. Dropping a lease never blocks,
+//! so if a lease is dropped last, the database is closed in the background.
+//!
 //! # Forks
 //!
 //! A forked child cannot use a database that its parent had open during the fork, because SQLite
 //! does not support that. In the child, all requests fail, and so does opening the database again.
-//! So a program that forks to go to the background has to open its store after the fork.
+//! So a program that forks to go to the background has to open its store after the fork, or drop
+//! the store and its leases before. The child can open other databases.
+//!
+//! For that, `fork` waits until dropped stores are closed, and until no store is inside a call of
+//! SQLite. If a call is stuck for 2 s, the fork goes ahead, and the child refuses all databases.
 //!
 //! # Transactions of other programs
 //!
 //! If another program's transaction on the same file is in the way, Lockset retries, first after 50
 //! µs and later every 5 ms. It gives up after 4.5 s, or after 90 % of the TTL if that is shorter.
-//! Then the error says that the database is locked, and what the cause may be. But requests that
-//! already wait continue to wait, and a release is repeated. Waits and releases continue in the
-//! same way while the disk is full.
+//! Then `try_lock` fails with an error which says that the database is locked, and what the cause
+//! may be. But a wait continues until its deadline, and a release is repeated. Waits and releases
+//! continue in the same way while the disk is full. No lease can be renewed meanwhile, so a
+//! transaction or a `VACUUM` that takes longer than two thirds of a TTL may cost a holder its lease.
+//! Readers, such as backups, are never in the way.
 
 mod acquire;
 mod clock;
 mod connection;
 mod error;
+mod fork;
+mod life;
 mod place;
+mod queue;
+mod reserve;
+mod schema;
+mod slots;
 mod status;
+mod tidy;
 mod wait;
 mod wake;
+mod worker;
 
 use std::future::ready;
 use std::path::{self, Path, PathBuf};
@@ -145,12 +201,13 @@ use std::time::{Duration, Instant};
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
 use crate::store::{
-    Attempt, Direct, LeaseStore, Op, Raised, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, Direct, LeaseStore, Op, Passed, Raised, Renewed, SlotState, Status, Wake, Withdrawn,
 };
 use crate::{Mode, Request};
 use acquire::{Claim, Ledger};
-use connection::{Database, State, Worker};
+use connection::Database;
 use error::{DatabaseError, Problem};
+use worker::{Reply, State, Worker};
 
 /// A store that keeps leases in one SQLite database file.
 #[derive(Debug)]
@@ -178,7 +235,7 @@ impl Sqlite {
     ///   also returned if programs could use the file without excluding each other, that is, if the
     ///   file has a hard link, is mounted without its folder, or is on a network file system.
     ///   Finally, `Unsupported` is returned in a [forked child](self#forks) whose parent had the
-    ///   database open.
+    ///   database open, and in a time namespace while an earlier version holds a lease.
     /// - `Other` if the thread for the database cannot be started.
     ///
     /// Most errors say what to do.
@@ -217,23 +274,7 @@ impl Sqlite {
         work: impl Fn(&mut Ledger<'_>) -> rusqlite::Result<T> + Send + 'static,
     ) -> Op<'a, T> {
         let until = Instant::now() + patience;
-        Box::pin(
-            self.worker.run(move |State { shared, .. }| {
-                shared.database().write(until, &shared.address, work)
-            }),
-        )
-    }
-
-    /// Like [`write`](Self::write), but runs `work` on the calling thread if nothing is in the way.
-    fn write_blocking<'a, T: Send + 'static>(
-        &'a self,
-        patience: Duration,
-        work: impl Fn(&mut Ledger<'_>) -> rusqlite::Result<T> + Send + 'static,
-    ) -> Op<'a, T> {
-        match self.worker.write_here(&work) {
-            Some(answer) => Box::pin(ready(answer)),
-            None => self.write(patience, work),
-        }
+        Box::pin(self.worker.run(move |shared| shared.write(until, work)))
     }
 }
 
@@ -247,12 +288,30 @@ impl LeaseStore for Sqlite {
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        let (claim, stay) = (Claim::from(request), patience.min(PLACE));
-        self.write(patience_of(request), move |ledger| ledger.attempt(&claim, stay))
+        let claim = Claim::from(request);
+        let stay = patience.min(PLACE);
+        let until = Instant::now() + patience_of(request);
+        Box::pin(self.worker.ask(move |shared, reply| {
+            // If the caller has given up, a blocking call may have released the request already.
+            let attempt =
+                shared.write(until, |it| unless_given_up(&reply, it.attempt(&claim, stay)?));
+            drop(reply.send(attempt));
+        }))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, _: u32, held: Duration) -> Op<'a, Wake> {
         Box::pin(wait::wait(self, request, held))
+    }
+
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        let id = request.id.to_string();
+        let until = Instant::now() + patience_of(request) / 4;
+        Box::pin(self.worker.run(move |shared| {
+            if shared.database().read(|ledger| ledger.queues_led_by(&id))?.is_empty() {
+                return Ok(Passed::None);
+            }
+            shared.write(until, |ledger| ledger.let_pass(&id))
+        }))
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
@@ -264,15 +323,15 @@ impl LeaseStore for Sqlite {
     fn detach(&self, request: &Request) {
         // Wait only a quarter of the usual time, because a quorum of several databases calls
         // `detach` on one database after another.
-        let (claim, patience) = (Claim::from(request), patience_of(request) / 4);
+        let claim = Claim::from(request);
+        let patience = patience_of(request) / 4;
         let until = Instant::now() + patience;
         // Unlike the `recv` of a channel, a condition variable leaves the token of the caller's
         // `thread::park` alone.
         let written = Arc::new((Mutex::new(false), Condvar::new()));
         let done = Arc::clone(&written);
         let sent = self.worker.send(Box::new(move |State { shared, .. }| {
-            let address = &shared.address;
-            drop(shared.database().write(until, address, |ledger| ledger.attach(&claim, None)));
+            drop(shared.write(until, |ledger| ledger.attach(&claim, None)));
             *done.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
             done.1.notify_one();
         }));
@@ -290,12 +349,17 @@ impl LeaseStore for Sqlite {
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        self.worker.releases_in_background();
         let claim = Claim::from(request);
         self.write(patience_of(request), move |ledger| ledger.release(&claim))
     }
 
     fn direct(&self) -> Option<&dyn Direct> {
         Some(self)
+    }
+
+    fn wind_down(&self) {
+        self.worker.wind_down();
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
@@ -308,15 +372,15 @@ impl LeaseStore for Sqlite {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         let name = name.as_str().to_owned();
-        self.write(LONGEST * 9 / 10, move |ledger| ledger.record_slot(&name, slot.cast_signed()))
+        let until = Instant::now() + LONGEST * 9 / 10;
+        Box::pin(self.worker.ask(move |shared, reply| {
+            slots::record(shared, until, &name, slot.cast_signed(), reply);
+        }))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         let name = name.as_str().to_owned();
-        Box::pin(
-            self.worker
-                .run(move |state| state.shared.database().read(|ledger| ledger.status(&name))),
-        )
+        Box::pin(self.worker.run(move |shared| shared.database().read(|it| it.status(&name))))
     }
 
     /// In a quorum, a file needs no `recall` and no `enroll`: those methods are for servers that
@@ -334,13 +398,19 @@ impl Direct for Sqlite {
         if !patience.is_zero() && patience < LONGEST {
             return self.attempt(request, patience);
         }
-        let (claim, stay) = (Claim::from(request), patience.min(PLACE));
-        self.write_blocking(patience_of(request), move |ledger| ledger.attempt(&claim, stay))
+        let claim = Claim::from(request);
+        match self.worker.write_here(|ledger| ledger.attempt(&claim, patience.min(PLACE))) {
+            Some(answer) => Box::pin(ready(answer)),
+            None => self.attempt(request, patience),
+        }
     }
 
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         let claim = Claim::from(request);
-        self.write_blocking(patience_of(request), move |ledger| ledger.release(&claim))
+        match self.worker.write_here(|ledger| ledger.release(&claim)) {
+            Some(answer) => Box::pin(ready(answer)),
+            None => self.write(patience_of(request), move |ledger| ledger.release(&claim)),
+        }
     }
 }
 
@@ -348,4 +418,13 @@ impl Direct for Sqlite {
 /// limit, so that the error can name the cause.
 fn patience_of(request: &Request) -> Duration {
     request.ttl.min(LONGEST) * 9 / 10
+}
+
+/// Returns `answer`, or an error that rolls the transaction back if the caller has given up.
+fn unless_given_up<T>(reply: &Reply<T>, answer: T) -> rusqlite::Result<T> {
+    if reply.is_closed() {
+        let interrupt = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_INTERRUPT);
+        return Err(rusqlite::Error::SqliteFailure(interrupt, None));
+    }
+    Ok(answer)
 }

@@ -3,7 +3,10 @@
 
 mod access;
 mod child;
+mod closing;
 mod conformance;
+mod growth;
+mod maintenance;
 mod processes;
 mod queue;
 

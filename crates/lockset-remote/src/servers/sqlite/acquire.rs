@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use lockset_api::Fence;
 use rusqlite::types::FromSql;
-use rusqlite::{Connection, OptionalExtension, Params, params};
+use rusqlite::{Connection, OptionalExtension, Params, Row, params};
 
 use super::clock;
-use super::wait::Signals;
-use super::wake::ends_leases;
-use crate::Request;
-use crate::store::{Attempt, Raised, Renewed, SlotState, Withdrawn};
+use super::queue::LAST_PLACE;
+use super::reserve::{Outlives, Reserve};
+use super::wake::{POLL, Signals, ends_leases};
+use crate::store::{Attempt, Raised, Renewed, Withdrawn};
+use crate::{Mode, Request};
 
 /// The longest time between two attempts of a waiter. The attempts are then frequent enough for the
 /// waiter to keep its place in the queue.
@@ -23,6 +24,9 @@ const BEHIND_WAITERS: Duration = Duration::from_secs(1);
 /// check for a dead holder at once.
 const STAGGER: Duration = Duration::from_millis(10);
 
+/// A waiter retries this much later for each of its names, since its attempts take longer.
+const PER_NAME: Duration = Duration::from_millis(1);
+
 /// The tables, as seen by one transaction.
 pub(super) struct Ledger<'t> {
     /// The connection, on which the transaction is open.
@@ -33,15 +37,24 @@ pub(super) struct Ledger<'t> {
     /// The address at which this process listens for signals.
     pub(super) address: &'t str,
     pub(super) signals: Signals,
-    reserve: Reserve,
+    pub(super) reserve: Reserve,
+    /// How many names the transaction has released.
+    pub(super) released: usize,
     /// Which failures the transaction must survive before its result may be reported.
     pub(super) must_outlive: Outlives,
 }
 
 impl<'t> Ledger<'t> {
     pub(super) fn new(transaction: &'t Connection, address: &'t str, reserve: Reserve) -> Self {
-        let (now, signals) = (clock::now(), Signals::default());
-        Self { transaction, now, address, signals, reserve, must_outlive: Outlives::Process }
+        Self {
+            transaction,
+            now: clock::now(),
+            address,
+            signals: Signals::default(),
+            reserve,
+            released: 0,
+            must_outlive: Outlives::Process,
+        }
     }
 
     /// Runs a statement, and returns how many rows it has changed.
@@ -58,6 +71,15 @@ impl<'t> Ledger<'t> {
         self.transaction.prepare_cached(sql)?.query_row(values, |row| row.get(0)).optional()
     }
 
+    /// Returns the first value of each row that a query finds.
+    pub(super) fn values<T: FromSql>(
+        &self,
+        sql: &str,
+        values: impl Params,
+    ) -> rusqlite::Result<Vec<T>> {
+        self.transaction.prepare_cached(sql)?.query_map(values, |row| row.get(0))?.collect()
+    }
+
     /// Grants the locks if they are free. Otherwise queues the request for the duration `stay`,
     /// unless `stay` is zero.
     ///
@@ -67,45 +89,41 @@ impl<'t> Ledger<'t> {
         if let Some(latest) = self.fence_if_unused(claim)? {
             return self.grant(claim, latest, None).map(granted);
         }
-        let has_waiters = self.first_with_waiters(&claim.names)?.is_some();
-        // Many readers that were granted together may all repeat their attempts. Each finds its own
-        // lease here, without reading the leases of the others.
-        if !has_waiters
-            && let Some(fence) = self.fence_of(&claim.names[0], &claim.id)?
-            && self.renew(claim)? == Renewed::Yes
-        {
+        if let Some(fence) = self.renewed(claim)? {
             return Ok(granted(fence));
         }
-        let mut room = self.room(claim)?;
-        // A dead holder may be blocking this request or the earlier waiters.
-        if (has_waiters || !room.is_free) && self.end_dead_leases(&claim.names)? > 0 {
-            room = self.room(claim)?;
+        let mut has_waiters = self.has_waiters(&claim.names)?;
+        let mut blocked_for = self.blocked_for(claim)?;
+        // A dead holder may be blocking this request or the earlier waiters. If the request stays,
+        // the store's checks find the dead holders that the first look misses.
+        let needs_all = blocked_for.is_some() && claim.weight < claim.limit && stay < POLL * 2;
+        let look = if needs_all { Look::All } else { Look::First };
+        if (has_waiters || blocked_for.is_some()) && self.end_dead_leases(&claim.names, look)? {
+            blocked_for = self.blocked_for(claim)?;
         }
-        if let Some(fence) = self.renewed(claim, &room)? {
-            // An expired lease may have made room for waiters.
-            self.serve(&claim.names)?;
-            return Ok(granted(fence));
+        if has_waiters {
+            // Earlier waiters may be gone, or an expired lease may have freed the lock for them.
+            self.serve(claim.names.clone())?;
+            if let Some(fence) = self.renewed(claim)? {
+                return Ok(granted(fence));
+            }
+            has_waiters = self.has_waiters(&claim.names)?;
+            blocked_for = self.blocked_for(claim)?;
         }
-        if room.is_free && !has_waiters {
-            return self.grant(claim, room.latest, None).map(granted);
-        }
-        if stay.is_zero() && !has_waiters {
-            return Ok(Attempt::Busy { held: self.held(&room) });
+        if !has_waiters && blocked_for.is_none() {
+            let latest = self.latest_fence(&claim.names)?;
+            return self.grant(claim, latest, None).map(granted);
         }
         if !stay.is_zero() {
             self.enqueue(claim, clock::nanos(stay))?;
         }
-        // Earlier waiters may be gone, or an expired lease may have freed the lock for them.
-        self.serve(&claim.names)?;
-        let room = self.room(claim)?;
-        if let Some(fence) = self.renewed(claim, &room)? {
-            return Ok(granted(fence));
-        }
-        let held = self.held(&room);
+        let held = blocked_for.unwrap_or(BEHIND_WAITERS).max(Duration::from_millis(1));
         Ok(match self.place(claim)? {
             None => Attempt::Busy { held },
+            Some(LAST_PLACE) => Attempt::Queued { held: LONGEST_WAIT },
             Some(place) => {
-                let held = held + STAGGER * place;
+                let names = u32::try_from(claim.names.len()).unwrap_or(u32::MAX);
+                let held = held + STAGGER * place + PER_NAME * names;
                 Attempt::Queued { held: held.min(LONGEST_WAIT) }
             }
         })
@@ -162,31 +180,14 @@ impl<'t> Ledger<'t> {
                 self.execute(end, params![name, claim.id, i64::MIN])?;
             }
         }
-        if self.first_with_waiters(&claim.names)?.is_some() {
-            self.dequeue(&claim.names, &claim.id)?;
-            self.serve(&claim.names)?;
+        if self.has_waiters(&claim.names)? {
+            // A revocation has only one of the request's names.
+            let mut names = self.dequeue(&claim.id)?;
+            names.extend_from_slice(&claim.names);
+            self.serve(names)?;
         }
+        self.released += claim.names.len();
         Ok(if held { Withdrawn::Freed } else { Withdrawn::NotHeld })
-    }
-
-    /// Adds a slot, and removes the name's lowest slots if the name has too many.
-    pub(super) fn record_slot(&mut self, name: &str, slot: i64) -> rusqlite::Result<SlotState> {
-        self.must_outlive = Outlives::PowerCut;
-        self.execute(
-            "CREATE TABLE IF NOT EXISTS lockset_slot (
-                 name TEXT NOT NULL, slot INTEGER NOT NULL, PRIMARY KEY (name, slot)
-             ) WITHOUT ROWID",
-            [],
-        )?;
-        let add = "INSERT OR IGNORE INTO lockset_slot VALUES (?1, ?2)";
-        let is_added = self.execute(add, params![name, slot])? == 1;
-        let least = "SELECT slot FROM lockset_slot WHERE name = ?1 ORDER BY slot DESC LIMIT ?2, 1";
-        let least = self.value(least, params![name, SlotState::KEPT as i64 - 1])?.unwrap_or(0);
-        self.execute(
-            "DELETE FROM lockset_slot WHERE name = ?1 AND slot < ?2",
-            params![name, least],
-        )?;
-        Ok(SlotState::new_if(is_added && slot >= least))
     }
 
     /// Sets the fence of all locks, if the request still holds them and no lock has a greater
@@ -194,7 +195,7 @@ impl<'t> Ledger<'t> {
     pub(super) fn raise(&mut self, claim: &Claim, fence: i64) -> rusqlite::Result<Raised> {
         for name in &claim.names {
             let is_held = self.fence_of(name, &claim.id)?.is_some();
-            if !is_held || self.latest_fence(name)? > fence {
+            if !is_held || self.known_fence(name)?.is_none_or(|known| known > fence) {
                 return Ok(Raised::No);
             }
         }
@@ -213,7 +214,8 @@ impl<'t> Ledger<'t> {
             return Ok(None);
         };
         let fence: Option<i64> = self.value(
-            "SELECT coalesce((SELECT fence FROM lockset_lock WHERE name = ?1), 0)
+            "SELECT coalesce((SELECT fence FROM lockset_lock WHERE name = ?1),
+                             (SELECT forgotten FROM lockset_schema))
              WHERE NOT EXISTS (SELECT 1 FROM lockset_lease WHERE name = ?1)
                AND NOT EXISTS (SELECT 1 FROM lockset_waiter WHERE name = ?1)",
             [name],
@@ -222,53 +224,68 @@ impl<'t> Ledger<'t> {
     }
 
     /// If the request holds its locks, renews them and returns its fence.
-    fn renewed(&self, claim: &Claim, room: &Room) -> rusqlite::Result<Option<i64>> {
-        match room.mine {
+    fn renewed(&self, claim: &Claim) -> rusqlite::Result<Option<i64>> {
+        match self.fence_of(&claim.names[0], &claim.id)? {
             Some(fence) if self.renew(claim)? == Renewed::Yes => Ok(Some(fence)),
             _ => Ok(None),
         }
     }
 
-    /// Deletes the leases of processes that have ended. Returns how many leases it deleted.
-    fn end_dead_leases(&mut self, names: &[String]) -> rusqlite::Result<usize> {
-        let mut processes = self.transaction.prepare_cached(
-            "SELECT DISTINCT process FROM lockset_lease WHERE name = ?1 AND process <> ?2",
-        )?;
-        let mut end = self
-            .transaction
-            .prepare_cached("DELETE FROM lockset_lease WHERE name = ?1 AND process = ?2")?;
-        let mut ended = 0;
+    /// Deletes the leases of dead holders. Returns whether there were any.
+    pub(super) fn end_dead_leases(
+        &mut self,
+        names: &[String],
+        look: Look,
+    ) -> rusqlite::Result<bool> {
+        let mut has_ended = false;
         for name in names {
-            let others = processes.query_map(params![name, self.address], |row| row.get(0))?;
-            for process in others.collect::<rusqlite::Result<Vec<String>>>()? {
-                if !self.signals.may_live(&process) {
-                    ended += end.execute([name, &process])?;
-                }
+            while let dead @ [_, ..] = &self.dead_holders(name, look)?[..] {
+                dead.iter().try_for_each(|id| self.end_lease(name, id))?;
+                has_ended = true;
             }
         }
-        Ok(ended)
+        Ok(has_ended)
     }
 
-    /// Returns how long to wait at most before the next attempt.
-    fn held(&self, room: &Room) -> Duration {
-        let soonest = room.soonest.map(|soonest| clock::duration(soonest - self.now));
-        soonest.unwrap_or(BEHIND_WAITERS).max(Duration::from_millis(1))
+    /// Returns the ids of holders whose leases have expired, or whose processes have ended.
+    pub(super) fn dead_holders(&mut self, name: &str, look: Look) -> rusqlite::Result<Vec<String>> {
+        let mut query = self.transaction.prepare_cached(
+            "SELECT request, ends <= ?2, nullif(process, ?3) FROM lockset_lease
+             WHERE name = ?1 LIMIT ?4",
+        )?;
+        let most = match look {
+            Look::First => 4,
+            Look::All => i64::MAX,
+        };
+        let mut leases = query.query(params![name, self.now, self.address, most])?;
+        let mut dead = Vec::new();
+        while let Some(lease) = leases.next()? {
+            let process: Option<String> = lease.get(2)?;
+            if lease.get(1)? || process.is_some_and(|process| !self.signals.may_live(&process)) {
+                dead.push(lease.get(0)?);
+            }
+        }
+        Ok(dead)
     }
 
-    /// Returns the combined state of the claimed locks. Deletes their expired leases.
-    fn room(&self, claim: &Claim) -> rusqlite::Result<Room> {
-        let mut room = Room { is_free: true, latest: 0, mine: None, soonest: None };
+    pub(super) fn end_lease(&self, name: &str, id: &str) -> rusqlite::Result<()> {
+        self.execute("DELETE FROM lockset_lease WHERE name = ?1 AND request = ?2", [name, id])
+            .map(drop)
+    }
+
+    /// Returns the time until the first lease that blocks the claim expires, or `None` if all its
+    /// locks have room. Deletes their expired leases.
+    fn blocked_for(&self, claim: &Claim) -> rusqlite::Result<Option<Duration>> {
+        let mut soonest = None;
         for name in &claim.names {
-            let state = self.lock_state(name, &claim.id)?;
-            room.mine = state.mine;
-            room.latest = room.latest.max(state.fence);
-            if state.taken + claim.weight > claim.limit {
-                room.is_free = false;
-                let soonest = room.soonest.into_iter().chain(state.soonest).min();
-                room.soonest = soonest;
+            let holders = self.holders(name)?;
+            if holders.taken + claim.weight > claim.limit {
+                let left = holders.soonest.map(|ends| clock::duration(ends - self.now));
+                let left = left.unwrap_or(BEHIND_WAITERS);
+                soonest = Some(left.min(soonest.unwrap_or(left)));
             }
         }
-        Ok(room)
+        Ok(soonest)
     }
 
     /// Returns the request's fence for this lock, if the request still holds the lock.
@@ -277,65 +294,31 @@ impl<'t> Ledger<'t> {
         self.value(held, params![name, id, self.now])
     }
 
-    /// Returns the greatest fence that this lock can have had, even if a power cut has erased the
-    /// record of that fence.
-    fn latest_fence(&self, name: &str) -> rusqlite::Result<i64> {
-        let fence = self.known_fence(name)?.unwrap_or(0);
-        Ok(fence.max(self.reserve.base))
-    }
-
-    /// Returns the greatest recorded fence of this lock.
-    pub(super) fn known_fence(&self, name: &str) -> rusqlite::Result<Option<i64>> {
-        self.value("SELECT fence FROM lockset_lock WHERE name = ?1", [name])
-    }
-
-    /// Records the latest fence of a lock. If the fence was not reserved, reserves more fences. The
-    /// reservation must be synced, so that a power cut cannot undo it.
-    fn set_fence(&mut self, name: &str, fence: i64, floor: Option<i64>) -> rusqlite::Result<()> {
-        let common = self.reserve.common_ceiling();
-        let is_reserved = self.reserve.is_synced
-            && (fence <= common
-                || self
-                    .transaction
-                    .prepare_cached("SELECT 1 FROM lockset_lock WHERE name = ?1 AND ceiling >= ?2")?
-                    .exists(params![name, fence])?);
-        let ceiling = if is_reserved {
-            common
-        } else {
-            self.must_outlive = Outlives::PowerCut;
-            self.reserve.ceiling(fence, floor)
-        };
-        let record = "INSERT INTO lockset_lock (name, fence, ceiling) VALUES (?1, ?2, ?3)
-                      ON CONFLICT (name) DO UPDATE
-                      SET fence = excluded.fence, ceiling = max(ceiling, excluded.ceiling)";
-        self.execute(record, params![name, fence, ceiling]).map(drop)
-    }
-
-    /// Returns the state of a lock, and deletes its expired leases.
-    pub(super) fn lock_state(&self, name: &str, id: &str) -> rusqlite::Result<LockState> {
-        let mut state = LockState { fence: self.latest_fence(name)?, ..LockState::default() };
-        let mut has_expired = false;
-        let mut leases = self.transaction.prepare_cached(
-            "SELECT ends, weight, fence, request = ?2 FROM lockset_lease WHERE name = ?1",
+    /// Returns how much of a lock is held, and deletes its expired leases. Reads all leases only if
+    /// one of them may have expired.
+    pub(super) fn holders(&self, name: &str) -> rusqlite::Result<Holders> {
+        const { assert!(Mode::MOST == 1_073_741_824, "the triggers have this number") };
+        // Without a row in `lockset_share`, a lock has at most one lease.
+        let mut query = self.transaction.prepare_cached(
+            "SELECT coalesce(taken, weight), coalesce(soonest, ends)
+             FROM lockset_lease LEFT JOIN lockset_share USING (name) WHERE name = ?1 LIMIT 1",
         )?;
-        let mut leases = leases.query(params![name, id])?;
-        while let Some(lease) = leases.next()? {
-            let ends: i64 = lease.get(0)?;
-            if ends <= self.now {
-                has_expired = true;
-                continue;
-            }
-            state.taken += lease.get::<_, i64>(1)?;
-            state.soonest = Some(state.soonest.map_or(ends, |soonest| soonest.min(ends)));
-            if lease.get(3)? {
-                state.mine = Some(lease.get(2)?);
-            }
+        let mut read = || {
+            let row = |row: &Row<'_>| Ok(Holders { taken: row.get(0)?, soonest: row.get(1)? });
+            query.query_row([name], row).optional().map(Option::unwrap_or_default)
+        };
+        let holders = read()?;
+        if holders.soonest.is_none_or(|soonest| soonest > self.now) {
+            return Ok(holders);
         }
-        if has_expired {
-            let end = "DELETE FROM lockset_lease WHERE name = ?1 AND ends <= ?2";
-            self.execute(end, params![name, self.now])?;
-        }
-        Ok(state)
+        let expired = "DELETE FROM lockset_lease WHERE name = ?1 AND ends <= ?2";
+        self.execute(expired, params![name, self.now])?;
+        self.execute(
+            "UPDATE lockset_share
+             SET soonest = (SELECT min(ends) FROM lockset_lease WHERE name = ?1) WHERE name = ?1",
+            [name],
+        )?;
+        read()
     }
 
     /// Grants all locks of a claim, with a fence above `latest`, the greatest fence that the locks
@@ -353,11 +336,13 @@ impl<'t> Ledger<'t> {
         for name in &claim.names {
             self.set_fence(name, fence, claim.floor)?;
             let Claim { id, weight, ttl, holder, note, .. } = claim;
-            let (now, ends) = (self.now, self.now + ttl);
+            let now = self.now;
+            let ends = now + ttl;
             self.execute(
                 "INSERT INTO lockset_lease
-                     (name, request, weight, fence, since, ends, holder, note, bell, ttl, process)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
+                     (name, request, weight, fence, since, ends, holder, note, bell, ttl, process,
+                      edition)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, 1)",
                 params![name, id, weight, fence, now, ends, holder, note, address, ttl, process],
             )?;
         }
@@ -396,94 +381,23 @@ impl From<&Request> for Claim {
     }
 }
 
-#[derive(Debug, Default)]
-pub(super) struct LockState {
+/// The holders of a lock, taken together.
+#[derive(Default)]
+pub(super) struct Holders {
     /// How much of the lock is held.
     pub(super) taken: i64,
-    pub(super) fence: i64,
-    /// The fence of the request in question, if it holds the lock.
-    mine: Option<i64>,
-    /// When the next lease expires.
+    /// No lease expires before this time.
     soonest: Option<i64>,
 }
 
-/// The combined state of the claimed locks.
-struct Room {
-    /// Whether there is room for the claim.
-    is_free: bool,
-    /// The latest fence of the claimed locks.
-    latest: i64,
-    /// The fence of the request's own lease, if it has one.
-    mine: Option<i64>,
-    /// When the first lease that blocks the claim expires.
-    soonest: Option<i64>,
+/// Which holders of a lock are checked for signs of life.
+#[derive(Clone, Copy)]
+pub(super) enum Look {
+    /// Only a few. That is enough for an exclusive request, which any live holder blocks.
+    First,
+    All,
 }
 
 fn granted(fence: i64) -> Attempt {
     Attempt::Granted(Fence::new(fence.cast_unsigned()))
-}
-
-/// Which failures a committed transaction survives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Outlives {
-    /// The transaction survives the end of any process, because the operating system still has the
-    /// data in memory.
-    Process,
-    /// The transaction also survives a power cut.
-    PowerCut,
-}
-
-impl Outlives {
-    /// Returns the `synchronous` setting with which commits in WAL mode survive these failures.
-    pub(super) fn synchronous(self) -> &'static str {
-        match self {
-            Self::Process => "NORMAL",
-            Self::PowerCut => "FULL",
-        }
-    }
-}
-
-/// What one connection knows about reserved fences.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Reserve {
-    /// An upper bound for all fences that were granted before the machine last started. A power cut
-    /// may have erased the records of those fences. So if a lock's latest recorded fence is less
-    /// than `base`, `base` is used instead.
-    base: i64,
-    /// How many fences are reserved at once. When the machine starts, this many fences above `base`
-    /// are reserved for every lock.
-    size: i64,
-    /// Whether the reservations that this connection reads are synced.
-    ///
-    /// SQLite shows a transaction to others only after its sync. But if all processes are killed
-    /// during a sync, the next process that opens the file sees that transaction too, although it
-    /// may not be synced. So before a connection relies on the reservations that it reads, it syncs
-    /// a transaction of its own. This also syncs all earlier transactions.
-    is_synced: bool,
-}
-
-impl Reserve {
-    /// No reservations: each fence is synced.
-    pub(super) const NONE: Self = Self::of(0, 0);
-
-    pub(super) const fn of(base: i64, size: i64) -> Self {
-        Self { base, size, is_synced: false }
-    }
-
-    /// Returns the greatest fence to reserve along with `fence`. In a quorum (several databases
-    /// that grant a lock by majority), requests have a floor (a lower bound for the fence), and
-    /// fences count microseconds of a clock. In that case, `size` is a number of milliseconds.
-    fn ceiling(self, fence: i64, floor: Option<i64>) -> i64 {
-        let step = if floor.is_some() { 1000 } else { 1 };
-        fence.saturating_add(self.size * step)
-    }
-
-    /// Returns the greatest fence that is reserved for every lock when the machine starts.
-    fn common_ceiling(self) -> i64 {
-        self.base.saturating_add(self.size)
-    }
-
-    pub(super) fn mark_synced(&mut self) {
-        self.is_synced = true;
-    }
 }

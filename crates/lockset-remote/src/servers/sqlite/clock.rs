@@ -1,6 +1,7 @@
 //! A clock that all processes of a machine share, and that cannot be set.
 
 use std::fs;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
@@ -10,13 +11,17 @@ use rusqlite::Connection;
 /// deduct the time of a suspension from their leases.
 pub(super) const AGREES_WITH_INSTANT: bool = !cfg!(target_vendor = "apple");
 
+/// By how many nanoseconds the time namespace of this process shifts its clock.
+static OFFSET: AtomicI64 = AtomicI64::new(0);
+
 /// Returns the time since the machine started, in nanoseconds.
 ///
-/// This is CLOCK_MONOTONIC.
+/// This is CLOCK_MONOTONIC, as processes outside all time namespaces see it.
 #[cfg(unix)]
 pub(super) fn now() -> i64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-    time.tv_sec * 1_000_000_000 + time.tv_nsec
+    // Relaxed: the offset is set before a database is opened, and is the same for all of them.
+    time.tv_sec * 1_000_000_000 + time.tv_nsec - OFFSET.load(Ordering::Relaxed)
 }
 
 /// Returns the time since the machine started, in nanoseconds.
@@ -35,6 +40,30 @@ pub(super) fn now() -> i64 {
         QueryPerformanceFrequency(&raw mut in_a_second);
     }
     (i128::from(ticks) * 1_000_000_000 / i128::from(in_a_second)) as i64
+}
+
+/// Makes [`now`] allow for the time namespace of this process. Returns the namespace's offset in
+/// nanoseconds, or `None` if the system does not report it.
+pub(super) fn adjust() -> Option<i64> {
+    /// Linux gives its first time namespace this number.
+    const FIRST: &str = "time:[4026531834]";
+    let own = cfg!(unix).then(|| fs::read_link("/proc/self/ns/time").ok()).flatten();
+    let offset = match own.filter(|own| own.as_os_str() != FIRST) {
+        None => 0,
+        // The file of offsets describes the namespace for new children.
+        Some(own) if fs::read_link("/proc/self/ns/time_for_children").ok()? != own => return None,
+        Some(_) => offset(&fs::read_to_string("/proc/self/timens_offsets").ok()?)?,
+    };
+    // Relaxed: see `now`.
+    OFFSET.store(offset, Ordering::Relaxed);
+    Some(offset)
+}
+
+/// Finds the line `monotonic SECONDS NANOSECONDS`.
+fn offset(offsets: &str) -> Option<i64> {
+    let line = offsets.lines().find_map(|line| line.strip_prefix("monotonic"))?;
+    let mut numbers = line.split_whitespace().map(|number| number.parse::<i64>().ok());
+    numbers.next()??.checked_mul(1_000_000_000)?.checked_add(numbers.next()??)
 }
 
 /// Converts a time of this clock to an `Instant`. The result may be slightly too early, but is
@@ -95,6 +124,12 @@ mod tests {
         for nothing in ["", "\n"] {
             assert_eq!(start(nothing).is_none(), cfg!(target_os = "linux"), "{nothing:?}");
         }
+    }
+
+    #[test]
+    fn offsets_are_read_with_their_sign() {
+        assert_eq!(offset("monotonic  -2  500000000\nboottime  7  0\n"), Some(-1_500_000_000));
+        assert_eq!(offset("boottime  7  0\n"), None);
     }
 
     #[test]

@@ -52,6 +52,9 @@ impl DatabaseError {
         let kind = match self.problem {
             Problem::ReadOnly => ErrorKind::Denied,
             Problem::Inherited
+            | Problem::Interrupted
+            | Problem::NoOffset
+            | Problem::EarlierClock
             | Problem::Newer
             | Problem::Linked
             | Problem::MountedAlone
@@ -92,6 +95,7 @@ pub(super) enum Problem {
     Full,
     CannotOpen,
     Inherited,
+    Interrupted,
     Replaced,
     Linked,
     #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux reports it"))]
@@ -100,6 +104,8 @@ pub(super) enum Problem {
     Newer,
     NoWal,
     NoBoot,
+    NoOffset,
+    EarlierClock,
     Other,
 }
 
@@ -107,6 +113,8 @@ impl Problem {
     fn of(error: &rusqlite::Error) -> Self {
         match error.sqlite_error_code() {
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Self::Busy,
+            // SQLite has lost a race with other connections many times in a row.
+            Some(ErrorCode::FileLockingProtocolFailed | ErrorCode::SchemaChanged) => Self::Busy,
             Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Self::ReadOnly,
             Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => Self::Damaged,
             Some(ErrorCode::DiskFull) => Self::Full,
@@ -139,6 +147,10 @@ impl Problem {
                 "SQLite cannot use a file in a forked child if its parent had the file open; open \
                  it only after the fork, or start the child as a new program"
             }
+            Self::Interrupted => {
+                "this process was forked while a call of SQLite was stuck, so SQLite could hang \
+                 here; check the disk, and start the child as a new program"
+            }
             Self::Replaced => {
                 "the file or its log was deleted or replaced while it was open, so programs that \
                  open it now have other locks; end all programs that use it, and start them again"
@@ -165,6 +177,14 @@ impl Problem {
             Self::NoBoot => {
                 "the system does not report an id of the machine's latest start, so the times in \
                  the file have no meaning; let this process read /proc/sys/kernel/random/boot_id"
+            }
+            Self::NoOffset => {
+                "this process is in a time namespace whose offset the system does not report; \
+                 start it in the namespace that it has created, or outside all time namespaces"
+            }
+            Self::EarlierClock => {
+                "this process is in a time namespace, and an earlier version of lockset, which \
+                 does not allow for that, holds a lease; end or upgrade that program first"
             }
             Self::Other => "SQLite failed",
         }

@@ -71,6 +71,13 @@ impl Place {
         &self.path
     }
 
+    /// Returns the size of the log in bytes, or zero if it is unknown.
+    pub(super) fn size_of_log(&self) -> u64 {
+        let mut path = self.files[0].0.clone().into_os_string();
+        path.push("-wal");
+        fs::metadata(path).map_or(0, |log| log.len())
+    }
+
     /// Fails if a program that opens the path now would use another file or another log.
     pub(super) fn check(&self) -> Result<(), Problem> {
         let is_kept =
@@ -85,7 +92,11 @@ impl Place {
 /// Returns the absolute path without symbolic links, in the form that users write. On Windows, std
 /// would put `\\?\` before the drive.
 pub(super) fn canonical(path: &Path) -> io::Result<PathBuf> {
-    let path = fs::canonicalize(path)?;
+    let path = match fs::canonicalize(path) {
+        // Some volumes of Windows, such as RAM disks, cannot name the final path of a file.
+        Err(_) if cfg!(windows) && path.exists() => std::path::absolute(path)?,
+        path => path?,
+    };
     let plain = path.to_str().and_then(|path| path.strip_prefix(r"\\?\")).map(Path::new);
     Ok(plain.filter(|plain| plain.is_absolute()).unwrap_or(&path).into())
 }
@@ -181,7 +192,22 @@ fn problem_of_mount(path: &Path) -> Option<Problem> {
     // The type of `f_type` differs between architectures, but its value always fits in 32 bits.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "see above")]
     let magic = statfs(path).ok()?.f_type as u32;
-    NETWORK.contains(&magic).then_some(Problem::Network)
+    let is_remote_fuse = || {
+        let device = statx(CWD, path, AtFlags::empty(), StatxFlags::empty()).ok()?;
+        let device = format!("{}:{}", device.stx_dev_major, device.stx_dev_minor);
+        let mounts = fs::read("/proc/self/mountinfo").ok()?;
+        Some(is_remote_fuse(&String::from_utf8_lossy(&mounts), &device))
+    };
+    let is_remote = NETWORK.contains(&magic) || (magic == FUSE && is_remote_fuse() == Some(true));
+    is_remote.then_some(Problem::Network)
+}
+
+/// Whether `mounts`, in the format of `/proc/self/mountinfo`, gives `device` a type of [`REMOTE_FUSE`].
+#[cfg(any(target_os = "linux", target_os = "android"))]
+fn is_remote_fuse(mounts: &str, device: &str) -> bool {
+    let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some(device));
+    let kind = mount.and_then(|line| line.split_once(" - ")?.1.split(' ').next());
+    kind.is_some_and(|kind| REMOTE_FUSE.contains(&kind.trim_start_matches("fuse.")))
 }
 
 /// The canonical path of a file on a share begins with the server's name, even if the share has a
@@ -228,3 +254,40 @@ const NETWORK: [u32; 18] = [
     0xBACB_ACBC, // VMware
     0x7C7C_6673, // Parallels
 ];
+
+/// The magic number of all FUSE file systems, many of which are local.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const FUSE: u32 = 0x6573_5546;
+
+/// The types of FUSE file systems whose files are on another machine, or on the host of this one.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const REMOTE_FUSE: [&str; 11] = [
+    "ceph-fuse",
+    "gcsfuse",
+    "glusterfs",
+    "grpcfuse",
+    "gvfsd-fuse",
+    "juicefs",
+    "rclone",
+    "s3fs",
+    "sshfs",
+    "virtiofs",
+    "vmhgfs-fuse",
+];
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_remote_kinds_of_fuse_are_refused() {
+        let mounts = "\
+            40 22 0:41 / /mnt/far rw shared:7 - fuse.sshfs me@far:/ rw\n\
+            41 22 0:42 / /mnt/host rw - virtiofs share rw\n\
+            42 22 0:4 / /mnt/sshfs rw - fuse.fuse-overlayfs fuse-overlayfs rw\n";
+        assert!(is_remote_fuse(mounts, "0:41"));
+        assert!(is_remote_fuse(mounts, "0:42"));
+        assert!(!is_remote_fuse(mounts, "0:4"));
+        assert!(!is_remote_fuse(mounts, "0:43"));
+    }
+}

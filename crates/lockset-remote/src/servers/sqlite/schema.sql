@@ -1,3 +1,5 @@
+-- The tables of version 0.1.1. `additions.sql` completes them.
+
 -- A power cut may lose the latest fences of locks, and even whole rows of locks. None of the lost
 -- fences is above `base`.
 CREATE TABLE lockset_schema (

@@ -10,7 +10,7 @@ use crate::store::{Party, Status};
 impl Ledger<'_> {
     /// Returns the status of a lock. Leaves out holders whose processes have ended, because their
     /// leases have ended as well. A waiter whose process has ended is still listed, because it
-    /// keeps its place until its turn comes.
+    /// keeps its place until it is first in the queue.
     pub(super) fn status(&mut self, name: &str) -> rusqlite::Result<Status> {
         let fence = self.known_fence(name)?.map(|fence| Fence::new(fence.cast_unsigned()));
         let mut status = Status { fence, ..Status::default() };

@@ -20,6 +20,7 @@
 //! Only Linux has an abstract namespace. On Windows, `wake/windows.rs` uses a named event instead.
 //! On other systems, no process can signal another.
 
+use std::collections::HashMap;
 use std::io;
 #[cfg(unix)]
 pub(super) use std::os::unix::net::UnixDatagram as Socket;
@@ -77,9 +78,10 @@ impl Listener {
         Ok((listener, Signal(signal)))
     }
 
-    /// Sleeps until a signal arrives, for at most `patience`; `None` sets no limit.
+    /// Sleeps until a signal arrives, for at most `patience`.
     #[cfg(unix)]
-    pub(super) fn listen(&mut self, patience: Option<Duration>) {
+    pub(super) fn listen(&mut self, patience: Duration) {
+        let patience = Some(patience);
         if self.patience != patience && self.socket.set_read_timeout(patience).is_ok() {
             self.patience = patience;
         }
@@ -88,14 +90,71 @@ impl Listener {
     }
 
     #[cfg(windows)]
-    pub(super) fn listen(&mut self, patience: Option<Duration>) {
-        self.socket.wait(patience);
+    pub(super) fn listen(&mut self, patience: Duration) {
+        self.socket.wait(Some(patience));
     }
 }
 
-impl Reach {
-    pub(super) fn of(address: &str) -> Self {
-        system::reach(address)
+/// The processes that one transaction has checked, and those that it has to wake. Each address is
+/// checked only once.
+#[derive(Debug, Default)]
+pub(super) struct Signals {
+    checked: HashMap<String, Checked>,
+    /// The signal for the latest address. Only one is kept, because each is a file descriptor.
+    latest: Option<(String, Signal)>,
+}
+
+#[derive(Debug)]
+struct Checked {
+    is_gone: bool,
+    can_be_woken: bool,
+    /// Whether a waiter at the address has been granted a lock.
+    is_due: bool,
+}
+
+impl Signals {
+    /// Whether the process at this address lives, or may live.
+    pub(super) fn may_live(&mut self, address: &str) -> bool {
+        if let Some(checked) = self.checked.get(address) {
+            return !checked.is_gone;
+        }
+        let reach = system::reach(address);
+        let is_gone = matches!(reach, Reach::Gone);
+        let can_be_woken = matches!(reach, Reach::Signal(_));
+        self.checked.insert(address.to_owned(), Checked { is_gone, can_be_woken, is_due: false });
+        if let Reach::Signal(signal) = reach {
+            self.latest = Some((address.to_owned(), signal));
+        }
+        !is_gone
+    }
+
+    /// Records a grant to a waiter at this address, which must have been checked.
+    pub(super) fn add(&mut self, address: &str) {
+        if let Some(checked) = self.checked.get_mut(address) {
+            checked.is_due = true;
+        }
+    }
+
+    /// Whether any waiter has been granted a lock.
+    pub(super) fn has_any_due(&self) -> bool {
+        self.checked.values().any(|checked| checked.is_due)
+    }
+
+    /// Whether a waiter at this address has been granted a lock, but gets no signal.
+    pub(super) fn is_left_to_poll(&self, address: &str) -> bool {
+        self.checked.get(address).is_some_and(|checked| checked.is_due && !checked.can_be_woken)
+    }
+
+    /// Wakes the processes of the waiters that were granted a lock. Call this after the commit.
+    pub(super) fn send(&self) {
+        for (address, _) in self.checked.iter().filter(|(_, it)| it.is_due && it.can_be_woken) {
+            if let Some((_, signal)) = self.latest.as_ref().filter(|(latest, _)| latest == address)
+            {
+                signal.send();
+            } else if let Reach::Signal(signal) = system::reach(address) {
+                signal.send();
+            }
+        }
     }
 }
 

@@ -273,6 +273,18 @@ fn mounted_folder_has_same_locks() {
     assert_eq!(container.ask("try job"), "held 2");
 }
 
+// Not on Windows: it needs a mount namespace.
+#[cfg(target_os = "linux")]
+#[test]
+fn read_only_mount_grants_nothing() {
+    let (dir, path) = database();
+    let _open = lock(&path);
+    let there = tempfile::tempdir().unwrap();
+    let mount = format!("--bind -o ro {} {}", dir.path().display(), there.path().display());
+    let error = Child::start_after_mount(&mount, &there.path().join("locks.db")).ask("try job");
+    assert!(error.contains("cannot be written"), "{error}");
+}
+
 /// The database is on a small file system that only a child process sees: it is mounted in the
 /// child's own mount namespace.
 // Not on Windows: it needs a mount namespace.
@@ -289,7 +301,7 @@ fn full_disk_is_reported() {
     let fill = fs::write(&filler, vec![0; 400 << 10]).unwrap_err();
     assert_eq!(fill.kind(), std::io::ErrorKind::StorageFull);
     // SQLite's log may have some free pages, but not enough for 500 locks.
-    let mut answers = (0..500).map(|n| child.ask(&format!("lock {n} 600000")));
+    let mut answers = (0..500).map(|n| child.ask(&format!("try {n}")));
     let error = answers.find(|answer| !answer.starts_with("held")).expect("a lock should fail");
     assert!(error.contains("refuses for now") && error.contains("file system is full"), "{error}");
     assert!(error.contains("locks.db"), "{error}");
@@ -429,7 +441,6 @@ fn as_nobody<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 /// database creates a new log, with the same permissions as the database file.
 fn make(path: &Path) {
     drop(Sqlite::open(path).unwrap());
-    eventually("the database is closed", || !path.with_extension("db-wal").exists());
 }
 
 #[cfg(unix)]

@@ -167,6 +167,46 @@ fn containers_keep_leases_of_earlier_version() {
     release(held);
 }
 
+// Not on Windows: it needs a time namespace.
+#[cfg(target_os = "linux")]
+#[test]
+fn time_namespaces_exclude_each_other() {
+    let file = File::new();
+    let lock = job(&file).with_ttl(LONG).unwrap();
+    let held = lock.lock().unwrap();
+    let mut ahead = shifted(&file, "3600");
+    assert_eq!(ahead.ask("try job"), "busy");
+    release(held);
+    assert_eq!(ahead.ask("lock job 60000"), "held 2");
+    assert!(lock.try_lock().unwrap().is_none());
+    assert!(file.locks().inspect("job").unwrap().holders[0].remaining <= LONG);
+}
+
+/// Earlier versions write times by the clock of their own time namespace.
+// Not on Windows: it needs a time namespace.
+#[cfg(target_os = "linux")]
+#[test]
+fn earlier_version_is_not_mixed_with_time_namespaces() {
+    let file = File::new();
+    drop(file.locks());
+    let earlier = super::growth::Earlier::open(&file);
+    earlier.hold("job", 1).unwrap();
+    let refusal = shifted(&file, "3600").ask("try job");
+    assert!(refusal.contains("time namespace"), "{refusal}");
+    admin(&file).execute("DELETE FROM lockset_lease", []).unwrap();
+    assert_eq!(shifted(&file, "3600").ask("try job"), "held 2");
+    let refusal = earlier.take("job").unwrap_err();
+    assert!(refusal.to_string().contains("time namespace"), "{refusal}");
+}
+
+/// Starts a child whose monotonic clock is ahead by this many seconds.
+#[cfg(target_os = "linux")]
+fn shifted(file: &File, seconds: &str) -> Child {
+    let offset = format!("--monotonic={seconds}");
+    let by = ["unshare", "--map-root-user", "--time", "--fork", "--kill-child", &offset];
+    Child::start_by(&by, &file.path())
+}
+
 /// This is not a real test, but the program that other tests start as a child process.
 #[test]
 fn started() {

@@ -186,6 +186,42 @@ fn waiter_is_woken_without_polling() {
     assert!(times[20] < Duration::from_millis(60), "{times:?}");
 }
 
+/// An attempt checks only the first few holders for signs of life.
+// Not on Windows: it makes up the address of a socket.
+#[cfg(target_os = "linux")]
+#[test]
+fn waiter_finds_one_dead_holder_among_many() {
+    let file = File::new();
+    let locks = file.locks();
+    let pool = locks.semaphore("pool", 20).unwrap().with_ttl(HOUR).unwrap();
+    let _held: Vec<_> = (0..20).map(|_| pool.acquire(1).unwrap()).collect();
+    let kill_last = || {
+        let kill = "UPDATE lockset_lease SET process = process || '-gone'
+                    WHERE request = (SELECT max(request) FROM lockset_lease)";
+        super::admin(&file).execute(kill, []).unwrap();
+    };
+    kill_last();
+    let _tried = pool.try_acquire(1).unwrap().expect("a permit is free");
+    let waiting = in_line(&locks, "pool", 0, || pool.request(1, Deadline::after(LONG)).unwrap());
+    kill_last();
+    release(granted(waiting));
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn request_for_the_most_names_waits_and_lets_others_pass() {
+    let file = File::new();
+    let locks = file.locks();
+    let lock = |names: &[&str]| locks.mutex_of_all(names).unwrap().with_ttl(HOUR).unwrap();
+    let names: Vec<_> = (0..10_000).map(|number| format!("account/{number}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let first = lock(&names[9999..]).lock().unwrap();
+    let all = in_line(&locks, names[0], 0, || lock(&names).request(Deadline::NEVER));
+    release(granted(lock(&names[..1]).request(Deadline::after(LONG))));
+    release(first);
+    release(granted(all));
+}
+
 /// A waiter for the lock `job` that repeats its attempt only when its store tells it to. A waiter
 /// of the engine also does so every ten seconds, which would hide a store that tells it nothing.
 struct PassiveWaiter {

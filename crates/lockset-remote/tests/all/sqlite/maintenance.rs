@@ -1,0 +1,84 @@
+//! Locks beside an application that uses the same file, and beside its routine maintenance.
+
+use std::time::Duration;
+
+use lockset_api::{Deadline, Name, block_on};
+use lockset_remote::{LeaseStore as _, SlotState};
+use testbed::eventually;
+use tokio::time::timeout;
+
+use super::growth::Earlier;
+use super::{File, admin, job, open};
+use crate::common::LONG;
+use crate::common::queue::{granted, in_line, release};
+use crate::common::store::{request, runtime};
+
+#[test]
+fn holder_and_waiter_outlast_maintenance() {
+    let file = File::new();
+    let locks = file.locks();
+    let lock = job(&file).with_ttl(LONG).unwrap();
+    let admin = admin(&file);
+    let backup = format!("VACUUM INTO '{}.backup'", file.path().display());
+    let migration = "CREATE TABLE orders (n); DROP TABLE orders";
+    let mut held = lock.lock().unwrap();
+    for work in ["VACUUM", "PRAGMA wal_checkpoint(TRUNCATE)", "ANALYZE", &backup, migration] {
+        let waiting = in_line(&locks, "job", 0, || lock.request(Deadline::NEVER));
+        admin.execute_batch(work).unwrap();
+        held.renew().unwrap();
+        release(held);
+        held = granted(waiting);
+    }
+}
+
+/// The transaction lasts for several times the time limit of one attempt.
+#[test]
+fn first_attempt_outlasts_a_foreign_transaction() {
+    let file = File::new();
+    let lock = job(&file).with_ttl(Duration::from_millis(200)).unwrap();
+    let other = admin(&file);
+    other.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let waiting = lock.request(Deadline::after(LONG));
+    for _ in 0..3 {
+        assert!(lock.try_lock().is_err());
+    }
+    other.execute_batch("ROLLBACK").unwrap();
+    assert!(block_on(waiting).unwrap().is_some());
+}
+
+#[test]
+fn slot_of_a_caller_that_gave_up_is_not_recorded() {
+    let (store, file) = open();
+    let runtime = runtime();
+    let name = Name::new("job").unwrap();
+    let other = admin(&file);
+    other.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let brief = Duration::from_millis(100);
+    assert!(runtime.block_on(async { timeout(brief, store.record_slot(&name, 1)).await }).is_err());
+    other.execute_batch("ROLLBACK").unwrap();
+    assert_eq!(runtime.block_on(store.record_slot(&name, 1)).unwrap(), SlotState::New);
+}
+
+#[test]
+fn attempt_of_a_caller_that_gave_up_takes_no_lock() {
+    let (store, file) = open();
+    let runtime = runtime();
+    let late = request(LONG);
+    let other = admin(&file);
+    other.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let brief = Duration::from_millis(100);
+    assert!(runtime.block_on(async { timeout(brief, store.attempt(&late, LONG)).await }).is_err());
+    other.execute_batch("ROLLBACK").unwrap();
+    assert_eq!(runtime.block_on(store.inspect(&late.names[0])).unwrap().holders, []);
+}
+
+#[test]
+fn permits_of_an_earlier_version_count() {
+    let file = File::new();
+    let pool = file.locks().semaphore("pool", 3).unwrap();
+    Earlier::open(&file).hold("pool", 2).unwrap();
+    assert!(pool.try_acquire(2).unwrap().is_none());
+    release(pool.try_acquire(1).unwrap().unwrap());
+    admin(&file).execute("DELETE FROM lockset_lease", []).unwrap();
+    eventually("all permits are free", || pool.try_acquire(3).unwrap().is_some());
+}
