@@ -42,6 +42,38 @@ impl MariaDb {
         on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(Vec::new())))
     }
 
+    /// Like [`start`](Self::start), for a server that can be a primary or a replica. `id` has to
+    /// differ among the servers, and `format` is that of the binary log, such as `ROW`.
+    ///
+    /// After each start, the server is read-only and does not replicate. As a primary with a
+    /// replica, it confirms a commit only once the replica has received it. Its warnings go to
+    /// `data/errors.err` in its directory.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn start_for_replication(id: u32, format: &str) -> Result<Self, Error> {
+        let own = [format!("--server-id={id}"), format!("--binlog-format={format}")];
+        let fixed = [
+            "--log-bin=binlog",
+            "--relay-log=relay",
+            "--log-error=errors",
+            "--read-only",
+            "--skip-slave-start",
+            // A killed primary may have logged a commit that it has neither sent nor confirmed. As a
+            // replica, it has to let the new primary overwrite that row.
+            "--slave-exec-mode=IDEMPOTENT",
+            "--rpl-semi-sync-master-enabled",
+            "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
+            "--rpl-semi-sync-master-timeout=600000",
+            "--rpl-semi-sync-master-wait-no-slave=OFF",
+            "--rpl-semi-sync-slave-enabled",
+            "--rpl-semi-sync-slave-kill-conn-timeout=1",
+        ];
+        let args = || own.iter().map(Into::into).chain(fixed.map(Into::into)).collect();
+        on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(args())))
+    }
+
     /// Like [`start`](Self::start), at this address. `more` gets the server's directory and returns
     /// additional arguments.
     fn start_at(

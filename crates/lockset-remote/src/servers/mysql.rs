@@ -7,7 +7,7 @@
 //! So the lease is a row with an expiry time, and `GET_LOCK` only decides whose turn it is to check
 //! that row.
 //!
-//! Each lock has one row, kept forever, in the table `lockset_lease` of the database in the URL.
+//! Each lock that is in use has one row in the table `lockset_lease` of the database in the URL.
 //! The table is created if it is missing.
 //!
 //! | column | |
@@ -21,14 +21,15 @@
 //!
 //! A job's [slots](crate::Locks::record_slot) (the periods in which the job may run once) are rows
 //! of the table `lockset_slot`, which is created when the first slot is recorded. The user needs
-//! `SELECT`, `INSERT` and `DELETE` on that table.
+//! `SELECT`, `INSERT` and `DELETE` on that table. Each slot has a second row, whose name begins with
+//! the byte 1. By that row, a call whose answer was lost recognises its own record.
 //!
 //! Each request has its own session. Each of the following steps is one exchange with the server,
 //! which sends several statements as one text:
 //!
 //! - **Acquire**: `GET_LOCK` with a timeout. After `GET_LOCK` has succeeded, an update takes the
-//!   row and raises the fence, provided that the row is free. If the lock has no row yet, two more
-//!   exchanges create the row and take it.
+//!   row and raises the fence, provided that the row is free. If the lock has no row, an insert
+//!   creates it.
 //! - **Renew**: an update of the row, if the row still belongs to this request and has not expired.
 //!   The update works in any session, so a lease survives its connection and a restart of the
 //!   server.
@@ -44,11 +45,11 @@
 //! A waiter's exchange lasts for the whole wait, but at most ten minutes. After that, the waiter
 //! goes to the end of the queue.
 //!
-//! The waiter's connection may die silently. So after a second, and then every ten seconds, the
+//! The waiter's connection may die silently. So after a second, and then once in each TTL, the
 //! waiter asks the server on another connection whether the waiter's session is still in the queue.
-//! If two such checks in a row fail, the waiter gives up its place and tries again. But if the
-//! server refuses the check only temporarily, for example because it has no free connection, the
-//! waiter keeps its place.
+//! These checks are one to ten seconds apart. If the session is gone, or two checks in a row fail,
+//! the waiter gives up its place and tries again. But if the server refuses the check only
+//! temporarily, for example because it has no free connection, the waiter keeps its place.
 //!
 //! A waiter may get the named lock while the row is still taken. This happens if the holder has
 //! died, or if the holder has lost its session and still works. Then the waiter keeps the named
@@ -56,20 +57,71 @@
 //! expires.
 //!
 //! The server may refuse requests for a while, for example because it is read-only, full or has no
-//! free connection. Then waiters continue to wait, and a release is repeated. But a request that has
-//! just begun fails, so that its caller learns of the problem.
+//! free connection. Then waiters continue to wait, and a release is repeated. A `try_lock` fails,
+//! so that its caller learns of the problem.
+//!
+//! A waiter uses no table while it waits, so it delays neither `ALTER TABLE` nor a dump. But a dump
+//! without `--single-transaction` locks the table, as does `FLUSH TABLES WITH READ LOCK`. The server
+//! then refuses after a second, in the same way. If that lasts, leases are not renewed, and expire.
 //!
 //! When a waiter gives up, another session ends the waiter's statement with `KILL QUERY`, which
 //! needs no privilege if both sessions belong to the same user. If the waiter got the lock before
 //! its statement was ended, the lock is released.
 //!
+//! If the answer to an attempt is lost or late, the store ends that session with `KILL` before it
+//! tries again or releases. So a late statement cannot take the lock after its release.
+//!
 //! # Sessions
 //!
-//! Each lease has a connection of its own. A process also needs one connection for each lock that
-//! it waits for. So `max_connections` limits the number of leases and waits. After a clean release,
-//! the connection is kept for a minute for the next attempt. At most 16 such connections are kept.
-//! A connection is closed if an answer was lost, if its wait was ended with `KILL QUERY`, or if the
-//! server reported an error.
+//! Each lease has a connection of its own. A store also needs one connection for each lock that it
+//! waits for. A store never has more connections to a server than its limit, idle ones included:
+//!
+//! - The limit is `connection_limit` in the URL, or [`Mysql::with_connection_limit`].
+//! - By default, it is a quarter of `max_connections`, or of the user's limit if that is lower: 37
+//!   of the usual 151. If that is less than eight, it is a half, but at most eight.
+//! - One of the connections, or two from a limit of 16, never holds or waits for a lock. So
+//!   renewals, releases and cancellations always get through.
+//!
+//! At the limit, further requests wait in the process until their deadlines, in order of arrival,
+//! and send nothing. A `try_lock` fails with [`ErrorKind::Unavailable`]. A program that takes one
+//! lock while it holds another needs a limit above the number of locks that it holds and awaits at
+//! once.
+//!
+//! After a clean release, the connection is kept for a minute for the next attempt. At most 16 such
+//! connections are kept. A connection is closed if an answer was lost, if its wait was ended with
+//! `KILL QUERY`, or if the server reported an error.
+//!
+//! # Rows of unused locks
+//!
+//! A store removes the rows of free locks with its first release, and then with every 32nd release,
+//! or with the next one after ten seconds. That needs no further round trip. It keeps the 64 rows
+//! that were granted last, and removes up to 936 others at a time. So the table has the rows of
+//! the locks in use, at most 65 more, and up to 31 for each store that is running. The rows of
+//! expired leases count as free.
+//!
+//! The row with the empty name has a fence that is at least as great as all removed fences. A new
+//! row starts above it. [`inspect`](crate::Locks::inspect) shows no fence for a lock without a row.
+//!
+//! # Failovers
+//!
+//! The rows are replicated. So after a failover that loses no data, a lease is still valid on the
+//! new primary, and its holder renews it there. A holder that cannot reach the new primary loses its
+//! lease before the row expires. This requires that the servers' clocks agree to within 1 % of the
+//! TTL. The statements are safe with every `binlog_format`.
+//!
+//! A server that is read-only grants, renews and releases nothing, even for a user who may write
+//! there. Nor does a MariaDB server that replicates from another one; a session notices that within
+//! a second. If the primary itself replicates, as in a ring of two, add `allow_replica=true` to the
+//! URL. MySQL does not tell an ordinary user whether it replicates, so set `read_only` on its
+//! replicas.
+//!
+//! If the URL lists several hosts, the store connects to all of them at once, and uses the one that
+//! accepts writes. It searches again when that server is silent, broken or read-only. If a search
+//! finds two such servers, the store refuses to use either. Once it has found another primary, also
+//! behind the same address, the store uses no connection to the old one.
+//!
+//! The old primary must become read-only, or stay down. If it comes back and accepts writes, it
+//! serves the clients that still know only that server, and these get the same locks as the others.
 //!
 //! # What bounds its safety
 //!
@@ -92,9 +144,6 @@
 //! - A waiter died: this usually blocks no other request, because the server checks a waiter's
 //!   connection every few seconds. But if the waiter's machine vanished silently, the waiter is
 //!   still granted the lock in its turn, for its TTL.
-//! - The lease was passed to another process as a [ticket](crate::Ticket), and released there: the
-//!   session that acquired the lease keeps the named lock until the server ends that session, as it
-//!   does for a paused holder.
 //!
 //! # Names
 //!
@@ -118,20 +167,26 @@
 //! own user's sessions, unless the user has the privilege `PROCESS`. It sorts the waiters by how
 //! long they have waited, which MySQL reports in seconds.
 //!
-//! The tests run against MariaDB, because Debian's stable release does not have MySQL. In a manual
-//! run, the tests also passed against MySQL 9.7, except for the tests that use statements that only
-//! MariaDB has.
+//! The server has to be MySQL 5.7 or MariaDB 10.1, or later. The tests run against MariaDB, because
+//! Debian's stable release does not have MySQL.
 //!
 //! # Permissions
 //!
-//! The user needs `SELECT` and `UPDATE` on the table, and `INSERT` for a lock that has no row yet.
+//! The user needs `SELECT` and `UPDATE` on the table, and `INSERT` for a lock that has no row.
+//! Without `DELETE`, everything works, but this user's stores remove no rows.
 //! To create the table, the user needs `CREATE` in the database, once.
 
 mod acquire;
 mod config;
 mod connection;
 mod error;
+mod hosts;
+mod requests;
+mod session;
+mod slots;
+mod sql;
 mod status;
+mod sweep;
 mod transaction;
 mod wait;
 
@@ -141,11 +196,14 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::secrets::Secrets;
 use crate::servers::line::Lines;
 use crate::store::{Attempt, LeaseStore, Op, Renewed, SlotState, Status, Wake, Withdrawn};
 use crate::{Mode, Request, RequestId};
-use acquire::Requests;
+use config::Config;
 use connection::Server;
+use requests::Requests;
+use sweep::Sweeps;
 
 /// A store that keeps leases in a database on a MySQL or MariaDB server.
 pub struct Mysql {
@@ -153,11 +211,16 @@ pub struct Mysql {
     server: Arc<Server>,
     requests: Requests,
     lines: Lines,
+    sweeps: Sweeps,
 }
 
 impl Mysql {
     /// Creates a store for the database at `url`: `mysql://USER:PASSWORD@HOST:PORT/DB`, or the same
     /// with `mariadb:`. Nothing is sent yet.
+    ///
+    /// The URL may list a primary and its replicas: `HOST:PORT,HOST:PORT`. See
+    /// [Failovers](self#failovers), also for the parameter `allow_replica=true`. The parameter
+    /// `connection_limit=N` is the same as [`with_connection_limit`](Self::with_connection_limit).
     ///
     /// With the parameter `?require_ssl=true`, connections use TLS (feature `mysql-tls`). Such
     /// connections trust the public certificate authorities that Mozilla trusts, unless
@@ -170,9 +233,15 @@ impl Mysql {
     /// [`ErrorKind::Config`] for an invalid URL, [`ErrorKind::Unsupported`] for TLS without the
     /// feature.
     pub fn new(url: &str) -> Result<Self, Error> {
-        let (opts, label) = config::parse(url)?;
-        let server = Arc::new(Server::new(opts));
-        Ok(Self { label, server, requests: Requests::default(), lines: Lines::default() })
+        let (config, label) = config::parse(url)?;
+        Ok(Self::of(config, label))
+    }
+
+    /// Sets how many connections the store may have, in place of a share of the server's limit. See
+    /// [Sessions](self#sessions). A limit below two counts as two.
+    #[must_use]
+    pub fn with_connection_limit(self, limit: usize) -> Self {
+        Self::of(Config { connection_limit: Some(limit), ..self.config().clone() }, self.label)
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the default ones. With
@@ -184,7 +253,23 @@ impl Mysql {
     /// with `verify_ca=false`, or if `roots` contains no valid certificates.
     #[cfg(feature = "mysql-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        Ok(Self { server: Arc::new(self.server.trusting(roots)?), ..self })
+        let hosts = self.config().hosts.iter().map(|opts| config::trust(opts, roots));
+        let hosts = hosts.collect::<Result<_, _>>()?;
+        Ok(Self::of(Config { hosts, ..self.config().clone() }, self.label))
+    }
+
+    fn of(config: Config, label: String) -> Self {
+        Self {
+            label,
+            server: Arc::new(Server::new(config)),
+            requests: Requests::default(),
+            lines: Lines::default(),
+            sweeps: Sweeps::default(),
+        }
+    }
+
+    fn config(&self) -> &Config {
+        &self.server.hosts.config
     }
 }
 
@@ -218,7 +303,8 @@ impl LeaseStore for Mysql {
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
-        Box::pin(self.lines.wait(request, wait::wait(self, request, round, held)))
+        let on_server = wait::wait(self, request, round, held);
+        Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
@@ -229,10 +315,17 @@ impl LeaseStore for Mysql {
         Box::pin(acquire::release(self, request))
     }
 
+    fn detach(&self, request: &Request) {
+        // The lease is in its row. Its session would only keep `GET_LOCK` from the next holder.
+        self.requests.remove(request.id);
+    }
+
+    fn redact(&self, text: &mut String) {
+        Secrets::new(self.config().hosts[0].pass()).redact(text);
+    }
+
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
-        let (label, server) = (self.label.clone(), Arc::new(self.server.reopen()));
-        let (requests, lines) = Default::default();
-        Ok(Some(Arc::new(Self { label, server, requests, lines })))
+        Ok(Some(Arc::new(Self::of(self.config().clone(), self.label.clone()))))
     }
 
     fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
@@ -240,7 +333,7 @@ impl LeaseStore for Mysql {
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(acquire::record_slot(self, name, slot))
+        Box::pin(slots::record(self, name, slot))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

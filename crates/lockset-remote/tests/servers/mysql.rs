@@ -2,8 +2,11 @@
 //! it outlives the database session that acquired it.
 
 mod access;
+mod failover;
+mod growth;
 mod library;
 mod queue;
+mod repeats;
 #[cfg(feature = "sqlx-mysql")]
 mod sqlx;
 mod transactions;
@@ -293,4 +296,11 @@ fn rows(url: &str, text: &str) -> mysql_async::Result<Vec<Row>> {
         conn.disconnect().await?;
         Ok(rows)
     })
+}
+
+/// The query for one of the server's status counters.
+fn counter(name: &str) -> String {
+    let text = "SELECT CAST(variable_value AS UNSIGNED) FROM information_schema.global_status \
+                WHERE variable_name = ";
+    format!("{text}'{name}'")
 }

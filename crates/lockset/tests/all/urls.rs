@@ -255,7 +255,7 @@ fn refusal_names_the_right_form() {
         ("redis://h:6379,password=secret#job", "USER:PASSWORD@HOST"),
         ("postgres://h/db?ssl=true#job", "sslmode=verify-full"),
         ("postgres://h/db?sorcery=1#job", "`sorcery`"),
-        ("mysql://a,b/db#job", "several servers"),
+        ("mysql://a,b/db?connection_limit=many#job", "`connection_limit`"),
         ("mysql://h/db?ssl-mode=SOMETIMES#job", "VERIFY_IDENTITY"),
         ("mysql://h/app/job#job", "%2F"),
         ("zk://h1/app,h2/app#job", "after the last host"),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind};
 use mysql_async::{Opts, OptsBuilder, UrlError};
 
-use super::connection::KEPT;
+use super::session::KEPT;
+use crate::servers::pool::limit_of;
 use crate::url::{Url, built_without, encode, is_in, printable};
 
 /// How long a connection may be idle before the system sends a TCP keep-alive probe.
@@ -20,22 +21,36 @@ const PACKET: usize = 1 << 20;
 /// `Url::login` reads separately.
 const IGNORED: &str = "
     allowPublicKeyRetrieval autoReconnect characterEncoding charset collation connectTimeout
-    connect_timeout connection_limit encoding loc multiStatements parseTime pool pool_timeout
+    connect_timeout encoding loc multiStatements parseTime pool pool_timeout
     readTimeout reconnect serverTimezone socketTimeout socket_timeout statement-cache-capacity
     timeout timezone useUnicode writeTimeout pass password user username";
 
-/// Parses a URL. Returns the client's settings, and a label for the server. The label is the URL
-/// without secrets.
-pub(super) fn parse(url: &str) -> Result<(Opts, String), Error> {
+/// The settings of a store.
+#[derive(Clone)]
+pub(super) struct Config {
+    /// The client's settings for each host. There is at least one, and they differ only in the
+    /// address.
+    pub(super) hosts: Vec<Opts>,
+    pub(super) connection_limit: Option<usize>,
+    pub(super) replicas: Replicas,
+}
+
+/// Whether a server that replicates from another one may grant locks, if it is not read-only.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Replicas {
+    Refused,
+    Allowed,
+}
+
+/// Parses a URL. Returns the settings, and a label for the server. The label is the URL without
+/// secrets.
+pub(super) fn parse(url: &str) -> Result<(Config, String), Error> {
     let url = Url::parse(url).map_err(refuse)?;
     if !["mysql", "mariadb"].contains(&&*url.scheme) {
         return Err(refuse("it does not begin with mysql://"));
     }
-    let hosts = url.addresses(3306).map_err(refuse)?;
-    let [host] = &hosts[..] else {
-        return Err(refuse("it names several servers, whose locks are independent"));
-    };
-    let (path, (user, password)) = (&url.path, url.login().map_err(refuse)?);
+    let addresses = url.addresses(3306).map_err(refuse)?;
+    let path = &url.path;
     if path.is_empty() {
         return Err(refuse("it names no database"));
     }
@@ -43,6 +58,8 @@ pub(super) fn parse(url: &str) -> Result<(Opts, String), Error> {
         return Err(refuse("in the name of a database, write `/` as %2F"));
     }
     let mut query = String::new();
+    let mut connection_limit = None;
+    let mut replicas = Replicas::Refused;
     for (key, value) in &url.parameters {
         match &**key {
             "ssl-mode" | "ssl_mode" | "sslmode" | "sslMode" | "sslaccept" => {
@@ -51,13 +68,32 @@ pub(super) fn parse(url: &str) -> Result<(Opts, String), Error> {
                     refuse(&format!("`{key}` must be {modes}"))
                 })?;
             }
+            "connection_limit" => connection_limit = limit_of(value).map_err(refuse)?,
+            "allow_replica" => {
+                replicas = match &**value {
+                    "true" => Replicas::Allowed,
+                    "false" => Replicas::Refused,
+                    _ => return Err(refuse("`allow_replica` must be true or false")),
+                };
+            }
             key if is_in(IGNORED, key) => {}
             key => query += &format!("&{}={}", encode(key), encode(value)),
         }
     }
-    // The user and the password are left out here and added below, so that the client's error
+    let options = |address| options(&url, &format!("mysql://{address}{path}?{query}"));
+    let hosts: Vec<_> = addresses.iter().map(options).collect::<Result<_, _>>()?;
+    let database = hosts[0].db_name().unwrap_or_default();
+    let label = printable(&format!("mysql://{}/{database}", addresses.join(",")));
+    Ok((Config { hosts, connection_limit, replicas }, label))
+}
+
+/// Returns the client's settings for one host of `url`. `plain` is the URL of that host in the
+/// client's own form.
+fn options(url: &Url, plain: &str) -> Result<Opts, Error> {
+    let (user, password) = url.login().map_err(refuse)?;
+    // The user and the password are left out of `plain` and added below, so that the client's error
     // messages cannot contain them.
-    let opts = Opts::from_url(&format!("mysql://{host}{path}?{query}")).map_err(|error| {
+    let opts = Opts::from_url(plain).map_err(|error| {
         refuse(&match error {
             UrlError::UnknownParameter { param } => url.unknown(&param),
             UrlError::InvalidParamValue { param, .. } => format!("`{param}` has an invalid value"),
@@ -71,7 +107,6 @@ pub(super) fn parse(url: &str) -> Result<(Opts, String), Error> {
     if opts.ssl_opts().is_some() {
         crate::servers::tls::choose_cryptography();
     }
-    let label = printable(&format!("mysql://{host}/{}", opts.db_name().unwrap_or_default()));
     let opts = OptsBuilder::from_opts(opts)
         .user(user)
         .pass(password)
@@ -86,7 +121,7 @@ pub(super) fn parse(url: &str) -> Result<(Opts, String), Error> {
         .tcp_nodelay(true)
         // Count the rows that an update finds, even if it does not change them.
         .client_found_rows(true);
-    Ok((opts.into(), label))
+    Ok(opts.into())
 }
 
 fn refuse(why: &str) -> Error {

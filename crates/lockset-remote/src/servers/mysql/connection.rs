@@ -1,47 +1,39 @@
-//! Opens sessions, each on a connection of its own, runs statements in them, and keeps idle
-//! sessions for reuse.
+//! Runs exchanges in the sessions of a store, and repeats them if a session has broken or its server
+//! is no longer the primary.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use lockset_api::Name;
-use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, DriverError, Error, Opts, Row};
-use tokio::runtime::Handle;
+use mysql_async::{Error, Row};
 use tokio::time::timeout;
 
-use super::acquire::{Taken, first_row_sql};
-use super::error::{failed, is_broken, lacks_table, not_connected};
+use super::config::Config;
+use super::error::{
+    deposed, failed, is_broken, is_conflict, is_passing, is_read_only, lacks_right, lacks_table,
+};
+use super::hosts::Hosts;
+use super::session::{KEPT, SESSION, Session, Text, Token, first_number};
+use super::slots;
+use super::sql::{self, TOOK, Take, Taken};
 use crate::mutex::Mutex;
-use crate::servers::net::{Connection, Idle, longest_silence};
+use crate::servers::net::{Connection as _, Tries, longest_silence};
+use crate::servers::pool::{Found, Need, Permit, Pool};
 use crate::store::StoreError;
-
-/// How long the server keeps an idle session that holds no lock. Acquiring a lock sets this time
-/// limit to the lease's TTL, and releasing the lock restores the limit.
-pub(super) const KEPT: Duration = Duration::from_secs(60);
 
 /// An idle session is used again only if the server will keep it for longer than this. The server
 /// counts in whole seconds, and a statement needs some time to arrive.
 const MARGIN: Duration = Duration::from_secs(5);
 
-/// The table, with one row for each lock. `name` is binary, because text comparison would treat
-/// some different names as equal.
-const TABLE: &str = "CREATE TABLE IF NOT EXISTS lockset_lease (\
-    name VARBINARY(512) NOT NULL PRIMARY KEY, \
-    fence BIGINT UNSIGNED NOT NULL, \
-    request BINARY(16), \
-    holder TEXT, \
-    note TEXT, \
-    granted DATETIME(6), \
-    expires DATETIME(6)) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4";
-
-/// The table with one row for each recorded slot of a job.
-const SLOTS: &str = "CREATE TABLE IF NOT EXISTS lockset_slot (\
-    name VARBINARY(512), slot BIGINT UNSIGNED, PRIMARY KEY (name, slot)) ENGINE=InnoDB";
+/// How often a text is run at most, if it conflicts with other sessions.
+const RUNS: u32 = 4;
 
 pub(super) struct Server {
-    opts: Opts,
+    pub(super) hosts: Hosts,
     pub(super) database: String,
-    pub(super) idle: Idle<Session>,
+    pub(super) pool: Arc<Pool<Session>>,
+    /// Whether the user may insert rows, as far as the latest attempt has shown.
+    may_insert: AtomicBool,
 }
 
 pub(super) struct Answer {
@@ -50,188 +42,221 @@ pub(super) struct Answer {
     pub(super) session: Session,
     /// The rows of the last result.
     pub(super) rows: Vec<Row>,
-    /// Whether the statements were sent twice, because a connection broke before the answer. The
-    /// server may then have run them twice.
+    /// Whether the server may have run the statements twice, because an answer was lost.
     pub(super) repeated: bool,
 }
 
 impl Server {
-    pub(super) fn new(opts: Opts) -> Self {
-        let database = opts.db_name().unwrap_or_default().to_owned();
-        Self { opts, database, idle: Idle::default() }
+    pub(super) fn new(config: Config) -> Self {
+        Self {
+            database: config.hosts[0].db_name().unwrap_or_default().to_owned(),
+            pool: Arc::new(Pool::new(config.connection_limit)),
+            hosts: Hosts::new(config),
+            may_insert: AtomicBool::new(true),
+        }
     }
 
-    /// Returns a copy that has the same settings, but no sessions.
-    pub(super) fn reopen(&self) -> Self {
-        Self::new(self.opts.clone())
-    }
-
-    #[cfg(feature = "mysql-tls")]
-    pub(super) fn trusting(&self, roots: &[u8]) -> Result<Self, lockset_api::Error> {
-        super::config::trust(&self.opts, roots).map(Self::new)
+    /// Opens the store's first session, unless that has been done.
+    pub(super) async fn start(self: &Arc<Self>, patience: Duration) -> Result<(), StoreError> {
+        let first = || {
+            let server = Arc::clone(self);
+            async move {
+                let permit = server.pool.room(Need::Urgent).await;
+                let session = server.connect(permit, patience).await?;
+                let allowed = session.allowed;
+                server.pool.keep(session);
+                Ok(allowed)
+            }
+        };
+        self.pool.start(first).await
     }
 
     /// Runs `text` on the request's `own` session, on an idle session, or else on a new session. If
-    /// an existing session turns out to be broken, runs the text again on a new session. So the
-    /// text must be safe to run twice. The text also must not wait for a lock, because the broken
-    /// session could stay in the lock's queue. `patience` is how long the caller waits for the
-    /// answer.
+    /// an existing session turns out to be broken, or its server accepts no writes, runs the text
+    /// again on a new session. The text must not wait for a lock, because the broken session could
+    /// stay in the lock's queue. `patience` is how long the caller waits for the answer.
     pub(super) async fn exchange(
-        &self,
+        self: &Arc<Self>,
         own: Option<Session>,
-        text: &str,
+        need: Need,
+        text: &Text,
         patience: Duration,
     ) -> Result<Answer, StoreError> {
-        let (session, is_new) = self.session(own).await?;
-        let answer = self.run(session, text, |_| {});
-        if is_new {
-            return answer.await.map_err(failed);
-        }
-        match timeout(longest_silence(patience), answer).await {
-            Ok(Err(error)) if is_broken(&error) => {}
-            Ok(answer) => return answer.map_err(failed),
-            Err(_) => {}
-        }
-        // The other sessions have probably broken, too.
-        self.idle.clear();
-        let session = self.connect().await.map_err(StoreError::interrupted)?;
-        let again = self.run(session, text, |_| {}).await;
-        again.map(|answer| Answer { repeated: true, ..answer }).map_err(failed)
-    }
-
-    /// Runs `text`, which takes the lock and may have to wait for the lock. If the session gets its
-    /// turn (`GET_LOCK`) but the lock has no row yet, inserts the row and runs the text again.
-    /// Writes the session's id to `sent_by` before each run.
-    pub(super) async fn take(
-        &self,
-        own: Option<Session>,
-        text: &str,
-        name: &Name,
-        sent_by: &Mutex<Vec<u32>>,
-    ) -> Result<Answer, StoreError> {
-        let (session, _) = self.session(own).await?;
-        // Only the latest session can be waiting: an earlier session has already failed because the
-        // table was missing.
-        let note = |id| *sent_by.lock() = vec![id];
-        let mut answer = self.run(session, text, note).await.map_err(failed)?;
-        if Taken::lacks_row(&answer.rows) {
-            let (session, _) = answer.session.run(&first_row_sql(name)).await.map_err(failed)?;
-            answer = self.run(session, text, note).await.map_err(failed)?;
-        }
-        Ok(answer)
-    }
-
-    /// Returns a session, and whether it is new.
-    async fn session(&self, own: Option<Session>) -> Result<(Session, bool), StoreError> {
-        match own.or_else(|| self.idle.take(KEPT - MARGIN)) {
-            Some(session) => Ok((session, false)),
-            None => Ok((self.connect().await?, true)),
-        }
-    }
-
-    /// Runs `text`. If the table is missing, creates it and runs the text again. Calls `note` with
-    /// the session's id before each run.
-    async fn run(&self, session: Session, text: &str, note: impl Fn(u32)) -> Result<Answer, Error> {
-        note(session.id());
-        let ran = match session.run(text).await {
-            Err(error) if lacks_table(&error) => {
-                let session = self.create_table(error).await?;
-                note(session.id());
-                session.run(text).await
+        self.start(patience).await?;
+        let mut tries = Tries::default();
+        let permit = match self.session(own, need).await {
+            Found::Room(permit) => permit,
+            Found::Idle(mut session) => {
+                match timeout(longest_silence(patience), run(&mut session, text)).await {
+                    Ok(Ok(rows)) if session.is_writable => {
+                        return Ok(Answer { session, rows, repeated: false });
+                    }
+                    Ok(Ok(_)) if text.writes => tries.failed(deposed()),
+                    Ok(Ok(_)) => {}
+                    Ok(Err(error)) if is_broken(&error) || is_read_only(&error) => {
+                        tries.failed(failed(error));
+                    }
+                    Ok(Err(error)) => return Err(failed(error)),
+                    Err(_) => tries.failed(StoreError::interrupted("it does not answer")),
+                }
+                self.doubt();
+                session.close()
             }
-            ran => ran,
         };
-        ran.map(|(session, rows)| Answer { session, rows, repeated: false })
+        let repeated = tries.may_have_run();
+        let answer = async {
+            let mut session = self.connect(permit, patience).await?;
+            let rows = run(&mut session, text).await.map_err(failed)?;
+            if text.writes && !session.is_writable {
+                return Err(deposed());
+            }
+            Ok(Answer { session, rows, repeated })
+        };
+        answer.await.map_err(|error| tries.error(error))
     }
 
     /// Like [`exchange`](Self::exchange), for callers that need no session of their own.
-    pub(super) async fn ask(&self, text: &str) -> Result<Vec<Row>, StoreError> {
-        let answer = self.exchange(None, text, Duration::MAX).await?;
-        self.idle.keep(answer.session);
+    pub(super) async fn ask(
+        self: &Arc<Self>,
+        need: Need,
+        text: &Text,
+        patience: Duration,
+    ) -> Result<Vec<Row>, StoreError> {
+        let answer = self.exchange(None, need, text, patience).await?;
+        self.pool.keep(answer.session);
         Ok(answer.rows)
     }
 
-    async fn connect(&self) -> Result<Session, StoreError> {
-        let has_tls = self.opts.ssl_opts().is_some();
-        Session::connect(&self.opts).await.map_err(|error| not_connected(error, has_tls))
-    }
-
-    /// Creates the table in a new session, and returns that session. `missing` is the server's
-    /// error that reports the missing table.
-    async fn create_table(&self, missing: Error) -> Result<Session, Error> {
-        let table = if missing.to_string().contains(".lockset_slot'") { SLOTS } else { TABLE };
-        let created = Session::connect(&self.opts).await?.run(table).await;
-        created.map(|(session, _)| session).map_err(|error| {
-            if is_broken(&error) {
-                return error;
+    /// Takes a lock, and may wait for it. Writes the session's token to `sent_by` before anything
+    /// is sent.
+    pub(super) async fn take(
+        &self,
+        own: Option<Session>,
+        take: &Take,
+        sent_by: &Mutex<Option<Token>>,
+    ) -> Result<Answer, StoreError> {
+        let mut found = self.session(own, Need::Urgent).await;
+        loop {
+            let (mut session, is_new) = match found {
+                Found::Idle(session) => (session, false),
+                Found::Room(permit) => (self.connect(permit, take.request.ttl).await?, true),
+            };
+            *sent_by.lock() = Some(session.token);
+            match self.take_in(&mut session, take).await {
+                Ok(_) if !session.is_writable => return Err(deposed()),
+                Ok(rows) => return Ok(Answer { session, rows, repeated: false }),
+                Err(error) if is_passing(&error) && may_have_taken(&mut session).await => {
+                    return Err(StoreError::interrupted(error));
+                }
+                Err(error) if is_read_only(&error) && !is_new => {
+                    *sent_by.lock() = None;
+                    self.doubt();
+                    found = Found::Room(session.close());
+                }
+                Err(error) => return Err(failed(error)),
             }
-            let run = format!("have an administrator run: {table}");
-            Error::Other(format!("{missing}; and it cannot be created: {error}; {run}").into())
-        })
+        }
     }
-}
 
-/// Returns the number in a column of a row; `None` for NULL and for anything that is not a number.
-pub(super) fn number(row: &Row, column: usize) -> Option<u64> {
-    row.get_opt::<Option<u64>, _>(column)?.ok()?
-}
+    /// Ends the session of `token` if it still exists. Once this has succeeded, no statement of that
+    /// session takes effect, however late it arrives.
+    pub(super) async fn end(
+        self: &Arc<Self>,
+        token: Token,
+        patience: Duration,
+    ) -> Result<(), StoreError> {
+        let lock = token.lock();
+        let exists = Text::read(format!("SELECT IS_USED_LOCK({lock})"));
+        if first_number(&self.ask(Need::Urgent, &exists, patience).await?, 0).is_none() {
+            return Ok(());
+        }
+        // `KILL` only marks the session. It has ended once its named lock is free.
+        let kill = Text::read(format!(
+            "SET {SESSION} = IS_USED_LOCK({lock}); KILL {SESSION}; \
+             SELECT GET_LOCK({lock}, 1), RELEASE_LOCK({lock})"
+        ));
+        match self.ask(Need::Urgent, &kill, patience).await {
+            Ok(rows) if first_number(&rows, 0) == Some(1) => Ok(()),
+            Ok(_) => Err(StoreError::interrupted("an earlier session has not ended yet")),
+            // The server refuses `KILL` if the session has ended meanwhile.
+            Err(error) if error.is_refusal() => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
 
-/// A session between two exchanges, on a connection of its own.
-///
-/// An exchange consumes the session, and returns it with the complete answer. If the exchange fails
-/// or is dropped, the session's state is unknown, so the session is closed.
-pub(super) struct Session(Option<Conn>);
+    /// Closes the idle sessions and forgets which host is the primary, because a session has failed.
+    pub(super) fn doubt(&self) {
+        self.hosts.doubt();
+        self.pool.clear();
+    }
 
-/// The settings of every session. With them, the server's configuration can neither change what a
-/// statement means nor end a wait for a lock.
-const SETUP: &str = "SET SESSION autocommit = 1, sql_mode = '', wait_timeout = 60 \
-                     /*M! , max_statement_time = 0 */";
+    /// Runs the text of `take`. Leaves out its `INSERT` for a user who lacks that right, unless the
+    /// lock has no row.
+    async fn take_in(&self, session: &mut Session, take: &Take) -> Result<Vec<Row>, Error> {
+        // Relaxed: the flag guards no other data, and a stale value costs one round trip.
+        let mut inserts = self.may_insert.load(Ordering::Relaxed);
+        let mut lacks_row = false;
+        loop {
+            match run(session, &take.text(&self.database, inserts)).await {
+                Err(error) if lacks_right(&error) && inserts && !lacks_row => inserts = false,
+                // Either there was no `INSERT`, or a sweep has just removed the row.
+                Ok(rows) if Taken::lacks_row(&rows) && !lacks_row => {
+                    lacks_row = true;
+                    inserts = true;
+                }
+                Ok(rows) => {
+                    // Relaxed: as above.
+                    self.may_insert.store(inserts, Ordering::Relaxed);
+                    return Ok(rows);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
 
-impl Session {
-    async fn connect(opts: &Opts) -> Result<Self, Error> {
-        let mut session = Self(Some(Conn::new(opts.clone()).await?));
-        session.conn()?.query_drop(SETUP).await?;
+    async fn session(&self, own: Option<Session>, need: Need) -> Found<Session> {
+        match own {
+            Some(session) if session.works() => Found::Idle(session),
+            Some(session) => Found::Room(session.close()),
+            None => self.pool.get(need, KEPT - MARGIN).await,
+        }
+    }
+
+    async fn connect(&self, permit: Permit, patience: Duration) -> Result<Session, StoreError> {
+        let mut session = self.hosts.connect(patience).await?;
+        session.permit = permit;
         Ok(session)
     }
-
-    fn id(&self) -> u32 {
-        self.0.as_ref().map_or(0, Conn::id)
-    }
-
-    /// Runs the statements in `text`. Returns the session and the rows of the last result.
-    async fn run(mut self, text: &str) -> Result<(Self, Vec<Row>), Error> {
-        let mut answer = self.conn()?.query_iter(text).await?;
-        let mut rows = answer.collect().await?;
-        while !answer.is_empty() {
-            rows = answer.collect().await?;
-        }
-        // Without this call, an error of a later statement would look like the end of the answer.
-        answer.drop_result().await?;
-        Ok((self, rows))
-    }
-
-    fn conn(&mut self) -> Result<&mut Conn, Error> {
-        // The connection is `None` only during `drop`.
-        self.0.as_mut().ok_or(Error::Driver(DriverError::ConnectionClosed))
-    }
 }
 
-/// Always reports that a session works, because only the next exchange can show that the session is
-/// broken.
-impl Connection for Session {
-    fn works(&self) -> bool {
-        true
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        let Some(conn) = self.0.take() else { return };
-        // If `conn` were dropped in a runtime, the client would first wait for the rest of the
-        // answer, which can take as long as a wait for a lock. So disconnect `conn` instead.
-        // Outside a runtime, dropping `conn` only closes the socket, which also ends the session.
-        if let Ok(runtime) = Handle::try_current() {
-            runtime.spawn(async move { drop(conn.disconnect().await) });
+/// Runs `text`. Runs it again after it has created a missing table, or after a conflict with another
+/// session.
+async fn run(session: &mut Session, text: &Text) -> Result<Vec<Row>, Error> {
+    for _ in 1..RUNS {
+        match session.run(text).await {
+            Err(error) if lacks_table(&error) => create_table(session, error).await?,
+            Err(error) if is_conflict(&error) => {}
+            ran => return ran,
         }
     }
+    session.run(text).await
+}
+
+/// Whether an attempt may have taken the lock's row before one of its later statements failed.
+async fn may_have_taken(session: &mut Session) -> bool {
+    let rows = session.run(&Text::read(format!("SELECT {TOOK}"))).await;
+    !rows.is_ok_and(|rows| first_number(&rows, 0) != Some(1))
+}
+
+/// Creates the table that the server's error `missing` reports.
+async fn create_table(session: &mut Session, missing: Error) -> Result<(), Error> {
+    let is_for_slots = missing.to_string().contains(".lockset_slot'");
+    let table = if is_for_slots { slots::TABLE } else { sql::TABLE };
+    session.run(&Text::write(table.into())).await.map(drop).map_err(|error| {
+        if is_broken(&error) || is_passing(&error) {
+            return error;
+        }
+        let run = format!("have an administrator run: {table}");
+        Error::Other(format!("{missing}; and it cannot be created: {error}; {run}").into())
+    })
 }

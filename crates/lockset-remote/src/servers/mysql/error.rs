@@ -10,16 +10,23 @@ use crate::transaction::mysql::ENDED;
 const STOPPED: &[u16] = &[1317, 1969, 3024];
 /// Error codes: the server has changed nothing, and a later try may succeed. The list has one line
 /// for each kind of cause: (1) a full disk or table, (2) a lack of memory or threads, (3) too many
-/// connections or transactions, (4) a locked row or a deadlock, (5) a server that is read-only or
-/// offline, (6) a cluster or a replication group without a majority.
+/// connections or transactions, (4) a table that has just been altered, (5) a server that is offline,
+/// (6) a cluster or a replication group without a majority.
 const NOT_NOW: &[u16] = &[
     1021, 1114, //
-    1037, 1041, 1135, //
+    1037, 1041, 1135, 1206, //
     1040, 1203, 1226, 1637, //
-    1205, 1213, //
-    1290, 1792, 1836, 3032, //
+    1412, //
+    3032, //
     1047, 3100, 3101,
 ];
+/// Error codes: the server, its storage engine or the session is read-only.
+const READ_ONLY: &[u16] = &[1036, 1290, 1792, 1836, 1874];
+/// Error codes: the statement has changed nothing, because another session has changed or added the
+/// same row, or because of a deadlock.
+const CONFLICT: &[u16] = &[1020, 1062, 1213];
+/// The error code for a table or a row that stays locked.
+const LOCKED: u16 = 1205;
 
 /// The codes with which a server refuses a login because the connection has no TLS. MySQL has a
 /// code for that, but MariaDB answers as if the password were wrong.
@@ -30,8 +37,17 @@ pub(super) fn failed(error: Error) -> StoreError {
     match &error {
         Error::Server(answer) if STOPPED.contains(&answer.code) => StoreError::interrupted(error),
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::interrupted(error),
-        Error::Server(answer) if NOT_NOW.contains(&answer.code) => StoreError::not_now(error),
-        // `Other` is the error of `Server::create_table`.
+        _ if is_read_only(&error) => StoreError::not_now(format!(
+            "the server is read-only or a replica, as during a failover ({error}); name the primary \
+             in the URL, or all hosts that may become it; for a primary that also replicates from \
+             another server, add ?allow_replica=true"
+        )),
+        Error::Server(answer) if answer.code == LOCKED => StoreError::not_now(format!(
+            "Lockset's table is locked, for example by a dump or by ALTER TABLE ({error}); make \
+             dumps with --single-transaction"
+        )),
+        _ if is_passing(&error) => StoreError::not_now(error),
+        // `Other` is an error of this crate, such as that of `create_table`.
         Error::Server(_) | Error::Other(_) => StoreError::refused(error),
         _ => StoreError::interrupted(error),
     }
@@ -43,7 +59,7 @@ pub(super) fn failed(error: Error) -> StoreError {
 pub(super) fn not_connected(error: Error, has_tls: bool) -> StoreError {
     match &error {
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),
-        Error::Server(answer) if NOT_NOW.contains(&answer.code) => StoreError::not_now(error),
+        _ if is_passing(&error) => StoreError::not_now(error),
         Error::Io(_) | Error::Driver(DriverError::ConnectionClosed) => {
             StoreError::unreachable(error)
         }
@@ -66,7 +82,35 @@ pub(super) fn is_broken(error: &Error) -> bool {
     }
 }
 
+/// Returns the error for a write after which the server was read-only. The write may not have been
+/// replicated.
+pub(super) fn deposed() -> StoreError {
+    StoreError::interrupted("the server has become read-only meanwhile")
+}
+
+/// Whether the statement has changed nothing, and a later try may succeed.
+pub(super) fn is_passing(error: &Error) -> bool {
+    [NOT_NOW, READ_ONLY, CONFLICT, &[LOCKED]].iter().any(|codes| has_code(error, codes))
+}
+
+pub(super) fn is_read_only(error: &Error) -> bool {
+    has_code(error, READ_ONLY)
+}
+
+pub(super) fn is_conflict(error: &Error) -> bool {
+    has_code(error, CONFLICT)
+}
+
 pub(super) fn lacks_table(error: &Error) -> bool {
     const NO_TABLE: u16 = 1146;
-    matches!(error, Error::Server(answer) if answer.code == NO_TABLE)
+    has_code(error, &[NO_TABLE])
+}
+
+pub(super) fn lacks_right(error: &Error) -> bool {
+    const COMMAND_DENIED: u16 = 1142;
+    has_code(error, &[COMMAND_DENIED])
+}
+
+fn has_code(error: &Error, codes: &[u16]) -> bool {
+    matches!(error, Error::Server(answer) if codes.contains(&answer.code))
 }

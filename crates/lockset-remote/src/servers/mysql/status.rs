@@ -8,14 +8,17 @@ use mysql_async::Row;
 use tokio::time::sleep;
 
 use super::Mysql;
-use super::acquire::{FREE, LEFT, digits, hex, user_lock};
-use super::connection::number;
+use super::connection::Answer;
+use super::session::{SESSION, Text, first_number, number, text};
+use super::sql::{FREE, LEFT, digits, hex, user_lock};
+use crate::servers::net::withdrawn;
+use crate::servers::pool::Need;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 use crate::{Mode, RequestId};
 
 pub(super) async fn inspect(store: &Mysql, name: &Name) -> Result<Status, StoreError> {
-    let row = store.server.ask(&row_sql(name)).await?;
-    let waiting = store.server.ask(&waiters_sql(name)).await?;
+    let row = read(store, row_sql(name)).await?;
+    let waiting = read(store, waiters_sql(name)).await?;
     let mut waiters: Vec<Party> = waiting.iter().filter_map(waiter).collect();
     waiters.sort_by_key(|waiter| core::cmp::Reverse(waiter.since));
     waiters.extend(store.lines.waiters(name));
@@ -36,23 +39,30 @@ pub(super) async fn revoke(
     name: &Name,
     holder: RequestId,
 ) -> Result<Withdrawn, StoreError> {
-    let (lock, name) = (user_lock(&store.server.database, name), hex(name.as_str().as_bytes()));
-    let text = format!(
-        "SET @lockset_session = IS_USED_LOCK({lock}); \
+    let lock = user_lock(&store.server.database, name);
+    let name = hex(name.as_str().as_bytes());
+    let text = Text::write(format!(
+        "SET {SESSION} = IS_USED_LOCK({lock}); \
          UPDATE lockset_lease SET request = NULL, holder = NULL, note = NULL \
          WHERE name = {name} AND request = X'{holder}'; \
-         SELECT ROW_COUNT(), @lockset_session"
+         SELECT ROW_COUNT(), {SESSION}"
+    ));
+    let Answer { session, rows, repeated } =
+        store.server.exchange(None, Need::Ordinary, &text, Duration::MAX).await?;
+    store.server.pool.keep(session);
+    if first_number(&rows, 0) != Some(1) {
+        return withdrawn(false, repeated);
+    }
+    let Some(session) = first_number(&rows, 1) else { return Ok(Withdrawn::Freed) };
+    // After a restart or a failover, another client may have the session's number.
+    let kill = format!(
+        "SET {SESSION} = IF(IS_USED_LOCK({lock}) = {session}, {session}, 0); KILL {SESSION}"
     );
-    let rows = store.server.ask(&text).await?;
-    let Some(row) = rows.first().filter(|row| number(row, 0) == Some(1)) else {
-        return Ok(Withdrawn::NotHeld);
-    };
-    let Some(session) = number(row, 1) else { return Ok(Withdrawn::Freed) };
-    let killed = store.server.ask(&format!("KILL {session}")).await;
+    let killed = read(store, kill).await;
     // `KILL` only marks the session, which releases the named lock a moment later.
     for _ in 0..CHECKS {
-        let rows = store.server.ask(&format!("SELECT IS_USED_LOCK({lock})")).await?;
-        if rows.first().and_then(|row| number(row, 0)) != Some(session) {
+        let rows = read(store, format!("SELECT IS_USED_LOCK({lock})")).await?;
+        if first_number(&rows, 0) != Some(session) {
             // Even if `KILL` has failed: the session may have ended before it.
             break;
         }
@@ -68,6 +78,10 @@ pub(super) async fn revoke(
 /// two checks.
 const CHECKS: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(10);
+
+async fn read(store: &Mysql, statements: String) -> Result<Vec<Row>, StoreError> {
+    store.server.ask(Need::Ordinary, &Text::read(statements), Duration::MAX).await
+}
 
 fn row_sql(name: &Name) -> String {
     let name = hex(name.as_str().as_bytes());
@@ -117,10 +131,6 @@ fn waited(row: &Row) -> Duration {
     let seconds = || row.get_opt::<Option<f64>, _>("TIME").and_then(|time| time.ok().flatten());
     let seconds = exact.map(|millis| millis / 1e3).or_else(seconds).unwrap_or(0.0);
     Duration::try_from_secs_f64(seconds).unwrap_or_default()
-}
-
-fn text(row: &Row, column: usize) -> Option<String> {
-    row.get_opt::<Option<String>, _>(column)?.ok()?
 }
 
 fn bytes(digits: &str) -> Option<Vec<u8>> {

@@ -4,15 +4,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lockset_api::Name;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Mysql;
-use super::acquire::{CANCEL_RETRY, RequestSession, Taken, take_later_sql};
-use super::connection::{Answer, Server, Session, number};
+use super::acquire::RequestSession;
+use super::connection::{Answer, Server};
+use super::session::{REFUSES, SESSION, Session, Text, Token, first_number};
+use super::sql::{Start, Take, mark};
 use crate::mutex::Mutex;
-use crate::store::{Grant, Pauses, Renewed, StoreError, Wake};
+use crate::servers::pool::Need;
+use crate::store::{Grant, Pauses, StoreError, Wake};
 use crate::{Request, RequestId};
 
 /// The connection counts as dead if the answer is this much later than the wait's time limit.
@@ -27,9 +29,16 @@ const PROMPT: Duration = Duration::from_secs(5);
 /// router may have forgotten the connection on which the statement was sent.
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 
-/// The interval between two checks of a waiter's place. It is long, because each check costs a
-/// round trip to the server.
+/// The longest interval between two checks of a waiter's place. It is long, because each check costs
+/// a round trip to the server. A waiter with a shorter TTL checks once in each TTL.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long to wait for a cancelled statement to end, before its whole session is ended. The
+/// statement may not have reached the server yet.
+const CANCELLATION: Duration = Duration::from_millis(200);
+
+/// The least time limit of a wait. A limit of zero would make it a try.
+const SHORTEST_WAIT: Duration = Duration::from_millis(50);
 
 pub(super) async fn wait(
     store: &Mysql,
@@ -58,8 +67,8 @@ impl RequestSession {
                 Some(pending) => pending,
                 None if self.session.is_some() => {
                     let until = self.until.map(|until| until - Instant::now().min(until));
-                    let patience = until.unwrap_or(Duration::MAX).max(CANCEL_RETRY);
-                    self.send(server, request, patience, take_later_sql)
+                    let patience = until.unwrap_or(Duration::MAX).max(SHORTEST_WAIT);
+                    self.send(server, request, patience, Start::AfterPause)
                 }
                 None => return Ok(Wake::Retry),
             };
@@ -73,10 +82,8 @@ impl RequestSession {
             let sent = pending.sent;
             match self.finish(answer) {
                 Ok(taken) if taken.ours && taken.turn => {
-                    if let Some(grant) = self.grant(server, request, taken, sent).await {
-                        return Ok(Wake::Granted(grant));
-                    }
-                    return Ok(Wake::Retry);
+                    // The lease began at an unknown time after `sent`.
+                    return Ok(Wake::Granted(Grant::new(taken.fence, sent)));
                 }
                 Ok(taken) if taken.turn => {}
                 Ok(_) => return Ok(Wake::Retry),
@@ -96,74 +103,47 @@ impl RequestSession {
         request: &Request,
     ) -> Result<InQueue, StoreError> {
         let Some(pending) = &mut self.pending else { return Ok(InQueue::No) };
-        let sessions = pending.sessions();
-        if sessions.is_empty() {
+        let Some(token) = pending.session() else {
             // The statement has not been sent yet, because there is no connection.
             return Err(StoreError::unreachable("the connection could not be opened"));
-        }
-        let check = timeout(request.ttl.min(PROMPT), server.waiting(request.id, &sessions));
-        let in_queue = match check.await {
-            Ok(Ok(waiting)) if !waiting.is_empty() => InQueue::Yes,
+        };
+        let patience = request.ttl.min(PROMPT);
+        let in_queue = match timeout(patience, server.in_queue(request.id, token, patience)).await {
+            Ok(Ok(in_queue)) => in_queue,
             // The server has refused the check temporarily, for example because it has no free
             // connection. The server is running, so its queue still exists.
             Ok(Err(error)) if error.is_not_now() => InQueue::Yes,
-            Ok(Ok(_)) => InQueue::No,
             _ => InQueue::Unknown,
         };
         if pending.is_lost(in_queue) {
-            pending.cancel().await;
-            self.lost.extend(sessions);
-            self.pending = None;
+            self.abandon_wait().await;
             return Ok(InQueue::No);
         }
         Ok(InQueue::Yes)
     }
 
-    /// Returns the grant. The lease began at an unknown time after `sent`, so the holder has to
-    /// count it from `sent`. If that would use up more than a quarter of the TTL, renews the lease
-    /// first. Returns `None` if the renewal fails.
-    async fn grant(
-        &mut self,
-        server: &Arc<Server>,
-        request: &Request,
-        taken: Taken,
-        sent: Instant,
-    ) -> Option<Grant> {
-        if sent.elapsed() <= request.ttl / 4 {
-            return Some(Grant::new(taken.fence, sent));
-        }
-        let since = Instant::now();
-        let renewed = self.renew(server, request).await;
-        matches!(renewed, Ok(Renewed::Yes)).then(|| Grant::new(taken.fence, since))
-    }
-
-    /// Ends a wait in progress, if there is one.
+    /// Ends a wait in progress, if there is one. The release that follows also frees what the wait
+    /// has acquired.
     pub(super) async fn end_pending(
         &mut self,
         server: &Arc<Server>,
         request: &Request,
     ) -> Result<End, StoreError> {
+        let Some(pending) = &mut self.pending else { return Ok(End::Natural) };
         let mut end = End::Natural;
-        while let Some(pending) = &mut self.pending {
-            let mut answer = None;
-            if let Some(soon) = pending.ends_in() {
-                answer = timeout(soon, pending.answer()).await.ok();
+        let mut answer = None;
+        if let Some(soon) = pending.ends_in() {
+            answer = timeout(soon, pending.answer()).await.ok();
+        }
+        if let Some(token) = pending.session().filter(|_| answer.is_none()) {
+            end = End::Forced;
+            if server.cancel(request, token).await? {
+                answer = timeout(CANCELLATION, pending.answer()).await.ok();
             }
-            if answer.is_none() && pending.sessions().is_empty() {
-                pending.cancel().await;
-                self.lost.extend(pending.sessions());
-                self.pending = None;
-                break;
-            }
-            if answer.is_none() {
-                end = End::Forced;
-                server.end_waiting(request.id, &pending.sessions()).await?;
-                answer = timeout(CANCEL_RETRY, pending.answer()).await.ok();
-            }
-            if let Some(answer) = answer {
-                // The release that follows also frees what the wait has acquired.
-                drop(self.finish(answer));
-            }
+        }
+        match answer {
+            Some(answer) => drop(self.finish(answer)),
+            None => self.abandon_wait().await,
         }
         Ok(end)
     }
@@ -183,7 +163,7 @@ pub(super) enum End {
 /// stops waiting, neither the answer nor the session is lost.
 pub(super) struct PendingWait {
     task: JoinHandle<Result<Answer, StoreError>>,
-    sent_by: Arc<Mutex<Vec<u32>>>,
+    sent_by: Arc<Mutex<Option<Token>>>,
     sent: Instant,
     /// The wait's time limit on the server.
     patience: Duration,
@@ -195,26 +175,25 @@ pub(super) struct PendingWait {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum InQueue {
     Yes,
+    /// The waiter's session does not wait. Its statement or its answer may be on its way.
     No,
+    /// The primary has no such session, or there is no primary.
+    Gone,
     /// The server did not say.
     Unknown,
 }
 
 impl PendingWait {
-    pub(super) fn start(
-        server: &Arc<Server>,
-        own: Option<Session>,
-        text: String,
-        name: Name,
-        patience: Duration,
-    ) -> Self {
+    pub(super) fn start(server: &Arc<Server>, own: Option<Session>, take: Take) -> Self {
+        let patience = take.patience;
         // Read the clock before the task starts, because the server can start to count the TTL as
         // soon as the task runs.
         let sent = Instant::now();
         let sent_by = Arc::new(Mutex::default());
-        let (noted, server) = (Arc::clone(&sent_by), Arc::clone(server));
+        let noted = Arc::clone(&sent_by);
+        let server = Arc::clone(server);
         let task = tokio::spawn(async move {
-            let exchange = server.take(own, &text, &name, &noted);
+            let exchange = server.take(own, &take, &noted);
             let answer = timeout(patience + SLACK, exchange).await;
             answer.unwrap_or_else(|elapsed| Err(StoreError::interrupted(elapsed)))
         });
@@ -235,24 +214,25 @@ impl PendingWait {
 
     fn next_check(&self, ttl: Duration) -> Duration {
         match self.checked {
-            None | Some(InQueue::No) => ttl.min(FIRST_CHECK),
+            None | Some(InQueue::No | InQueue::Gone) => ttl.min(FIRST_CHECK),
             Some(InQueue::Unknown) => ttl.min(PROMPT),
-            Some(InQueue::Yes) => CHECK_INTERVAL,
+            Some(InQueue::Yes) => ttl.clamp(FIRST_CHECK, CHECK_INTERVAL),
         }
     }
 
     /// Records the result of a check. Returns whether the waiter counts as lost. That is the case
-    /// after two checks in a row have failed. After a single failure, the answer may be on its way,
+    /// if its session is gone, or two checks in a row have failed. After a single failure,
+    /// the answer may be on its way,
     /// or the server may have been unreachable for a moment.
     fn is_lost(&mut self, in_queue: InQueue) -> bool {
         let has_failed = |checked| matches!(checked, Some(InQueue::No | InQueue::Unknown));
         let before = self.checked.replace(in_queue);
-        has_failed(before) && has_failed(self.checked)
+        in_queue == InQueue::Gone || (has_failed(before) && has_failed(self.checked))
     }
 
-    /// Returns the ids of the sessions in which the exchange may still run.
-    pub(super) fn sessions(&self) -> Vec<u32> {
-        self.sent_by.lock().clone()
+    /// Returns the session in which the exchange runs, or `None` if nothing has been sent yet.
+    pub(super) fn session(&self) -> Option<Token> {
+        *self.sent_by.lock()
     }
 
     /// Stops the exchange's task, which closes its session.
@@ -263,48 +243,43 @@ impl PendingWait {
 }
 
 impl Server {
-    /// Ends the waiting statements that the request `id` is running in `sessions`.
-    ///
-    /// After a restart, the server may have given a session's id to another client. So a statement
-    /// is ended only if it contains the request's id.
-    pub(super) async fn end_waiting(
-        &self,
-        id: RequestId,
-        sessions: &[u32],
-    ) -> Result<(), StoreError> {
-        for session in self.waiting(id, sessions).await? {
-            match self.ask(&format!("KILL QUERY {session}")).await {
-                Err(error) if !error.is_refusal() => return Err(error),
-                // The server refuses `KILL` if the session has ended meanwhile.
-                _ => {}
-            }
+    /// Ends the waiting statement of `request` in the session of `token`. Returns whether that
+    /// session still exists.
+    async fn cancel(self: &Arc<Self>, request: &Request, token: Token) -> Result<bool, StoreError> {
+        match self.in_queue(request.id, token, request.ttl).await? {
+            InQueue::Yes => {}
+            other => return Ok(other != InQueue::Gone),
         }
-        Ok(())
+        let lock = token.lock();
+        let kill = format!("SET {SESSION} = IS_USED_LOCK({lock}); KILL QUERY {SESSION}");
+        match self.ask(Need::Urgent, &Text::read(kill), request.ttl).await {
+            Ok(_) => Ok(true),
+            // The server refuses `KILL` if the session has ended meanwhile.
+            Err(error) if error.is_refusal() => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
-    /// Returns which of `sessions` are waiting on behalf of the request `id`, according to the
+    /// Returns whether the session of `token` waits on behalf of the request `id`, according to the
     /// server.
-    async fn waiting(&self, id: RequestId, sessions: &[u32]) -> Result<Vec<u32>, StoreError> {
-        if sessions.is_empty() {
-            return Ok(Vec::new());
-        }
-        let rows = self.ask(&waiting_for_sql(id, sessions)).await?;
-        let numbers = rows.iter().filter_map(|row| number(row, 0));
-        Ok(numbers.filter_map(|number| number.try_into().ok()).collect())
+    async fn in_queue(
+        self: &Arc<Self>,
+        id: RequestId,
+        token: Token,
+        patience: Duration,
+    ) -> Result<InQueue, StoreError> {
+        let lock = token.lock();
+        let mark = mark(id);
+        let text = Text::read(format!(
+            "SET {SESSION} = IS_USED_LOCK({lock}); \
+             SELECT {REFUSES} OR {SESSION} IS NULL, COUNT(*) FROM information_schema.processlist \
+             WHERE id = {SESSION} AND INSTR(info, '{mark}') > 0"
+        ));
+        let rows = self.ask(Need::Urgent, &text, patience).await?;
+        Ok(match [0, 1].map(|column| first_number(&rows, column)) {
+            [Some(0), Some(0)] => InQueue::No,
+            [Some(0), _] => InQueue::Yes,
+            _ => InQueue::Gone,
+        })
     }
-}
-
-/// Returns the text by which a waiter's statement is found in the server's process list.
-pub(super) fn mark(id: RequestId) -> String {
-    format!("lockset {id}")
-}
-
-fn waiting_for_sql(id: RequestId, sessions: &[u32]) -> String {
-    let list: Vec<_> = sessions.iter().map(u32::to_string).collect();
-    let list = list.join(", ");
-    let mark = mark(id);
-    format!(
-        "SELECT id FROM information_schema.processlist \
-         WHERE id IN ({list}) AND INSTR(info, '{mark}') > 0"
-    )
 }

@@ -8,7 +8,7 @@ use lockset_remote::{Attempt, LeaseStore as _, Locks, Renewal, Request, Wake, my
 use mysql_async::{Conn, Opts, prelude::Queryable};
 use testbed::{MariaDb, Proxy, eventually};
 
-use super::{SERVER, ask, server, until_next, until_waiting};
+use super::{SERVER, ask, counter, server, until_next, until_waiting};
 use crate::common::queue::in_line;
 use crate::server::{
     HOUR, LONG, Server as _, behind, drain, held_and_waiting, job, locks, named, release, runtime,
@@ -217,11 +217,4 @@ fn is_settled(locks: &Locks, name: &str) -> bool {
         [one] => one.since > Duration::from_secs(1),
         _ => false,
     }
-}
-
-/// The query for one of the server's status counters.
-fn counter(name: &str) -> String {
-    let text = "SELECT CAST(variable_value AS UNSIGNED) FROM information_schema.global_status \
-                WHERE variable_name = ";
-    format!("{text}'{name}'")
 }

@@ -1,0 +1,156 @@
+//! Finds the primary, the server that accepts writes, among the hosts of a URL.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::config::Config;
+use super::error::not_connected;
+use super::session::Session;
+use crate::mutex::Mutex;
+use crate::servers::net::longest_silence;
+use crate::store::StoreError;
+
+/// How long a host may take to open a session before the other hosts are asked too. Also how long
+/// the other hosts have to answer once a primary is found.
+const HESITATION: Duration = Duration::from_millis(300);
+
+pub(super) struct Hosts {
+    pub(super) config: Config,
+    primary: Mutex<Option<Primary>>,
+}
+
+/// The latest server that was found to accept writes.
+struct Primary {
+    /// The index of its host. `None` once the server has been silent, broken or read-only.
+    host: Option<usize>,
+    identity: String,
+    /// Shared with its sessions.
+    is_deposed: Arc<AtomicBool>,
+}
+
+impl Hosts {
+    pub(super) fn new(config: Config) -> Self {
+        Self { config, primary: Mutex::default() }
+    }
+
+    /// Opens a session on the primary. If there is none, returns a session on a server that only
+    /// reads. `patience` is how long the caller waits for its exchange.
+    pub(super) async fn connect(&self, patience: Duration) -> Result<Session, StoreError> {
+        if self.config.hosts.len() == 1 {
+            return Ok(self.adopt(0, self.open(0).await?));
+        }
+        let hesitation = HESITATION.min(patience / 4);
+        let known = self.primary.lock().as_ref().and_then(|primary| primary.host);
+        if let Some(host) = known
+            && let Ok(Ok(session)) = timeout(hesitation, self.open(host)).await
+            && session.is_writable
+        {
+            return Ok(self.adopt(host, session));
+        }
+        self.doubt();
+        self.search(hesitation, longest_silence(patience)).await
+    }
+
+    /// Makes the next connection ask all hosts.
+    pub(super) fn doubt(&self) {
+        if let Some(primary) = &mut *self.primary.lock() {
+            primary.host = None;
+        }
+    }
+
+    /// Connects to all hosts at once, so that one that hangs hides no other. The remaining hosts
+    /// have `hesitation` to answer after a primary, and `silence` after a server that only reads.
+    async fn search(&self, hesitation: Duration, silence: Duration) -> Result<Session, StoreError> {
+        let mut opening = JoinSet::new();
+        for host in 0..self.config.hosts.len() {
+            let open = self.open(host);
+            opening.spawn(async move { (host, open.await) });
+        }
+        let mut best: Option<(usize, Session)> = None;
+        let mut errors = Vec::new();
+        let mut until = None;
+        loop {
+            let next = match until {
+                Some(until) => timeout_at(until, opening.join_next()).await.ok().flatten(),
+                None => opening.join_next().await,
+            };
+            let Some(next) = next else { break };
+            let (host, opened) = next.map_err(StoreError::unreachable)?;
+            match (opened, &best) {
+                (Ok(session), Some((other, found))) if found.is_writable => {
+                    if session.is_writable && session.identity != found.identity {
+                        return Err(self.two_primaries(*other, host));
+                    }
+                }
+                (Ok(session), _) => {
+                    let wait = if session.is_writable { hesitation } else { silence };
+                    until = Some(Instant::now() + wait);
+                    best = Some((host, session));
+                }
+                (Err(error), _) => errors.push((host, error)),
+            }
+        }
+        match best {
+            Some((host, session)) => Ok(self.adopt(host, session)),
+            None => Err(self.none_answers(&errors)),
+        }
+    }
+
+    fn open(&self, host: usize) -> impl Future<Output = Result<Session, StoreError>> + use<> {
+        let opts = self.config.hosts[host].clone();
+        let has_tls = opts.ssl_opts().is_some();
+        let open = Session::open(opts, self.config.replicas);
+        async move { open.await.map_err(|error| not_connected(error, has_tls)) }
+    }
+
+    /// If the session's server accepts writes, records it as the primary. Sessions on an earlier
+    /// primary are then not used again.
+    fn adopt(&self, host: usize, mut session: Session) -> Session {
+        if !session.is_writable {
+            return session;
+        }
+        let mut primary = self.primary.lock();
+        match primary.take() {
+            Some(same) if same.identity == session.identity => session.is_deposed = same.is_deposed,
+            // Relaxed: the flag guards no other data.
+            Some(earlier) => earlier.is_deposed.store(true, Ordering::Relaxed),
+            None => {}
+        }
+        *primary = Some(Primary {
+            host: Some(host),
+            identity: session.identity.clone(),
+            is_deposed: Arc::clone(&session.is_deposed),
+        });
+        session
+    }
+
+    fn two_primaries(&self, one: usize, other: usize) -> StoreError {
+        let [one, other] = [one, other].map(|host| self.address(host));
+        StoreError::not_now(format!(
+            "{one} and {other} both accept writes, so each could grant the same lock; set \
+             `read_only` on one of them, or remove it from the URL"
+        ))
+    }
+
+    /// Combines the errors of all hosts. The result is of the most hopeful kind that a server gave.
+    fn none_answers(&self, errors: &[(usize, StoreError)]) -> StoreError {
+        let reason = |(host, error): &(usize, _)| format!("{}: {error}", self.address(*host));
+        let reasons = errors.iter().map(reason).collect::<Vec<_>>().join("; ");
+        if errors.iter().any(|(_, error)| error.is_not_now()) {
+            StoreError::not_now(reasons)
+        } else if errors.iter().any(|(_, error)| error.is_refusal()) {
+            StoreError::refused(reasons)
+        } else {
+            StoreError::unreachable(reasons)
+        }
+    }
+
+    fn address(&self, host: usize) -> String {
+        let opts = &self.config.hosts[host];
+        format!("{}:{}", opts.ip_or_hostname(), opts.tcp_port())
+    }
+}

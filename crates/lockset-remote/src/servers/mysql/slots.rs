@@ -1,0 +1,52 @@
+//! Records the slots of jobs.
+//!
+//! A slot is a row of the job's name and the slot's number. The call that adds the row also adds a
+//! *receipt*, a second row whose name contains a random id of the call. If the statements are
+//! repeated, they find that receipt. A column for the id would break earlier versions, which insert
+//! exactly two values, and would need the right to alter the table.
+
+use std::time::Duration;
+
+use lockset_api::Name;
+
+use super::Mysql;
+use super::session::{Text, first_number};
+use super::sql::hex;
+use crate::RequestId;
+use crate::servers::pool::Need;
+use crate::store::{SlotState, StoreError};
+
+pub(super) const TABLE: &str = "CREATE TABLE IF NOT EXISTS lockset_slot (\
+    name VARBINARY(512), slot BIGINT UNSIGNED, PRIMARY KEY (name, slot)) ENGINE=InnoDB";
+
+pub(super) async fn record(store: &Mysql, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
+    let call = RequestId::random().map_err(StoreError::refused)?;
+    let text = Text::write(record_sql(name, slot, call));
+    let rows = store.server.ask(Need::Ordinary, &text, Duration::MAX).await?;
+    Ok(SlotState::new_if(first_number(&rows, 0) == Some(1)))
+}
+
+/// Returns SQL that removes the slots below the kept ones, and then adds `slot`. In that order, a
+/// failed removal leaves the slot unrecorded.
+fn record_sql(name: &Name, slot: u64, call: RequestId) -> String {
+    let name = hex(name.as_str().as_bytes());
+    // No name begins with a control character.
+    let named = |end: &str| format!("CONCAT(X'01', SHA2({name}, 256), '{end}')");
+    let [first, receipt, last] = ["", &call.to_string(), "~"].map(named);
+    let least = format!(
+        "COALESCE((SELECT slot FROM lockset_slot WHERE name = {name} \
+         ORDER BY slot DESC LIMIT {}, 1), 0)",
+        SlotState::KEPT - 1
+    );
+    format!(
+        "SELECT {least} INTO @lockset_least; \
+         DELETE FROM lockset_slot WHERE name = {name} AND slot < @lockset_least; \
+         DELETE FROM lockset_slot WHERE name > {first} AND name < {last} \
+         AND slot < @lockset_least; \
+         SELECT COUNT(*) = 0 AND {slot} >= @lockset_least INTO @lockset_is_new \
+         FROM lockset_slot WHERE name = {name} AND slot = {slot}; \
+         INSERT INTO lockset_slot (name, slot) SELECT name, {slot} \
+         FROM (SELECT {name} AS name UNION ALL SELECT {receipt}) AS pair WHERE @lockset_is_new; \
+         SELECT COUNT(*) > 0 AND {slot} >= {least} FROM lockset_slot WHERE name = {receipt}"
+    )
+}
