@@ -72,7 +72,7 @@ pub mod backend {
     pub use crate::request::{Mode, Request};
     pub use crate::store::{
         Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Passed, Raised, Renewed,
-        StoreError, Wake,
+        SlotVote, StoreError, Wake,
     };
     #[doc(no_inline)]
     pub use crate::{LeaseStore, Party, RequestId, SlotState, Status, Withdrawn};

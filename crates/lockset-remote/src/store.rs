@@ -199,6 +199,17 @@ pub trait LeaseStore: Send + Sync + 'static {
         Box::pin(async { Err(StoreError::refused("it keeps no record of slots")) })
     }
 
+    /// In a quorum: records a slot like [`record_slot`](Self::record_slot), and says how far the
+    /// answer can be trusted. The default is for servers that cannot lose their data.
+    fn vote_on_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotVote> {
+        Box::pin(async move {
+            Ok(match self.record_slot(name, slot).await? {
+                SlotState::New => SlotVote::New { intact: Duration::MAX },
+                SlotState::Old => SlotVote::Old { age: Duration::MAX },
+            })
+        })
+    }
+
     /// In a quorum: sets the fence of all the request's names to `fence`, if the request still
     /// holds these names and none of them has a greater fence.
     ///
@@ -217,10 +228,11 @@ pub trait LeaseStore: Send + Sync + 'static {
     }
 
     /// In a quorum: makes the server a member after a waiting period. The period lasts for
-    /// `abstinence` and begins with the first call of this method. The server measures the period
-    /// itself, and grants no locks in the quorum until the period is over. As a member, the server
-    /// starts with `memory`, which combines what all servers of the quorum remember. If the server
-    /// restarts or loses its data, it loses its membership, and the period starts anew.
+    /// `abstinence`. It begins with the server's restart if the server knows that time, and
+    /// otherwise with the first call of this method. The server measures the period itself, and
+    /// grants no locks in the quorum until the period is over. As a member, the server starts with
+    /// `memory`, which combines what all servers of the quorum remember. If the server restarts or
+    /// loses its data, it loses its membership, and the period starts anew.
     fn enroll(&self, abstinence: Duration, memory: Memory) -> Op<'_, Enrolled> {
         let _ = (abstinence, memory);
         unsupported_in_quorum()
@@ -368,6 +380,25 @@ impl SlotState {
     pub(crate) const fn new_if(is_new: bool) -> Self {
         if is_new { Self::New } else { Self::Old }
     }
+}
+
+/// The answer of a server in a quorum to a request to record a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SlotVote {
+    /// This request has recorded the slot.
+    New {
+        /// For how long the server has certainly forgotten nothing, or [`Duration::MAX`] if it has
+        /// never forgotten anything.
+        intact: Duration,
+    },
+    /// The slot was recorded before, or is so old that it counts as recorded.
+    Old {
+        /// How long ago the slot was recorded, or [`Duration::MAX`] if the server does not know.
+        age: Duration,
+    },
+    /// The server did not know the slot, but is not a member of its quorum.
+    Stranger,
 }
 
 /// The answer of a server in a quorum to a request to raise a lock's fence.

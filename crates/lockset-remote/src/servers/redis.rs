@@ -1,7 +1,7 @@
 //! Leases kept by Redis, 6.2 or later: a single server, a server that sentinels monitor, or a
 //! cluster.
 //!
-//! Each lock has three keys in one cluster slot. All of them expire, so nothing is left behind:
+//! Each lock has three keys in one cluster slot:
 //!
 //! | key | type | content |
 //! |---|---|---|
@@ -10,12 +10,25 @@
 //! | `lockset:{NAME}:waiters` | hash | each waiter's request as JSON, under its request id |
 //!
 //! A holder's entry contains the lease's expiry, the holder's share of the lock ([`Mode`]), the
-//! time of the grant, the fence, and a description of the holder. The keys expire about two days
-//! after they were last used by a grant, a renewal or a waiter's attempt.
+//! time of the grant, the fence, and a description of the holder. With eight holders or more, the
+//! hash also has their sum, so that a turn costs the same however many readers there are.
+//!
+//! The server keeps only the locks that are in use, and the 1,000 latest free ones, which take about
+//! 0.3 MB. The sorted set `lockset:recent` lists these with their fences, and does not expire. In a
+//! cluster, each of the 16,384 slots has a set `lockset:{NUMBER}:recent` and one free lock, which
+//! take at most about 6 MB in all. A lock's keys expire ten minutes after its last lease could have
+//! ended, or after the last attempt of a waiter. That also removes what dead processes leave.
+//!
+//! Three more kinds of key are rare, and expire within ten minutes:
+//!
+//! | key | purpose |
+//! |---|---|
+//! | `lockset:{NAME}:void:ID` | refuses a late copy of an attempt that was repeated or given up |
+//! | `lockset:{NAME}:alive:CHANNEL` | keeps the places of a connection's waiters |
+//! | `lockset:{NAME}:slots:SLOT` | lets a repeated call recognise its own record of a slot |
 //!
 //! The [slots](crate::Locks::record_slot) of a scheduled job (its time slots, not cluster slots)
-//! are in the sorted set `lockset:{NAME}:slots`, which does not expire. To record them, the Redis
-//! user also needs permission for the command `+zremrangebyrank`.
+//! are in the sorted set `lockset:{NAME}:slots`, which does not expire.
 //!
 //! All times are the server's, in milliseconds. An expired holder no longer has the lock, even if
 //! its entry still exists.
@@ -24,8 +37,10 @@
 //!
 //! A fence (fencing token) is a number with which a resource can refuse a late write of an earlier
 //! holder. It is the lock's last fence plus one, or the server's time in microseconds if that is
-//! greater. So it rises with every grant. After a restart that lost all data, it still rises,
-//! unless the server's clock was set back by more than the downtime.
+//! greater. So it rises with every grant. If the server has forgotten the lock, the greatest fence
+//! in `lockset:recent` counts as the lock's last fence. After a restart that lost all data, the
+//! fence still rises, unless the server's clock was set back by more than the downtime. Lockset
+//! 0.1.1 does not read `lockset:recent`, and relies on that clock for every forgotten lock.
 //!
 //! # Waiting
 //!
@@ -36,12 +51,13 @@
 //! The script first checks that the channel has a listener, and skips a waiter whose connection is
 //! gone.
 //!
-//! If a holder dies, no release hands the lock over. So each waiter also repeats its attempt when
-//! the holder's lease could have expired, and after 10 s at the latest. That is one command for
-//! each waiter every 10 s, or about every TTL if that is shorter.
+//! If a holder dies, no release hands the lock over. So a waiter repeats its attempt when the
+//! holder's lease could have expired, and after 10 s at the latest. If a store has several waiters
+//! for one lock, only the earliest does that, for all of them. That is one command for each store
+//! and lock every 10 s, or about every TTL if that is shorter.
 //!
-//! These attempts also keep the waiter's place in the queue. A waiter loses its place if it makes
-//! no attempt for 30 s, or if its turn comes while it is disconnected.
+//! These attempts also keep the waiters' places in the queue. A waiter loses its place if no such
+//! attempt comes for 30 s, or if its turn comes while it is disconnected.
 //!
 //! A client counts its lease from the moment at which it sent the request, or from the hand-over.
 //! It never counts from the moment at which it learnt of the grant, because the server started to
@@ -58,7 +74,8 @@
 //!   closed,
 //! - no waiter that listens is skipped.
 //!
-//! Further tests remove one rule at a time. Each time, one of these guarantees fails.
+//! Further tests remove one rule at a time. Each time, one of these guarantees fails. In the model,
+//! each waiter has a connection of its own, and asks for one name.
 //!
 //! A store that uses your connection manager has no channel, and the model does not include it. Its
 //! waiters join the same queue, but poll. A release grants the lock to such a waiter only until the
@@ -167,6 +184,9 @@
 //! that second may have two holders. `+subscribe &+switch-master` there saves a call to the old
 //! master. With `+wait` on the master, locks stay available while most sentinels are not.
 //!
+//! Two more commands only save resources. Without `+pttl`, the key of a lock whose holder has died
+//! may stay for two days. Without `+hlen`, each call reads all holders of a lock.
+//!
 //! Give the user `+info`, too. Without that command, Lockset does not notice that a server may
 //! evict locks, or that a member of a quorum has restarted with an old snapshot. Either event may
 //! lead to two holders.
@@ -176,15 +196,20 @@ mod cluster;
 mod config;
 mod connection;
 mod direct;
+mod doubts;
 mod endpoint;
 mod error;
 mod hash_slots;
+mod lookout;
 #[cfg(feature = "redis-connection-manager")]
 mod manager;
 mod master;
+mod member;
+mod recent;
 mod role;
 mod script;
 mod sentinel;
+mod slots;
 mod status;
 mod wait;
 
@@ -194,14 +219,18 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
+use crate::mutex::Mutex;
 use crate::store::{
-    Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Raised, Renewed, SlotState, Status, Wake,
-    Withdrawn,
+    Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Passed, Raised, Renewed, SlotState,
+    SlotVote, Status, Wake, Withdrawn,
 };
 use crate::{Mode, Request};
 use acquire::{Manner, Scripts};
 use config::{Config, Servers};
 use connection::Connections;
+use doubts::Doubts;
+use member::Moment;
+use recent::Recent;
 use wait::Waiting;
 
 /// A store that keeps leases in Redis: on one server, on the current master behind sentinels, or in
@@ -212,6 +241,10 @@ pub struct Redis {
     /// The requests, from all connections, that wait for the server to publish their grant.
     waiting: Arc<Waiting>,
     scripts: Scripts,
+    doubts: Doubts,
+    recent: Recent,
+    /// When the server last told its memory of a quorum, until an enrolment uses that.
+    recalled: Mutex<Option<Moment>>,
 }
 
 impl Redis {
@@ -364,7 +397,15 @@ impl Redis {
     fn of(config: Config) -> Self {
         let waiting = Arc::default();
         let connections = Connections::new(&config, &waiting);
-        Self { config, connections, waiting, scripts: Scripts::new() }
+        Self {
+            config,
+            connections,
+            waiting,
+            scripts: Scripts::new(),
+            doubts: Doubts::default(),
+            recent: Recent::default(),
+            recalled: Mutex::default(),
+        }
     }
 }
 
@@ -413,6 +454,10 @@ impl LeaseStore for Redis {
         Box::pin(self.connections.wait(&request.names, news))
     }
 
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        Box::pin(acquire::let_pass(self, request))
+    }
+
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         Box::pin(acquire::renew(self, request))
     }
@@ -436,7 +481,11 @@ impl LeaseStore for Redis {
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(acquire::record_slot(self, name, slot))
+        Box::pin(slots::record(self, name, slot))
+    }
+
+    fn vote_on_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotVote> {
+        Box::pin(slots::vote(self, name, slot))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
@@ -444,15 +493,15 @@ impl LeaseStore for Redis {
     }
 
     fn raise<'a>(&'a self, request: &'a Request, fence: Fence) -> Op<'a, Raised> {
-        Box::pin(acquire::raise(self, request, fence))
+        Box::pin(member::raise(self, request, fence))
     }
 
     fn recall(&self) -> Op<'_, Option<Memory>> {
-        Box::pin(acquire::recall(self))
+        Box::pin(member::recall(self))
     }
 
     fn enroll(&self, abstinence: Duration, memory: Memory) -> Op<'_, Enrolled> {
-        Box::pin(acquire::enroll(self, abstinence, memory))
+        Box::pin(member::enroll(self, abstinence, memory))
     }
 }
 

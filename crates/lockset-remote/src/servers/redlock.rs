@@ -29,6 +29,7 @@
 
 mod ballot;
 mod quorum;
+mod slots;
 
 use core::fmt;
 use std::collections::HashMap;
@@ -40,11 +41,11 @@ use tokio::time::sleep;
 
 use crate::clock::{limited, now};
 use crate::store::{
-    Attempt, LeaseStore, Op, Party, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
+    Attempt, LeaseStore, Op, Party, Passed, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId};
 use ballot::{Ballot, Bid, Outlook};
-use quorum::{Asked, Node, Quorum, Round, Verdict};
+use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
 
 /// A store that keeps locks in a quorum of servers.
 ///
@@ -74,7 +75,8 @@ use quorum::{Asked, Node, Quorum, Round, Verdict};
 ///    clock in microseconds, or the greatest fence that the client has received plus one, whichever
 ///    is greater. A node replies with the floor or with its last fence plus one, whichever is
 ///    greater. So the nodes usually send the same reply. Even if a clock is wrong, the nodes'
-///    counters rise with each vote, which is all that invariant 5 needs.
+///    counters rise with each vote, which is all that invariant 5 needs. If a node has forgotten
+///    an unused lock, the counter continues above the greatest fence of any lock on that node.
 /// 7. *A node that has restarted does not vote* while a holder may still rely on a vote that the
 ///    node has forgotten. This applies even if the node has data, because it may have loaded an old
 ///    snapshot. When the node votes again, its fences continue above the greatest fence that any
@@ -100,6 +102,9 @@ use quorum::{Asked, Node, Quorum, Round, Verdict};
 /// the waiter with the fewest votes is the first to return its votes. It leaves all queues, and
 /// comes back after a random pause. So the order of arrival is kept only roughly.
 ///
+/// If a majority is missing but any node answers, the refusal is temporary, so a waiter continues
+/// to wait. The error says whether nodes have failed, or are rejoining after a restart.
+///
 /// If the nodes have no queues, a waiter asks again after random pauses.
 ///
 /// # Ways to fail
@@ -110,10 +115,11 @@ use quorum::{Asked, Node, Quorum, Round, Verdict};
 /// - *A majority is down*: nothing is granted or renewed. Holders are told of the loss before their
 ///   locks can be granted to others.
 /// - *A minority restarts*: these nodes do not vote during a waiting time. That time is the longest
-///   TTL that the quorum has granted, measured by their own clocks. Then they vote again, without
-///   any action by an operator. Meanwhile, they renew the votes that they remember. Votes that they
-///   have forgotten stay lost. So if the nodes of a majority forget their votes during a lease, one
-///   after the other, the lease ends, and its holder is told.
+///   TTL that the quorum has granted, measured by their own clocks. It begins with the restart, or
+///   with the next request if a node has no data. Then they vote again, without any action by an
+///   operator. Meanwhile, they renew the votes that they remember. Votes that they have forgotten
+///   stay lost. So if the nodes of a majority forget their votes during a lease, one after the
+///   other, the lease ends, and its holder is told.
 /// - *A majority restarts* within that waiting time, or a minority restarts while another node is
 ///   down: nothing is granted until enough nodes vote again. The nodes that answer may not know the
 ///   latest fence. Then fences are sure to rise only if the clients' clocks are right. The
@@ -125,8 +131,9 @@ use quorum::{Asked, Node, Quorum, Round, Verdict};
 ///   quorum was formed. That message makes the node vote at once. To prevent both failures, let the
 ///   nodes save their data. Redis's default snapshots are enough, once each node has saved its
 ///   first snapshot.
-/// - *Counters may expire*: in Redis, two days after a lock's last use. After that, the floors of
-///   the bids keep the fences rising, if the clients' clocks are right.
+/// - *A job's slot* is recorded only while a majority of the nodes vote. It stays recorded as long
+///   as one node that remembers it answers within 4 s. If all those nodes are down or have
+///   forgotten the slot, the job may run again.
 /// - *Shared locks and permits* are refused. The errors give the reasons.
 ///
 /// # Examples
@@ -255,9 +262,11 @@ impl Redlock {
             Outlook::Lost => {
                 drop(quorum.forget(wanted.id));
                 let defeat = match admitted {
-                    // The nodes will vote later. Until then, the lock counts as taken, because
-                    // they may have forgotten a holder.
-                    Some(held) if ballot.lacks_members() => Ok(Attempt::Busy { held }),
+                    // The nodes will vote later. A waiter without a deadline outlasts any TTL.
+                    Some(held) if ballot.lacks_members() && patience == Duration::MAX => {
+                        Ok(Attempt::Busy { held })
+                    }
+                    Some(_) if ballot.lacks_members() => Err(rejoining(admitted)),
                     _ => ballot.defeat(),
                 };
                 ballot.release();
@@ -281,13 +290,16 @@ impl Redlock {
 
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long to wait for each node's answer to `inspect`. `record_slot` has to write on the node, so
-/// it is given more time.
+/// How long to wait for each node's answer to a question that changes nothing.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl LeaseStore for Redlock {
     fn label(&self) -> &str {
         &self.label
+    }
+
+    fn redact(&self, text: &mut String) {
+        self.quorum.nodes.iter().for_each(|node| node.store.redact(text));
     }
 
     fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {
@@ -330,6 +342,20 @@ impl LeaseStore for Redlock {
         })
     }
 
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        Box::pin(async move {
+            let Some(bid) = self.quorum.bid_of(request.id) else { return Ok(Passed::None) };
+            let nodes = self.quorum.nodes.iter();
+            let round = nodes.map(|node| node.ask(&bid.request, |store, bid| store.let_pass(bid)));
+            let round = Round(round.enumerate().collect());
+            // The request waits on, even if the nodes do not agree or fail.
+            Ok(match self.quorum.decide(round, |answer| *answer == Passed::Some).await {
+                Ok(Verdict::Yes) => Passed::Some,
+                Ok(Verdict::No) | Err(_) => Passed::None,
+            })
+        })
+    }
+
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         Box::pin(self.renew_by(request, |store, request| store.renew(request)))
     }
@@ -367,19 +393,7 @@ impl LeaseStore for Redlock {
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(async move {
-            let mut round = Round::new();
-            for (number, node) in self.quorum.nodes.iter().enumerate() {
-                let (store, name, until) =
-                    (Arc::clone(&node.store), name.clone(), now() + PATIENCE * 4);
-                let record = async move { limited(until, store.record_slot(&name, slot)).await };
-                round.push(number, Box::pin(record));
-            }
-            // Each node answers `New` only once for a slot, so only one request can get that answer
-            // from a majority.
-            let verdict = self.quorum.decide(round, |state| *state == SlotState::New).await?;
-            Ok(SlotState::new_if(matches!(verdict, Verdict::Yes)))
-        })
+        Box::pin(slots::record(&self.quorum, name, slot))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

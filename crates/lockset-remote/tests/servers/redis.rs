@@ -7,9 +7,11 @@ mod cluster;
 mod direct;
 mod endpoint;
 mod fenced;
+mod growth;
+mod late;
 #[cfg(feature = "redis-connection-manager")]
 pub(crate) mod manager;
-mod queue;
+pub(crate) mod queue;
 mod sentinel;
 
 use std::fs;
@@ -226,13 +228,14 @@ fn keys_expire_and_fences_rise() {
     let lease = lock.lock().unwrap();
     let waiting = lock.request(Deadline::after(LONG));
     let names = ["lockset:{job}", "lockset:{job}:queue", "lockset:{job}:waiters"];
-    eventually("the waiter is queued", || keys(&mut admin) == names);
+    let keys = || keys(&mut self::admin(&server)).into_iter().filter(|key| key != "lockset:recent");
+    eventually("the waiter is queued", || keys().eq(names));
     for key in names {
         let left: i64 = redis::cmd("PTTL").arg(key).query(&mut admin).unwrap();
         assert!(left > 0, "{key} stays for ever");
     }
     drop(waiting);
-    eventually("the queue is gone", || keys(&mut admin) == names[..1]);
+    eventually("the queue is gone", || keys().eq([names[0]]));
     release(lease);
     // A fence is a number that rises with each grant. It comes from the server's clock. If the
     // clock is behind the last fence, the next fence is the last fence plus one. Here, the last

@@ -157,6 +157,64 @@ fn several_names_are_granted_together() {
 }
 
 #[test]
+fn waiter_passes_request_for_several_names() {
+    crate::redis::queue::ordered_locks_get_through(&Masters::five().locks());
+}
+
+/// The servers see the calls in different orders.
+#[test]
+fn one_of_simultaneous_calls_gets_slot() {
+    let servers = Masters::five();
+    release(servers.lock().lock().unwrap());
+    let orders = [[0, 0, 0, 20, 20], [20, 20, 20, 0, 0]];
+    let ways = orders.map(|delays| servers.behind(delays.map(Duration::from_millis)));
+    let callers = ways.each_ref().map(Masters::locks);
+    for slot in 0..3 {
+        let states = thread::scope(|scope| {
+            let record = |locks| scope.spawn(move || Locks::record_slot(locks, "job", slot));
+            callers.each_ref().map(record).map(|call| call.join().unwrap().unwrap())
+        });
+        assert_ne!(states[0], states[1]);
+    }
+}
+
+/// Each release reaches the slow server before that server's vote reaches the client.
+#[test]
+fn slow_server_keeps_nothing_of_released_votes() {
+    let masters = Masters::five();
+    let lock = masters.lock();
+    eventually("the last server has voted", || {
+        release(lock.lock().unwrap());
+        masters.counter(4) > 0
+    });
+    let notes = || masters.ask(4, &["KEYS", "*:void:*"]).lines().count();
+    let before = notes();
+    masters.wires[4].delay(Duration::from_millis(30));
+    let fences = (0..10).map(|_| lock.lock().unwrap().fence());
+    let last = fences.max().unwrap();
+    eventually("the slow server has caught up", || masters.counter(4) >= last.value());
+    masters.nothing_is_left_on(&[4]);
+    // On a busy machine, a call is repeated now and then.
+    assert!(notes() < before + 10, "{} lines", notes());
+}
+
+/// A client whose clock is behind takes a lock that the servers have forgotten.
+#[test]
+fn forgotten_lock_keeps_its_fence_rising() {
+    let masters = Masters::five();
+    release(masters.lock().lock().unwrap());
+    masters.nothing_is_left_on(&[0, 1, 2, 3, 4]);
+    let ahead = "4900000000000000";
+    (0..5).for_each(|node| drop(masters.ask(node, &["HSET", "lockset:{job}", "fence", ahead])));
+    let lease = masters.lock().lock().unwrap();
+    let fence = lease.fence();
+    release(lease);
+    masters.nothing_is_left_on(&[0, 1, 2, 3, 4]);
+    (0..5).for_each(|node| drop(masters.ask(node, &["DEL", "lockset:{job}"])));
+    assert!(masters.lock().lock().unwrap().fence() > fence);
+}
+
+#[test]
 fn impossible_quorums_are_refused() {
     let store = |port: usize| -> Arc<dyn LeaseStore> {
         Arc::new(Redis::new(&format!("redis://127.0.0.1:{port}")).unwrap())

@@ -1,6 +1,8 @@
 //! Acquires, renews and releases locks. Each operation is a script, which the server runs as one
 //! atomic step.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
@@ -10,10 +12,13 @@ use redis::{
 };
 
 use super::Redis;
+use super::config::Servers;
+use super::connection::Answer;
+use super::error::server_error;
 use super::script::Script;
 use crate::Request;
 use crate::servers::net::withdrawn;
-use crate::store::{Attempt, Enrolled, Memory, Raised, Renewed, SlotState, StoreError, Withdrawn};
+use crate::store::{Attempt, Passed, Renewed, StoreError, Withdrawn};
 
 /// How long a waiter keeps its place in the queue without a new attempt.
 const PLACE: Duration = Duration::from_secs(30);
@@ -24,7 +29,10 @@ const POLLED_PLACE: Duration = Duration::from_secs(10);
 
 /// The longest time between two attempts of a waiter. It is short enough for the waiter to keep its
 /// place in the queue.
-const LONGEST_WAIT: Duration = Duration::from_secs(10);
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(10);
+
+/// The longest patience that the server is told. Its JSON has only 14 digits for a time.
+const LONGEST_PATIENCE: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// The delay between the retries of two adjacent waiters in the queue. With this delay, the waiters
 /// do not all check for a dead holder at once.
@@ -44,7 +52,11 @@ pub(super) async fn attempt(
 ) -> Result<Attempt, StoreError> {
     let stays = !patience.is_zero();
     let note = request.note.as_deref().unwrap_or_default();
-    let answer = redis.connections.run(&request.names, manner, |channel| {
+    let group = stays.then(|| redis.waiting.take_group(request.id)).flatten();
+    let first_copy = OnceLock::new();
+    let answer = run(redis, &request.names, manner, |channel| {
+        let serial = redis.doubts.send(request.id, connection(channel, manner));
+        first_copy.get_or_init(|| serial);
         let polls = channel.is_empty();
         if stays && !polls {
             redis.waiting.expect(request.id, channel);
@@ -53,15 +65,29 @@ pub(super) async fn attempt(
         // To the script, 0 means that the request does not wait. So if the request waits, send at
         // least 1 ms.
         let stay = stay.max(Duration::from_millis(u64::from(stays)));
-        let mut call = Call::of_request(&redis.scripts.attempt, request);
+        let mut call = Call::of_request(redis, &redis.scripts.attempt, request);
         call.arg(request.mode.weight()).arg(request.mode.limit());
         call.arg(millis(request.ttl)).arg(millis(stay)).arg(&**channel);
         call.arg([&request.holder, "\n", note].concat());
         call.arg(request.floor.map(|floor| floor.to_string()).unwrap_or_default());
+        call.arg(serial.number).arg(serial.voids_earlier);
+        call.arg(millis(patience.min(LONGEST_PATIENCE))).arg(group.is_some());
         call
     });
-    let answer = answer.await.inspect_err(|_| redis.waiting.forget(request.id))?;
-    let Attempted(outcome, number, place, micros) = answer.value;
+    let answer: Result<Answer<Attempted>, _> = answer.await;
+    let was_in_doubt = first_copy.get().is_none_or(|serial| serial.voids_earlier);
+    if !answer.as_ref().is_err_and(|error| was_in_doubt || error.may_have_acted()) {
+        redis.doubts.settle(request.id);
+    }
+    if let Some(group) = &group {
+        match answer.as_ref().map(|answer| &answer.value) {
+            Ok(Attempted { was_known: true, place: 1.., .. }) => {}
+            Ok(Attempted { was_known: true, .. }) => redis.waiting.groups.relieve(group),
+            _ => redis.waiting.groups.rouse(group),
+        }
+    }
+    let answer = answer.inspect_err(|_| redis.waiting.forget(request.id))?;
+    let Attempted { outcome, number, place, micros, .. } = answer.value;
     if outcome != BUSY {
         redis.waiting.forget(request.id);
         let fence = Fence::new(number);
@@ -80,15 +106,24 @@ pub(super) async fn attempt(
 
 /// The answer of the script of an attempt: see `attempt.lua`. The fast path,
 /// `attempt_quick.lua`, answers with the fence alone.
-struct Attempted(u8, u64, u32, u64);
+#[derive(Default)]
+struct Attempted {
+    outcome: u8,
+    number: u64,
+    place: u32,
+    micros: u64,
+    /// Whether the request had a lease or a place before this attempt.
+    was_known: bool,
+}
 
 impl FromRedisValue for Attempted {
     fn from_redis_value(value: Value) -> Result<Self, ParsingError> {
         if matches!(value, Value::Int(_)) {
-            return Ok(Self(GRANTED, u64::from_redis_value(value)?, 0, 0));
+            let number = u64::from_redis_value(value)?;
+            return Ok(Self { outcome: GRANTED, number, ..Self::default() });
         }
-        let (outcome, number, place, micros) = FromRedisValue::from_redis_value(value)?;
-        Ok(Self(outcome, number, place, micros))
+        let (outcome, number, place, micros, was_known) = FromRedisValue::from_redis_value(value)?;
+        Ok(Self { outcome, number, place, micros, was_known })
     }
 }
 
@@ -108,69 +143,54 @@ pub(super) async fn release(
     manner: Manner,
 ) -> Result<Withdrawn, StoreError> {
     redis.waiting.forget(request.id);
-    let call = |_: &_| Call::of_request(&redis.scripts.release, request);
-    let answer = redis.connections.run(&request.names, manner, call).await?;
+    let has_voided = AtomicBool::new(false);
+    let answer = run(redis, &request.names, manner, |channel| {
+        let void = redis.doubts.void(request.id, connection(channel, manner));
+        // Relaxed: a single task uses the flag.
+        has_voided.store(void.is_some(), Ordering::Relaxed);
+        let mut call = Call::of_request(redis, &redis.scripts.release, request);
+        call.arg(void.map(|serial| serial.to_string()).unwrap_or_default());
+        call
+    });
+    let answer = answer.await?;
+    if has_voided.into_inner() {
+        redis.doubts.settle(request.id);
+    }
     withdrawn(answer.value, answer.repeated)
 }
 
-pub(super) async fn raise(
+pub(super) async fn let_pass(redis: &Redis, request: &Request) -> Result<Passed, StoreError> {
+    let call = |_: &_| Call::of_request(redis, &redis.scripts.pass, request);
+    let has_passed: bool = run(redis, &request.names, Manner::Plain, call).await?.value;
+    Ok(if has_passed { Passed::Some } else { Passed::None })
+}
+
+/// Runs a call that was made by [`Call::new`], with the list of recent locks that suits the server.
+pub(super) async fn run<'s, T: FromRedisValue + Send>(
     redis: &Redis,
-    request: &Request,
-    fence: Fence,
-) -> Result<Raised, StoreError> {
-    let answer = redis.connections.run(&request.names, Manner::Plain, |_| {
-        let mut call = Call::of_request(&redis.scripts.raise, request);
-        call.arg(fence.value());
-        call
-    });
-    let raised: bool = answer.await?.value;
-    Ok(if raised { Raised::Yes } else { Raised::No })
+    names: &[Name],
+    manner: Manner,
+    call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
+) -> Result<Answer<T>, StoreError> {
+    if matches!(redis.config.servers, Servers::Cluster(_)) {
+        redis.recent.use_slots();
+    }
+    match redis.connections.run(names, manner, &call).await {
+        // Some servers have one address, and still divide their keys into slots.
+        Err(error) if server_error(&error).is_some_and(|it| it.code() == Some("CROSSSLOT")) => {}
+        answer => return answer,
+    }
+    redis.recent.use_slots();
+    Box::pin(redis.connections.run(names, Manner::Plain, &call)).await
 }
 
-pub(super) async fn recall(redis: &Redis) -> Result<Option<Memory>, StoreError> {
-    let call = |_: &_| Call::new(&redis.scripts.recall, &[]);
-    let known: Vec<u64> = redis.connections.run_on_single_server(call).await?.value;
-    let [is_member, top, longest] = known[..] else { return Ok(None) };
-    let memory = Memory::new(Fence::new(top), Duration::from_millis(longest));
-    Ok(Some(if is_member == 1 { memory } else { memory.outdated() }))
+/// Returns `channel` if it identifies the connection of a call. A connection manager has no channel,
+/// and a blocking caller may use the second connection.
+fn connection(channel: &Arc<str>, manner: Manner) -> Option<&Arc<str>> {
+    (manner == Manner::Plain && !channel.is_empty()).then_some(channel)
 }
 
-pub(super) async fn enroll(
-    redis: &Redis,
-    abstinence: Duration,
-    memory: Memory,
-) -> Result<Enrolled, StoreError> {
-    let answer = redis.connections.run_on_single_server(|_| {
-        let mut call = Call::new(&redis.scripts.enroll, &[]);
-        call.arg(millis(abstinence)).arg(memory.top.value()).arg(millis(memory.longest));
-        call
-    });
-    let left: u64 = answer.await?.value;
-    Ok(if left > 0 { Enrolled::In(Duration::from_millis(left)) } else { Enrolled::Yes })
-}
-
-pub(super) async fn record_slot(
-    redis: &Redis,
-    name: &Name,
-    slot: u64,
-) -> Result<SlotState, StoreError> {
-    let answer = redis.connections.run(std::slice::from_ref(name), Manner::Plain, |_| {
-        let (script, mut command) = (&redis.scripts.slot, redis::cmd("EVALSHA"));
-        command.arg(script.get_hash()).arg(1).arg(key(name) + ":slots");
-        command.arg(format!("{slot:020}")).arg(SlotState::KEPT);
-        Call { script, command }
-    });
-    Ok(SlotState::new_if(answer.await?.value))
-}
-
-/// Adds the number of a time slot to a sorted set, and removes the lowest slots if there are too
-/// many. Returns 1 if the slot is new and was kept. All slots have the same score, so Redis sorts
-/// them by their digits.
-const SLOT: &str = "local added = redis.call('ZADD', KEYS[1], 0, ARGV[1])
-redis.call('ZREMRANGEBYRANK', KEYS[1], 0, -1 - ARGV[2])
-return redis.call('ZRANK', KEYS[1], ARGV[1]) and added or 0";
-
-fn millis(duration: Duration) -> u64 {
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -183,36 +203,36 @@ pub(super) struct Scripts {
     pub(super) raise: Script,
     pub(super) recall: Script,
     pub(super) enroll: Script,
-    slot: Script,
+    pub(super) slot: Script,
+    pass: Script,
 }
 
 impl Scripts {
     pub(super) fn new() -> Self {
         let script = |parts: &[&str]| Script::new(&parts.join("\n"));
-        let (basics, queue) =
-            (include_str!("scripts/basics.lua"), include_str!("scripts/queue.lua"));
+        let keys = include_str!("scripts/keys.lua");
+        let basics = include_str!("scripts/basics.lua");
         let member = include_str!("scripts/member.lua");
+        let holders = include_str!("scripts/holders.lua");
+        let queue = include_str!("scripts/queue.lua");
+        let of_queue = |quick, main| script(&[keys, quick, basics, member, holders, queue, main]);
+        let of_member = |main| script(&[keys, basics, member, main]);
         Self {
-            attempt: script(&[
+            attempt: of_queue(
                 include_str!("scripts/attempt_quick.lua"),
-                basics,
-                member,
-                queue,
                 include_str!("scripts/attempt.lua"),
-            ]),
-            renew: script(&[basics, include_str!("scripts/renew.lua")]),
-            release: script(&[
+            ),
+            renew: script(&[keys, basics, include_str!("scripts/renew.lua")]),
+            release: of_queue(
                 include_str!("scripts/release_quick.lua"),
-                basics,
-                member,
-                queue,
                 include_str!("scripts/release.lua"),
-            ]),
-            inspect: script(&[basics, queue, include_str!("scripts/inspect.lua")]),
-            raise: script(&[basics, member, include_str!("scripts/raise.lua")]),
-            recall: script(&[member, include_str!("scripts/recall.lua")]),
-            enroll: script(&[basics, member, include_str!("scripts/enroll.lua")]),
-            slot: Script::new(SLOT),
+            ),
+            pass: of_queue("", include_str!("scripts/pass.lua")),
+            inspect: of_queue("", include_str!("scripts/inspect.lua")),
+            raise: of_member(include_str!("scripts/raise.lua")),
+            recall: of_member(include_str!("scripts/recall.lua")),
+            enroll: of_member(include_str!("scripts/enroll.lua")),
+            slot: of_member(include_str!("scripts/slot.lua")),
         }
     }
 }
@@ -232,19 +252,26 @@ impl<'a> Call<'a> {
         Self { script, command }
     }
 
+    /// Prepares a call with these keys.
+    pub(super) fn of_keys(script: &'a Script, keys: &[&str]) -> Self {
+        let mut command = redis::cmd("EVALSHA");
+        command.arg(script.get_hash()).arg(keys.len()).arg(keys);
+        Self { script, command }
+    }
+
     /// Prepares a call for a request, with its keys and its id.
-    pub(super) fn of_request(script: &'a Script, request: &Request) -> Self {
-        let mut call = Self::new(script, &request.names);
+    pub(super) fn of_request(redis: &Redis, script: &'a Script, request: &Request) -> Self {
+        let mut call = Self::new(redis, script, &request.names);
         call.arg(&request.id.digits()[..]);
         call
     }
 
-    /// Prepares a call that needs all keys of these locks.
-    pub(super) fn new(script: &'a Script, names: &[Name]) -> Self {
+    /// Prepares a call that needs all keys of these locks, and the list of recent locks.
+    pub(super) fn new(redis: &Redis, script: &'a Script, names: &[Name]) -> Self {
         // This capacity is enough for the longest call with one name of usual length. Longer calls
         // reallocate.
-        let mut command = Cmd::with_capacity(13, 512);
-        command.arg("EVALSHA").arg(script.get_hash()).arg(names.len() * 3);
+        let mut command = Cmd::with_capacity(19, 512);
+        command.arg("EVALSHA").arg(script.get_hash()).arg(names.len() * 3 + 1);
         for name in names {
             let mut key = key(name);
             let lock = key.len();
@@ -255,6 +282,7 @@ impl<'a> Call<'a> {
                 command.arg(&key);
             }
         }
+        command.arg(&*redis.recent.key(&names[0]));
         Self { script, command }
     }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use lockset_api::{Fence, Name};
 
 use super::Redis;
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, Manner, run};
 use crate::store::{Party, Status, StoreError};
 
 pub(super) async fn inspect(redis: &Redis, name: &Name) -> Result<Status, StoreError> {
     let names = slice::from_ref(name);
-    let call = |_: &_| Call::new(&redis.scripts.inspect, names);
-    let answer = redis.connections.run(names, Manner::Plain, call);
+    let call = |_: &_| Call::new(redis, &redis.scripts.inspect, names);
+    let answer = run(redis, names, Manner::Plain, call);
     parse(answer.await?.value)
 }
 

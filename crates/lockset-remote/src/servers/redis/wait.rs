@@ -3,18 +3,20 @@
 use core::hash::{BuildHasherDefault, Hasher};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use lockset_api::Fence;
 use redis::{PushInfo, from_redis_value_ref};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
+use super::lookout::{Duty, Groups, Key};
 use crate::mutex::Mutex;
 use crate::store::{Grant, Pauses, StoreError, Wake};
 use crate::{Request, RequestId};
 
-/// Waits until the server pushes the grant of a queued request, until `held` has passed, or until
+/// Waits until the server pushes the grant of a queued request, until an attempt is due, or until
 /// the connection is closed.
 pub(super) async fn wait(
     waiting: &Waiting,
@@ -24,15 +26,27 @@ pub(super) async fn wait(
 ) -> Result<Wake, StoreError> {
     // A request without an entry in `waiting` gets no push: it is not queued, it has no channel, or
     // `Waiting::disconnect` has removed its entry since the attempt.
-    let Some(news) = waiting.listen(request.id) else {
+    let Some((news, channel, arrival)) = waiting.listen(request.id) else {
         return Pauses::COMMON.wait(round, held).await;
     };
-    match timeout(held, news).await {
-        Ok(Ok(News::Granted(grant))) => {
+    let due = async {
+        let [name] = &*request.names else { return sleep(held).await };
+        let group = (channel, name.clone());
+        if waiting.groups.until_due(&group, arrival, held).await == Duty::ForGroup {
+            waiting.appoint(request.id, group);
+        }
+    };
+    let news = tokio::select! {
+        biased;
+        news = news => news.ok(),
+        () = due => None,
+    };
+    match news {
+        Some(News::Granted(grant)) => {
             waiting.forget(request.id);
             Ok(Wake::Granted(grant))
         }
-        Ok(Ok(News::Disconnected) | Err(_)) | Err(_) => Ok(Wake::Retry),
+        Some(News::Disconnected) | None => Ok(Wake::Retry),
     }
 }
 
@@ -43,34 +57,60 @@ pub(super) async fn wait(
 /// unknown request can be ignored: a waiter that gives up also releases any lock that its request
 /// has acquired.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(Mutex<Waiters>);
+pub(super) struct Waiting {
+    waiters: Mutex<Waiters>,
+    /// How many attempts have expected a push.
+    arrivals: AtomicU64,
+    pub(super) groups: Groups,
+}
 
 impl Waiting {
     pub(super) fn expect(&self, id: RequestId, channel: &Arc<str>) {
         let channel = Arc::clone(channel);
-        self.0.lock().insert(id, Waiter { channel, mark: None, push: None, news: None });
+        // Relaxed: the numbers only have to be unique and to rise.
+        let next = self.arrivals.fetch_add(1, Ordering::Relaxed);
+        let mut waiters = self.waiters.lock();
+        let arrival = waiters.get(&id).map_or(next, |waiter| waiter.arrival);
+        let waiter = Waiter { channel, arrival, group: None, mark: None, push: None, news: None };
+        waiters.insert(id, waiter);
+    }
+
+    /// Records that the next attempt of request `id` is made for its whole group.
+    fn appoint(&self, id: RequestId, group: Key) {
+        if let Some(waiter) = self.waiters.lock().get_mut(&id) {
+            waiter.group = Some(group);
+        }
+    }
+
+    /// Returns the group for which request `id` makes its next attempt, if there is one.
+    pub(super) fn take_group(&self, id: RequestId) -> Option<Key> {
+        self.waiters.lock().get_mut(&id)?.group.take()
     }
 
     /// Records that the server's clock showed `micros` at some moment after `asked`. With these two
     /// values, the time in a later push can be converted to this process's clock.
     pub(super) fn mark(&self, id: RequestId, asked: Instant, micros: u64) {
-        if let Some(waiter) = self.0.lock().get_mut(&id) {
+        if let Some(waiter) = self.waiters.lock().get_mut(&id) {
             waiter.mark = Some((asked, micros));
         }
     }
 
-    /// Returns a receiver for the news of request `id`, if a push for it is expected.
-    fn listen(&self, id: RequestId) -> Option<oneshot::Receiver<News>> {
+    /// Returns a receiver for the news of request `id`, if a push for it is expected. Also returns
+    /// the waiter's channel and arrival.
+    fn listen(&self, id: RequestId) -> Option<(oneshot::Receiver<News>, Arc<str>, u64)> {
         let (news, listener) = oneshot::channel();
-        let mut waiters = self.0.lock();
+        let mut waiters = self.waiters.lock();
         let waiter = waiters.get_mut(&id)?;
         waiter.news = Some(news);
         waiter.tell();
-        Some(listener)
+        Some((listener, Arc::clone(&waiter.channel), waiter.arrival))
     }
 
     pub(super) fn forget(&self, id: RequestId) {
-        self.0.lock().remove(&id);
+        let waiter = self.waiters.lock().remove(&id);
+        if let Some(group) = waiter.and_then(|waiter| waiter.group) {
+            self.groups.relieve(&group);
+        }
     }
 
     /// Handles a push for `id` that arrived on `channel`.
@@ -79,7 +119,7 @@ impl Waiting {
     /// was given up, and the granted lease may have expired long ago. Since then, the waiter has
     /// made a new attempt, and it relies on the answer to that attempt.
     pub(super) fn hand_over(&self, id: RequestId, channel: &str, push: Push, now: Instant) {
-        if let Some(waiter) = self.0.lock().get_mut(&id)
+        if let Some(waiter) = self.waiters.lock().get_mut(&id)
             && *waiter.channel == *channel
         {
             waiter.push = Some((push, now));
@@ -90,7 +130,7 @@ impl Waiting {
     /// Removes a channel's waiters, and tells them to make a new attempt. Called when the channel's
     /// connection is closed, or when the waiters' locks may have moved to another cluster node.
     pub(super) fn disconnect(&self, channel: &str) {
-        let mut waiters = self.0.lock();
+        let mut waiters = self.waiters.lock();
         let gone: Vec<_> = waiters
             .extract_if(|_, waiter| *waiter.channel == *channel)
             .filter_map(|(_, waiter)| waiter.news)
@@ -109,6 +149,10 @@ struct Waiter {
     /// The channel on which the push arrives. If the channel's connection breaks, the waiter is
     /// removed.
     channel: Arc<str>,
+    /// Orders the waiters by their first attempts.
+    arrival: u64,
+    /// The group for which the waiter makes its next attempt: see `lookout.rs`.
+    group: Option<Key>,
     /// A point in time before the server ran the latest attempt, and the time on the server's clock
     /// during that attempt, in microseconds. `None` until the attempt is answered.
     mark: Option<(Instant, u64)>,

@@ -5,6 +5,7 @@
 //! the ballot. The bid stores the request and knows which nodes have not answered yet, so that late
 //! votes can be released.
 
+use core::error::Error as _;
 use core::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,11 +15,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, sleep_until, timeout_at};
 
-use super::quorum::{Exchange, Quorum, Released, Round};
+use super::quorum::{Exchange, Quorum, Released, Round, rejoining};
 use crate::Request;
 use crate::clock::now;
 use crate::mutex::Mutex;
-use crate::store::{Attempt, Grant, Raised, StoreError, Wake, Withdrawn};
+use crate::store::{Attempt, Grant, Raised, StoreError, Wake, Withdrawn, with_causes};
 
 #[derive(Clone, Copy)]
 enum NodeState {
@@ -151,6 +152,8 @@ impl Ballot {
         loop {
             match self.outlook() {
                 Outlook::Open => {}
+                // The error depends on whether any node answers.
+                Outlook::Lost if self.has_only_failures() && !self.news.is_empty() => {}
                 outlook => return outlook,
             }
             let next = match grace {
@@ -358,6 +361,12 @@ impl Ballot {
         self.strangers() > 0 && !self.was_answered()
     }
 
+    /// Whether each node has failed or has not answered yet.
+    fn has_only_failures(&self) -> bool {
+        let is_silent = |state: &NodeState| matches!(state, NodeState::Asked | NodeState::Failed);
+        self.fence.is_none() && self.states.iter().all(is_silent)
+    }
+
     fn strangers(&self) -> usize {
         self.count(|state| matches!(state, NodeState::Stranger))
     }
@@ -387,15 +396,28 @@ impl Ballot {
     }
 
     /// Returns the outcome of a lost ballot. If a majority has answered, the lock counts as taken.
-    /// Otherwise, returns an error.
+    /// Otherwise, returns an error. That error is temporary if any node has answered.
     pub(super) fn defeat(&mut self) -> Result<Attempt, StoreError> {
         if self.was_answered() {
             return Ok(Attempt::Busy { held: self.held() });
         }
-        let why = "a server has restarted, and does not vote yet";
-        let strangers = (0..self.strangers()).map(|_| StoreError::unreachable(why));
-        self.faults.extend(strangers);
-        Err(self.quorum.fault(core::mem::take(&mut self.faults)))
+        let faults = core::mem::take(&mut self.faults);
+        let refusals = faults.iter().filter(|fault| fault.is_refusal()).count();
+        let has_answer = !self.has_only_failures() || faults.iter().any(StoreError::is_not_now);
+        // If a majority refuses for good, or the client reaches no node, waiting does not help.
+        if refusals >= self.quorum.majority() || !has_answer {
+            return Err(self.quorum.fault(faults));
+        }
+        if faults.is_empty() {
+            return Err(rejoining(None));
+        }
+        let strangers = match self.strangers() {
+            0 => String::new(),
+            count => format!("{count} servers are rejoining after a restart, and "),
+        };
+        let fault = self.quorum.fault(faults);
+        let causes = with_causes(String::new(), fault.source());
+        Err(StoreError::not_now(format!("no majority: {strangers}{causes}")))
     }
 
     /// Ends a won ballot. Later votes are kept, unless the lock has been released by then.

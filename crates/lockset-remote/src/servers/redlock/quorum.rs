@@ -114,6 +114,10 @@ impl Quorum {
         }
     }
 
+    pub(super) fn bid_of(&self, id: RequestId) -> Option<Arc<Bid>> {
+        self.running.lock().get(&id).map(|entry| Arc::clone(&entry.bid))
+    }
+
     pub(super) fn resume(&self, id: RequestId) -> Option<Ballot> {
         self.running.lock().get_mut(&id)?.ballot.take()
     }
@@ -282,6 +286,18 @@ impl Quorum {
         }
         answers
     }
+}
+
+/// Returns the error for a quorum that has too few members, because nodes have restarted. `left` is
+/// the time for which these nodes still abstain, if it is known.
+pub(super) fn rejoining(left: Option<Duration>) -> StoreError {
+    let when = match left {
+        Some(left) => format!("in about {} s", left.as_secs() + 1),
+        None => "once a majority of the other servers answers".to_owned(),
+    };
+    StoreError::not_now(format!(
+        "no majority: servers are rejoining the quorum after a restart, and vote again {when}"
+    ))
 }
 
 /// A bid in progress. Its ballot is stored here while no call uses the ballot.

@@ -135,21 +135,6 @@ fn dropped_lease_is_released_before_next_try() {
     }
 }
 
-/// Most grants leave the key's expiry as it is.
-#[test]
-fn grant_after_a_while_postpones_expiry() {
-    let server = server();
-    let lock = job(&server.url(), LONG);
-    let fence = lock.lock().map(|lease| (lease.fence().value(), release(lease))).unwrap().0;
-    let hour_ago = (fence - 3_600_000_000).to_string();
-    server.command(&["HSET", "lockset:{job}", "fence", &hour_ago]).unwrap();
-    server.command(&["EXPIRE", "lockset:{job}", "3600"]).unwrap();
-    let _lease = lock.lock().unwrap();
-    let left: u64 =
-        redis::cmd("TTL").arg("lockset:{job}").query(&mut super::admin(&server)).unwrap();
-    assert!(left > 47 * 3600, "{left} s");
-}
-
 /// Returns the lock `job` of a store that uses its second connection.
 fn busy(server: &Server, url: &str) -> RemoteLock {
     let lock = job(url, LONG);

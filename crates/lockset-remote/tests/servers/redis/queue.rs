@@ -173,6 +173,22 @@ fn waiters_share_connection() {
     waiting.into_iter().map(granted).for_each(release);
 }
 
+/// A caller holds one name and asks for the next, behind a request that waits for both.
+#[test]
+fn waiter_passes_request_for_several_names() {
+    let server = server();
+    ordered_locks_get_through(&locks(&server.url()));
+}
+
+pub(crate) fn ordered_locks_get_through(locks: &Locks) {
+    let first = locks.mutex("a").unwrap().lock().unwrap();
+    let both = locks.mutex_of_all(&["a", "b"]).unwrap();
+    let waiting = in_line(locks, "b", 0, || both.request(Deadline::NEVER));
+    let second = locks.mutex("b").unwrap().lock_until(soon()).unwrap();
+    release(second.expect("each request waits for the other"));
+    drain(first, [waiting]);
+}
+
 fn open(server: &Server) -> Locks {
     locks(&server.url())
 }

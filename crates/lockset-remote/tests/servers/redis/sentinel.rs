@@ -335,7 +335,7 @@ fn majority_of_sentinels_decides() {
         let locks = Locks::new(Redis::sentinel(&urls, servers.master_name()).unwrap());
         release(locks.mutex("job").unwrap().lock().unwrap());
     }
-    let keys = |of: &RedisSentinel| of.servers()[0].command(&["DBSIZE"]).unwrap();
+    let keys = |of: &RedisSentinel| of.servers()[0].command(&["EXISTS", "lockset:{job}"]).unwrap();
     assert_eq!([keys(&servers), keys(&stale)], [":1\r\n", ":0\r\n"]);
 }
 

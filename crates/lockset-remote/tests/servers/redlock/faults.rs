@@ -13,13 +13,14 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss};
 use lockset_remote::{
-    Attempt, Enrolled, LeaseStore as _, Memory, RemoteLease, Renewal, Request, redis::Redis,
+    Attempt, Enrolled, LeaseStore as _, Memory, RemoteLease, Renewal, Request, SlotState,
+    redis::Redis,
 };
 use testbed::{Redis as Server, eventually};
 
 use super::{History, Masters, TTL, answered, contend};
 use crate::common::store::request;
-use crate::server::{LONG, brief, release, runtime};
+use crate::server::{LONG, brief, refused, release, runtime};
 
 /// A TTL that is short enough for a test to wait until a lease expires, and long enough for the
 /// lease to be renewed in time on a busy machine.
@@ -270,7 +271,7 @@ fn reloaded_servers_are_no_new_quorum() {
     let masters = Masters::with_snapshots(RESTARTS);
     let lease = answered(|| masters.lock_for(RESTARTS).with_renewal(Renewal::Never).lock());
     (0..5).for_each(|node| masters.server(node).restart().unwrap());
-    assert!(answered(|| masters.lock_for(RESTARTS).try_lock()).is_none());
+    refused(masters.lock_for(RESTARTS).try_lock(), ErrorKind::Unavailable, "");
     release(granted_after(&lease, &masters, RESTARTS));
 }
 
@@ -284,7 +285,7 @@ fn lease_outlives_restarts_that_keep_its_votes() {
         masters.ask(node, &["SAVE"]);
         masters.server(node).restart().unwrap();
     }
-    assert!(masters.lock_for(LONG).try_lock().unwrap().is_none());
+    refused(masters.lock_for(LONG).try_lock(), ErrorKind::Unavailable, "rejoining");
     lease.renew().unwrap();
     release(lease);
 }
@@ -297,6 +298,71 @@ fn reloaded_server_votes_again_without_minority() {
     [0, 1].into_iter().for_each(|node| masters.server(node).kill().unwrap());
     masters.server(2).restart().unwrap();
     release(answered(|| masters.lock_for(RESTARTS).lock()));
+}
+
+/// No client uses the quorum while the server waits.
+#[test]
+fn waiting_time_begins_with_restart() {
+    let mut server = Server::start().unwrap();
+    let store = Redis::new(&server.url()).unwrap();
+    let runtime = runtime();
+    let enroll = |time| {
+        runtime.block_on(store.recall()).unwrap();
+        runtime.block_on(store.enroll(time, Memory::new(Fence::new(7), time))).unwrap()
+    };
+    assert_eq!(enroll(Duration::ZERO), Enrolled::Yes);
+    server.command(&["SAVE"]).unwrap();
+    server.restart().unwrap();
+    // The uptime is counted in whole seconds, so it may be a second too long.
+    eventually("the waiting time is over", || {
+        let info = server.command(&["INFO", "server"]).unwrap();
+        let uptime = info.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:"));
+        uptime.unwrap().parse::<u32>().unwrap() >= 2
+    });
+    let second = Duration::from_secs(1);
+    assert_eq!(enroll(second), Enrolled::Yes);
+    // The uptime does not say when a server was emptied.
+    server.command(&["FLUSHALL"]).unwrap();
+    assert_eq!(enroll(second), Enrolled::In(second));
+}
+
+#[test]
+fn waiter_outlasts_missing_majority_at_first_attempt() {
+    let masters = Masters::members(TTL);
+    (0..3).for_each(|node| masters.wires[node].sever());
+    let lock = masters.lock();
+    refused(lock.try_lock(), ErrorKind::Unavailable, "no majority");
+    let votes = masters.counter(4);
+    let waiting = lock.request(Deadline::after(LONG));
+    eventually("the waiter has made an attempt", || masters.counter(4) > votes);
+    (0..3).for_each(|node| masters.wires[node].heal());
+    release(crate::common::queue::granted(waiting));
+}
+
+/// Three servers record a slot. One of them forgets it, and so forms a majority with the two servers
+/// that have missed it.
+#[test]
+fn restart_does_not_make_slot_new() {
+    let masters = Masters::with_snapshots(RESTARTS);
+    [3, 4].into_iter().for_each(|node| masters.wires[node].sever());
+    assert_eq!(masters.locks().record_slot("job", 7).unwrap(), SlotState::New);
+    masters.server(2).restart().unwrap();
+    [3, 4].into_iter().for_each(|node| masters.wires[node].heal());
+
+    let far = masters.behind([Duration::ZERO; 5]);
+    [0, 1].into_iter().for_each(|node| far.wires[node].sever());
+    // The waiting time lasts for as long as the test needs it.
+    masters.ask(3, &["HSET", "lockset:member", "longest", "3600000"]);
+    refused(far.locks().record_slot("job", 7), ErrorKind::Unavailable, "rejoining");
+
+    for node in [2, 3] {
+        masters.ask(node, &["HSET", "lockset:member", "longest", "0"]);
+    }
+    release(answered(|| far.lock_for(RESTARTS).lock()));
+    let slow = Duration::from_millis(50);
+    let far = masters.behind([slow, slow, Duration::ZERO, Duration::ZERO, Duration::ZERO]);
+    assert_eq!(far.locks().record_slot("job", 7).unwrap(), SlotState::Old);
+    assert_eq!(far.locks().record_slot("job", 8).unwrap(), SlotState::New);
 }
 
 #[test]

@@ -2,65 +2,87 @@
 -- that has lost the answer or the push may repeat the call. It gets the same answer, and its lease
 -- is renewed, because the client counts the lease from the latest call.
 --
--- Returns {1, fence, 0, time} if granted, and {0, milliseconds until a lease expires, place in the
--- queue or 0, time} if not. The time is the server's, in microseconds.
+-- Returns {1, fence, 0, time, known} if granted, and {0, milliseconds until a lease expires, place
+-- in the queue or 0, time, known} if not. The time is the server's, in microseconds. `known` is 1
+-- if the request had a lease or a place before this call.
 
-local id, weight, limit, ttl = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
-local stay, channel, holder = tonumber(ARGV[5]), ARGV[6], ARGV[7]
+local id, ttl, stay = ARGV[1], tonumber(ARGV[4]), tonumber(ARGV[5])
+local request = {
+    weight = tonumber(ARGV[2]), limit = tonumber(ARGV[3]), ttl = ttl, channel = ARGV[6],
+    holder = ARGV[7], floor = ARGV[8], locks = locks,
+}
+local serial, voids_earlier = ARGV[9], ARGV[10] == '1'
+local patience, is_lookout = tonumber(ARGV[11]), ARGV[12] == '1'
+
+-- Up to this number of names, each queue has the whole request.
+local FEW = 8
+
+if tonumber(serial) < noted(void_of(id)) then return { 0, 0, 0, micros, 0 } end
+if voids_earlier then note(void_of(id), serial, LINGER) end
 
 -- The least fence for a request in a quorum, which must exceed every fence that this server has
 -- forgotten. A server that is not a member grants nothing, because it may have forgotten a grant.
-local floor = tonumber(ARGV[8])
-if floor then
+if request.floor ~= '' then
     local base = base_of_member()
-    if not base then return { 2, 0, 0, 0 } end
-    floor = math.max(floor, base + 1)
+    if not base then return { 2, 0, 0, 0, 0 } end
+    request.floor = digits(math.max(request.floor, base + 1))
 end
 
+local before = redis.call('HGET', waiters_of(locks[1]), id)
+
 local function enqueue()
-    local since = now
-    local before = redis.call('HGET', waiters_of(locks[1]), id)
-    if before then
-        since = cjson.decode(before).since
-        -- Lets the waiter keep its place if the server is out of memory: see `renew`.
-        redis.call('PEXPIRE', waiters_of(locks[1]), KEEP)
-    end
-    local record = cjson.encode({
-        ends = now + stay, since = since, weight = weight, limit = limit, ttl = ttl,
-        channel = channel, holder = holder, locks = locks,
-        floor = floor and string.format('%.0f', floor) or '',
-    })
-    for _, lock in ipairs(locks) do
+    request.since = before and cjson.decode(before).since or now
+    request.ends = now + stay
+    if #locks == 1 and request.channel ~= '' then request.deadline = now + patience end
+    -- Lets the waiter keep its place if the server is out of memory: see `renew`.
+    if before then redis.call('PEXPIRE', waiters_of(locks[1]), LINGER) end
+    local whole = cjson.encode(request)
+    for i, lock in ipairs(locks) do
+        -- With many names, the other queues only say where the request is. The limit of 0 keeps
+        -- earlier versions of Lockset from granting such a part.
+        local record = (i == 1 or #locks <= FEW) and whole or cjson.encode({
+            home = locks[1], locks = { lock }, ends = request.ends, since = request.since,
+            weight = request.weight, limit = 0, holder = '\n',
+        })
         local last = redis.call('ZREVRANGE', queue_of(lock), 0, 0, 'WITHSCORES')[2] or 0
         redis.call('ZADD', queue_of(lock), 'NX', last + 1, id)
         redis.call('HSET', waiters_of(lock), id, record)
-        redis.call('PEXPIRE', queue_of(lock), KEEP)
-        redis.call('PEXPIRE', waiters_of(lock), KEEP)
+        redis.call('PEXPIRE', queue_of(lock), LINGER)
+        redis.call('PEXPIRE', waiters_of(lock), LINGER)
     end
 end
 
-local function answer(is_last)
-    local free, latest, mine, soonest = room(locks, id, weight, limit)
-    if mine and renew(id, locks, ttl) then
-        local fence = string.match(mine, '^%d+ %d+ %d+ (%d+)')
-        return { 1, tonumber(fence), 0, micros }
-    end
-    local is_waited_for = has_waiters(locks)
-    if free and not is_waited_for then
-        local fence = next_fence(latest, floor)
-        grant(locks, fence, id, weight, ttl, holder, floor)
-        return { 1, fence, 0, micros }
-    end
-    if is_last or not (is_waited_for or stay > 0) then
-        local place = redis.call('ZRANK', queue_of(locks[1]), id)
-        return { 0, (soonest or now + 1000) - now, place and place + 1 or 0, micros }
-    end
+local function granted(fence, known)
+    return { 1, fence, 0, micros, known and 1 or 0 }
 end
 
-local first = answer(false)
-if first then return first end
+local function busy()
+    local soonest = math.huge
+    for _, lock in ipairs(locks) do
+        if not has_room(lock, request) then soonest = math.min(soonest, survey(lock).soonest) end
+    end
+    local place = redis.call('ZRANK', queue_of(locks[1]), id)
+    local held = soonest == math.huge and 1000 or soonest - now
+    return { 0, held, place and place + 1 or 0, micros, before and 1 or 0 }
+end
+
+local function is_free() return not has_waiters(locks) and all_have_room(request) end
+
+if is_lookout and has_waiters(locks) then
+    local PLACE = 30000 -- as in acquire.rs
+    note(alive_of(locks[1], request.channel), digits(now + PLACE), PLACE)
+    redis.call('PEXPIRE', queue_of(locks[1]), LINGER)
+    redis.call('PEXPIRE', waiters_of(locks[1]), LINGER)
+end
+
+local fence = renew(id, locks, ttl)
+if fence then return granted(fence, true) end
+if is_free() then return granted(grant(id, request, ttl), before) end
 if stay > 0 then enqueue() end
 -- Serve the queue: earlier waiters may be gone, or an expired lease may have freed the lock for
 -- them.
 serve(locks)
-return answer(true)
+fence = renew(id, locks, ttl)
+if fence then return granted(fence, before) end
+if is_free() then return granted(grant(id, request, ttl), before) end
+return busy()

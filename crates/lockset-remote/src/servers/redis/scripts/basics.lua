@@ -1,13 +1,22 @@
--- The locks of a request, the time, and how long an unused key is kept.
-
-local KEEP = 2 * 24 * 60 * 60 * 1000
+-- The time, and the leases of a request.
 
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local micros = time[1] * 1000000 + time[2]
 
+-- The keys of a call are three for each lock, and then RECENT.
 local locks = {}
-for i = 1, #KEYS, 3 do locks[#locks + 1] = KEYS[i] end
+for i = 1, #KEYS - 1, 3 do locks[#locks + 1] = KEYS[i] end
+
+local function digits(number) return string.format('%.0f', number) end
+
+-- Makes a lock's key outlast a lease with this TTL, and the leases of the other holders. A user
+-- without the permission for PTTL keeps the key for two days, which is twice the longest TTL.
+local function keep(lock, ttl)
+    local left = redis.pcall('PTTL', lock)
+    if type(left) ~= 'number' or left < 0 then left = 2 * 24 * 60 * 60 * 1000 end
+    redis.call('PEXPIRE', lock, digits(math.max(left, ttl + LINGER)))
+end
 
 -- Returns the request's record in each of the locks, or nil if it does not hold all of them.
 local function records_of(id, locks)
@@ -22,15 +31,38 @@ local function records_of(id, locks)
 end
 
 -- Makes the request's lease on all these locks last for the TTL from now, if it still holds them.
+-- Returns the fence of the lease, or nil.
 local function renew(id, locks, ttl)
     local records = records_of(id, locks)
-    if not records then return false end
+    if not records then return nil end
+    local ends = now + ttl + 1
     for i, lock in ipairs(locks) do
-        local record = string.gsub(records[i], '^%d+', string.format('%.0f', now + ttl + 1))
+        local before, rest = string.match(records[i], '^(%d+)(.*)')
         -- First, because a server that is out of memory accepts HSET only after a write that needs
         -- no memory.
-        redis.call('PEXPIRE', lock, KEEP)
-        redis.call('HSET', lock, id, record)
+        keep(lock, ttl)
+        redis.call('HSET', lock, id, digits(ends) .. rest)
+        -- The sum assumes that no lease gets shorter.
+        if ends < tonumber(before) then redis.call('HDEL', lock, SUM) end
     end
-    return true
+    return tonumber(string.match(records[1], '^%d+ %d+ %d+ (%d+)'))
 end
+
+-- Stores a value in a key of its own, which expires after `time`. The key does not belong to the
+-- call, so it is not stored while its slot is being migrated.
+local function note(key, value, time)
+    if type(redis.pcall('EXISTS', key)) ~= 'number' then return end
+    -- For a server that is out of memory: see `renew`.
+    redis.call('PEXPIRE', key, time)
+    redis.call('HSET', key, 'value', value)
+    redis.call('PEXPIRE', key, time)
+end
+
+-- Returns the number that `note` has stored, or 0.
+local function noted(key)
+    local value = redis.pcall('HGET', key, 'value')
+    return type(value) == 'string' and tonumber(value) or 0
+end
+
+-- The key with the number below which the attempts of a request are void: see doubts.rs.
+local function void_of(id) return locks[1] .. ':void:' .. id end

@@ -6,16 +6,15 @@ local fields, holders, fence = redis.call('HGETALL', lock), {}, ''
 for i = 1, #fields, 2 do
     if fields[i] == 'fence' then
         fence = fields[i + 1]
-    else
+    elseif fields[i] ~= SUM then
         holders[#holders + 1] = { fields[i], fields[i + 1] }
     end
 end
 local waiters = {}
 for _, id in ipairs(redis.call('ZRANGE', queue_of(lock), 0, -1)) do
-    local record = redis.call('HGET', waiters_of(lock), id)
-    if record then
-        local waiter = cjson.decode(record)
-        local text = string.format('%.0f %d %.0f 0 %s', waiter.ends, waiter.weight, waiter.since,
+    local waiter = waiter_in(lock, id)
+    if waiter.since then
+        local text = string.format('%.0f %d %.0f 0 %s', end_of(waiter), waiter.weight, waiter.since,
             waiter.holder)
         waiters[#waiters + 1] = { id, text }
     end

@@ -1,35 +1,45 @@
--- What a server remembers of its quorum: `top`, the greatest fence that it has granted, `longest`,
--- the longest TTL, and `run`, the id of the server process. If this process is a member, there is
--- also `base`, and all its fences are greater than that. If it is not a member yet, there is
--- `since`, the time at which it began to abstain.
+-- What a server remembers of its quorum, in the key MEMBER: `top`, the greatest fence that it has
+-- granted, `longest`, the longest TTL, and `run`, the id of the server process. If this process is
+-- a member, there is also `base`, and all its later fences are greater than that. If it is not a
+-- member yet, there is `since`, the time at which it began to abstain. `intact` is a process id and
+-- a time: that process has forgotten nothing that happened after this time.
 
-local MEMBER = 'lockset:member'
-
--- Returns the id of the server process, or nil if the user lacks the permission for INFO.
-local function run_id()
-    local info = redis.pcall('INFO', 'server')
-    if type(info) == 'string' then return string.match(info, 'run_id:(%x+)') end
+-- Returns a field of the server's INFO, or nil if the user lacks the permission for INFO.
+local function info(section, field)
+    local text = redis.pcall('INFO', section)
+    if type(text) == 'string' then return string.match(text, '\n' .. field .. ':([^\r]*)') end
 end
 
--- Returns the server's `base`, or nil if it is not a member.
+local function run_id() return info('server', 'run_id') end
+
+-- Returns a time by which the process that wrote this server's data had stopped voting. That is
+-- the start of this process, unless it has been a replica. The uptime is in whole seconds, and may
+-- be almost a second too long.
+local function restart()
+    if info('replication', 'second_repl_offset') ~= '-1' then return now end
+    local uptime = tonumber(info('server', 'uptime_in_seconds')) or 0
+    return now - math.max(uptime - 1, 0) * 1000
+end
+
+-- Returns the server's `base`, or nil if it is not a member. Also returns the id of the process.
 --
 -- A new process may have loaded an old snapshot, and a promoted replica may lack the latest writes.
 -- So only the process that was enrolled is a member, whatever the next one remembers. Without the
 -- permission for INFO, a restart goes unnoticed if the server has kept its `base`.
 local function base_of_member()
     local known, run = redis.call('HMGET', MEMBER, 'base', 'run'), run_id()
-    if not run or known[2] == run then return tonumber(known[1]) end
+    if not run or known[2] == run then return tonumber(known[1]), run or '' end
     redis.call('HSET', MEMBER, 'run', run)
     -- Lockset 0.1 enrolls a server without storing `run`.
-    if known[1] and not known[2] then return tonumber(known[1]) end
+    if known[1] and not known[2] then return tonumber(known[1]), run end
     redis.call('HDEL', MEMBER, 'base', 'since')
-    return nil
+    -- A server without any data may have been emptied while it ran, or may replace another machine.
+    if known[2] then redis.call('HSET', MEMBER, 'since', digits(restart())) end
+    return nil, run
 end
 
 local function remember(fence, ttl)
     local known = redis.call('HMGET', MEMBER, 'top', 'longest')
-    if fence > (tonumber(known[1]) or 0) then
-        redis.call('HSET', MEMBER, 'top', string.format('%.0f', fence))
-    end
+    if fence > (tonumber(known[1]) or 0) then redis.call('HSET', MEMBER, 'top', digits(fence)) end
     if ttl > (tonumber(known[2]) or 0) then redis.call('HSET', MEMBER, 'longest', ttl) end
 end

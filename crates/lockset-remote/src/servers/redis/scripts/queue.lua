@@ -1,62 +1,10 @@
--- Holders, waiters, and how a lock passes from one to the next. redis.rs describes the keys.
-
--- Returns how much of a lock is held, its latest fence, the record of `id`, and when the next lease
--- expires. Removes expired leases.
-local function survey(lock, id)
-    local out, fence, mine, soonest = 0, 0, nil, nil
-    local fields = redis.call('HGETALL', lock)
-    for i = 1, #fields, 2 do
-        local field, value = fields[i], fields[i + 1]
-        if field == 'fence' then
-            fence = tonumber(value)
-        else
-            local ends, weight = string.match(value, '^(%d+) (%d+)')
-            if tonumber(ends) <= now then
-                redis.call('HDEL', lock, field)
-            else
-                out = out + weight
-                if field == id then mine = value end
-                if not soonest or tonumber(ends) < soonest then soonest = tonumber(ends) end
-            end
-        end
-    end
-    return out, fence, mine, soonest
-end
-
--- Returns whether the holders leave room for a request on all its locks. Also returns the latest of
--- their fences, the request's own record, and the earliest expiry of a lease that blocks it.
-local function room(locks, id, weight, limit)
-    local free, latest, mine, soonest = true, 0, nil, nil
-    for _, lock in ipairs(locks) do
-        local out, fence, record, first = survey(lock, id)
-        mine = record
-        if fence > latest then latest = fence end
-        if out + weight > limit then
-            free = false
-            if first and (not soonest or first < soonest) then soonest = first end
-        end
-    end
-    return free, latest, mine, soonest
-end
-
--- In a quorum, the fence does not depend on the server's clock. So servers with the same latest
--- fence return the same next one.
-local function next_fence(latest, floor)
-    return math.max(floor or micros, latest + 1)
-end
-
-local function grant(locks, fence, id, weight, ttl, holder, floor)
-    if floor then remember(fence, ttl) end
-    local text = string.format('%.0f', fence)
-    local record = string.format('%.0f %d %.0f %s %s', now + ttl + 1, weight, now, text, holder)
-    for _, lock in ipairs(locks) do
-        redis.call('HSET', lock, 'fence', text, id, record)
-        redis.call('PEXPIRE', lock, KEEP)
-    end
-end
+-- Waiters, and how a lock passes from one to the next. redis.rs describes the keys.
 
 local function queue_of(lock) return lock .. ':queue' end
 local function waiters_of(lock) return lock .. ':waiters' end
+
+-- The key with the time until which a connection's waiters keep their places: see lookout.rs.
+local function alive_of(lock, channel) return lock .. ':alive:' .. channel end
 
 local function has_waiters(locks)
     for _, lock in ipairs(locks) do
@@ -76,9 +24,41 @@ local function dequeue(locks, id)
     end
 end
 
--- Grants the locks to the first waiters, as long as each can have all its locks. Skips a waiter
--- that has not repeated its attempt in time, and one whose channel has no listener because its
+-- Returns when a waiter loses its place, unless an attempt comes first.
+local function end_of(waiter)
+    if waiter.ends > now or not waiter.deadline then return waiter.ends end
+    return math.min(waiter.deadline, noted(alive_of(waiter.locks[1], waiter.channel)))
+end
+
+-- The requests that this call has read, by their ids. A request may have thousands of names.
+local read = {}
+
+-- Returns the request of a waiter in a lock's queue. If its record is missing, returns a request
+-- that has lost its place.
+local function waiter_in(lock, id)
+    if read[id] then return read[id] end
+    local record = redis.call('HGET', waiters_of(lock), id)
+    local waiter = record and cjson.decode(record)
+    if waiter and waiter.home then
+        record = redis.call('HGET', waiters_of(waiter.home), id)
+        waiter = record and cjson.decode(record)
+    end
+    read[id] = waiter or nil
+    return waiter or { ends = 0, locks = { lock } }
+end
+
+-- Returns whether a waiter is first in all its queues. A waiter that is first stays first, so each
+-- check continues where the previous one has ended.
+local function has_turn(id, waiter)
+    local at = waiter.checked or 1
+    while waiter.locks[at] and first_in(waiter.locks[at]) == id do at = at + 1 end
+    waiter.checked = at
+    return not waiter.locks[at]
+end
+
+-- Grants a waiter its locks and tells it so, unless its channel has no listener because its
 -- connection is gone. So after a restart, the server grants nothing to waiters from its snapshot.
+-- Returns whether the locks were granted.
 --
 -- The listeners are counted before the grant, instead of using the result of PUBLISH, for two
 -- reasons. A cluster delivers a message on every node, so a waiter on another node would receive it
@@ -88,54 +68,34 @@ end
 -- A waiter without a channel polls, and may have died unnoticed. So its lease lasts no longer than
 -- its place in the queue, until its next attempt renews the lease for the whole TTL. In a quorum it
 -- gets the whole TTL at once, because the server has to remember the longest TTL.
-local function serve(locks)
-    -- How much of each lock is held and its latest fence. Computed once and updated, because there
-    -- may be many holders and waiters.
-    local known, todo = {}, {}
-    for i, lock in ipairs(locks) do todo[i] = lock end
-    local function room_for(waiter)
-        local latest = 0
-        for _, lock in ipairs(waiter.locks) do
-            if not known[lock] then
-                local out, fence = survey(lock)
-                known[lock] = { out = out, fence = fence }
-            end
-            if known[lock].out + waiter.weight > waiter.limit then return nil end
-            latest = math.max(latest, known[lock].fence)
-        end
-        return latest
+local function hand_over(id, waiter)
+    local ttl, polls = waiter.ttl, waiter.channel == ''
+    if not polls and redis.call('PUBSUB', 'NUMSUB', waiter.channel)[2] == 0 then return false end
+    if polls and not tonumber(waiter.floor) then ttl = math.min(ttl, waiter.ends - now) end
+    local fence = grant(id, waiter, ttl)
+    if not polls then
+        redis.call('PUBLISH', waiter.channel, string.format('%s %.0f %.0f', id, fence, micros))
     end
+    return true
+end
+
+-- Grants the locks to the first waiters, as long as each can have all its locks. Skips a waiter
+-- that has not repeated its attempt in time.
+local function serve(locks)
+    -- `blocked` has the waiters without room. They get none later, because serving releases nothing.
+    local todo, blocked = {}, {}
+    for i, lock in ipairs(locks) do todo[i] = lock end
     while #todo > 0 do
         local lock = table.remove(todo)
         local id = first_in(lock)
-        local record = id and redis.call('HGET', waiters_of(lock), id)
-        if id then
-            local waiter = record and cjson.decode(record) or { ends = 0, locks = { lock } }
-            local gone, served = waiter.ends <= now, false
-            local turn = not gone
-            for _, other in ipairs(waiter.locks) do
-                turn = turn and first_in(other) == id
+        if id and not blocked[id] then
+            local waiter = waiter_in(lock, id)
+            local leaves = end_of(waiter) <= now
+            if not leaves and has_room(lock, waiter) and has_turn(id, waiter) then
+                leaves = all_have_room(waiter)
+                if leaves then hand_over(id, waiter) else blocked[id] = true end
             end
-            if turn then
-                local latest, polls = room_for(waiter), waiter.channel == ''
-                if latest then
-                    gone = not polls and redis.call('PUBSUB', 'NUMSUB', waiter.channel)[2] == 0
-                    served = not gone
-                end
-                if served then
-                    local floor = tonumber(waiter.floor)
-                    local fence = next_fence(latest, floor)
-                    local ttl = waiter.ttl
-                    if polls and not floor then ttl = math.min(ttl, waiter.ends - now) end
-                    grant(waiter.locks, fence, id, waiter.weight, ttl, waiter.holder, floor)
-                    for _, other in ipairs(waiter.locks) do
-                        known[other].out, known[other].fence = known[other].out + waiter.weight, fence
-                    end
-                    local news = string.format('%s %.0f %.0f', id, fence, micros)
-                    if not polls then redis.call('PUBLISH', waiter.channel, news) end
-                end
-            end
-            if gone or served then
+            if leaves then
                 dequeue(waiter.locks, id)
                 for _, other in ipairs(waiter.locks) do todo[#todo + 1] = other end
             end

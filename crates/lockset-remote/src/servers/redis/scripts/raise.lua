@@ -9,10 +9,11 @@ if not records then return 0 end
 for _, lock in ipairs(locks) do
     if tonumber(redis.call('HGET', lock, 'fence')) > fence then return 0 end
 end
-local text = string.format('%.0f', fence)
+local text = digits(fence)
 for i, lock in ipairs(locks) do
     local record = string.gsub(records[i], '^(%d+ %d+ %d+) %d+', '%1 ' .. text)
-    redis.call('HSET', lock, 'fence', text, id, record)
+    redis.call('HSET', lock, 'fence', '0' .. text, id, record)
+    add_recent(lock, text)
 end
 remember(fence, 0)
 return 1

@@ -1,0 +1,42 @@
+-- How long keys stay, and how a lock's fence outlives the lock's key. redis.rs describes the keys.
+
+-- How long a key stays after the end of its last lease, in milliseconds.
+local LINGER = 600000
+local MEMBER = 'lockset:member'
+-- The field of a lock that sums up its holders: see holders.lua.
+local SUM = '00000000000000000000000000000000'
+-- The latest locks that were granted, with their fences. Its greatest fence is at least that of any
+-- lock whose key is gone.
+local RECENT = KEYS[#KEYS]
+local IS_SINGLE = RECENT == 'lockset:recent'
+
+-- Deletes a lock's key if the lock is free. The key need not belong to the call, so a cluster may
+-- refuse to read it. It then expires later.
+--
+-- A stored fence begins with 0 if RECENT has counted it. The 0 also makes Lockset 0.1.1 set the
+-- key's expiry at its next grant. Otherwise it would assume that the key stays for two days.
+local function forget(lock)
+    if redis.pcall('HGET', lock, SUM) then return end
+    local fields = redis.call('HGETALL', lock)
+    if #fields ~= 2 or fields[1] ~= 'fence' or string.sub(fields[2], 1, 1) ~= '0' then return end
+    redis.call('HDEL', lock, 'fence')
+    -- In a quorum, earlier versions of Lockset know only `base` as a bound for forgotten fences.
+    local base = IS_SINGLE and redis.pcall('HGET', MEMBER, 'base')
+    if type(base) == 'string' and tonumber(base) < tonumber(fields[2]) then
+        redis.call('HSET', MEMBER, 'base', string.sub(fields[2], 2))
+    end
+end
+
+-- Records the fence of a lock that is held now. Forgets the oldest lock if there are too many.
+local function add_recent(lock, fence)
+    if redis.call('ZADD', RECENT, 'GT', fence, lock) == 0 then return end
+    local oldest = redis.call('ZRANGE', RECENT, '0', IS_SINGLE and '-1001' or '-2')[1]
+    if oldest then
+        redis.call('ZREM', RECENT, oldest)
+        forget(oldest)
+    end
+end
+
+local function greatest_recent()
+    return redis.call('ZRANGE', RECENT, '-1', '-1', 'WITHSCORES')[2] or '0'
+end

@@ -1,0 +1,45 @@
+//! Records the time slots in which a job has begun.
+
+use std::slice;
+use std::time::Duration;
+
+use lockset_api::Name;
+
+use super::Redis;
+use super::acquire::{Call, Manner, key};
+use crate::RequestId;
+use crate::store::{SlotState, SlotVote, StoreError};
+
+pub(super) async fn record(redis: &Redis, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
+    let vote = add(redis, name, slot, None).await?;
+    Ok(SlotState::new_if(matches!(vote, SlotVote::New { .. })))
+}
+
+pub(super) async fn vote(redis: &Redis, name: &Name, slot: u64) -> Result<SlotVote, StoreError> {
+    add(redis, name, slot, Some("quorum")).await
+}
+
+async fn add(
+    redis: &Redis,
+    name: &Name,
+    slot: u64,
+    quorum: Option<&str>,
+) -> Result<SlotVote, StoreError> {
+    // A repetition of the call recognises its own record by this id.
+    let id = RequestId::random().map_err(StoreError::unreachable)?;
+    let digits = format!("{slot:020}");
+    let slots = key(name) + ":slots";
+    let recorder = format!("{slots}:{digits}");
+    let answer = redis.connections.run(slice::from_ref(name), Manner::Plain, |_| {
+        let mut call = Call::of_keys(&redis.scripts.slot, &[&slots, &recorder]);
+        call.arg(&digits).arg(SlotState::KEPT).arg(&id.digits()[..]).arg(quorum);
+        call
+    });
+    let (outcome, millis): (u8, i64) = answer.await?.value;
+    let time = u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis);
+    Ok(match outcome {
+        0 => SlotVote::Old { age: time },
+        1 => SlotVote::New { intact: time },
+        _ => SlotVote::Stranger,
+    })
+}

@@ -1,0 +1,138 @@
+//! How the nodes of a quorum decide whether a job's slot is new.
+//!
+//! Each node answers `New` only once for a slot, so only one call can get that answer from a
+//! majority. But a node that has restarted may have forgotten the slot, and unlike a vote, a slot
+//! never expires. So if any node remembers the slot, another node's `New` counts only if that node
+//! has forgotten nothing since the slot was recorded. Calls that come at the same time still have
+//! a winner, because their records are younger than any restart.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lockset_api::Name;
+use tokio::time::sleep;
+
+use super::quorum::{Quorum, Round, Verdict, rejoining};
+use crate::clock::{limited, now};
+use crate::store::{SlotState, SlotVote, StoreError};
+
+/// How long the nodes have for all exchanges of one call. So the records of one call are at most
+/// this far apart in time.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+/// The TTL that a restarted node assumes for the votes that it may have forgotten, if a slot is the
+/// first request after the restart. It is the default TTL of locks.
+const USUAL_TTL: Duration = Duration::from_secs(10);
+
+/// If the nodes become members within this time, the call waits for them.
+const SOON: Duration = Duration::from_millis(100);
+
+pub(super) async fn record(
+    quorum: &Arc<Quorum>,
+    name: &Name,
+    slot: u64,
+) -> Result<SlotState, StoreError> {
+    let until = now() + PATIENCE;
+    // A call that cannot succeed must leave no record, or its repetition would find the slot old.
+    limited(until, Box::pin(gather_members(quorum))).await?;
+    let mut round = Round::new();
+    for (number, node) in quorum.nodes.iter().enumerate() {
+        let store = Arc::clone(&node.store);
+        let name = name.clone();
+        let vote = async move { limited(until, store.vote_on_slot(&name, slot)).await };
+        round.push(number, Box::pin(vote));
+    }
+    let mut tally = Tally::default();
+    while let Some((_, vote)) = round.next().await {
+        tally.add(vote);
+        if let Some(state) = tally.certain(quorum.majority()) {
+            round.finish_in_background();
+            return Ok(state);
+        }
+    }
+    tally.verdict(quorum)
+}
+
+/// Checks that a majority of the nodes are members, and enrolls nodes if that is needed.
+async fn gather_members(quorum: &Arc<Quorum>) -> Result<(), StoreError> {
+    if matches!(has_members(quorum).await, Ok(Verdict::Yes)) {
+        return Ok(());
+    }
+    let mut left = quorum.admit(USUAL_TTL).await;
+    while let Some(time) = left.filter(|time| !time.is_zero() && *time < SOON) {
+        sleep(time).await;
+        left = quorum.admit(USUAL_TTL).await;
+    }
+    match (has_members(quorum).await, left) {
+        (Ok(Verdict::Yes), _) => Ok(()),
+        (Err(error), None) => Err(error),
+        (_, left) => Err(rejoining(left)),
+    }
+}
+
+async fn has_members(quorum: &Quorum) -> Result<Verdict, StoreError> {
+    let mut round = Round::new();
+    for (number, node) in quorum.nodes.iter().enumerate() {
+        let store = Arc::clone(&node.store);
+        let is_member = async move {
+            match limited(now() + super::PATIENCE, store.recall()).await {
+                Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
+                // A node that cannot lose its data has no membership. Any other refusal comes again.
+                Err(error) if error.is_refusal() => Ok(true),
+                Err(error) => Err(error),
+            }
+        };
+        round.push(number, Box::pin(is_member));
+    }
+    quorum.decide(round, |is_member| *is_member).await
+}
+
+/// The answers so far.
+#[derive(Default)]
+struct Tally {
+    /// For each node that has answered `New`, for how long it has forgotten nothing.
+    intact: Vec<Duration>,
+    /// For each node that has answered `Old`, the age of its record.
+    ages: Vec<Duration>,
+    errors: Vec<StoreError>,
+}
+
+impl Tally {
+    fn add(&mut self, vote: Result<SlotVote, StoreError>) {
+        match vote {
+            Ok(SlotVote::New { intact }) => self.intact.push(intact),
+            Ok(SlotVote::Old { age }) => self.ages.push(age),
+            Ok(SlotVote::Stranger) => {}
+            Err(error) => self.errors.push(error),
+        }
+    }
+
+    /// Returns the slot's state if no further answer can change it.
+    fn certain(&self, majority: usize) -> Option<SlotState> {
+        if self.ages.len() >= majority {
+            return Some(SlotState::Old);
+        }
+        (self.intact_for(Duration::MAX) >= majority).then_some(SlotState::New)
+    }
+
+    /// Returns the slot's state after all nodes have answered or failed.
+    fn verdict(mut self, quorum: &Quorum) -> Result<SlotState, StoreError> {
+        let oldest = self.ages.iter().max();
+        let new =
+            self.intact_for(oldest.map_or(Duration::ZERO, |age| age.saturating_add(PATIENCE)));
+        if new >= quorum.majority() {
+            return Ok(SlotState::New);
+        }
+        if oldest.is_some() && new + self.errors.len() < quorum.majority() {
+            return Ok(SlotState::Old);
+        }
+        if self.errors.is_empty() {
+            self.errors.push(StoreError::interrupted("a server has restarted meanwhile"));
+        }
+        Err(quorum.fault(self.errors))
+    }
+
+    fn intact_for(&self, time: Duration) -> usize {
+        self.intact.iter().filter(|intact| **intact >= time).count()
+    }
+}
