@@ -180,7 +180,7 @@ fn full_server_keeps_leases_and_waiters() {
     };
     server.command(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
     let before = kept_until();
-    refused(named(&server.url(), "other", LONG).lock(), ErrorKind::Unavailable, "");
+    refused(named(&server.url(), "other", LONG).try_lock(), ErrorKind::Unavailable, "");
     held.renew().unwrap();
     eventually("the waiter has repeated its attempt", || kept_until() > before);
     drain(held, [waiting]);
@@ -191,7 +191,7 @@ fn server_without_free_connection_is_unavailable() {
     let server = server();
     let _last = admin(&server);
     server.command(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
-    refused(job(&server.url(), LONG).lock(), ErrorKind::Unavailable, "");
+    refused(job(&server.url(), LONG).try_lock(), ErrorKind::Unavailable, "");
 }
 
 /// A server may forget its scripts at any time, and does so when it restarts.
