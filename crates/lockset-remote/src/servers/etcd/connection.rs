@@ -5,12 +5,14 @@
 //! load balancing of `etcd_client` is not used, because it would continue to send requests to a
 //! server that has stopped. In a cluster of three, that server would get every third request.
 
+use core::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{Channel, Client, ConnectOptions, ResponseHeader};
 use lockset_api::ErrorKind;
 use tokio::sync::watch;
+use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
 
@@ -112,21 +114,25 @@ impl Cluster {
         exchange: impl Fn(Arc<Link>) -> Op<'a, T>,
     ) -> Result<Answer<T>, StoreError> {
         let until = now() + ELECTION.min(time / 2);
-        let mut tries = Tries::default();
+        let mut failures = Failures::default();
         loop {
             let began = now();
-            match self.ask_all(time, &exchange, &mut tries).await {
-                Ok(value) => return Ok(Answer { value, repeated: tries.may_have_run() }),
-                // Ask again only if another round like this one would end in time.
-                Err(error) if has_no_leader(&error) && now() + (now() - began) < until => {
-                    sleep(ELECTION_PAUSE).await;
-                }
-                Err(error) if error.is_not_now() && tries.may_have_run() => {
-                    return Err(after_write(error));
-                }
-                Err(error) if error.is_refusal() => return Err(error),
-                Err(error) => return Err(tries.error(error)),
+            let error = match self.ask_all(time, &exchange, &mut failures).await {
+                Ok(value) => return Ok(Answer { value, repeated: failures.tries.may_have_run() }),
+                Err(error) => error,
+            };
+            let asks_again = if error.is_not_now() {
+                // The caller must get this refusal before its own time is over.
+                has_no_leader(&error) && now() + (now() - began) < until
+            } else {
+                // A server is silent until it notices the loss of its leader.
+                !error.is_refusal() && failures.was_silent && now() < until
+            };
+            if !asks_again {
+                return Err(failures.error(error));
             }
+            failures.tries.failed(error);
+            sleep(ELECTION_PAUSE).await;
         }
     }
 
@@ -136,10 +142,9 @@ impl Cluster {
         &self,
         time: Duration,
         exchange: impl Fn(Arc<Link>) -> Op<'a, T>,
-        tries: &mut Tries,
+        failures: &mut Failures,
     ) -> Result<T, StoreError> {
-        // The first server is asked twice. Its connection may have broken unnoticed, or the server
-        // may have been silent because it had not yet noticed the loss of its leader.
+        // The first server is asked twice, because its connection may have broken unnoticed.
         let servers = self.endpoints.len();
         let most = (servers + 1).max(LEAST_TRIES);
         let mut refusal = None;
@@ -159,12 +164,13 @@ impl Cluster {
                 Err(error) if is_about_connection(&error) => error,
                 answer => return answer,
             };
+            failures.was_silent |= error.source().is_some_and(|source| source.is::<Elapsed>());
             if error.is_not_now() {
                 refusal = Some(error);
             } else if is_last && refusal.is_none() {
                 return Err(error);
             } else {
-                tries.failed(error);
+                failures.tries.failed(error);
             }
             if let Some(refusal) = refusal.take_if(|_| is_last) {
                 return Err(refusal);
@@ -224,6 +230,27 @@ impl Cluster {
         let client = client.map_err(login_failed)?;
         let watches = Watches::default();
         Ok(Link { client, broken: Flag::default(), watches, silence: Silence::new() })
+    }
+}
+
+/// The failed tries of an exchange.
+#[derive(Default)]
+struct Failures {
+    tries: Tries,
+    /// Whether a try has timed out.
+    was_silent: bool,
+}
+
+impl Failures {
+    /// Returns the error of the whole exchange, whose tries have ended with `last`.
+    fn error(self, last: StoreError) -> StoreError {
+        if last.is_refusal() {
+            last
+        } else if last.is_not_now() && self.tries.may_have_run() {
+            after_write(last)
+        } else {
+            self.tries.error(last)
+        }
     }
 }
 

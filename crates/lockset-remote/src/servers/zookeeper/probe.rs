@@ -4,7 +4,7 @@
 //! connection. The client library then tries again, and reports no reason. But a caller should wait
 //! for such a server, and should not wait for a wrong address.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::thread;
@@ -83,23 +83,32 @@ impl Probe {
 }
 
 fn ask(host: &str) -> Option<Finding> {
-    let mut addresses = host.to_socket_addrs().ok()?;
-    let mut stream = addresses.find_map(|at| TcpStream::connect_timeout(&at, STEP).ok())?;
-    stream.set_read_timeout(Some(STEP)).ok()?;
-    // Send nothing at first. A port for TLS also closes the connection, but only after a request.
-    match stream.read(&mut [0]).map_err(|error| error.kind()) {
-        Ok(0) | Err(ErrorKind::ConnectionReset) => return Some(Finding::ClosesAtOnce),
-        Err(ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
-        _ => return None,
-    }
-    // Servers allow this command by default.
-    stream.write_all(b"srvr").ok()?;
+    let mut stream = connect(host)?;
     let mut start = [0; 14];
-    stream.read_exact(&mut start).ok()?;
-    match &start {
+    // Servers allow this command by default.
+    let answer = stream.write_all(b"srvr").and_then(|()| stream.read_exact(&mut start));
+    match (answer, &start) {
         // "This ZooKeeper instance is not currently serving requests"
-        b"This ZooKeeper" => Some(Finding::DoesNotServe),
-        b"Zookeeper vers" => Some(Finding::Serves),
+        (Ok(()), b"This ZooKeeper") => Some(Finding::DoesNotServe),
+        (Ok(()), b"Zookeeper vers") => Some(Finding::Serves),
+        (Err(error), _) if is_end(&error) => {
+            drop(stream);
+            // A port for TLS also closes the connection, but only after a request.
+            let unasked = connect(host)?.read_exact(&mut [0]);
+            unasked.is_err_and(|error| is_end(&error)).then_some(Finding::ClosesAtOnce)
+        }
         _ => None,
     }
+}
+
+fn connect(host: &str) -> Option<TcpStream> {
+    let mut addresses = host.to_socket_addrs().ok()?;
+    let stream = addresses.find_map(|at| TcpStream::connect_timeout(&at, STEP).ok())?;
+    stream.set_read_timeout(Some(STEP)).ok()?;
+    Some(stream)
+}
+
+/// Whether the other side has closed the connection.
+fn is_end(error: &io::Error) -> bool {
+    !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
