@@ -13,7 +13,7 @@ use crate::supervised::{
     GLANCE, NODES, PATIENCE, Program, Supervised, faults_of_a_process, methods_of_a_server,
     nodes_of_a_cluster,
 };
-use crate::{Error, Proxy, Tls};
+use crate::{Error, Tls};
 
 /// A ZooKeeper server on a free loopback port. The server ends when this value is dropped or this
 /// process ends.
@@ -173,7 +173,6 @@ impl ZooKeeperTls {
 #[derive(Debug)]
 pub struct ZooKeeperCluster {
     nodes: [ZooKeeper; NODES],
-    wires: Vec<Proxy>,
 }
 
 nodes_of_a_cluster!(ZooKeeperCluster, ZooKeeper);
@@ -185,49 +184,24 @@ impl ZooKeeperCluster {
     ///
     /// As [`ZooKeeper::start`].
     pub fn start() -> Result<Self, Error> {
-        Self::start_with(|_| Ok(Vec::new()))
-    }
-
-    /// Like [`start`](Self::start), but the followers reach their leader through a proxy: see
-    /// [`Self::wires`].
-    ///
-    /// # Errors
-    ///
-    /// As [`ZooKeeper::start`].
-    pub fn start_wired() -> Result<Self, Error> {
-        Self::start_with(|peers| peers.iter().map(|peer| Proxy::start(*peer)).collect())
-    }
-
-    fn start_with(wires: impl Fn(&[SocketAddr]) -> io::Result<Vec<Proxy>>) -> Result<Self, Error> {
         on_free_ports(|addrs: [SocketAddr; 3 * NODES]| {
-            let (clients, others) = addrs.split_at(NODES);
-            let (peers, elections) = others.split_at(NODES);
-            let wires = wires(peers)?;
-            let launch = |own: usize| {
-                let mut config = format!("initLimit={JOIN}\nsyncLimit={SYNC}\n");
-                for n in 0..NODES {
-                    let peer = wires.get(n).filter(|_| n != own).map_or(peers[n], Proxy::addr);
-                    // Writing to a string cannot fail.
-                    let _ = writeln!(config, "server.{}={peer}:{}", n + 1, elections[n].port());
-                }
-                ZooKeeper::launch(clients[own], &["leader", "follower"], |dir| {
-                    fs::write(data(dir).join("myid"), (own + 1).to_string())?;
-                    Ok(config)
+            let (clients, peers) = addrs.split_at(NODES);
+            let mut config = format!("initLimit={JOIN}\nsyncLimit={SYNC}\n");
+            for (n, ports) in peers.chunks(2).enumerate() {
+                let (ip, peer, election) = (ports[0].ip(), ports[0].port(), ports[1].port());
+                // Writing to a string cannot fail.
+                let _ = writeln!(config, "server.{}={ip}:{peer}:{election}", n + 1);
+            }
+            let launch = |n: usize| {
+                ZooKeeper::launch(clients[n], &["leader", "follower"], |dir| {
+                    fs::write(data(dir).join("myid"), (n + 1).to_string())?;
+                    Ok(config.clone())
                 })
             };
-            let nodes = [launch(0)?, launch(1)?, launch(2)?];
-            let cluster = Self { nodes, wires };
+            let cluster = Self { nodes: [launch(0)?, launch(1)?, launch(2)?] };
             cluster.wait_complete()?;
             Ok(cluster)
         })
-    }
-
-    /// Returns the proxies through which followers reach the server with the same index when it
-    /// leads. Elections do not use them. The slice is empty if the ensemble was
-    /// [started](Self::start) without proxies.
-    #[must_use]
-    pub fn wires(&self) -> &[Proxy] {
-        &self.wires
     }
 
     /// Returns the URL for a client: `zk://` and the three addresses.

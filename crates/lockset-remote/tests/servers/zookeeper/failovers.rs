@@ -14,7 +14,7 @@ use crate::server::{LONG, Server as _, job, refused, release, until_some};
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn failovers_cost_no_lease() {
-    let mut cluster = ZooKeeperCluster::start_wired().unwrap_or_else(|error| panic!("{error}"));
+    let mut cluster = ZooKeeperCluster::own();
     // The servers notice a silent leader after four seconds, and then need an election.
     let seen = survives(&cluster.url(), Duration::from_secs(20), 5, |number| {
         let leader = until_some("a server leads", || cluster.leader().ok());
@@ -39,12 +39,13 @@ fn failovers_cost_no_lease() {
                 cluster.node(leader).resume().unwrap();
             }
             _ => {
-                // The clients still reach the leader, but its followers do not.
-                let connections =
-                    || -> usize { cluster.wires().iter().map(|wire| wire.traffic().len()).sum() };
-                let before = connections();
-                cluster.wires()[leader].silence();
-                eventually("the followers connect anew", || connections() > before);
+                // The clients still reach the leader, but the leader hears from no follower.
+                let followers = [1, 2].map(|n| cluster.node((leader + n) % 3));
+                followers.iter().for_each(|node| node.pause().unwrap());
+                eventually("the leader has stepped down", || {
+                    cluster.node(leader).ask("srvr").is_ok_and(|said| !said.contains("leader"))
+                });
+                followers.iter().for_each(|node| node.resume().unwrap());
             }
         }
         cluster.wait_complete().unwrap();
