@@ -92,12 +92,15 @@ fn turn_costs_the_same<S: Server, T: LeaseStore>(
     modes: &[Mode],
     long: usize,
 ) {
+    // A list of the queue takes over 50 bytes for each waiter. The waiters' own upkeep takes a few,
+    // depending on how long a turn lasts.
+    let allowed = 10 * long as u64;
     let [short, long] = [20, long].map(|length| {
         let (wire, url) = behind(S::shared());
         bytes_of_turn(open(&url).unwrap(), &wire, modes, length)
     });
     println!("bytes of a turn with {modes:?}: {short} in a short queue, {long} in a long queue");
-    assert!(long < short * 2, "{short} bytes in a short queue, {long} in a long queue");
+    assert!(long < short + allowed, "{short} bytes in a short queue, {long} in a long queue");
 }
 
 /// Queues `length` requests with these modes in turn. Then returns the median of the bytes that a
