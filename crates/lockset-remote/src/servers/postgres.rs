@@ -94,6 +94,7 @@
 //! After its promotion, a server grants no lock for the longest recorded TTL, but at least for 2 s
 //! and at most for 10 s. A lock with a longer TTL is not granted until that TTL has passed. This
 //! may also delay a free lock, unless its last lease was exclusive and had a TTL of over a minute.
+//! If the promoted server crashes within that TTL, its own grants count like the old primary's.
 //! The locks of earlier versions of Lockset count with a TTL of 10 s, and their processes do not
 //! wait.
 //!
@@ -123,7 +124,8 @@
 //! 1,000 at a time. If the user owns the tables, the store also vacuums them after every 1,000 rows.
 //!
 //! A user without the right to `DELETE` removes nothing. An index does not shrink, so after millions
-//! of old rows have gone, `VACUUM FULL` frees more space.
+//! of old rows have gone, `VACUUM FULL` frees more space. While any statement runs, such as that of
+//! a waiter, the space of removed rows cannot be reused.
 //!
 //! # Waiters that are gone
 //!

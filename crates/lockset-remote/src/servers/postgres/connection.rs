@@ -28,7 +28,7 @@ pub(super) const KEEP: &str = "60000";
 
 /// A session that has been idle for longer than this is not used again. This limit is well below
 /// `KEEP`, so that the server does not end the session just before its next use.
-pub(super) const MAX_IDLE: Duration = Duration::from_secs(30);
+const MAX_IDLE: Duration = Duration::from_secs(30);
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -119,7 +119,10 @@ impl Server {
     }
 
     /// Returns a session that holds no lock, and whether that session is new.
-    async fn session(self: &Arc<Self>, need: Need) -> Result<(Arc<Session>, bool), StoreError> {
+    pub(super) async fn session(
+        self: &Arc<Self>,
+        need: Need,
+    ) -> Result<(Arc<Session>, bool), StoreError> {
         let permit = match self.pool.get(need, MAX_IDLE).await {
             Found::Idle(session) => return Ok((session, false)),
             Found::Room(permit) => permit,

@@ -1,17 +1,17 @@
 //! Removes the rows of locks that are no longer in use.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use super::connection::{MAX_IDLE, SIDE_TIMEOUT, Server, Session};
+use super::connection::{SIDE_TIMEOUT, Server, Session};
 use super::reserved::{CLOCK, FLOOR, LAST_SPECIAL, TENTHS, value};
 use super::transport::{Pending, one, send};
 use crate::mutex::Mutex;
-use crate::servers::pool::{Found, Need};
+use crate::servers::pool::Need;
 use crate::store::StoreError;
 
 /// How many free locks keep their rows, so that their status shows a fence, and their next grant
@@ -78,45 +78,39 @@ pub(super) fn after_release(server: &Arc<Server>, session: &Arc<Session>) {
     }
     counts.until_sweep = EVERY;
     drop(counts);
-    let mut swept = sweep(Arc::clone(session));
+    let swept = sweep(Arc::clone(session));
     let server = Arc::downgrade(server);
-    tokio::spawn(async move {
-        let mut removed = (&mut swept).await;
-        drop(swept);
-        while let Some(count) = removed {
-            sleep(PAUSE).await;
-            let Some(server) = server.upgrade() else { return };
-            removed = go_on(&server, count).await;
-        }
-    });
+    tokio::spawn(async move { go_on(&server, swept.await?).await });
 }
 
-/// Does what is left after a sweep has removed `count` rows. If that is another sweep, returns its
-/// result.
-async fn go_on(server: &Server, count: i64) -> Option<i64> {
-    let has_more = count >= BATCH - KEPT;
-    let removed = {
-        let mut counts = server.sweeper.0.lock();
-        counts.removed += count;
-        counts.removed
-    };
-    if !has_more && removed < VACUUM_EVERY {
+/// Does what is left after a sweep has removed `count` rows: more sweeps if the tables are long, and
+/// a vacuum. Requests come first, so this needs a free seat. After a failure, a later release
+/// continues the work.
+async fn go_on(server: &Weak<Server>, mut count: i64) -> Option<()> {
+    let mut removed = count;
+    while count >= BATCH - KEPT {
+        sleep(PAUSE).await;
+        let server = server.upgrade()?;
+        let Some(_seat) = server.pool.free_seat() else { continue };
+        let (session, _) = server.session(Need::Ordinary).await.ok()?;
+        count = sweep(Arc::clone(&session)).await?;
+        removed += count;
+        server.keep(session);
+    }
+    let server = server.upgrade()?;
+    server.sweeper.0.lock().removed += removed;
+    if server.sweeper.0.lock().removed < VACUUM_EVERY {
         return None;
     }
-    // Requests come first. If they leave no session idle, a later release continues the work.
-    let seat = server.pool.free_seat()?;
-    let Found::Idle(session) = server.pool.get(Need::Ordinary, MAX_IDLE).await else { return None };
-    let mut next = None;
-    if has_more {
-        next = Some(sweep(Arc::clone(&session)).await?);
-    } else if core::mem::take(&mut server.sweeper.0.lock().removed) > 0 && session.rights.may_vacuum
-    {
+    let _seat = server.pool.free_seat()?;
+    server.sweeper.0.lock().removed = 0;
+    let (session, _) = server.session(Need::Ordinary).await.ok()?;
+    if session.rights.may_vacuum {
         let vacuum = "VACUUM (SKIP_LOCKED) lockset.granted, lockset.reserved";
         timeout(VACUUM_TIMEOUT, session.client.batch_execute(vacuum)).await.ok()?.ok()?;
     }
     server.keep(session);
-    drop(seat);
-    next
+    Some(())
 }
 
 /// Sends one sweep. Its answer is the number of locks whose rows it has removed, or `None` if it has

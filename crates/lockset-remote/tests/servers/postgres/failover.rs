@@ -88,14 +88,15 @@ fn long_lease_delays_only_its_own_lock() {
 #[ignore = "slow: cargo xtask prove"]
 fn wait_counts_from_promotion_and_happens_once() {
     let (mut old, mut new, url) = pair();
-    release(job(&url, Duration::from_secs(3)).lock().unwrap());
+    let ttl = Duration::from_secs(3);
+    release(job(&url, ttl).lock().unwrap());
     new.catch_up(&old).unwrap();
     old.shut_down().unwrap();
     new.promote().unwrap();
     new.query("SELECT pg_sleep(3.5)").unwrap();
-    release(job(&url, LONG).try_lock().unwrap().unwrap());
+    release(job(&url, ttl).try_lock().unwrap().unwrap());
     new.restart().unwrap();
-    release(job(&url, LONG).try_lock().unwrap().unwrap());
+    release(job(&url, ttl).try_lock().unwrap().unwrap());
 }
 
 /// The old primary is made read-only, is shut down, hangs or is killed, in turn. Each of these
