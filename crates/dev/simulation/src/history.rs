@@ -18,6 +18,7 @@
 //! 5. *After the faults end*, every process gets the lock within a time limit and releases the lock
 //!    before the lease expires. Afterwards, no master has any of these last requests as a holder or
 //!    a waiter.
+//! 6. *No lease arrives almost expired.*
 
 use core::fmt;
 use std::collections::BTreeMap;

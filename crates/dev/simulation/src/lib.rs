@@ -34,7 +34,8 @@
 //! of its own, and a table of leases that follows the rules of
 //! [`LeaseStore`](lockset_remote::LeaseStore). Several processes (`process.rs`) take locks, write
 //! to the storage, and release the locks or lose them (`script.rs`). Meanwhile, faults happen
-//! (`plan.rs`). Each grant of a lock has a number, the *fence*, which is greater than the fence of
+//! (`plan.rs`): for example, questions and answers are lost, are late, or arrive twice.
+//! Each grant of a lock has a number, the *fence*, which is greater than the fence of
 //! the previous grant. A process sends the fence with each write. The storage refuses the write if
 //! it has seen a greater fence.
 //!

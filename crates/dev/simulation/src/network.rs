@@ -14,6 +14,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use turmoil::net::TcpStream;
 
+use crate::world::pass;
+
 /// The network card and the kernel that serve a process. Both keep running while the process is
 /// stopped.
 ///
@@ -55,6 +57,13 @@ async fn work(mut orders: mpsc::UnboundedReceiver<Order>, replies: Replies) -> t
                 open.retain(|_, task| !task.is_finished());
                 open.insert(exchange, task.abort_handle());
             }
+            Order::Copy { host, text, after } => {
+                let idle = Rc::clone(&idle);
+                tokio::task::spawn_local(async move {
+                    pass(after).await;
+                    drop(converse(&idle, host, text).await);
+                });
+            }
             Order::HangUp { exchange } => {
                 open.remove(&exchange).inspect(AbortHandle::abort);
             }
@@ -91,6 +100,8 @@ async fn converse(idle: &Idle, host: String, text: String) -> Reply {
 /// An order from a process to its card.
 pub(crate) enum Order {
     Ask { exchange: u64, host: String, text: String },
+    // A question is sent a second time, and its answer is ignored.
+    Copy { host: String, text: String, after: Duration },
     HangUp { exchange: u64 },
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Plan {
     /// The latency from each process to each master. Each pair holds the minimum latency and the
     /// longest random delay that is added to that minimum.
     pub(crate) ways: Vec<Vec<(Duration, Duration)>>,
+    /// Whether the masters get some questions twice while faults happen.
+    pub(crate) has_copies: bool,
 }
 
 /// A time of day: its value at the start, and whether it advances.
@@ -69,7 +71,19 @@ impl Plan {
         let ways = (0..processes).map(|_| (0..masters).map(|_| way()).collect()).collect();
         let has_queues = rng.bool();
         let trouble = ttl * rounds;
-        Self { clocks, has_queues, processes, days, has_right_time, ttl, trouble, ways, rng }
+        let has_copies = seed.is_multiple_of(4);
+        Self {
+            clocks,
+            has_queues,
+            processes,
+            days,
+            has_right_time,
+            ttl,
+            trouble,
+            ways,
+            has_copies,
+            rng,
+        }
     }
 }
 

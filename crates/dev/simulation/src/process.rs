@@ -29,6 +29,8 @@ pub(crate) struct Process {
     stopped: Option<u64>,
     shared: Shared,
     rng: Rng,
+    /// Decides which questions are sent twice; `None` while none are.
+    pub(crate) copies: Option<Rng>,
 }
 
 /// What a process gets at its start, and shares with the simulation.
@@ -82,7 +84,7 @@ pub(crate) struct Valid {
 
 impl Process {
     pub(crate) fn new(name: String, card: Card, shared: Shared, rng: Rng) -> Self {
-        let mut process = Self { name, card, life: None, stopped: None, shared, rng };
+        let mut process = Self { name, card, life: None, stopped: None, shared, rng, copies: None };
         process.start();
         process
     }
@@ -155,7 +157,11 @@ impl Process {
             self.card.replies.borrow_mut().clear();
             return;
         };
-        life.tray.orders().into_iter().for_each(|order| self.order(order));
+        for order in life.tray.orders() {
+            let copy = self.copies.as_mut().and_then(|rng| late_copy(&order, rng, self.shared.ttl));
+            self.order(order);
+            copy.into_iter().for_each(|copy| self.order(copy));
+        }
         if self.stopped.is_none() {
             for (exchange, reply) in self.card.replies.borrow_mut().drain(..) {
                 life.tray.deliver(exchange, reply);
@@ -195,6 +201,16 @@ impl Process {
             day.start = start;
         }
     }
+}
+
+/// Returns a copy of one in four questions to the masters, which arrives up to two TTLs late.
+fn late_copy(order: &Order, rng: &mut Rng, ttl: Duration) -> Option<Order> {
+    let Order::Ask { host, text, .. } = order else { return None };
+    let is_request = !matches!(parse(text)?, Question::Wait { .. } | Question::Write { .. });
+    (is_request && rng.u8(..4) == 0).then(|| {
+        let after = ttl.mul_f64(2.0 * rng.f64().powi(3));
+        Order::Copy { host: host.clone(), text: text.clone(), after }
+    })
 }
 
 /// Provides random numbers and the time of day. Both are derived from the simulation's seed.

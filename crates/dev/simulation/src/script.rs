@@ -125,6 +125,10 @@ impl Script {
         let (lock, fence) = (lease.name().to_string(), lease.fence().value());
         let left = lease.remaining();
         self.note(What::Granted { lock, fence, began, left });
+        // The shortest TTL of a script is half of the usual one.
+        if left < self.shared.ttl / 5 {
+            self.violate(format!("a lease has arrived with only {left:?} left"));
+        }
         *self.held.lock() = Some(Holding { lease, began, granted: self.step() });
     }
 

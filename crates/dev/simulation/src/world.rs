@@ -114,6 +114,9 @@ impl World {
         self.pass_all(SETTLE)?;
         (0..self.masters.len()).for_each(|master| self.save(master));
         let faults = draw_faults(&mut self.plan);
+        for process in &mut self.processes {
+            process.copies = self.plan.has_copies.then(|| self.plan.rng.fork());
+        }
         let began = self.history.steps.count();
         for (at, fault) in faults {
             while self.history.steps.count() < began + at {
@@ -312,6 +315,7 @@ impl World {
             self.quick(link);
         }
         (0..self.masters.len()).for_each(|master| self.restart(master, Data::All));
+        self.processes.iter_mut().for_each(|process| process.copies = None);
         self.processes.iter_mut().for_each(Process::resume);
         self.processes.iter_mut().for_each(Process::start);
         self.calm.add(1);
