@@ -2,6 +2,8 @@
 //!
 //! Nothing is sent to the servers in these URLs.
 
+mod echoes;
+
 use std::error::Error as _;
 use std::iter::successors;
 use std::{env, fs};
