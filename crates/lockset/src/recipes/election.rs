@@ -48,11 +48,12 @@ impl Election {
         Self { lock }
     }
 
-    /// Waits until this candidate leads.
+    /// Waits until this candidate leads. Once the candidate has reached the server, it outlasts any
+    /// outage of that server.
     ///
     /// # Errors
     ///
-    /// Those of the lock.
+    /// Those of [the lock](RemoteLock::request).
     pub fn campaign(&self) -> Result<Leadership, Error> {
         self.lock.lock().map(Leadership)
     }
