@@ -12,8 +12,8 @@
 //! Each grant of a lock has a *fence*, a number that is greater than the fences of all earlier
 //! grants. A lock without a row continues above the greatest `forgotten` fence. A power cut may
 //! remove rows that were not synced to disk. The fences of their locks then continue above the
-//! `base`, because no lost fence is greater than the `base`. "What is synced to disk" below explains
-//! the reserved fences.
+//! `base`, because no lost fence is greater than the `base`. "What is synced to disk" below
+//! explains the reserved fences.
 //!
 //! A holder's row says how much of the lock the holder has ([`Mode`]), when the lease began and
 //! when it ends, what its fence is, and who the holder is. A waiter's row says what the waiter asks
@@ -53,8 +53,8 @@
 //! # Beside versions 0.1.0 and 0.1.1
 //!
 //! These versions can share a database with this one, but expect that no lock is ever forgotten. So
-//! stores forget nothing for a minute after they have upgraded the tables, and for ten minutes after
-//! each grant by an earlier version. If such a process stays idle for longer while locks are
+//! stores forget nothing for a minute after they have upgraded the tables, and for ten minutes
+//! after each grant by an earlier version. If such a process stays idle for longer while locks are
 //! forgotten, a trigger may refuse it the locks that have no row, until the process is restarted.
 //! It never grants a fence that is too low.
 //!
@@ -108,19 +108,19 @@
 //! which cannot be set, and which all processes share. A restart of the machine ends all holders.
 //! So the database must be on a disk of this machine, and all processes that open it must run on
 //! one kernel. A store allows for the offset of its time namespace. Earlier versions do not. So a
-//! store with an offset cannot be opened while they hold a lease, and once it has been opened, their
-//! requests are refused until the machine restarts.
+//! store with an offset cannot be opened while they hold a lease, and once it has been opened,
+//! their requests are refused until the machine restarts.
 //!
 //! All processes must also find the same SQLite log, which is in the file's folder. So a file with
 //! a hard link is refused, and so is a file that is mounted without its folder, for example in a
-//! container. Network file systems are refused because they break SQLite's own locks. Of
-//! the FUSE file systems, Linux's stores refuse well-known remote ones by their type, such as
-//! sshfs, GlusterFS, rclone and virtiofs. Others cannot be told from local ones.
+//! container. Network file systems are refused because they break SQLite's own locks. Of the FUSE
+//! file systems, Linux's stores refuse well-known remote ones by their type, such as sshfs,
+//! GlusterFS, rclone and virtiofs. Others cannot be told from local ones.
 //!
 //! Fences rise as long as the file exists. While the machine runs, the file must not lose written
-//! data, as it would on a disk that is unplugged, or if a backup were restored.
-//! If the file or its log is deleted or replaced
-//! while a process has the file open, the process refuses to acquire, renew or release locks there.
+//! data, as it would on a disk that is unplugged, or if a backup were restored. If the file or its
+//! log is deleted or replaced while a process has the file open, the process refuses to acquire,
+//! renew or release locks there.
 //!
 //! # Waiting
 //!
@@ -173,8 +173,8 @@
 //! Then `try_lock` fails with an error which says that the database is locked, and what the cause
 //! may be. But a wait continues until its deadline, and a release is repeated. Waits and releases
 //! continue in the same way while the disk is full. No lease can be renewed meanwhile, so a
-//! transaction or a `VACUUM` that takes longer than two thirds of a TTL may cost a holder its lease.
-//! Readers, such as backups, are never in the way.
+//! transaction or a `VACUUM` that takes longer than two thirds of a TTL may cost a holder its
+//! lease. Readers, such as backups, are never in the way.
 
 mod acquire;
 mod clock;

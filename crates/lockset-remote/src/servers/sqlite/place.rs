@@ -202,7 +202,8 @@ fn problem_of_mount(path: &Path) -> Option<Problem> {
     is_remote.then_some(Problem::Network)
 }
 
-/// Whether `mounts`, in the format of `/proc/self/mountinfo`, gives `device` a type of [`REMOTE_FUSE`].
+/// Whether `mounts`, in the format of `/proc/self/mountinfo`, gives `device` a type of
+/// [`REMOTE_FUSE`].
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn is_remote_fuse(mounts: &str, device: &str) -> bool {
     let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some(device));

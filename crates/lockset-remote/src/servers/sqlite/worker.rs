@@ -88,8 +88,9 @@ impl Shared {
     }
 }
 
-/// How long a caller that has borrowed the connection waits for the transactions of others. A longer
-/// wait is left to the worker thread, so that the caller notices its deadline and the process's end.
+/// How long a caller that has borrowed the connection waits for the transactions of others. A
+/// longer wait is left to the worker thread, so that the caller notices its deadline and the
+/// process's end.
 const BORROWED: Duration = Duration::from_millis(2);
 
 impl Worker {
