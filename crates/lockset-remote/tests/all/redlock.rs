@@ -173,9 +173,10 @@ fn try_does_not_wait_for_silent_servers() {
 fn missing_majority_is_an_error() {
     simulate(async |nodes| {
         [1, 2, 3].into_iter().for_each(|node| nodes[node].state().health = Health::Silent);
-        let error = lock(&nodes).lock_async().await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Unknown, "{error}");
+        let error = lock(&nodes).try_lock_async().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert!(error.to_string().contains("redlock:"), "{error}");
+        assert!(error.to_string().contains("no majority"), "{error}");
         pass(Duration::from_millis(10)).await;
         assert!([0, 4].iter().all(|&node| nodes[node].holder().is_none()));
         // The silent nodes did receive the attempt. The release is repeated until they answer.

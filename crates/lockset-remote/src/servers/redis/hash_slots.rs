@@ -9,9 +9,9 @@ use redis::{Value, from_redis_value, from_redis_value_ref};
 
 use super::acquire::key;
 
-const CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
+pub(super) const CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
 
-const SLOTS: u16 = 16384;
+pub(super) const SLOTS: u16 = 16384;
 
 /// Returns the slot of a lock's keys.
 ///

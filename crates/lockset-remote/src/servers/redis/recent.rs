@@ -7,12 +7,9 @@ use core::fmt::Write as _;
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
-use crc::{CRC_16_XMODEM, Crc};
 use lockset_api::Name;
 
-use super::hash_slots::slot;
-
-const SLOTS: usize = 16384;
+use super::hash_slots::{CRC, SLOTS, slot};
 
 /// Names the list for a lock.
 #[derive(Debug, Default)]
@@ -37,8 +34,7 @@ impl Recent {
 }
 
 fn tags() -> Box<[u32]> {
-    let crc = Crc::<u16>::new(&CRC_16_XMODEM);
-    let mut tags = vec![0; SLOTS];
+    let mut tags = vec![0; SLOTS.into()];
     let mut missing = SLOTS;
     let mut digits = String::new();
     let mut number = 0;
@@ -47,7 +43,7 @@ fn tags() -> Box<[u32]> {
         digits.clear();
         // Writing to a string cannot fail.
         let _ = write!(digits, "{number}");
-        let tag = &mut tags[usize::from(crc.checksum(digits.as_bytes())) % SLOTS];
+        let tag = &mut tags[usize::from(CRC.checksum(digits.as_bytes()) % SLOTS)];
         if *tag == 0 {
             *tag = number;
             missing -= 1;
