@@ -19,7 +19,7 @@ fn names_that_are_used_once_are_forgotten() {
     let file = File::new();
     let locks = file.locks();
     let held = locks.mutex("held").unwrap().with_ttl(HOUR).unwrap().lock().unwrap();
-    let early = (0..5).map(|_| take(&locks, "early")).last().unwrap();
+    let early = (0..5).map(|_| take(&locks, "early")).max().unwrap();
     pay(&locks, 0..3100);
     assert!(rows(&file, "lockset_lock") <= MOST_ROWS);
     assert_eq!(locks.inspect("early").unwrap().fence, None);
