@@ -33,7 +33,8 @@ mod tests {
 
     #[test]
     fn any_ttls_share_few_sessions() {
-        let rising = || (20..86_400_000).step_by(997).map(Duration::from_millis);
+        let rising =
+            || (20..86_400_000_u32).step_by(997).map(|ms| Duration::from_millis(ms.into()));
         for ttls in [rising().collect::<Vec<_>>(), rising().rev().collect()] {
             let mut living = Vec::new();
             for ttl in ttls {

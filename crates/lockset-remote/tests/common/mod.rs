@@ -27,6 +27,12 @@ pub(crate) fn soon() -> Deadline {
     Deadline::after(LONG / 2)
 }
 
+/// Returns how many names a test of growth uses: `full` if the variable `LOCKSET_FULL_SIZE` is set,
+/// which takes many minutes, and otherwise a twentieth.
+pub(crate) fn many_names(full: u32) -> u32 {
+    if std::env::var_os("LOCKSET_FULL_SIZE").is_some() { full } else { full / 20 }
+}
+
 /// The TTL in the conformance suites where a check may wait for a lease to expire: after it has
 /// killed the holder's process, or after a fault. Other leases last for [`LONG`], so they need no
 /// renewal, and the suites fail if a release does not work.

@@ -107,7 +107,7 @@ fn turn_costs_the_same<S: Server, T: LeaseStore>(
 /// release and the next grant take. If all requests are writers, each turn also queues a new one.
 fn bytes_of_turn(store: impl LeaseStore, wire: &Proxy, modes: &[Mode], length: usize) -> u64 {
     let store = Arc::new(store);
-    let names: Arc<[Name]> = [Name::new(&unique()).unwrap()].into();
+    let names: Arc<[Name]> = [Name::new(unique()).unwrap()].into();
     let bytes = || wire.traffic().iter().map(|link| link.requests + link.replies).sum::<u64>();
     let mut turns = Vec::new();
     run(async {

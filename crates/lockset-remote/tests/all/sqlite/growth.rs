@@ -32,11 +32,11 @@ fn names_that_are_used_once_are_forgotten() {
 
 #[test]
 #[ignore = "slow: cargo xtask prove"]
-fn a_million_names_leave_a_constant() {
+fn many_names_leave_a_constant() {
     let file = File::new();
     let locks = file.locks();
     let mut most = [0; 3];
-    for part in 0..1000 {
+    for part in 0..crate::common::many_names(1_000_000) / 1000 {
         pay(&locks, part * 1000..(part + 1) * 1000);
         let now =
             [rows(&file, "lockset_lock").cast_unsigned(), size(&file, ""), size(&file, "-wal")];

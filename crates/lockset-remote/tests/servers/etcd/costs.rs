@@ -100,7 +100,7 @@ fn reader_sees_writer_behind_many_readers() {
 fn names_used_once_leave_nothing() {
     let server = server();
     let locks = locks(&server.url());
-    use_names_once(&locks, 50_000);
+    use_names_once(&locks, crate::common::many_names(50_000) as usize);
     eventually("the session has ended", || sessions(&server).is_empty());
     assert_eq!(keys(&server), 0);
 }

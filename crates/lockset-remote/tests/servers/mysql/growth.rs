@@ -51,9 +51,9 @@ fn names_are_forgotten() {
 
 #[test]
 #[ignore = "slow: cargo xtask prove"]
-fn fifty_thousand_names_leave_a_constant() {
+fn many_names_leave_a_constant() {
     let server = server();
-    use_names(&locks(&server.url()), 50_000);
+    use_names(&locks(&server.url()), crate::common::many_names(50_000));
     assert!(count(&server) <= MOST_ROWS, "{}", count(&server));
 }
 

@@ -55,14 +55,15 @@ fn rows_of_earlier_version_and_of_crash_go() {
 
 #[test]
 #[ignore = "slow: cargo xtask prove"]
-fn fifty_thousand_names_leave_small_tables() {
+fn many_names_leave_small_tables() {
     // The disk would only make the test slow.
     let server = Server::start_with(&["fsync=off"]).unwrap();
     let locks = locks(&server.url());
+    let each = crate::common::many_names(50_000) / 4;
     thread::scope(|scope| {
         for part in 0..4 {
             let locks = &locks;
-            scope.spawn(move || use_once(locks, part * 12_500..(part + 1) * 12_500));
+            scope.spawn(move || use_once(locks, part * each..(part + 1) * each));
         }
     });
     eventually("few rows are left", || rows(&server) <= MOST_ROWS + 4);

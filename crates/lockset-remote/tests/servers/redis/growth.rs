@@ -27,8 +27,8 @@ fn names_used_once_leave_a_constant() {
 
 #[test]
 #[ignore = "slow: cargo xtask prove"]
-fn million_names_leave_a_constant() {
-    use_names_once(1_000_000);
+fn many_names_leave_a_constant() {
+    use_names_once(crate::common::many_names(1_000_000) as usize);
 }
 
 fn use_names_once(count: usize) {

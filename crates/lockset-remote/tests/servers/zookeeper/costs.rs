@@ -24,7 +24,7 @@ fn many_ttls_share_few_sessions() {
 #[ignore = "slow: cargo xtask prove"]
 fn names_used_once_leave_nothing() {
     let server = server();
-    use_names_once(&locks(&server.url()), 50_000);
+    use_names_once(&locks(&server.url()), crate::common::many_names(50_000) as usize);
     let left = all_nodes(&server) - EMPTY;
     println!("{left} nodes are left at once");
     assert!(left <= 1100, "{left} nodes are left");
