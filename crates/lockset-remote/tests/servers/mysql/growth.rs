@@ -53,7 +53,7 @@ fn names_are_forgotten() {
 #[ignore = "slow: cargo xtask prove"]
 fn many_names_leave_a_constant() {
     let server = server();
-    use_names(&locks(&server.url()), crate::common::many_names(50_000));
+    use_names(&locks(&server.url()), crate::common::many_names(50_000) as usize);
     assert!(count(&server) <= MOST_ROWS, "{}", count(&server));
 }
 
