@@ -22,8 +22,14 @@ pub(super) const TABLE: &str = "CREATE TABLE IF NOT EXISTS lockset_slot (\
 pub(super) async fn record(store: &Mysql, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
     let call = RequestId::random().map_err(StoreError::refused)?;
     let text = Text::write(record_sql(name, slot, call));
-    let rows = store.server.ask(Need::Ordinary, &text, Duration::MAX).await?;
-    Ok(SlotState::new_if(first_number(&rows, 0) == Some(1)))
+    let ask = || store.server.ask(Need::Ordinary, &text, Duration::MAX);
+    let rows = match ask().await {
+        // Another client may be creating the table, which can take longer than a statement waits.
+        // The engine repeats an attempt in that case, but not this call.
+        Err(error) if error.is_not_now() => ask().await,
+        answer => answer,
+    };
+    Ok(SlotState::new_if(first_number(&rows?, 0) == Some(1)))
 }
 
 /// Returns SQL that removes the slots below the kept ones, and then adds `slot`. In that order, a

@@ -36,6 +36,7 @@ fn read_only_server_grants_nothing_to_an_administrator() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn planned_switchover_keeps_lease_and_waiter() {
     let mut pair = Pair::start("ROW");
     let lock = job(&pair.url(), LONG);
@@ -129,8 +130,12 @@ fn statements_are_safe_to_replicate() {
         let locks = locks(&pair.primary().url());
         let held = locks.mutex("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
         held.renew().unwrap();
-        for number in 0..1010 {
-            release(locks.mutex(&format!("order/{}", number % 300)).unwrap().lock().unwrap());
+        locks.record_slot("job", 0).unwrap();
+        // With these, each further slot removes an old one.
+        let slots: Vec<_> = (1..1000).map(|slot| format!("('job', {slot})")).collect();
+        ask(pair.primary(), &format!("INSERT INTO lockset_slot VALUES {}", slots.join(", ")));
+        for number in 1000..1100 {
+            release(locks.mutex(&format!("order/{number}")).unwrap().lock().unwrap());
             locks.record_slot("job", number).unwrap();
         }
         pair.catch_up();
