@@ -154,8 +154,10 @@ async fn detect_lost_clients(client: &Client) -> Result<(), StoreError> {
     const CHECK_INTERVAL: &str = "500";
 
     let (idle, interval, count) = KEEPALIVE;
-    let (idle, interval) = (idle.as_secs().to_string(), interval.as_secs().to_string());
-    let (count, user) = (count.to_string(), USER_TIMEOUT.as_millis().to_string());
+    let idle = idle.as_secs().to_string();
+    let interval = interval.as_secs().to_string();
+    let count = count.to_string();
+    let user = USER_TIMEOUT.as_millis().to_string();
     let texts = [CHECK_INTERVAL, &idle, &interval, &count, &user];
     match client.query_typed(SETTINGS, &typed(&texts)).await {
         // The server's operating system rejects at least one of these settings. In that case, no

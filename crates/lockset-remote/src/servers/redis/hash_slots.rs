@@ -35,7 +35,8 @@ impl Slots {
         let parts: Vec<Vec<Value>> = from_redis_value_ref(answer).ok()?;
         let parts = parts.into_iter().map(|part| {
             let [first, last, master, ..] = <[Value; 3]>::try_from(part.get(..3)?.to_vec()).ok()?;
-            let (first, last) = (from_redis_value(first).ok()?, from_redis_value(last).ok()?);
+            let first = from_redis_value(first).ok()?;
+            let last = from_redis_value(last).ok()?;
             let master: Vec<Value> = from_redis_value(master).ok()?;
             let host: Option<String> = from_redis_value_ref(master.first()?).ok()?;
             let port: u16 = from_redis_value_ref(master.get(1)?).ok()?;

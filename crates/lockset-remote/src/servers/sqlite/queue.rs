@@ -40,7 +40,9 @@ impl Ledger<'_> {
     /// only renews its places.
     pub(super) fn enqueue(&self, claim: &Claim, stay: i64) -> rusqlite::Result<()> {
         let Claim { id, weight, limit, ttl, floor, holder, note, .. } = claim;
-        let (now, ends, address) = (self.now, self.now + stay, self.address);
+        let now = self.now;
+        let ends = now + stay;
+        let address = self.address;
         let keep = "UPDATE lockset_waiter SET ends = ?2, bell = ?3 WHERE request = ?1";
         if self.execute(keep, params![id, ends, address])? > 0 {
             return Ok(());

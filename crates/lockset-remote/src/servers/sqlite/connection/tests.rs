@@ -69,7 +69,8 @@ impl Machine {
         let path = dir.path().join(FILE);
         start_anew(&path);
         let mut database = Database::open(path).unwrap();
-        let (wanted, soon) = (claim(name), Instant::now() + MINUTE);
+        let wanted = claim(name);
+        let soon = Instant::now() + MINUTE;
         let answer = database.write(soon, "", |ledger| ledger.attempt(&wanted, MINUTE)).unwrap();
         let Attempt::Granted(fence) = answer else { panic!("it is still locked: {answer:?}") };
         fence.value()
@@ -99,7 +100,8 @@ fn no_fence_is_granted_again_after_a_power_cut() {
     let mut machine = Machine::on();
     for grant in 0..5 * u64::try_from(RESERVE).unwrap() / 2 {
         let syncs = machine.syncs;
-        let (holder, next) = (claim("job"), claim("job"));
+        let holder = claim("job");
+        let next = claim("job");
         let fence = machine.attempt(&holder).unwrap();
         // Copying is slow, so check only the grants that were synced, and a few others.
         if grant % 250 == 0 || machine.syncs > syncs {
@@ -178,7 +180,8 @@ fn slot_that_is_taken_back_frees_no_trimmed_slot() {
 fn fences_that_a_killed_process_reserved_are_synced_before_use() {
     let mut machine = Machine::on();
     let mut killed = Database::open(machine.disk.path().join(FILE)).unwrap();
-    let (first, soon) = (claim("job"), Instant::now() + MINUTE);
+    let first = claim("job");
+    let soon = Instant::now() + MINUTE;
     killed.write(soon, "", |ledger| ledger.attempt(&first, MINUTE)).unwrap();
     killed.write(soon, "", |ledger| ledger.release(&first)).unwrap();
     assert_eq!(machine.attempt(&claim("job")), Some(2));
@@ -224,7 +227,8 @@ fn steps_for_each_reader_do_not_grow_with_their_number() {
         machine.database.connection.progress_handler(1, Some(move || (count(), false).1)).unwrap();
         let ttl = clock::nanos(MINUTE * 60);
         let reader = || Claim { weight: Mode::Shared.weight().into(), ttl, ..claim("book") };
-        let (writer, last) = (Claim { ttl, ..claim("book") }, reader());
+        let writer = Claim { ttl, ..claim("book") };
+        let last = reader();
         machine.attempt(&writer).unwrap();
         let mut queue = |claim| machine.write(|ledger| ledger.attempt(&claim, MINUTE * 60));
         (1..number).for_each(|_| _ = queue(reader()));
