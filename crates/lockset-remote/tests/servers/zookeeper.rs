@@ -228,6 +228,8 @@ fn node_of_failed_attempt_is_removed() {
     let pool = client.semaphore("job", 2).unwrap().with_ttl(LONG).unwrap();
     // This permit keeps the session and the queue in use.
     let first = pool.acquire(1).unwrap();
+    // A session's answers come in order. So after this one, the next answer is the attempt's.
+    first.renew().unwrap();
     proxy.cut_after(0, Direction::Requests);
     proxy.cut_once_after(0, Direction::Replies);
     assert!(pool.try_acquire(1).is_err());

@@ -247,7 +247,7 @@ impl<'a> Call<'a> {
     /// holders.
     pub(super) fn of_holders(script: &'a Script, names: &[Name]) -> Self {
         let mut command = Cmd::with_capacity(6, 256);
-        command.arg("EVALSHA").arg(script.get_hash()).arg(names.len());
+        command.arg("EVALSHA").arg(script.hash()).arg(names.len());
         names.iter().for_each(|name| _ = command.arg(key(name)));
         Self { script, command }
     }
@@ -255,7 +255,7 @@ impl<'a> Call<'a> {
     /// Prepares a call with these keys.
     pub(super) fn of_keys(script: &'a Script, keys: &[&str]) -> Self {
         let mut command = redis::cmd("EVALSHA");
-        command.arg(script.get_hash()).arg(keys.len()).arg(keys);
+        command.arg(script.hash()).arg(keys.len()).arg(keys);
         Self { script, command }
     }
 
@@ -271,7 +271,7 @@ impl<'a> Call<'a> {
         // This capacity is enough for the longest call with one name of usual length. Longer calls
         // reallocate.
         let mut command = Cmd::with_capacity(19, 512);
-        command.arg("EVALSHA").arg(script.get_hash()).arg(names.len() * 3 + 1);
+        command.arg("EVALSHA").arg(script.hash()).arg(names.len() * 3 + 1);
         for name in names {
             let mut key = key(name);
             let lock = key.len();

@@ -28,7 +28,7 @@ impl Script {
         Self { hash: redis::Script::new(&code).get_hash().to_owned(), code }
     }
 
-    pub(super) fn get_hash(&self) -> &str {
+    pub(super) fn hash(&self) -> &str {
         &self.hash
     }
 

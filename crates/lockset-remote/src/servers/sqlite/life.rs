@@ -5,7 +5,11 @@
 //! lets the driver and the store's thread finish what they have been given.
 //!
 //! All waits here poll. They are rare and short, and polling leaves no mutex locked during a fork.
-//! For the same reason, all atomics are simply `SeqCst`.
+//!
+//! # Notes about memory ordering
+//!
+//! A waiting thread relates several counters and flags to each other. All accesses are `SeqCst`, so
+//! that it sees their changes in the order in which they were made.
 
 use std::cell::OnceCell;
 use std::io;

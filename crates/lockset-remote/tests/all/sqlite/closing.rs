@@ -99,11 +99,11 @@ mod forks {
     }
 
     fn busy(path: &str) {
-        // Relaxed: the flag guards no data.
         let is_done = AtomicBool::new(false);
         let locks = open(path);
         let is_answered = thread::scope(|scope| {
             scope.spawn(|| {
+                // Relaxed: the flag guards no data.
                 while !is_done.load(Ordering::Relaxed) {
                     drop(locks.inspect("job"));
                     // Opening spends much of its time under SQLite's global mutexes.
@@ -112,6 +112,7 @@ mod forks {
             });
             let other = format!("{path}.child");
             let is_answered = (0..40).all(|_| in_a_child(|| is_free(&other)));
+            // Relaxed: as above.
             is_done.store(true, Ordering::Relaxed);
             is_answered
         });

@@ -133,7 +133,8 @@ fn statements_are_safe_to_replicate() {
         locks.record_slot("job", 0).unwrap();
         // With these, each further slot removes an old one.
         let slots: Vec<_> = (1..1000).map(|slot| format!("('job', {slot})")).collect();
-        ask(pair.primary(), &format!("INSERT INTO lockset_slot VALUES {}", slots.join(", ")));
+        let insert = format!("INSERT INTO lockset_slot VALUES {}", slots.join(", "));
+        ask(pair.primary(), &format!("SET SESSION tx_isolation = 'REPEATABLE-READ'; {insert}"));
         for number in 1000..1100 {
             release(locks.mutex(&format!("order/{number}")).unwrap().lock().unwrap());
             locks.record_slot("job", number).unwrap();
