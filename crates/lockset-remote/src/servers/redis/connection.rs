@@ -46,7 +46,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 pub(super) enum Connections {
     One(Box<Endpoint>),
     Master(Box<Master>),
-    Cluster(Cluster),
+    Cluster(Box<Cluster>),
     #[cfg(feature = "redis-connection-manager")]
     Managed(Managed),
 }
@@ -65,7 +65,7 @@ impl Connections {
                 }
             },
             Servers::Cluster(nodes) => {
-                Self::Cluster(Cluster::new(nodes.clone(), allows_eviction, waiting))
+                Self::Cluster(Box::new(Cluster::new(nodes.clone(), allows_eviction, waiting)))
             }
             #[cfg(feature = "redis-connection-manager")]
             Servers::Managed(manager) => {
