@@ -35,6 +35,7 @@ pub(crate) mod acquire;
 mod backlog;
 mod contender;
 pub(crate) mod driver;
+mod passing;
 pub(crate) mod patience;
 pub(crate) mod renewal;
 mod suspension;
@@ -44,16 +45,20 @@ use core::mem;
 use core::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 use tokio::time::sleep;
 
 use crate::clock::{limited, now};
 use crate::process::Process;
-use crate::store::{LeaseStore, Status};
+use crate::store::{LeaseStore, SlotState, Status};
 use crate::{Mode, Op, Request};
 use driver::{Answer, Driver, answer};
 use renewal::{Terms, Timer};
+
+/// How long the engine tries to record a slot. A failover takes less.
+const LONGEST_RECORDING: Duration = Duration::from_secs(30);
 
 /// A store, with the driver and the timer that do the work for its locks.
 #[derive(Clone)]
@@ -191,6 +196,31 @@ impl Engine {
         self.store.check(std::slice::from_ref(name), Mode::Exclusive)?;
         let answer = limited(now() + Terms::default().patience(), exchange).await;
         answer.map_err(|error| error.explain(&*self.store, doing).with_lock(name))
+    }
+
+    /// Records a slot. Runs on the driver.
+    ///
+    /// This waits longer than other exchanges. Only the store's own call recognises its record, so
+    /// if the engine gave up a call that has succeeded, the slot's job would be left out.
+    pub(crate) async fn record_slot(&self, name: &Name, slot: u64) -> Result<SlotState, Error> {
+        self.store.check(std::slice::from_ref(name), Mode::Exclusive)?;
+        let until = now() + LONGEST_RECORDING;
+        let pause = Terms::default().retry_after();
+        let error = loop {
+            match limited(until, self.store.record_slot(name, slot)).await {
+                Ok(state) => return Ok(state),
+                Err(error) if error.is_not_now() && now() + pause * 10 < until => {
+                    sleep(pause).await
+                }
+                Err(error) => break error,
+            }
+        };
+        let doing = if error.may_have_acted() {
+            "record the slot, which may count as used now"
+        } else {
+            "record the slot"
+        };
+        Err(error.explain(&*self.store, doing).with_lock(name))
     }
 
     /// Releases `request`. If that fails, tries again until twice the TTL has passed. By then, any

@@ -14,7 +14,7 @@ use crate::engine::renewal::{Held, Terms};
 use crate::in_memory::InMemory;
 use crate::lease::{RemoteLease, Ticket};
 use crate::lock::{Claim, RemoteLock, RemoteRwLock, RemoteSemaphore};
-use crate::store::{LeaseStore, Op, Renewed, SlotState, Status, Withdrawn};
+use crate::store::{LeaseStore, Renewed, SlotState, Status, Withdrawn};
 use crate::{Mode, Request, RequestId};
 
 /// The locks of one server, by name. Their guards are leases.
@@ -132,8 +132,8 @@ impl Locks {
     ///
     /// Nor does it deadlock with a caller that takes the same names one by one. While the request
     /// waits, it keeps its place in the queue of each name, so a free name stays free for it. But
-    /// after 100 ms, it lets the waiters of its free names pass. Each time that a waiter has passed,
-    /// the request keeps these names twice as long, so it does not starve.
+    /// after 20 ms, it lets the waiters of its free names pass. Now and then it keeps these names
+    /// for longer than before, so it does not starve.
     ///
     /// # Errors
     ///
@@ -322,7 +322,12 @@ impl Locks {
     ///
     /// As [`revoke`](Self::revoke).
     pub async fn revoke_async(&self, name: &str, holder: RequestId) -> Result<Withdrawn, Error> {
-        self.ask(name, "revoke the lease", move |store, name| store.revoke(name, holder)).await
+        let engine = self.engine.here()?;
+        let name = Name::new(name)?;
+        let revoke = async move {
+            engine.ask(&name, "revoke the lease", engine.store.revoke(&name, holder)).await
+        };
+        self.engine.on_driver(revoke).await
     }
 
     /// Records on the server that the job of this name has begun in a time slot. Of all calls with
@@ -347,9 +352,10 @@ impl Locks {
     /// # Errors
     ///
     /// [`Config`](ErrorKind::Config) for a slot above `i64::MAX`, and otherwise as
-    /// [`revoke`](Self::revoke). If the server's answer is lost, the store asks again and
-    /// recognises its own record. If that fails too, the slot may be recorded although no call
-    /// returns `New`.
+    /// [`revoke`](Self::revoke). The call waits up to 30 s for a server that is slow or refuses
+    /// for now. If the answer is lost, the store asks again and recognises its own record. If that
+    /// fails too, the error is [`Unknown`](ErrorKind::Unknown), and the slot may be recorded
+    /// although no call returns `New`.
     pub fn record_slot(&self, name: &str, slot: u64) -> Result<SlotState, Error> {
         self.engine.driver.block_on(self.record_slot_async(name, slot))
     }
@@ -365,19 +371,9 @@ impl Locks {
             let why = format!("a slot's number is at most {}, not {slot}", i64::MAX);
             return Err(Error::new(ErrorKind::Config, why).with_lock(name));
         }
-        self.ask(name, "record the slot", move |store, name| store.record_slot(name, slot)).await
-    }
-
-    /// Runs an exchange about a lock on the driver, and waits for its result.
-    async fn ask<T: Send + 'static>(
-        &self,
-        name: &str,
-        doing: &'static str,
-        exchange: impl for<'a> FnOnce(&'a dyn LeaseStore, &'a Name) -> Op<'a, T> + Send + 'static,
-    ) -> Result<T, Error> {
-        let (engine, name) = (self.engine.here()?, Name::new(name)?);
-        let answer = async move { engine.ask(&name, doing, exchange(&*engine.store, &name)).await };
-        self.engine.on_driver(answer).await
+        let engine = self.engine.here()?;
+        let name = Name::new(name)?;
+        self.engine.on_driver(async move { engine.record_slot(&name, slot).await }).await
     }
 }
 

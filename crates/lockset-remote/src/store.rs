@@ -547,7 +547,6 @@ impl StoreError {
     }
 
     /// Whether the server refuses only temporarily.
-    #[allow(dead_code, reason = "only some servers need it")]
     pub(crate) fn is_not_now(&self) -> bool {
         self.fault == Fault::NotNow
     }

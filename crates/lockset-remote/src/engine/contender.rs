@@ -10,6 +10,7 @@ use tokio::time::{sleep, sleep_until};
 
 use super::Engine;
 use super::driver::Caller;
+use super::passing::Passing;
 use super::patience::{Failures, Patience, Verdict};
 use super::renewal::Terms;
 use crate::clock::{limited, now};
@@ -153,7 +154,7 @@ impl Contender {
         if self.request.names.len() == 1 || self.trace == Trace::None {
             return news.await;
         }
-        let passing = self.passing.get_or_insert_with(Passing::new);
+        let passing = self.passing.get_or_insert_with(|| Passing::new(&self.request, now()));
         loop {
             let let_pass = async {
                 sleep_until(passing.due.into()).await;
@@ -164,7 +165,7 @@ impl Contender {
                 biased;
                 news = &mut news => return news,
                 // If the server has failed, the wait reports that.
-                passed = let_pass => passing.plan_next(passed.unwrap_or(Passed::None)),
+                passed = let_pass => passing.plan_next(passed.unwrap_or(Passed::None), now()),
             }
         }
     }
@@ -249,34 +250,4 @@ enum Trace {
     Possible,
     /// Perhaps a grant that the caller will not get. It is released before the next attempt.
     Spoiled,
-}
-
-/// When a queued request for several names next lets other waiters pass.
-///
-/// Such a request keeps free names for itself while it waits for the others. But the holder of
-/// another name may be waiting for one of these free names, and would wait for ever.
-struct Passing {
-    due: Instant,
-    pause: Duration,
-}
-
-impl Passing {
-    /// Most locks are held for less, so most requests are served strictly in order.
-    const FIRST_PAUSE: Duration = Duration::from_millis(100);
-    /// The pause grows up to this length while no waiter passes, which bounds the server's work.
-    const IDLE_PAUSE: Duration = Duration::from_secs(1);
-
-    fn new() -> Self {
-        Self { due: now() + Self::FIRST_PAUSE, pause: Self::FIRST_PAUSE }
-    }
-
-    /// Doubles the pause whenever a waiter has passed. So the pause eventually outlasts the holders,
-    /// and the request does not starve.
-    fn plan_next(&mut self, passed: Passed) {
-        self.pause = match passed {
-            Passed::Some => self.pause * 2,
-            Passed::None => (self.pause * 2).min(Self::IDLE_PAUSE).max(self.pause),
-        };
-        self.due = now() + self.pause;
-    }
 }

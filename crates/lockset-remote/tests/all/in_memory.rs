@@ -10,6 +10,7 @@ use lockset_conformance::{
 use lockset_remote::in_memory::InMemory;
 use lockset_remote::{Locks, RemoteRwLock, RemoteSemaphore, Renewal, Withdrawn};
 use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 use crate::common::{LONG, queue, store};
 use crate::simulated::{CERTAIN, TTL, now, pass};
@@ -130,6 +131,47 @@ async fn several_names_do_not_starve() -> Result<(), Error> {
     }
     let both = locks.mutex_of_all(&["a", "b"])?;
     assert!(both.lock_until_async(Deadline::after(LONG * 20)).await?.is_some());
+    Ok(())
+}
+
+/// Callers take one name, three names at once, or three names one by one. The last two kinds keep
+/// getting in each other's way.
+#[tokio::test(start_paused = true)]
+async fn several_names_keep_moving_beside_single_ones() -> Result<(), Error> {
+    const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let locks = Locks::in_memory();
+    let end = now() + LONG;
+    let mut callers = JoinSet::new();
+    for caller in 0..16 {
+        let locks = locks.clone();
+        callers.spawn(async move {
+            let mut longest = Duration::ZERO;
+            let mut turn = caller * 7;
+            while now() < end {
+                turn += 1;
+                let mut names = [0, 1 + turn % 3, 4 + turn % 4].map(|n| NAMES[(turn * 5 + n) % 8]);
+                names.sort_unstable();
+                let began = now();
+                let mut leases = Vec::new();
+                if (turn / 2 + caller) % 3 == 0 {
+                    leases.push(locks.mutex_of_all(&names)?.lock_async().await?);
+                } else {
+                    for name in &names[..1 + turn % 2 * 2] {
+                        leases.push(locks.mutex(name)?.lock_async().await?);
+                    }
+                }
+                longest = longest.max(now() - began);
+                pass(Duration::from_millis(5 + turn as u64 % 11)).await;
+            }
+            Ok::<_, Error>((turn - caller * 7, longest))
+        });
+    }
+    for caller in callers.join_all().await {
+        let (turns, longest) = caller?;
+        println!("{turns} turns, the longest wait {longest:?}");
+        assert!(turns > 50, "{turns} turns");
+        assert!(longest < LONG / 6, "a wait of {longest:?}");
+    }
     Ok(())
 }
 

@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Released};
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Released};
 use lockset_remote::{
     Attempt, Grant, LeaseStore, Locks, Op, RemoteLock, Renewal, Renewed, Request, RequestId,
-    StoreError, Wake, Withdrawn,
+    SlotState, StoreError, Wake, Withdrawn,
 };
 use tokio::runtime::{Builder, Handle};
 
@@ -374,6 +374,28 @@ fn newcomer_learns_at_once_that_server_is_missing() {
     });
 }
 
+/// If the call gave up, a late answer would use up the slot, and no machine would run its job.
+#[test]
+fn slot_outlasts_refusals_and_a_late_answer() {
+    simulate(Scripted::default(), |_, _| async move {
+        let faults = Mutex::new(vec![Fault::NotNow; 3]);
+        let server = Scripted { faults, delay: Duration::from_secs(7), ..Scripted::default() };
+        let locks = Locks::on(&Handle::current(), server);
+        assert_eq!(locks.record_slot_async("job", 1).await.unwrap(), SlotState::New);
+    });
+}
+
+#[test]
+fn unanswered_slot_may_be_recorded() {
+    simulate(Scripted::default(), |_, _| async move {
+        let locks =
+            Locks::on(&Handle::current(), Scripted { delay: TTL * 9, ..Scripted::default() });
+        let error = locks.record_slot_async("job", 1).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unknown);
+        assert!(error.to_string().contains("may count as used"), "{error}");
+    });
+}
+
 #[test]
 fn lasting_refusal_ends_wait_without_secret() {
     let faults = Mutex::new(vec![Fault::Echo; 1000]);
@@ -599,6 +621,16 @@ impl LeaseStore for Scripted {
             let answer = self.renewals.lock().unwrap().pop_front().unwrap_or(Ok(Renewed::Yes));
             self.note(if answer.is_ok() { Did::Renew } else { Did::RenewFailed });
             answer.map_err(|()| StoreError::unreachable("as the script says"))
+        })
+    }
+
+    fn record_slot<'a>(&'a self, _: &'a Name, _: u64) -> Op<'a, SlotState> {
+        Box::pin(async {
+            if self.faults.lock().unwrap().pop().is_some() {
+                return Err(StoreError::not_now("as the script says"));
+            }
+            pass(self.delay).await;
+            Ok(SlotState::New)
         })
     }
 
