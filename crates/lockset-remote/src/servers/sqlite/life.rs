@@ -103,8 +103,13 @@ impl Life {
     /// Returns whether the thread has ended.
     fn try_join(&self) -> bool {
         let mut thread = self.thread.lock();
-        // The thread's panic has been reported already.
-        drop(thread.take_if(|thread| thread.is_finished()).map(JoinHandle::join));
+        let finished = thread.take_if(|thread| thread.is_finished());
+        // Only a fork needs the thread to be gone. On Windows, a thread cannot end while another
+        // runs the destructors of its thread-locals, so a join from there would never return.
+        if cfg!(unix) {
+            // The thread's panic has been reported already.
+            drop(finished.map(JoinHandle::join));
+        }
         thread.is_none()
     }
 }
