@@ -113,7 +113,7 @@ fn etcd_acquire_is_two_messages_and_release_one() {
 #[test]
 fn etcd_waiters_need_two_messages_each() {
     let server = Etcd::own();
-    let held = job(&server.url(), LONG).lock().unwrap();
+    let held = job(&server.url(), HOUR).lock().unwrap();
     let waiting = sixteen_waiters(&server.url());
     let before = until_quiet(&held, Duration::from_secs(2), || messages(&server, ""));
     drain(held, waiting);
@@ -264,11 +264,15 @@ fn warm(locks: &Locks) -> RemoteLock {
     lock
 }
 
+/// A TTL so long that no renewal is due during a test. A grant is renewed once a quarter of its TTL
+/// has passed.
+const HOUR: Duration = Duration::from_secs(3600);
+
 /// Queues 16 waiters for the lock `job`. Each has its own connection, like a separate process.
 fn sixteen_waiters(url: &str) -> Vec<Acquire> {
     let watched = locks(url);
     let queue = |place| {
-        let waiting = job(url, LONG).with_renewal(Renewal::Never).request(Deadline::NEVER);
+        let waiting = job(url, HOUR).with_renewal(Renewal::Never).request(Deadline::NEVER);
         until_waiting(&watched, "job", place);
         waiting
     };
