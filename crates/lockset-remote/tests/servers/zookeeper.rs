@@ -9,6 +9,7 @@ mod queue;
 
 use std::fs;
 use std::ops::Deref;
+use std::thread;
 use std::time::Duration;
 
 use lockset_api::{Deadline, End, ErrorKind, Loss, Released, block_on};
@@ -228,11 +229,13 @@ fn node_of_failed_attempt_is_removed() {
     let pool = client.semaphore("job", 2).unwrap().with_ttl(LONG).unwrap();
     // This permit keeps the session and the queue in use.
     let first = pool.acquire(1).unwrap();
-    // A session's answers come in order. So after this one, the next answer is the attempt's.
-    first.renew().unwrap();
-    proxy.cut_after(0, Direction::Requests);
-    proxy.cut_once_after(0, Direction::Replies);
-    assert!(pool.try_acquire(1).is_err());
+    proxy.hold_message(0, Direction::Replies);
+    thread::scope(|scope| {
+        let attempt = scope.spawn(|| pool.try_acquire(1));
+        eventually("the server has made the node", || nodes(&server) == 2);
+        proxy.sever();
+        assert!(attempt.join().unwrap().is_err());
+    });
     assert_eq!(nodes(&server), 2);
     proxy.heal();
     eventually("the node is removed", || nodes(&server) == 1);
