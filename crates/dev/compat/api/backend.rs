@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lockset::remote::backend::{Passed, SlotVote};
 use lockset::remote::in_memory::InMemory;
 use lockset::remote::{
     Attempt, Direct, LeaseStore, Memory, Op, Renewed, Request, RequestId, SlotState, StoreError,
@@ -42,6 +43,14 @@ fn seam() -> Result {
     assert_eq!(block_on(direct.release_blocking(&request))?, Withdrawn::NotHeld);
     assert!(store.reopen()?.is_some());
     assert!(store.is_suspended_with_client());
+    assert_eq!(block_on(store.let_pass(&request))?, Passed::None);
+    assert!(matches!(block_on(store.vote_on_slot(&name, 7))?, SlotVote::New { intact: _ }));
+    assert!(matches!(block_on(store.vote_on_slot(&name, 7))?, SlotVote::Old { age: _ }));
+    assert!(store.may_fail_over());
+    store.wind_down();
+    let mut said = "wrong password swordfish".to_owned();
+    store.redact(&mut said);
+    assert_eq!(said, "wrong password ***");
 
     let memory = Memory::new(Fence::new(1), Duration::from_secs(10));
     assert!(!memory.is_outdated);
@@ -118,6 +127,26 @@ impl LeaseStore for Most {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         self.0.record_slot(name, slot)
+    }
+
+    fn vote_on_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotVote> {
+        self.0.vote_on_slot(name, slot)
+    }
+
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        self.0.let_pass(request)
+    }
+
+    fn may_fail_over(&self) -> bool {
+        true
+    }
+
+    fn wind_down(&self) {
+        self.0.wind_down();
+    }
+
+    fn redact(&self, text: &mut String) {
+        *text = text.replace("swordfish", "***");
     }
 }
 

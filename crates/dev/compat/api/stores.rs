@@ -115,6 +115,7 @@ async fn in_postgres() -> Result {
     tokio::task::block_in_place(|| {
         let locks = Locks::new(Postgres::new(&server.url)?);
         leases(&locks.lock("nightly")?)?;
+        leases(&Locks::new(Postgres::new(&server.url)?.with_connection_limit(8)).lock("nightly")?)?;
         shared(&locks.rw_lock("catalogue")?)
     })?;
     // Other programs may take the same advisory lock by this number.
@@ -157,6 +158,7 @@ async fn in_postgres() -> Result {
 async fn in_mariadb() -> Result {
     let server = servers::mariadb()?;
     tokio::task::block_in_place(|| {
+        exclusive(&Locks::new(Mysql::new(&server.url)?.with_connection_limit(8)).lock("nightly")?)?;
         exclusive(&Locks::new(Mysql::new(&server.url)?).lock("nightly")?)
     })?;
     let mut conn = mysql_async::Conn::new(mysql_async::Opts::from_url(&server.url)?).await?;

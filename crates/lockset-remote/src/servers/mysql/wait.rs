@@ -221,9 +221,8 @@ impl PendingWait {
     }
 
     /// Records the result of a check. Returns whether the waiter counts as lost. That is the case
-    /// if its session is gone, or two checks in a row have failed. After a single failure,
-    /// the answer may be on its way,
-    /// or the server may have been unreachable for a moment.
+    /// if its session is gone, or two checks in a row have failed. After a single failure, the
+    /// answer may be on its way, or the server may have been unreachable for a moment.
     fn is_lost(&mut self, in_queue: InQueue) -> bool {
         let has_failed = |checked| matches!(checked, Some(InQueue::No | InQueue::Unknown));
         let before = self.checked.replace(in_queue);
