@@ -12,6 +12,7 @@ mod clock;
 mod engine;
 pub mod fenced;
 mod lease;
+mod list;
 mod lock;
 mod locks;
 mod process;
@@ -30,6 +31,7 @@ pub mod url;
 pub use engine::acquire::Acquire;
 pub use engine::renewal::Renewal;
 pub use lease::{RemoteLease, Ticket};
+pub use list::{Listed, Listing};
 pub use lock::{RemoteLock, RemoteRwLock, RemoteSemaphore};
 pub use locks::{Locks, Observer};
 pub use request::RequestId;
@@ -69,13 +71,14 @@ pub mod backend {
     #[doc(inline)]
     pub use lockset_api::Term;
 
+    pub use crate::list::{Cursor, Page};
     pub use crate::request::{Mode, Request};
     pub use crate::store::{
         Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Passed, Raised, Renewed,
         SlotVote, StoreError, Wake,
     };
     #[doc(no_inline)]
-    pub use crate::{LeaseStore, Party, RequestId, SlotState, Status, Withdrawn};
+    pub use crate::{LeaseStore, Listed, Party, RequestId, SlotState, Status, Withdrawn};
 }
 
 mod mutex {

@@ -13,6 +13,7 @@ use crate::engine::driver::{Answer, Driver, answer};
 use crate::engine::renewal::{Held, Terms};
 use crate::in_memory::InMemory;
 use crate::lease::{RemoteLease, Ticket};
+use crate::list::Listing;
 use crate::lock::{Claim, RemoteLock, RemoteRwLock, RemoteSemaphore};
 use crate::store::{LeaseStore, Renewed, SlotState, Status, Withdrawn};
 use crate::{Mode, Request, RequestId};
@@ -287,6 +288,36 @@ impl Locks {
     ) -> impl Future<Output = Result<Status, Error>> + Send + 'static {
         let (engine, name) = (self.engine.here(), Name::new(name));
         self.engine.on_driver(async move { engine?.inspect(&name?).await })
+    }
+
+    /// Returns the held locks whose names begin with `prefix`, with their holders and waiters. An
+    /// empty prefix lists all of them. Nothing is sent until the listing is iterated.
+    ///
+    /// The listing asks for one page at a time, so it needs little memory and does not block the
+    /// server. It is not a snapshot: a lock that is held throughout appears, and a lock that is
+    /// acquired or released meanwhile may or may not. The order depends on the server. Redis may
+    /// show a lock twice if most of its keys are deleted during the listing.
+    ///
+    /// ```
+    /// let locks = lockset::Locks::in_memory();
+    /// let nightly = locks.mutex("billing/nightly")?.lock()?;
+    /// let report = locks.mutex("report")?.lock()?;
+    ///
+    /// let held = locks.list("billing/").collect::<Result<Vec<_>, _>>()?;
+    /// assert_eq!(held.len(), 1);
+    /// assert_eq!(held[0].name.as_str(), "billing/nightly");
+    /// println!("held by {}", held[0].status.holders[0].holder);
+    /// # drop((nightly, report));
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The listing yields [`Denied`](ErrorKind::Denied) if the store cannot list its locks,
+    /// [`InvalidName`](ErrorKind::InvalidName) if no name can begin with `prefix`, or an error from
+    /// the server. It ends after an error.
+    pub fn list(&self, prefix: &str) -> Listing {
+        Listing::new(&self.engine, prefix)
     }
 
     /// Ends the lease of a holder that [`inspect`](Self::inspect) has listed, to free a stuck lock.

@@ -19,6 +19,15 @@ pub mod sqlite;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;
 
+#[cfg(any(
+    feature = "etcd",
+    feature = "mysql",
+    feature = "postgres",
+    feature = "redis",
+    feature = "zookeeper"
+))]
+#[allow(dead_code, reason = "no server needs all of it")]
+mod credentials;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod line;
 #[cfg(any(
@@ -33,6 +42,9 @@ mod net;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod pool;
+#[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
+#[allow(dead_code, reason = "no server needs all of it")]
+mod prefix;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod room;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]

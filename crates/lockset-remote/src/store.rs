@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use lockset_api::{Error, ErrorKind, Fence, Name};
 use tokio::time::sleep;
 
+use crate::list::{Cursor, Page};
 use crate::{Mode, Request, RequestId};
 
 pub use crate::engine::renewal::LossNotice;
@@ -177,6 +178,17 @@ pub trait LeaseStore: Send + Sync + 'static {
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         let _ = name;
         Box::pin(async { Err(StoreError::refused("it keeps no record of holders and waiters")) })
+    }
+
+    /// Returns one page of the held locks whose names begin with `prefix`. `cursor` is `None` for
+    /// the first page, and otherwise the [`next`](Page::next) of the previous page.
+    ///
+    /// A lock that is held during the whole listing must be on a page. Each page should cost the
+    /// server about the same, however many locks there are: see [`Page::SIZE`]. A page may also
+    /// have locks without a holder or with another prefix, which the engine leaves out.
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        let _ = (prefix, cursor);
+        Box::pin(async { Err(StoreError::refused("it cannot list its locks")) })
     }
 
     /// Ends the lease of a holder that [`inspect`](Self::inspect) has listed, usually a holder in

@@ -154,12 +154,26 @@ impl Url {
         parameters.find(|(key, _)| keys.contains(&&**key)).map(|(_, value)| &**value)
     }
 
+    /// Returns the value of a parameter that decides which lock is meant.
+    ///
+    /// # Errors
+    ///
+    /// The reason, if the URL gives two different values. Clients differ in which of them counts.
+    pub(crate) fn only(&self, key: &str) -> Result<Option<&str>, String> {
+        let first = self.parameter(&[key]);
+        let is_other = |(other, value): &(String, String)| other == key && Some(&**value) != first;
+        if self.parameters.iter().any(is_other) {
+            return Err(format!("the parameter `{key}` has two different values"));
+        }
+        Ok(first)
+    }
+
     /// Returns the message for an unknown parameter. If a password contains an unencoded `&`, the
     /// rest of the password looks like another parameter. So the message omits a `key` that comes
     /// after a password.
     pub(crate) fn unknown(&self, key: &str) -> String {
         let mut before = self.parameters.iter().take_while(|(other, _)| other != key);
-        if before.any(|(key, _)| key.contains("pass")) {
+        if before.any(|(key, _)| key.contains("pass") && !key.ends_with("file")) {
             return "a parameter after the password is unknown; in a password, write `&` as %26"
                 .into();
         }

@@ -32,7 +32,7 @@ pub use lockset_remote::zookeeper;
 pub use lockset_remote::*;
 #[doc(inline)]
 pub use lockset_remote::{
-    Acquire, LeaseStore, Locks, Observer, Party, RemoteLease, RemoteLock, RemoteRwLock,
-    RemoteSemaphore, Renewal, RequestId, SlotState, Status, Ticket, Withdrawn, backend, fenced,
-    in_memory, transaction,
+    Acquire, LeaseStore, Listed, Listing, Locks, Observer, Party, RemoteLease, RemoteLock,
+    RemoteRwLock, RemoteSemaphore, Renewal, RequestId, SlotState, Status, Ticket, Withdrawn,
+    backend, fenced, in_memory, transaction,
 };

@@ -13,7 +13,8 @@ use crate::supervised::{Program, find};
 /// A server with a TLS port. Its certificate is signed by an authority that is created with the
 /// server.
 ///
-/// Clients must trust this [`authority`](Self::authority), but need no certificate of their own.
+/// Clients must trust this [`authority`](Self::authority), and may show a
+/// [`client_certificate`](Self::client_certificate).
 #[derive(Debug)]
 pub struct Tls<S> {
     pub(crate) server: S,
@@ -34,6 +35,19 @@ impl<S> Tls<S> {
         self.authority.clone()
     }
 
+    /// Returns the path of a client's certificate for the name `client`, which the authority has
+    /// signed.
+    #[must_use]
+    pub fn client_certificate(&self) -> PathBuf {
+        self.authority.with_file_name("client.crt")
+    }
+
+    /// Returns the path of the key of that certificate.
+    #[must_use]
+    pub fn client_key(&self) -> PathBuf {
+        self.authority.with_file_name("client.key")
+    }
+
     /// Returns the server. Except for etcd, the server also accepts connections without TLS, at its
     /// ordinary address and URL.
     #[must_use]
@@ -48,12 +62,14 @@ impl<S> Tls<S> {
     }
 }
 
-/// Creates a certificate authority, and a server certificate signed by that authority. Writes the
-/// files `authority.crt`, `server.crt` and `server.key` into `dir`.
+/// Creates a certificate authority, and certificates of a server and a client signed by that
+/// authority. Writes `authority.crt`, `server.crt`, `client.crt` and their keys into `dir`.
 pub(crate) fn make_certificates(dir: &Path) -> Result<(), Error> {
     fs::write(dir.join("openssl.cnf"), CONFIG)?;
     certificate(dir, "authority", &[])?;
-    certificate(dir, "server", &["-CA", "authority.crt", "-CAkey", "authority.key"])
+    let signed = ["-CA", "authority.crt", "-CAkey", "authority.key"];
+    certificate(dir, "server", &signed)?;
+    certificate(dir, "client", &signed)
 }
 
 /// Creates the directory `to`, by calling `make` or by copying what an earlier call has made.
@@ -101,6 +117,10 @@ basicConstraints = critical,CA:FALSE
 keyUsage = critical,digitalSignature
 extendedKeyUsage = serverAuth
 subjectAltName = IP:127.0.0.1,DNS:localhost
+[client]
+basicConstraints = critical,CA:FALSE
+keyUsage = critical,digitalSignature
+extendedKeyUsage = clientAuth
 ";
 
 fn certificate(dir: &Path, name: &str, signed_by: &[&str]) -> Result<(), Error> {
@@ -109,7 +129,7 @@ fn certificate(dir: &Path, name: &str, signed_by: &[&str]) -> Result<(), Error> 
         .current_dir(dir)
         .args(["req", "-x509", "-config", "openssl.cnf", "-extensions", name])
         .args(["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc"])
-        .args(["-subj", &format!("/CN=testbed {name}"), "-days", "2"])
+        .args(["-subj", &format!("/CN={name}"), "-days", "2"])
         .args(["-keyout", &format!("{name}.key"), "-out", &format!("{name}.crt")])
         .args(signed_by);
     run(OPENSSL.name, &mut command)

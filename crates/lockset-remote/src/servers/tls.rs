@@ -5,7 +5,10 @@ use std::sync::Arc;
 use lockset_api::{Error, ErrorKind};
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use rustls::sign::CertifiedKey;
+
+use super::credentials::Identity;
 
 /// Returns the program's cryptography provider. If the program has not chosen a provider, installs
 /// `ring`. Without an installed provider, rustls would panic in a program that has several
@@ -52,6 +55,26 @@ pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, E
         ));
     }
     Ok(read)
+}
+
+/// Reads a client's certificates and its key. Fails unless the key belongs to the first
+/// certificate. No error quotes the key.
+pub(crate) fn identity(
+    identity: &Identity,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
+    let chain = certificates(&identity.certificate)?;
+    let is_encrypted = identity.key.windows(9).any(|bytes| bytes == b"ENCRYPTED");
+    if is_encrypted {
+        return Err(refuse(
+            "the key of the client certificate has a passphrase; remove it with `openssl pkey`",
+        ));
+    }
+    let key = PrivateKeyDer::from_pem_slice(&identity.key)
+        .map_err(|_| refuse("found no key of the client certificate in the PEM text"))?;
+    CertifiedKey::from_der(chain.clone(), key.clone_key(), &choose_cryptography()).map_err(
+        |error| refuse("the client certificate cannot be used with this key").with_source(error),
+    )?;
+    Ok((chain, key))
 }
 
 /// Returns the root certificates that the system trusts.

@@ -1,0 +1,143 @@
+//! Reads the passwords and certificates that a URL names as files.
+//!
+//! All servers take the same parameters, each under the names that the servers' own tools use.
+//! The files are read once, when the store is created.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use lockset_api::{Error, ErrorKind};
+
+use crate::url::Url;
+
+/// The file with the certificates of the authorities that the client trusts.
+const ROOTS: &[&str] = &["sslrootcert", "ssl-ca", "ssl_ca", "sslca", "ssl_ca_certs", "cacert"];
+/// The file with the client's own certificate.
+const CERTIFICATE: &[&str] = &["sslcert", "ssl-cert", "ssl_cert", "ssl_certfile", "cert"];
+/// The file with the key of the client's certificate.
+const KEY: &[&str] = &["sslkey", "ssl-key", "ssl_key", "ssl_keyfile", "key"];
+/// The file with the password.
+const PASSWORD: &[&str] = &["password_file", "password-file"];
+
+/// The largest file that is read, in bytes. A system's bundle of authorities has a fifth of that.
+const LARGEST: u64 = 1 << 20;
+
+/// Whether `key` is a parameter that this module reads.
+pub(crate) fn is_parameter(key: &str) -> bool {
+    [ROOTS, CERTIFICATE, KEY, PASSWORD].iter().any(|keys| keys.contains(&key))
+}
+
+/// Certificates for TLS, in PEM format.
+#[derive(Clone, Default)]
+pub(crate) struct Certificates {
+    /// The only authorities to trust. Without them, the client trusts its usual ones.
+    pub(crate) roots: Option<Vec<u8>>,
+    pub(crate) identity: Option<Identity>,
+}
+
+/// A client's certificate and its key, in PEM format.
+#[derive(Clone)]
+pub(crate) struct Identity {
+    pub(crate) certificate: Vec<u8>,
+    pub(crate) key: Vec<u8>,
+}
+
+impl Certificates {
+    /// Reads the files that the parameters of `url` name. The certificate's file may also have the
+    /// key. As in `libpq`, `sslrootcert=system` names no file, but the system's authorities.
+    pub(crate) fn of(url: &Url) -> Result<Self, Error> {
+        let file = |keys, what| {
+            let path = single(url, keys)?;
+            let path = path.filter(|&path| keys != ROOTS || path != "system");
+            path.map(|path| read(Path::new(path), what)).transpose()
+        };
+        let roots = file(ROOTS, "the root certificates")?;
+        let certificate = file(CERTIFICATE, "the client certificate")?;
+        let identity = match (certificate, file(KEY, "the key of the client certificate")?) {
+            (None, None) => None,
+            (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
+            (Some(both), None) if has_key(&both) => {
+                Some(Identity { certificate: both.clone(), key: both })
+            }
+            (Some(_), None) => {
+                return Err(refuse(
+                    "the client certificate needs its key: add `sslkey=FILE`; if the file is the \
+                     server's authority, name it by `sslrootcert=FILE`",
+                ));
+            }
+            (None, Some(_)) => {
+                return Err(refuse("the key needs its client certificate: add `sslcert=FILE`"));
+            }
+        };
+        Ok(Self { roots, identity })
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.roots.is_none() && self.identity.is_none()
+    }
+}
+
+/// Returns the user and the password of `url`. The password may come from `password_file`.
+pub(crate) fn login(url: &Url) -> Result<(Option<String>, Option<String>), Error> {
+    let (user, password) = url.login().map_err(refuse)?;
+    match (password, single(url, PASSWORD)?) {
+        (password, None) => Ok((user, password)),
+        (None, Some(path)) => Ok((user, Some(password_in(Path::new(path))?))),
+        (Some(_), Some(_)) => {
+            Err(refuse("the URL has both a password and `password_file`; remove one of them"))
+        }
+    }
+}
+
+/// Reads a password from a file that has nothing else. A byte order mark before it and line ends
+/// after it do not count, because editors and `echo` add them.
+pub(crate) fn password_in(path: &Path) -> Result<String, Error> {
+    let unusable = |why| refuse(&format!("cannot read the password from {path:?}: {why}"));
+    let text = String::from_utf8(read(path, "the password")?);
+    // The cause is left out, because it has the bytes of the password.
+    let text = text.map_err(|_| unusable("save the file as UTF-8"))?;
+    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    match password {
+        "" => Err(unusable("the file is empty")),
+        _ if password.contains('\0') => Err(unusable("save the file as UTF-8")),
+        _ if password.contains('\n') => Err(unusable("the file must have one line")),
+        _ => Ok(password.to_owned()),
+    }
+}
+
+/// Reads a small file. `what` names its content in an error.
+pub(crate) fn read(path: &Path, what: &str) -> Result<Vec<u8>, Error> {
+    // A user may have pasted the key itself in place of its path.
+    if has_key(path.as_os_str().as_encoded_bytes()) {
+        return Err(refuse(&format!("for {what}, give the path of a file, not its content")));
+    }
+    let unreadable = format!("cannot read {what} from {path:?}");
+    let mut content = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(LARGEST + 1).read_to_end(&mut content))
+        .map_err(|error| refuse(&unreadable).with_source(error))?;
+    if content.len() as u64 > LARGEST {
+        return Err(refuse(&format!("{unreadable}: the file has more than 1 MiB")));
+    }
+    Ok(content)
+}
+
+/// Returns the value of the parameter that has one of these names. Refuses two different values.
+fn single<'a>(url: &'a Url, keys: &[&str]) -> Result<Option<&'a str>, Error> {
+    let mut given = url.parameters.iter().filter(|(key, _)| keys.contains(&&**key));
+    let Some((first, value)) = given.next() else { return Ok(None) };
+    if let Some((second, _)) = given.find(|(_, other)| other != value) {
+        return Err(refuse(&format!("`{first}` and `{second}` name different files; remove one")));
+    }
+    Ok(Some(value))
+}
+
+fn has_key(pem: &[u8]) -> bool {
+    let mark = b"PRIVATE KEY-----";
+    pem.windows(mark.len()).any(|bytes| bytes == mark)
+}
+
+fn refuse(why: &str) -> Error {
+    Error::new(ErrorKind::Config, why)
+}
