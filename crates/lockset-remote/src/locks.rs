@@ -85,6 +85,24 @@ impl Locks {
         Self { engine, holder: None }
     }
 
+    /// Like [`in_memory`](Self::in_memory), but refuses the locks that `production` refuses: readers,
+    /// permits, several names at once, or certain names. So a test does not pass with a lock that the
+    /// real server lacks. Nothing is sent to that server.
+    ///
+    /// ```
+    /// use lockset::{ErrorKind, Locks};
+    ///
+    /// let locks = Locks::in_memory_like(&lockset::open_server("postgres://db.example/app")?);
+    /// assert!(locks.rw_lock("catalog")?.try_read()?.is_some());
+    /// assert_eq!(locks.semaphore("exports", 4).unwrap_err().kind(), ErrorKind::Unsupported);
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    #[must_use]
+    pub fn in_memory_like(production: &Self) -> Self {
+        let store = InMemory::new().like(Arc::clone(&production.engine.store));
+        Self { engine: Engine::new(Arc::new(store), Driver::for_callers_clock()), holder: None }
+    }
+
     /// Like [`new`](Self::new), but uses the caller's tokio runtime, which needs time and I/O
     /// enabled. This saves waking a thread for each exchange with the server.
     ///
@@ -217,8 +235,8 @@ impl Locks {
     /// ticket](RemoteLease::into_ticket). The lease keeps its TTL. Its renewal and margin are reset
     /// to the defaults.
     ///
-    /// PostgreSQL and ZooKeeper tie a lease to a session. With these servers, a ticket can be
-    /// resumed only through the same store, and so only in the same process.
+    /// ZooKeeper ties a lease to a session, and so does PostgreSQL without `leases=rows`. With these
+    /// servers, a ticket can be resumed only through the same store, and so only in the same process.
     ///
     /// # Errors
     ///
@@ -323,9 +341,9 @@ impl Locks {
     /// Ends the lease of a holder that [`inspect`](Self::inspect) has listed, to free a stuck lock.
     ///
     /// If the holder still runs, **the lock has two holders** until that holder learns of its loss,
-    /// at its next renewal at the latest. In PostgreSQL and MySQL, this method ends the holder's
-    /// session, so the caller must connect as the same database user as the holder, or have the
-    /// privilege to end the sessions of other users.
+    /// at its next renewal at the latest. In MySQL, and in PostgreSQL without `leases=rows`, this
+    /// method ends the holder's session. So the caller must connect as the same database user as the
+    /// holder, or have the privilege to end the sessions of other users.
     ///
     /// ```
     /// use lockset::remote::Withdrawn;

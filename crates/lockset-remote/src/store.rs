@@ -470,8 +470,8 @@ pub struct Status {
     pub fence: Option<Fence>,
     /// The holders of the lock.
     pub holders: Vec<Party>,
-    /// The waiters, in the order in which they are served. With PostgreSQL and MySQL, the list has
-    /// only the first waiter from each of the other processes.
+    /// The waiters, in the order in which they are served. With MySQL and with PostgreSQL's
+    /// sessions, the list has only the first waiter from each of the other processes.
     pub waiters: Vec<Party>,
 }
 

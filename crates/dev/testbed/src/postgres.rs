@@ -262,7 +262,12 @@ impl PostgresTls {
     /// As [`Postgres::start`]; [`Error::Missing`] also if `openssl` is not installed.
     pub fn start() -> Result<Self, Error> {
         // Paths in the settings are relative to the data directory.
-        let settings = ["ssl=on", "ssl_cert_file=../server.crt", "ssl_key_file=../server.key"];
+        let settings = [
+            "ssl=on",
+            "ssl_ca_file=../authority.crt",
+            "ssl_cert_file=../server.crt",
+            "ssl_key_file=../server.key",
+        ];
         on_free_ports(|[addr]| {
             let server = Postgres::start_at(addr, &settings, |dir| {
                 make_cluster(dir)?;
@@ -338,6 +343,12 @@ impl PgBouncer {
             process.wait_ready(|| ask(addr, "SHOW data_directory").is_ok_and(is_ours))?;
             Ok(Self { process, addr })
         })
+    }
+
+    /// Returns the address of the pooler.
+    #[must_use]
+    pub fn addr(&self) -> SocketAddr {
+        self.addr
     }
 
     /// Returns the URL for a client: `postgres://postgres@127.0.0.1:PORT/postgres`.

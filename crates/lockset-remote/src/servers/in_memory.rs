@@ -1,5 +1,6 @@
 //! Leases in the memory of this process, for tests and for programs with a single process.
 
+use core::ops::Bound;
 use core::{fmt, mem};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::clock::now;
+use crate::list::{Cursor, Listed, Page};
 use crate::mutex::Mutex;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Party, Passed, Renewed, SlotState, Status, Wake, Withdrawn,
@@ -46,7 +48,11 @@ use crate::{Mode, Request, RequestId};
 /// - Once it knows over a thousand names, it may forget those without holders and waiters. Their
 ///   next fences are still higher, because all names share one counter.
 #[derive(Clone, Default)]
-pub struct InMemory(Arc<Mutex<State>>);
+pub struct InMemory {
+    state: Arc<Mutex<State>>,
+    /// The store whose refusals this one copies.
+    model: Option<Arc<dyn LeaseStore>>,
+}
 
 impl InMemory {
     /// Creates a store in which all locks are free.
@@ -55,9 +61,17 @@ impl InMemory {
         Self::default()
     }
 
+    /// Makes this store refuse the locks that `store` refuses: readers, permits, several names at once,
+    /// or certain names. So a test does not pass with a lock that the real server lacks. Nothing is
+    /// sent to `store`. [`Locks::in_memory_like`](crate::Locks::in_memory_like) is the usual way.
+    #[must_use]
+    pub fn like(self, store: Arc<dyn LeaseStore>) -> Self {
+        Self { model: Some(store), ..self }
+    }
+
     /// Runs `step` atomically, after removing what has expired.
     fn with<T>(&self, step: impl FnOnce(&mut State, Instant) -> T) -> T {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let now = now();
         state.expire(now);
         let answer = step(&mut state, now);
@@ -74,8 +88,8 @@ impl LeaseStore for InMemory {
         "memory"
     }
 
-    fn check(&self, _: &[Name], _: Mode) -> Result<(), Error> {
-        Ok(())
+    fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {
+        self.model.as_ref().map_or(Ok(()), |model| model.check(names, mode))
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
@@ -133,6 +147,11 @@ impl LeaseStore for InMemory {
         Box::pin(async move { Ok(self.with(|state, now| state.status(name, now))) })
     }
 
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        let after = cursor.and_then(Cursor::get);
+        Box::pin(async move { Ok(self.with(|state, now| state.page(prefix, after, now))) })
+    }
+
     fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
         Box::pin(async move {
             let revoked = self.with(|state, now| {
@@ -149,7 +168,7 @@ impl LeaseStore for InMemory {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(async move {
-            let mut state = self.0.lock();
+            let mut state = self.state.lock();
             let slots = state.slots.entry(name.clone()).or_default();
             let is_added = slots.insert(slot);
             let forgotten = if slots.len() > SlotState::KEPT { slots.pop_first() } else { None };
@@ -182,7 +201,7 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct State {
     entries: HashMap<RequestId, Entry>,
-    locks: HashMap<Name, Record>,
+    locks: BTreeMap<Name, Record>,
     /// When the entries expire, the earliest first.
     ends: BTreeSet<(Instant, RequestId)>,
     slots: HashMap<Name, BTreeSet<u64>>,
@@ -366,6 +385,18 @@ impl State {
             // waiter has to learn when the lease of a new holder can expire.
             self.to_wake.push(Arc::clone(&self.entries[&first].news));
         }
+    }
+
+    /// Returns the page that follows the name `after`.
+    fn page(&self, prefix: &str, after: Option<&Name>, now: Instant) -> Page {
+        let first = Name::new(prefix).map_or(Bound::Unbounded, Bound::Included);
+        let start = after.cloned().map_or(first, Bound::Excluded);
+        let names = self.locks.range((start, Bound::Unbounded)).map(|(name, _)| name);
+        let names = names.take_while(|name| name.as_str().starts_with(prefix)).take(Page::SIZE);
+        let locks: Vec<_> =
+            names.map(|name| Listed::new(name.clone(), self.status(name, now))).collect();
+        let next = locks.get(Page::SIZE - 1).map(|last| Cursor::new(last.name.clone()));
+        Page::new(locks, next)
     }
 
     fn status(&self, name: &Name, now: Instant) -> Status {

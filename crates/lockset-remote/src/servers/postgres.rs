@@ -1,7 +1,26 @@
-//! Leases kept as advisory locks of PostgreSQL, 14 or later, with fences.
+//! Leases kept by PostgreSQL, 14 or later, as advisory locks or in rows, with fences.
 //!
 //! A fence (fencing token) is a number that rises with each grant of a lock, so that a resource can
 //! refuse a late write of an earlier holder.
+//!
+//! # Sessions or rows
+//!
+//! | | in sessions (default) | [in rows](#leases-in-rows) (`?leases=rows`) |
+//! |---|---|---|
+//! | behind a pooler in transaction mode | refused | works |
+//! | connections | one for each lease | a few for any number of leases |
+//! | kinds of locks | exclusive and shared | also permits, and several names at once |
+//! | a broken connection, a restart, a failover | ends the lease | the lease stays |
+//! | the lock of a killed process is free | at once | after its TTL |
+//! | a grant, a renewal and a release | rarely wait for the disk | each wait for the disk |
+//! | excludes advisory locks and [locks in a transaction](#locks-in-a-transaction) | yes | no |
+//!
+//! **Leases in sessions and in rows do not exclude each other.** So all programs that use a lock have
+//! to choose the same, and Lockset never switches by itself.
+//!
+//! # Leases in sessions
+//!
+//! This section and the following ones, up to [Leases in rows](#leases-in-rows), are about the default.
 //!
 //! Each lease has a session, on a connection of its own. When the session ends, for whatever
 //! reason, the server releases the lock. Waiters share a session if they use the same [`Postgres`]
@@ -19,6 +38,10 @@
 //!
 //! The schema and the tables are created if they are missing and the user may create them.
 //! If the user may not create them, an error says which statements the database's owner has to run.
+//!
+//! With `keys=number` in the URL, a lock's name is [the key itself](Postgres::with_number_keys), as
+//! other programs choose it. [`list`](crate::Locks::list) then shows their advisory locks, too.
+//! Without that parameter, it shows only the locks that have a row with their name.
 //!
 //! # What can end a lease
 //!
@@ -166,7 +189,92 @@
 //! taken in one session and released in another. So Lockset refuses such a pooler. The first
 //! connection detects the pooler with the help of a second connection. Each later statement also
 //! checks that it runs in its own session. A pool in session mode works. Such a pool needs a
-//! connection to the server for each session.
+//! connection to the server for each session. Behind any other pooler, keep the
+//! [leases in rows](#leases-in-rows).
+//!
+//! # Fences
+//!
+//! A fence is the lock's last fence plus one, or the server's clock in microseconds if that is
+//! greater. The last fence is in an unlogged table. So most grants do not wait for the disk, but a
+//! crash empties the table. For that case, the first grant of each second writes a bound to disk:
+//! the time at which that second ends. The grant is answered only after this write. After a crash,
+//! fences continue from the bound, and the status reports no fence until the next grant.
+//!
+//! When the rows of a lock are removed, a bound that all locks share is raised above its fence. A
+//! lock without rows continues from that bound, even if the clock has been set back.
+//!
+//! So the fence rises with every grant. It also rises if a restore or a failover has lost the
+//! latest rows, as long as the server's clock is ahead of the last fence. The clock may be behind
+//! if it was set back, or for up to two seconds after a crash. The tables `lockset.granted` and
+//! `lockset.reserved` belong together: if you change or restore only one of them, fences can go
+//! back.
+//!
+//! # Leases in rows
+//!
+//! With `leases=rows` in the URL, or [`Postgres::with_row_leases`], a lease is a row with an expiry by
+//! the server's clock. Acquiring, renewing and releasing take one round trip each. Each is a single
+//! transaction that leaves nothing in its session, so any pooler can carry it. Only
+//! [slots](crate::Locks::record_slot) do not work with a pool in statement mode.
+//!
+//! | table | has a row for |
+//! |---|---|
+//! | `lockset.leases` | each name of each holder and each waiter |
+//! | `lockset.lease_fences` | the latest grant among a group of names; at most 1,024 rows |
+//! | `lockset.lease_voids` | a request whose lost attempt may still arrive, for ten minutes |
+//! | `lockset.slots` | each slot, as for leases in sessions |
+//!
+//! The first connection creates the tables, and functions whose names begin with `lockset.lease_`. A
+//! user that does not own them needs `USAGE` on the schema, and `SELECT`, `INSERT`, `UPDATE` and
+//! `DELETE` on the tables. Stores remove the rows of crashed processes along with some of their
+//! releases. Autovacuum has to run, as for any table that changes often.
+//!
+//! **Waiters** of all processes are served in the order of their arrival. On a direct connection, the
+//! server notifies them. Behind a pooler, a store polls for all its waiters together, after 5 ms at
+//! first and every 100 ms at last. Each waiter also repeats its attempt every 5 s, and loses its place
+//! after 20 s without one. A lock that is handed over to a dead waiter is free again within 5 s. An
+//! attempt adds up the holders of its names, so its cost grows with the number of readers.
+//!
+//! **Connections.** A store opens up to eight, as it needs them, and fewer if the server allows fewer
+//! than 16. `connection_limit` sets another limit. While the store has waiters and no pooler is in
+//! between, one of these connections listens.
+//!
+//! **Failovers.** Each grant and renewal is committed durably, even if `synchronous_commit` is `off`.
+//! So a lease survives a restart, and a failover as far as its row was replicated. With a synchronous
+//! standby, no grant is lost. A standby that lags may lack the latest grants and renewals when it is
+//! promoted, and then only the fence protects the resource. The store finds the primary as described
+//! under [Failovers](#failovers), but a promoted server grants at once.
+//!
+//! **Fences** are the server's clock in microseconds, or one more than the last fence if that is
+//! greater. So they continue those of leases in sessions, unless the clock is set back. A status may
+//! show no fence for a free lock. If the clock is set forward, leases expire early.
+//!
+//! # Tables of one's own
+//!
+//! | parameter | the table `lockset.granted` becomes |
+//! |---|---|
+//! | `prefix=shop_` | `lockset.shop_granted` |
+//! | `lockset_schema=app` | `app.lockset_granted` |
+//! | both | `app.shop_lockset_granted` |
+//!
+//! The same holds for the other tables and the functions. The parameters `schema`, `currentSchema` and
+//! `search_path` are about the application's own tables, and are ignored.
+//!
+//! Stores with different tables have different locks. In a session, the lock `NAME` then has the
+//! [`key`] of `SCHEMA.PREFIX:NAME`, such as `app.shop_:job`. Only with `keys=number` is the advisory
+//! lock the same whatever the tables are.
+//!
+//! # Passwords
+//!
+//! The store takes the first password that it finds, when it is created:
+//!
+//! 1. in the URL, or in the file that `password_file` in the URL names;
+//! 2. in the variable `PGPASSWORD`;
+//! 3. in a password file of `libpq`: the one that `passfile` in the URL or `PGPASSFILE` names, or else
+//!    `~/.pgpass` (on Windows, `%APPDATA%\postgresql\pgpass.conf`). Like `psql`, Lockset ignores such
+//!    a file if other users have access to it.
+//!
+//! Other variables, such as `PGHOST` and `PGDATABASE`, are not read, because they could change which
+//! lock a URL means.
 //!
 //! # TLS
 //!
@@ -186,106 +294,157 @@
 //! `sslrootcert`, or with `sslrootcert=system`, and then trusts the system's authorities.
 //! `sslrootcert=system` without an `sslmode` means `verify-full`.
 //!
+//! `sslcert` and `sslkey` are the files with the client's own certificate and its key, which has no
+//! passphrase. Certificates need an `sslmode`.
+//!
 //! If neither `sslmode` nor `sslrootcert` is set, PostgreSQL's own client tries TLS (`prefer`), but
 //! Lockset does not. So a URL without these parameters behaves the same, whether or not another
 //! part of the program enables the feature `postgres-tls`.
 //!
 //! With `channel_binding=require`, an attacker between client and server cannot use the password.
 //! Without that parameter, any accepted server may ask for the plain password.
-//!
-//! # Fences
-//!
-//! A fence is the lock's last fence plus one, or the server's clock in microseconds if that is
-//! greater. The last fence is in an unlogged table. So most grants do not wait for the disk, but a
-//! crash empties the table. For that case, the first grant of each second writes a bound to disk:
-//! the time at which that second ends. The grant is answered only after this write. After a crash,
-//! fences continue from the bound, and the status reports no fence until the next grant.
-//!
-//! When the rows of a lock are removed, a bound that all locks share is raised above its fence. A
-//! lock without rows continues from that bound, even if the clock has been set back.
-//!
-//! So the fence rises with every grant. It also rises if a restore or a failover has lost the
-//! latest rows, as long as the server's clock is ahead of the last fence. The clock may be behind
-//! if it was set back, or for up to two seconds after a crash. The tables `lockset.granted` and
-//! `lockset.reserved` belong together: if you change or restore only one of them, fences can go
-//! back.
 
-mod acquire;
 mod config;
-mod connection;
 mod error;
+mod facts;
 mod hosts;
-mod promotion;
-mod requests;
-mod reserved;
-mod setup;
+mod password;
+mod rows;
+mod sessions;
 mod slots;
-mod statements;
-mod status;
-mod sweep;
+mod tables;
 #[cfg(feature = "postgres-tls")]
 mod tls;
 mod transaction;
 mod transport;
-mod wait;
 
 use core::fmt;
+use std::error::Error as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Error, ErrorKind, Name};
+use lockset_api::{Error, Name};
 
+use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
-use crate::servers::line::Lines;
+use crate::servers::credentials::password_in;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, LeaseStore, LossNotice, Op, Passed, Renewed, SlotState, Status, StoreError, Wake,
+    Withdrawn,
 };
 use crate::{Mode, Request, RequestId};
-use connection::Server;
-use requests::Requests;
-use transport::Transport;
+use config::{Leases, Settings};
+use error::Forbidden;
+use rows::RowLeases;
+use sessions::SessionLeases;
+use tables::Keys;
 
 pub use transaction::limit_waits;
 
 /// A store that keeps leases in a PostgreSQL database.
 pub struct Postgres {
     label: String,
-    #[cfg(feature = "postgres-tls")]
-    tls: config::TlsSettings,
-    server: Arc<Server>,
-    requests: Arc<Requests>,
-    lines: Lines,
+    settings: Settings,
+    leases: Box<dyn LeaseStore>,
 }
 
 impl Postgres {
     /// Creates a store for the database at `url`, `postgres://USER:PASSWORD@HOST:PORT/DATABASE`.
     /// Only the host is required, and the usual parameters of PostgreSQL's clients may follow.
-    /// Parameters that make no difference to a lock, such as `schema`, are ignored. If the URL has
-    /// several hosts, the [primary](self#failovers) is used. Nothing is sent yet.
+    /// Parameters that make no difference to a lock, such as the application's `schema`, are
+    /// ignored. If the URL has several hosts, the [primary](self#failovers) is used. Nothing is sent
+    /// yet.
     ///
-    /// [TLS](self#tls) is used if the URL asks for it (feature `postgres-tls`).
+    /// [TLS](self#tls) is used if the URL asks for it (feature `postgres-tls`). If the URL has no
+    /// password, the store [looks for one](self#passwords) as `psql` does.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Config`] for an invalid URL or invalid certificates; [`ErrorKind::Unsupported`]
-    /// for TLS without the feature.
+    /// [`Config`](lockset_api::ErrorKind::Config) for an invalid URL or invalid certificates;
+    /// [`Unsupported`](lockset_api::ErrorKind::Unsupported) for TLS without the feature.
     pub fn new(url: &str) -> Result<Self, Error> {
-        let config::Settings { config, tls, connection_limit } = config::parse(url)?;
-        Ok(Self {
-            label: config::label(&config),
-            server: Server::new(config, Transport::new(&tls)?, connection_limit),
-            #[cfg(feature = "postgres-tls")]
-            tls,
-            requests: Arc::default(),
-            lines: Lines::default(),
-        })
+        config::parse(url).map(Self::of)
+    }
+
+    /// Keeps the [leases in rows](self#leases-in-rows), as `leases=rows` in the URL does. Such leases
+    /// do not exclude those in sessions, so all programs that use a lock have to agree.
+    ///
+    /// ```
+    /// use lockset::Locks;
+    /// use lockset::remote::postgres::Postgres;
+    ///
+    /// let store = Postgres::new("postgres://app@pooler.example:6543/app")?.with_row_leases()?;
+    /// let exports = Locks::new(store).semaphore("exports", 4)?;
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](lockset_api::ErrorKind::Config) if the store has
+    /// [numbers as keys](Self::with_number_keys).
+    pub fn with_row_leases(mut self) -> Result<Self, Error> {
+        self.settings.leases = Leases::Rows;
+        self.settings.checked().map(Self::of)
+    }
+
+    /// Takes each name for the number of an advisory lock, as `keys=number` in the URL does. The lock
+    /// `"12345"` then excludes another program's `pg_advisory_lock(12345)`.
+    ///
+    /// A name is a `bigint` in decimal digits, without leading zeros. The 16 lowest numbers are
+    /// refused. Advisory locks with two numbers are other locks, and have no name here.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](lockset_api::ErrorKind::Config) if the store keeps its
+    /// [leases in rows](Self::with_row_leases).
+    pub fn with_number_keys(mut self) -> Result<Self, Error> {
+        self.settings.keys = Keys::Numbers;
+        self.settings.checked().map(Self::of)
+    }
+
+    /// Keeps the [tables](self#tables-of-ones-own) in this schema, as `lockset_schema` in the URL
+    /// does. The case of the letters matters.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](lockset_api::ErrorKind::Config) unless the name has 1 to 63 ASCII letters, digits,
+    /// `_` and `-`.
+    pub fn with_schema(mut self, schema: &str) -> Result<Self, Error> {
+        self.settings.tables = self.settings.tables.with_schema(schema)?;
+        Ok(Self::of(self.settings))
+    }
+
+    /// Puts `prefix` before the name of each [table](self#tables-of-ones-own), as `prefix` in the URL
+    /// does.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](lockset_api::ErrorKind::Config) unless the prefix has 1 to 30 of the characters
+    /// `a` to `z`, `0` to `9` and `_`, and no digit first.
+    pub fn with_prefix(mut self, prefix: &str) -> Result<Self, Error> {
+        self.settings.tables = self.settings.tables.with_prefix(prefix)?;
+        Ok(Self::of(self.settings))
     }
 
     /// Sets how many [connections](self#connections) this store may have, as `connection_limit` in
     /// the URL does. A limit below two counts as two.
     #[must_use]
-    pub fn with_connection_limit(self, limit: usize) -> Self {
-        Self { server: self.server.reopen(Some(limit)), ..self }
+    pub fn with_connection_limit(mut self, limit: usize) -> Self {
+        self.settings.connection_limit = Some(limit);
+        Self::of(self.settings)
+    }
+
+    /// Reads the password from a file now, as `password_file` in the URL does. It replaces any other
+    /// password.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](lockset_api::ErrorKind::Config) if the file cannot be read, or does not have one
+    /// line.
+    pub fn with_password_file(mut self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        self.settings.config.password(password_in(path.as_ref())?);
+        Ok(Self::of(self.settings))
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's.
@@ -296,15 +455,57 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Config`] if the URL does not use TLS, or if `roots` contains no valid
-    /// certificates.
+    /// [`Config`](lockset_api::ErrorKind::Config) if the URL does not use TLS, or if `roots` contains
+    /// no valid certificates.
     #[cfg(feature = "postgres-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        let roots = config::Roots::Given(roots.to_owned());
-        let tls = config::TlsSettings { roots, ..self.tls }.checked()?;
-        let limit = self.server.pool.wanted();
-        let server = Server::new(self.server.config.clone(), Transport::new(&tls)?, limit);
-        Ok(Self { tls, server, ..self })
+        let mut tls = self.settings.tls.clone();
+        tls.roots = config::Roots::Given(roots.to_owned());
+        self.settings.with_tls(tls).map(Self::of)
+    }
+
+    /// Sets the certificate that this client shows, and its key (both PEM). `sslcert` and `sslkey` in
+    /// the URL do the same with files.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](lockset_api::ErrorKind::Config) if the URL does not use TLS, or if the key does not
+    /// belong to the certificate.
+    #[cfg(feature = "postgres-tls")]
+    pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
+        use crate::servers::credentials::Identity;
+
+        let mut tls = self.settings.tls.clone();
+        tls.identity = Some(Identity { certificate: certificate.to_owned(), key: key.to_owned() });
+        self.settings.with_tls(tls).map(Self::of)
+    }
+
+    fn of(settings: Settings) -> Self {
+        let leases: Box<dyn LeaseStore> = match settings.leases {
+            Leases::Sessions => Box::new(SessionLeases::new(&settings)),
+            Leases::Rows => Box::new(RowLeases::new(&settings)),
+        };
+        Self { label: settings.label(), settings, leases }
+    }
+
+    /// If `exchange` fails for lack of a permission, adds the statements that grant it.
+    fn advised<'a, T: 'a>(&'a self, exchange: Op<'a, T>) -> Op<'a, T> {
+        Box::pin(async move { exchange.await.map_err(|error| self.advise(error)) })
+    }
+
+    fn advise(&self, error: StoreError) -> StoreError {
+        let Some(Forbidden(why)) = error.source().and_then(|cause| cause.downcast_ref()) else {
+            return error;
+        };
+        let Settings { config, tables, leases, .. } = &self.settings;
+        let quoted = |user: &str| format!("\"{}\"", user.replace('"', "\"\""));
+        let user = config.get_user().map_or_else(|| "the user".to_owned(), quoted);
+        let grants = match leases {
+            Leases::Sessions => sessions::grants(tables, &user),
+            Leases::Rows => rows::grants(tables, &user),
+        };
+        let schema = tables.schema();
+        StoreError::refused(format!("{why} GRANT USAGE ON SCHEMA {schema} TO {user}; {grants}"))
     }
 }
 
@@ -320,75 +521,65 @@ impl LeaseStore for Postgres {
     }
 
     fn redact(&self, text: &mut String) {
-        Secrets::new(self.server.config.get_password().map(String::from_utf8_lossy)).redact(text);
+        let hosts = self.settings.hosts();
+        let passwords = hosts.iter().filter_map(|host| host.get_password());
+        Secrets::new(passwords.map(String::from_utf8_lossy)).redact(text);
     }
 
     fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {
-        let refuse = |why| Err(Error::new(ErrorKind::Unsupported, why));
-        match (names, mode) {
-            ([_], Mode::Exclusive | Mode::Shared) => Ok(()),
-            (_, Mode::Permits { .. }) => refuse(
-                "PostgreSQL has no semaphore: a session cannot wait in a queue for any one of \
-                 several advisory locks",
-            ),
-            _ => refuse("PostgreSQL cannot take several advisory locks in one step"),
-        }
+        self.leases.check(names, mode)
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        let ask = move |patience| acquire::attempt(self, request, patience);
-        Box::pin(self.lines.attempt(request, patience, ask))
+        self.advised(self.leases.attempt(request, patience))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
-        let on_server = wait::wait(self, request, round, held);
-        Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
+        self.advised(self.leases.wait(request, round, held))
+    }
+
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        self.advised(self.leases.let_pass(request))
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        Box::pin(acquire::renew(self, request))
+        self.advised(self.leases.renew(request))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        Box::pin(acquire::release(self, request))
+        self.advised(self.leases.release(request))
     }
 
     fn watch(&self, request: &Request, notice: LossNotice) {
-        match self.requests.held(request.id) {
-            Some(session) => session.watch(notice),
-            None => notice.tell(),
-        }
+        self.leases.watch(request, notice);
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
-        Ok(Some(Arc::new(Self {
-            label: self.label.clone(),
-            #[cfg(feature = "postgres-tls")]
-            tls: self.tls.clone(),
-            server: self.server.reopen(self.server.pool.wanted()),
-            requests: Arc::default(),
-            lines: Lines::default(),
-        })))
-    }
-
-    fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
-        Box::pin(status::revoke(self, name, holder))
-    }
-
-    fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(slots::record_slot(self, name, slot))
+        Ok(Some(Arc::new(Self::of(self.settings.clone()))))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
-        Box::pin(status::inspect(self, name))
+        self.advised(self.leases.inspect(name))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        self.advised(self.leases.list(prefix, cursor))
+    }
+
+    fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
+        self.advised(self.leases.revoke(name, holder))
+    }
+
+    fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
+        self.advised(self.leases.record_slot(name, slot))
     }
 }
 
 /// Returns the key of a name's advisory lock: the first eight bytes of its SHA-256, as a big-endian
 /// signed integer.
 ///
-/// The formula will never change, so other programs can take the same lock. In SQL, where `NAME` is
-/// the name:
+/// The formula will never change, so other programs can take the same lock. It holds for leases in
+/// sessions with the [default tables](self#tables-of-ones-own). In SQL, where `NAME` is the name:
 ///
 /// ```sql
 /// SELECT ('x' || left(encode(sha256(convert_to('NAME', 'UTF8')), 'hex'), 16))::bit(64)::bigint

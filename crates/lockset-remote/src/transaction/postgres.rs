@@ -10,7 +10,12 @@ use super::{Dialect, Error, ErrorKind, Strength, Table};
 
 /// Returns the key of a name's advisory lock. The formula is public and must never change.
 pub(crate) fn key(name: &Name) -> i64 {
-    let digest: [u8; 32] = Sha256::digest(name.as_str()).into();
+    key_of_text(name.as_str())
+}
+
+/// Like [`key`], for a text that may be longer than a name.
+pub(crate) fn key_of_text(text: &str) -> i64 {
+    let digest: [u8; 32] = Sha256::digest(text).into();
     let [a, b, c, d, e, f, g, h, ..] = digest;
     i64::from_be_bytes([a, b, c, d, e, f, g, h])
 }

@@ -7,12 +7,13 @@ use lockset_api::{Deadline, End, Error, ErrorKind, Loss, Released};
 use lockset_conformance::{
     LeaseSubject, PermitsLeaseSubject, PermitsSubject, QueueSubject, Subject, suite,
 };
+use lockset_remote::backend::{Attempt, LeaseStore, Op, Renewed, Request};
 use lockset_remote::in_memory::InMemory;
 use lockset_remote::{Locks, RemoteRwLock, RemoteSemaphore, Renewal, Withdrawn};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::common::{LONG, queue, store};
+use crate::common::{LONG, list, queue, store};
 use crate::simulated::{CERTAIN, TTL, now, pass};
 
 suite!(book: Shared(Locks::in_memory()) => lock, shared, lease, shared_lease, fifo);
@@ -25,6 +26,68 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 #[test]
 fn slots_are_recorded_once() {
     store::slots_are_recorded_once(&Locks::in_memory(), "job");
+}
+
+#[test]
+fn locks_are_listed() {
+    let locks = Locks::in_memory();
+    list::held_locks_are_listed(&locks, &locks);
+    list::waiters_are_listed(&locks, &locks);
+    list::pages_have_each_lock_once(&locks, &locks);
+    let refused = locks.list("two\nlines").next().unwrap().unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::InvalidName);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_list_locks() -> Result<(), Error> {
+    let locks = Locks::in_memory();
+    let _held = locks.mutex("job")?.lock_async().await?;
+    let mut listing = locks.list("");
+    assert_eq!(listing.next_async().await.unwrap()?.name.as_str(), "job");
+    assert!(listing.next_async().await.is_none());
+    Ok(())
+}
+
+/// A third party's store that has only the required methods.
+struct Least(InMemory);
+
+impl LeaseStore for Least {
+    fn label(&self) -> &str {
+        "least"
+    }
+
+    fn attempt<'a>(&'a self, _: &'a Request, _: Duration) -> Op<'a, Attempt> {
+        panic!("nothing may be sent to this store")
+    }
+
+    fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        self.0.renew(request)
+    }
+
+    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        self.0.release(request)
+    }
+}
+
+#[test]
+fn store_without_listing_says_so() {
+    let mut listing = Locks::new(Least(InMemory::new())).list("");
+    let refused = listing.next().unwrap().unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Denied);
+    assert!(refused.to_string().contains("cannot list its locks"), "{refused}");
+    assert!(listing.next().is_none(), "a loop that skips errors would never end");
+}
+
+#[test]
+fn refusals_of_production_are_copied() {
+    let locks = Locks::in_memory_like(&Locks::new(Least(InMemory::new())));
+    let refused = [
+        locks.rw_lock("book").map(drop),
+        locks.semaphore("pool", 2).map(drop),
+        locks.mutex_of_all(&["a", "b"]).map(drop),
+    ];
+    assert_eq!(refused.map(|it| it.unwrap_err().kind()), [ErrorKind::Unsupported; 3]);
+    queue::release(locks.mutex("job").unwrap().lock().unwrap());
 }
 
 /// Only a paused runtime does the work itself, so only there are the blocking methods refused.

@@ -15,21 +15,25 @@ use testbed::{
 };
 
 use crate::common::{Kept, LONG, Store, TTL, Tasks, WatchedTasks, slow};
+use crate::postgres::rows::{PooledRows, Rows};
 use crate::server::{Server, job, locks, unique};
 
 suite!(etcd: key::<Etcd>() => lock, process, lease, fifo);
 suite!(mysql: key::<MariaDb>() => lock, process, lease, fifo);
 suite!(postgres: key::<Postgres>() => lock, process, lease, fifo);
+suite!(rows: key::<PooledRows>() => lock, process, lease, fifo);
 suite!(redis: key::<Redis>() => lock, process, lease, fifo);
 suite!(zookeeper: key::<ZooKeeper>() => lock, process, lease, fifo);
 suite!(redlock: quorum() => lock, process, lease);
 
 suite!(etcd_shared: book::<Etcd>() => shared, shared_lease);
 suite!(postgres_shared: book::<Postgres>() => shared, shared_lease);
+suite!(rows_shared: book::<PooledRows>() => shared, shared_lease);
 suite!(redis_shared: book::<Redis>() => shared, shared_lease);
 suite!(zookeeper_shared: book::<ZooKeeper>() => shared, shared_lease);
 
 suite!(etcd_permits: pool::<Etcd>() => permits, permits_lease);
+suite!(rows_permits: pool::<PooledRows>() => permits, permits_lease);
 suite!(redis_permits: pool::<Redis>() => permits, permits_lease);
 suite!(zookeeper_permits: pool::<ZooKeeper>() => permits, permits_lease);
 
@@ -47,6 +51,7 @@ mod also {
 
     slow!(etcd_writer: book::<Etcd>() => lock, lease);
     slow!(postgres_writer: book::<Postgres>() => lock, lease);
+    slow!(rows_writer: book::<Rows>() => lock, lease);
     slow!(redis_writer: book::<Redis>() => lock, lease);
     slow!(zookeeper_writer: book::<ZooKeeper>() => lock, lease);
 
@@ -64,9 +69,17 @@ mod also {
         )+ };
     }
     fronts!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, redis: Redis, zookeeper: ZooKeeper);
+    fronts!(rows: Rows);
     slow!(redlock_async: Tasks(quorum()) => lock);
     slow!(redlock_watched: Watched::new(quorum()) => lock, lease);
     slow!(redlock_watched_async: WatchedTasks(quorum()) => lock);
+
+    // Without a pooler, waiters are notified.
+    slow!(notified_rows: key::<Rows>() => lock, process, lease, fifo);
+    slow!(notified_rows_shared: book::<Rows>() => shared, shared_lease);
+    slow!(notified_rows_permits: pool::<Rows>() => permits, permits_lease);
+    slow!(notified_rows_hurt: Hurt::new(Rows::own()) => faults);
+    slow!(pooled_rows_hurt: Hurt::new(PooledRows::own()) => faults);
 
     /// Clusters of three servers.
     macro_rules! clusters {

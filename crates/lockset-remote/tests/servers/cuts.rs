@@ -22,20 +22,20 @@ macro_rules! cut {
 
             #[test]
             fn sampled_cuts_leave_nothing_locked() {
-                cut_every::<testbed::$server>(13 * $requests, Requests, $least);
-                cut_every::<testbed::$server>(13 * $replies, Replies, $least);
+                cut_every::<crate::server::kinds::$server>(13 * $requests, Requests, $least);
+                cut_every::<crate::server::kinds::$server>(13 * $replies, Replies, $least);
             }
 
             #[test]
             #[ignore = "slow: cargo xtask prove"]
             fn cut_requests_leave_nothing_locked() {
-                cut_every::<testbed::$server>($requests, Requests, $least);
+                cut_every::<crate::server::kinds::$server>($requests, Requests, $least);
             }
 
             #[test]
             #[ignore = "slow: cargo xtask prove"]
             fn cut_replies_leave_nothing_locked() {
-                cut_every::<testbed::$server>($replies, Replies, $least);
+                cut_every::<crate::server::kinds::$server>($replies, Replies, $least);
             }
         }
     )+ };
@@ -45,6 +45,7 @@ cut! {
     etcd: Etcd, every 7 or 7 of 500 bytes;
     mysql: MariaDb, every 97 or 29 of 500 bytes;
     postgres: Postgres, every 61 or 61 of 200 bytes;
+    rows: Rows, every 61 or 61 of 200 bytes;
     redis: Redis, every 5 or 5 of 200 bytes;
     zookeeper: ZooKeeper, every 5 or 5 of 200 bytes;
 }

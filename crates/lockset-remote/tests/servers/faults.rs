@@ -23,7 +23,7 @@ macro_rules! stopped {
             #[test]
             $(#[$attribute])*
             fn stopped_holder_cannot_write() {
-                super::stopped_holder_cannot_write::<testbed::$server>();
+                super::stopped_holder_cannot_write::<crate::server::kinds::$server>();
             }
         }
     )+ };
@@ -33,6 +33,7 @@ stopped! {
     etcd: Etcd;
     mysql: MariaDb;
     postgres: Postgres;
+    rows: PooledRows;
     redis: Redis;
     zookeeper: ZooKeeper;
     #[ignore = "slow: cargo xtask prove"]

@@ -8,8 +8,11 @@ mod failover;
 mod growth;
 mod library;
 mod limit;
+mod neighbours;
+mod passwords;
 mod queue;
 mod repeats;
+pub(crate) mod rows;
 #[cfg(feature = "sqlx-postgres")]
 mod sqlx;
 mod transactions;

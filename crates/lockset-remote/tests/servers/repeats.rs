@@ -18,12 +18,12 @@ macro_rules! repeats {
             #[test]
             #[ignore = "slow: cargo xtask prove"]
             fn late_messages_do_no_harm() {
-                disturb_each_message::<testbed::$server>(Fate::Late);
+                disturb_each_message::<crate::server::kinds::$server>(Fate::Late);
             }
 
             #[test]
             fn lost_messages_do_no_harm() {
-                disturb_each_message::<testbed::$server>(Fate::Lost);
+                disturb_each_message::<crate::server::kinds::$server>(Fate::Lost);
             }
         }
     )+ };
@@ -33,6 +33,7 @@ repeats! {
     etcd: Etcd;
     mysql: MariaDb;
     postgres: Postgres;
+    rows: Rows;
     redis: Redis;
     zookeeper: ZooKeeper;
 }

@@ -47,13 +47,13 @@ macro_rules! rules {
             #[test]
             $(#[$slow])?
             fn $rule() {
-                super::$rule::<testbed::$server>();
+                super::$rule::<crate::server::kinds::$server>();
             }
         )+ }
     };
 }
 
-rules!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, redis: Redis, zookeeper: ZooKeeper);
+rules!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, rows: Rows, redis: Redis, zookeeper: ZooKeeper);
 
 /// Bug to avoid: a cancelled waiter would stay in the queue, or would be granted the lock later and
 /// keep it.

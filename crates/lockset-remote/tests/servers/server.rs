@@ -19,6 +19,13 @@ pub(crate) use crate::common::queue::{granted, release};
 pub(crate) use crate::common::store::runtime;
 pub(crate) use crate::common::{HOUR, LONG, soon};
 
+/// The types that implement [`Server`].
+pub(crate) mod kinds {
+    pub(crate) use testbed::*;
+
+    pub(crate) use crate::postgres::rows::{PooledRows, Rows};
+}
+
 /// A TTL that is short enough for a test to wait until a lease expires, and long enough for the
 /// lease to be renewed in time on a busy machine.
 pub(crate) const BRIEF: Duration = Duration::from_secs(5);
@@ -48,7 +55,7 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
 /// Starts a shared server. Also acquires and releases one lock there, because a server's first
 /// client has to set the server up, for example by creating a table. That setup is then complete
 /// before any test begins.
-fn warm<S: Server>() -> S {
+pub(crate) fn warm<S: Server>() -> S {
     let server = S::own();
     release(named(&S::url_at(&server.addrs()), "first", LONG).lock().unwrap());
     server

@@ -1,4 +1,4 @@
-//! The URL of a server: its addresses and connection settings, and whether to use TLS.
+//! The settings of a store, and its URL: addresses, login, TLS, and how and where leases are kept.
 
 use std::time::Duration;
 
@@ -6,6 +6,10 @@ use lockset_api::{Error, ErrorKind};
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
+use super::password::Passwords;
+use super::tables::{Keys, Tables};
+use super::transport::Transport;
+use crate::servers::credentials::{self, Certificates, Identity};
 use crate::servers::pool::limit_of;
 use crate::url::{Url, built_without, encode, is_in, printable};
 
@@ -37,8 +41,8 @@ const KNOWN: &str = "
     keepalives_interval keepalives_retries load_balance_hosts options password port sslnegotiation
     target_session_attrs tcp_user_timeout user";
 
-/// Parameters of other clients that make no difference to a lock: schemas, caches, timeouts and
-/// connection pools. The parameter `pgbouncer` may mean that the URL leads to a connection pooler
+/// Parameters of other clients that make no difference to a lock: the application's schemas, caches,
+/// timeouts and connection pools. The parameter `pgbouncer` may mean that the URL leads to a connection pooler
 /// that cannot keep a lock. That parameter is still safe to ignore, because the first connection
 /// detects such a pooler.
 const IGNORED: &str = "
@@ -49,11 +53,69 @@ const IGNORED: &str = "
     sslaccept sslcompression sslsni statement-cache-capacity statement_cache_size statement_timeout
     supa timezone uselibpqcompat workaround";
 
-/// What a URL says.
+#[derive(Clone)]
 pub(super) struct Settings {
     pub(super) config: Config,
+    /// For the case that `config` has no password.
+    passwords: Passwords,
+    #[cfg(feature = "postgres-tls")]
     pub(super) tls: TlsSettings,
+    pub(super) transport: Transport,
     pub(super) connection_limit: Option<usize>,
+    pub(super) leases: Leases,
+    pub(super) keys: Keys,
+    pub(super) tables: Tables,
+}
+
+/// What keeps a lease.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Leases {
+    Sessions,
+    Rows,
+}
+
+impl Settings {
+    /// Returns the client's settings for each host.
+    pub(super) fn hosts(&self) -> Vec<Config> {
+        let mut hosts = each_host(&self.config);
+        for host in &mut hosts {
+            if host.get_password().is_none()
+                && let Some(password) = self.passwords.of(host)
+            {
+                host.password(password);
+            }
+            if self.leases == Leases::Rows && host.get_application_name().is_none() {
+                host.application_name("lockset");
+            }
+        }
+        hosts
+    }
+
+    /// Returns the URL without secrets, with the parameters that decide which locks are meant.
+    pub(super) fn label(&self) -> String {
+        let rows = (self.leases == Leases::Rows).then(|| "leases=rows".to_owned());
+        let numbers = (self.keys == Keys::Numbers).then(|| "keys=number".to_owned());
+        let query: Vec<_> =
+            rows.into_iter().chain(numbers).chain(self.tables.parameters()).collect();
+        let mark = if query.is_empty() { "" } else { "?" };
+        [&label(&self.config), mark, &query.join("&")].concat()
+    }
+
+    pub(super) fn checked(self) -> Result<Self, Error> {
+        if self.leases == Leases::Rows && self.keys == Keys::Numbers {
+            return refuse(
+                "`keys=number` names advisory locks, which leases in rows do not exclude; remove \
+                 either that or `leases=rows`",
+            );
+        }
+        Ok(self)
+    }
+
+    #[cfg(feature = "postgres-tls")]
+    pub(super) fn with_tls(self, tls: TlsSettings) -> Result<Self, Error> {
+        let tls = tls.checked()?;
+        Ok(Self { transport: Transport::new(&tls)?, tls, ..self })
+    }
 }
 
 pub(super) fn parse(url: &str) -> Result<Settings, Error> {
@@ -62,14 +124,17 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
         return Err(not_a_url("it does not begin with postgres://"));
     }
     let mut mode = None;
-    let mut roots = None;
     let mut connection_limit = None;
     let mut query = String::new();
     for (key, value) in &url.parameters {
         match &**key {
-            // The client knows only some of the modes, and has no parameter for root certificates.
+            // The client knows only some of the modes.
             "sslmode" => mode = Some(read_mode(value)?),
-            "sslrootcert" => roots = Some(read_roots(value)?),
+            "sslrootcert" if value.is_empty() => {
+                return refuse("sslrootcert must be the path of a certificate file, or `system`");
+            }
+            "keys" | "leases" | "lockset_schema" | "passfile" | "prefix" => {}
+            key if credentials::is_parameter(key) => {}
             "connection_limit" => connection_limit = limit_of(value).map_err(not_a_url)?,
             "ssl" => return refuse("write `sslmode=verify-full` or `sslmode=disable`, not `ssl`"),
             "target_session_attrs" if value == "primary" => {
@@ -80,7 +145,7 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
             key => return Err(not_a_url(&url.unknown(key))),
         }
     }
-    let tls = TlsSettings::new(mode, roots)?;
+    let tls = TlsSettings::new(mode, &url)?;
     // The host may also be a parameter, as in `postgres:///DATABASE?host=/run/postgresql`.
     let hosts = match &*url.hosts {
         "" => String::new(),
@@ -93,7 +158,7 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
     if config.get_hosts().is_empty() {
         return Err(not_a_url("a host is missing"));
     }
-    let (user, password) = url.login().map_err(not_a_url)?;
+    let (user, password) = credentials::login(&url)?;
     if config.get_user().is_none()
         && let Some(user) = user
     {
@@ -121,12 +186,45 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
     let (idle, interval, retries) = CLIENT_KEEPALIVE;
     config.keepalives_idle(idle).keepalives_interval(interval).keepalives_retries(retries);
     config.tcp_user_timeout(USER_TIMEOUT);
-    Ok(Settings { config, tls, connection_limit })
+    let passwords = match config.get_password() {
+        Some(_) => Passwords::default(),
+        None => Passwords::read(url.parameter(&["passfile"]))?,
+    };
+    let only = |key| url.only(key).map_err(|why| not_a_url(&why));
+    let leases = match only("leases")? {
+        None | Some("sessions") => Leases::Sessions,
+        Some("rows") => Leases::Rows,
+        Some(_) => return refuse("`leases` must be `sessions` or `rows`"),
+    };
+    let keys = match only("keys")? {
+        None => Keys::Hashed,
+        Some("number") => Keys::Numbers,
+        Some(_) => return refuse("for PostgreSQL, `keys` can only be `number`"),
+    };
+    let mut tables = Tables::default();
+    if let Some(schema) = only("lockset_schema")? {
+        tables = tables.with_schema(schema)?;
+    }
+    if let Some(prefix) = only("prefix")? {
+        tables = tables.with_prefix(prefix)?;
+    }
+    let settings = Settings {
+        config,
+        passwords,
+        transport: Transport::new(&tls)?,
+        #[cfg(feature = "postgres-tls")]
+        tls,
+        connection_limit,
+        leases,
+        keys,
+        tables,
+    };
+    settings.checked()
 }
 
 /// Returns a copy of the settings for each host. If the lists of hosts, addresses and ports do not
 /// match, returns the settings unchanged, and the client reports the mistake.
-pub(super) fn each_host(config: &Config) -> Vec<Config> {
+fn each_host(config: &Config) -> Vec<Config> {
     let hosts = config.get_hosts();
     let addresses = config.get_hostaddrs();
     let ports = config.get_ports();
@@ -191,27 +289,36 @@ pub(super) fn label(config: &Config) -> String {
     printable(&format!("postgres://{}/{database}", hosts.join(",")))
 }
 
-/// The TLS settings of a URL: its `sslmode` and its `sslrootcert`.
-#[derive(Clone, Debug)]
+/// The TLS settings of a URL: its `sslmode` and its certificates.
+#[derive(Clone)]
 pub(super) struct TlsSettings {
     pub(super) mode: TlsMode,
     pub(super) roots: Roots,
+    pub(super) identity: Option<Identity>,
 }
 
 impl TlsSettings {
-    /// Builds the settings from `sslmode` and `sslrootcert`. Each is `None` if the URL omits it.
-    fn new(mode: Option<TlsMode>, roots: Option<Roots>) -> Result<Self, Error> {
-        let roots = roots.unwrap_or(Roots::Unspecified);
+    /// `mode` is `None` if the URL has no `sslmode`.
+    fn new(mode: Option<TlsMode>, url: &Url) -> Result<Self, Error> {
+        let Certificates { roots, identity } = Certificates::of(url)?;
+        let roots = match roots {
+            Some(pem) => Roots::Given(pem),
+            None if url.parameter(&["sslrootcert"]) == Some("system") => Roots::System,
+            None => Roots::Unspecified,
+        };
+        if identity.is_some() || !matches!(roots, Roots::Unspecified) {
+            require_feature()?;
+        }
         let mode = mode.unwrap_or(match roots {
             // Anyone can get a certificate from a public authority, so the server's name has to be
             // checked.
             Roots::System => TlsMode::VerifyFull,
             _ => TlsMode::Disable,
         });
-        Self { mode, roots }.checked()
+        Self { mode, roots, identity }.checked()
     }
 
-    pub(super) fn checked(self) -> Result<Self, Error> {
+    fn checked(self) -> Result<Self, Error> {
         match (&self.roots, self.mode) {
             (Roots::Unspecified, TlsMode::VerifyCa) => refuse(
                 "sslmode=verify-ca accepts a server of any name, so it needs an authority of \
@@ -221,7 +328,9 @@ impl TlsSettings {
             (Roots::System, mode) if mode < TlsMode::VerifyFull => {
                 refuse("sslrootcert=system requires sslmode=verify-full")
             }
-            (Roots::Given(_), TlsMode::Disable) => {
+            (roots, TlsMode::Disable)
+                if matches!(roots, Roots::Given(_)) || self.identity.is_some() =>
+            {
                 refuse("certificates need TLS: add ?sslmode=verify-full to the URL")
             }
             _ => Ok(self),
@@ -271,22 +380,6 @@ fn read_mode(value: &str) -> Result<TlsMode, Error> {
         require_feature()?;
     }
     Ok(*mode)
-}
-
-/// Reads the value of `sslrootcert`: `system`, or the path of a file.
-fn read_roots(path: &str) -> Result<Roots, Error> {
-    require_feature()?;
-    if path.is_empty() {
-        return refuse("sslrootcert must be the path of a certificate file, or `system`");
-    }
-    if path == "system" {
-        return Ok(Roots::System);
-    }
-    let pem = std::fs::read(path).map_err(|error| {
-        let why = format!("cannot read the certificates of sslrootcert={path}");
-        Error::new(ErrorKind::Config, why).with_source(error)
-    });
-    pem.map(Roots::Given)
 }
 
 fn require_feature() -> Result<(), Error> {

@@ -8,6 +8,7 @@ use std::io;
 use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 
+use super::password;
 use crate::store::StoreError;
 
 /// Converts the error of an exchange in an open session.
@@ -38,7 +39,7 @@ pub(super) fn not_connected(error: Error) -> StoreError {
         } else if error.is_closed() || is_connection_error(&error) {
             StoreError::unreachable(error)
         } else {
-            StoreError::refused(error)
+            refused(error)
         };
     };
     // Only a connection pooler answers a login with an error of class 08 (connection exception).
@@ -73,8 +74,38 @@ impl fmt::Display for ReadOnly {
 
 impl StdError for ReadOnly {}
 
-const MAINTENANCE: &str = "a table of the schema lockset is locked, by maintenance such as VACUUM \
-     FULL or by an open transaction";
+/// The user lacks a permission. The store appends the statements that grant it.
+#[derive(Debug)]
+pub(super) struct Forbidden(pub(super) String);
+
+impl fmt::Display for Forbidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl StdError for Forbidden {}
+
+/// A table or a function has been removed. The text is the server's.
+#[derive(Debug)]
+pub(super) struct Missing(String);
+
+impl Missing {
+    pub(super) fn is_cause_of(error: &StoreError) -> bool {
+        error.source().is_some_and(<dyn StdError>::is::<Self>)
+    }
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; a table of Lockset has been removed; reconnect to create it again", self.0)
+    }
+}
+
+impl StdError for Missing {}
+
+const MAINTENANCE: &str = "a table of Lockset is locked, by maintenance such as VACUUM FULL or by \
+     an open transaction";
 
 /// Whether the client has given up a connection because of `target_session_attrs=read-write`. The
 /// error has no code of its own.
@@ -103,9 +134,18 @@ fn is_end_of_session(state: &SqlState) -> bool {
 /// Converts a refusal, and adds advice if the cause is a known one.
 fn refused(error: Error) -> StoreError {
     let advice = match error.code().map(SqlState::code) {
-        Some("42501") => &format!("the user needs: {GRANTS}"),
-        Some("42P01" | "3F000") => {
-            "a table of the schema lockset has been removed; reconnect to create it again"
+        Some("42501") if is_about_tables(&error) => {
+            return StoreError::refused(Forbidden(format!(
+                "{}; the user needs:",
+                described(&error)
+            )));
+        }
+        Some("42P01" | "3F000" | "42883") => {
+            return StoreError::refused(Missing(described(&error)));
+        }
+        Some("28000") if described(&error).contains("client certificate") => CERTIFICATE,
+        None if causes(&error).any(|cause| cause.to_string() == "password missing") => {
+            return StoreError::refused(format!("it asks for a password; {}", password::ADVICE));
         }
         Some("28000") if wants_tls(&described(&error)) => {
             "if the server wants TLS, add ?sslmode=verify-full to the URL, or ?sslmode=require to \
@@ -119,6 +159,13 @@ fn refused(error: Error) -> StoreError {
     StoreError::refused(format!("{}; {advice}", described(&error)))
 }
 
+/// Whether a permission is missing for anything but the login.
+fn is_about_tables(error: &Error) -> bool {
+    error.as_db_error().is_some_and(|said| said.severity() != "FATAL")
+}
+
+const CERTIFICATE: &str = "add `sslcert=FILE&sslkey=FILE` to the URL";
+
 /// Whether the server refuses a connection because the connection does not use TLS. The error has
 /// no code of its own.
 fn wants_tls(message: &str) -> bool {
@@ -127,16 +174,11 @@ fn wants_tls(message: &str) -> bool {
         .any(|part| message.contains(part))
 }
 
-/// The permissions that a user needs if another user owns the tables. Without `DELETE`, locks
-/// work, but this user does not remove the rows of unused names.
-pub(super) const GRANTS: &str = "GRANT USAGE ON SCHEMA lockset TO the user; GRANT SELECT, INSERT, \
-                                 UPDATE, DELETE ON lockset.granted, lockset.reserved TO the user";
-
 /// The error for a connection whose next statement may run in another session.
 pub(super) const POOLED: &str = "the connection has no session of its own: a pooler in front of \
      the server (such as PgBouncer) assigns each transaction to any free session, so a lock would \
-     be taken in one and released in another; connect to the server itself, or to a pool in \
-     session mode";
+     be taken in one and released in another; add `leases=rows` to the URL in all programs that \
+     use the lock, or connect to the server itself, or to a pool in session mode";
 
 /// Returns the server's own message, which the client's error leaves out when it is displayed.
 pub(super) fn described(error: &Error) -> String {

@@ -9,9 +9,9 @@ use tokio::time::{sleep, timeout, timeout_at};
 use tokio_postgres::config::TargetSessionAttrs;
 use tokio_postgres::{Client, Config};
 
-use super::config;
+use super::config::{self, Settings};
 use super::error::{NO_SESSION, ReadOnly};
-use super::setup::{FIRST_ANSWER, Facts};
+use super::facts::{FIRST_ANSWER, Facts};
 use super::transport::{Link, Task, Transport, number, send};
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -65,8 +65,9 @@ struct Latest {
 }
 
 impl Hosts {
-    pub(super) fn new(config: &Config, transport: Transport) -> Self {
-        let configs = config::each_host(config);
+    pub(super) fn new(settings: &Settings) -> Self {
+        let configs = settings.hosts();
+        let transport = settings.transport.clone();
         Self { configs, transport, latest: watch::Sender::new(None), lookout: Mutex::default() }
     }
 

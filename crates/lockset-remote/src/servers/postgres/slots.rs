@@ -1,20 +1,14 @@
 //! Records the slots in which jobs have run.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use lockset_api::Name;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
 
-use super::Postgres;
-use super::connection::Session;
 use super::error::{described, failed};
-use super::setup::ONE_AT_A_TIME;
+use super::tables::Tables;
 use super::transport::send;
 use crate::mutex::Mutex;
-use crate::servers::pool::Need;
 use crate::store::{SlotState, StoreError};
 
 const SLOTS: &str =
@@ -23,31 +17,13 @@ const SLOTS: &str =
 /// How often a call is made if its outcome stays unknown.
 const TRIES: u32 = 3;
 
-/// Records that the job `name` has run in the time slot `slot`. If the job then has too many
-/// recorded slots, removes those with the lowest numbers.
-pub(super) async fn record_slot(
-    store: &Postgres,
-    name: &Name,
-    slot: u64,
-) -> Result<SlotState, StoreError> {
-    let call = &Call { name: name.as_str(), slot: slot.cast_signed(), ours: Mutex::default() };
-    let exchange = |session: Arc<Session>| async move {
-        let state = call.record_or_create(&session.client).await.map_err(explain)?;
-        store.server.keep(session);
-        Ok(state)
-    };
-    let mut tries = 1;
-    loop {
-        match store.in_session(Need::Ordinary, Duration::MAX, exchange).await {
-            Err(_) if call.is_in_doubt() && tries < TRIES => tries += 1,
-            Err(error) if call.is_in_doubt() => return Err(StoreError::interrupted(error)),
-            done => return done,
-        }
-    }
-}
+/// Without this lock, two clients that create a table at once would conflict.
+pub(super) const ONE_AT_A_TIME: &str = "SELECT pg_advisory_xact_lock(hashtext('lockset'))";
 
-/// One call of `record_slot`, which may take several transactions.
-struct Call<'a> {
+/// One call of `record_slot`, which may take several transactions. It records that a job has run in
+/// a time slot. If the job then has too many recorded slots, it removes those with the lowest numbers.
+pub(super) struct Call<'a> {
+    tables: &'a Tables,
     name: &'a str,
     slot: i64,
     /// The ids of the transactions that have added the slot, and may have been committed.
@@ -57,26 +33,60 @@ struct Call<'a> {
     ours: Mutex<Vec<String>>,
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    pub(super) fn new(tables: &'a Tables, name: &'a Name, slot: u64) -> Self {
+        Self { tables, name: name.as_str(), slot: slot.cast_signed(), ours: Mutex::default() }
+    }
+
+    /// Repeats `exchange`, which calls [`run`](Self::run), while its outcome is unknown.
+    pub(super) async fn until_known<F>(
+        &self,
+        exchange: impl Fn() -> F,
+    ) -> Result<SlotState, StoreError>
+    where
+        F: Future<Output = Result<SlotState, StoreError>>,
+    {
+        let mut tries = 1;
+        loop {
+            match exchange().await {
+                Err(_) if self.is_in_doubt() && tries < TRIES => tries += 1,
+                Err(error) if self.is_in_doubt() => return Err(StoreError::interrupted(error)),
+                done => return done,
+            }
+        }
+    }
+
+    /// `access` is a statement that each transaction begins with, or is empty. After an error, the
+    /// connection must not be used again.
+    pub(super) async fn run(&self, client: &Client, access: &str) -> Result<SlotState, StoreError> {
+        self.record_or_create(client, access).await.map_err(|error| self.explain(error))
+    }
+
     fn is_in_doubt(&self) -> bool {
         !self.ours.lock().is_empty()
     }
 
-    async fn record_or_create(&self, client: &Client) -> Result<SlotState, Error> {
-        match self.record(client).await {
+    async fn record_or_create(&self, client: &Client, access: &str) -> Result<SlotState, Error> {
+        match self.record(client, access).await {
             Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => {
                 client.batch_execute("ROLLBACK").await?;
-                client.batch_execute(&format!("{ONE_AT_A_TIME}; {SLOTS}")).await?;
-                self.record(client).await
+                let create = self.tables.qualify(SLOTS);
+                client.batch_execute(&format!("{access}{ONE_AT_A_TIME}; {create}")).await?;
+                self.record(client, access).await
             }
             done => done,
         }
     }
 
     /// Takes two round trips. After an error, the transaction is still open.
-    async fn record(&self, client: &Client) -> Result<SlotState, Error> {
+    async fn record(&self, client: &Client, access: &str) -> Result<SlotState, Error> {
         // If the commit is lost, a repetition has to wait for the end of this transaction.
-        const BEGIN: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '3s'";
+        let begin = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; {access}
+            SET LOCAL idle_in_transaction_session_timeout = '3s';
+            SELECT set_config('synchronous_commit', 'on', true)
+            WHERE current_setting('synchronous_commit') = 'off'"
+        );
         const ADD: &str =
             "INSERT INTO lockset.slots VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING xmin::text";
         // Returns the transaction that has added the slot, unless the slot is too old to be kept.
@@ -93,9 +103,10 @@ impl Call<'_> {
             (&self.slot as _, Type::INT8),
             (&others as _, Type::INT8),
         ];
-        let begun = send(client.batch_execute(BEGIN));
-        let added = send(client.query_typed(ADD, &parameters[..2]));
-        let kept = send(client.query_typed(TRIM, &parameters));
+        let [add, trim] = [ADD, TRIM].map(|sql| self.tables.qualify(sql));
+        let begun = send(client.batch_execute(&begin));
+        let added = send(client.query_typed(&add, &parameters[..2]));
+        let kept = send(client.query_typed(&trim, &parameters));
         begun.await?;
         let added = added.await?.first().map(|row| row.try_get::<_, String>(0)).transpose()?;
         let kept = kept.await?.first().map(|row| row.try_get::<_, String>(0)).transpose()?;
@@ -103,15 +114,17 @@ impl Call<'_> {
         client.batch_execute("COMMIT").await?;
         Ok(SlotState::new_if(kept.is_some_and(|id| self.ours.lock().contains(&id))))
     }
-}
 
-fn explain(error: Error) -> StoreError {
-    match error.code() {
-        Some(&SqlState::INSUFFICIENT_PRIVILEGE) => StoreError::refused(format!(
-            "{}; the database's owner has to run: {SLOTS}; GRANT SELECT, INSERT, DELETE ON \
-             lockset.slots TO the user",
-            described(&error)
-        )),
-        _ => failed(error),
+    fn explain(&self, error: Error) -> StoreError {
+        if error.code() != Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
+            return failed(error);
+        }
+        StoreError::refused(format!(
+            "{}; the database's owner has to run: {}; GRANT SELECT, INSERT, DELETE ON {}slots TO \
+             the user",
+            described(&error),
+            self.tables.qualify(SLOTS),
+            self.tables,
+        ))
     }
 }

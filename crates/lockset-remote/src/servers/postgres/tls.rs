@@ -12,7 +12,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::config::{Roots, TlsMode, TlsSettings};
-use crate::servers::tls::{choose_cryptography, native_roots};
+use crate::servers::tls::{choose_cryptography, identity, native_roots};
 
 /// The protocol's name for ALPN. Servers with direct TLS connections require it.
 const PROTOCOL: &[u8] = b"postgresql";
@@ -40,7 +40,13 @@ pub(super) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Err
             builder.dangerous().with_custom_certificate_verifier(any_name)
         }
     };
-    let mut config = builder.with_no_client_auth();
+    let mut config = match settings.identity.as_ref().map(identity).transpose()? {
+        None => builder.with_no_client_auth(),
+        Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
+            Error::new(ErrorKind::Config, "the client certificate cannot be used")
+                .with_source(error)
+        })?,
+    };
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     Ok(MakeRustlsConnect::new(config))
 }

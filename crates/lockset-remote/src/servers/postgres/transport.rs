@@ -1,13 +1,14 @@
 //! Makes connections, with or without TLS, and sends statements on them.
 
-use std::future::ready;
+use std::future::{poll_fn, ready};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use lockset_api::Error;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
-use tokio_postgres::{CancelToken, Client, Config, NoTls, Row, Socket};
+use tokio_postgres::{AsyncMessage, CancelToken, Client, Config, NoTls, Row, Socket};
 
 use super::config::TlsSettings;
 use super::error::{POOLED, failed, not_connected};
@@ -33,6 +34,7 @@ impl Transport {
         if tls.mode == TlsMode::Disable {
             return Ok(Self::Plain);
         }
+        tls.identity.as_ref().map(crate::servers::tls::identity).transpose()?;
         match (super::tls::connector(tls), &tls.roots) {
             (Ok(connector), _) => Ok(Self::Tls(connector)),
             (Err(error), Roots::Given(_)) => Err(error),
@@ -76,6 +78,8 @@ pub(super) struct Link {
     pub(super) client: Client,
     /// Drives the connection, and ends when the connection closes.
     pub(super) wire: Task,
+    /// The payloads of the notifications. The channel closes with the connection.
+    pub(super) notifications: UnboundedReceiver<String>,
 }
 
 /// A task that is aborted when this value is dropped.
@@ -136,6 +140,14 @@ where
     T: MakeTlsConnect<Socket, TlsConnect: Send, Stream: Send + 'static> + Send,
     <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
 {
-    let (client, connection) = config.connect(tls).await?;
-    Ok(Link { client, wire: Task::spawn(async move { drop(connection.await) }) })
+    let (client, mut connection) = config.connect(tls).await?;
+    let (notify, notifications) = unbounded_channel();
+    let wire = Task::spawn(async move {
+        while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
+            if let AsyncMessage::Notification(notification) = message {
+                drop(notify.send(notification.payload().to_owned()));
+            }
+        }
+    });
+    Ok(Link { client, wire, notifications })
 }

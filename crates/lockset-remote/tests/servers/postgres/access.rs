@@ -101,7 +101,7 @@ fn transaction_pooler_is_refused() {
     for mode in ["transaction", "statement"] {
         let pooler = PgBouncer::start(&server, mode).unwrap_or_else(|error| panic!("{error}"));
         for _ in 0..3 {
-            refused(job(&pooler.url(), LONG).try_lock(), ErrorKind::Denied, "session mode");
+            refused(job(&pooler.url(), LONG).try_lock(), ErrorKind::Denied, "`leases=rows`");
         }
         assert_eq!(granted_and_awaited(&server), (0, 0));
     }
@@ -254,6 +254,36 @@ mod tls {
         eventually("the rules are in force", || job(&url("hunter2"), LONG).lock().is_ok());
         takes_and_releases(&url("hunter2"));
         refused(job(&url("hunter22"), LONG).lock(), ErrorKind::Denied, "password");
+    }
+
+    #[test]
+    fn client_certificate_logs_in() {
+        let server = tls();
+        let rules = "hostnossl all postgres all trust\nhostssl all all all cert\n";
+        fs::write(server.server().dir().join("data/pg_hba.conf"), rules).unwrap();
+        server.server().query("CREATE ROLE client LOGIN SUPERUSER").unwrap();
+        server.server().query("SELECT pg_reload_conf()").unwrap();
+        let url = url(&server, "verify-full", &server).replace("postgres@", "client@");
+        eventually("the rules are in force", || job(&url, LONG).lock().is_err());
+        refused(job(&url, LONG).lock(), ErrorKind::Denied, "sslcert=FILE&sslkey=FILE");
+
+        let files = [server.client_certificate(), server.client_key()];
+        let [certificate, key] = files.each_ref().map(|path| path.display());
+        takes_and_releases(&format!("{url}&sslcert={certificate}&sslkey={key}"));
+        takes_and_releases(&format!("{url}&ssl-cert={certificate}&ssl-key={key}&leases=rows"));
+        let authority = server.authority().display().to_string();
+        for (url, part) in [
+            (format!("{url}&sslcert={certificate}"), "needs its key"),
+            (format!("{url}&sslkey={key}"), "needs its client certificate"),
+            (format!("{url}&sslcert={authority}&sslkey={key}"), "with this key"),
+            (format!("{url}&sslcert={certificate}&sslkey={certificate}"), "found no key"),
+            (format!("postgres://db?sslcert={certificate}&sslkey={key}"), "need TLS"),
+        ] {
+            refused(Postgres::new(&url), ErrorKind::Config, part);
+        }
+        let [certificate, key] = files.map(|path| fs::read(path).unwrap());
+        let store = Postgres::new(&url).unwrap().with_client_certificate(&certificate, &key);
+        release(Locks::new(store.unwrap()).mutex("job").unwrap().lock().unwrap());
     }
 
     #[test]

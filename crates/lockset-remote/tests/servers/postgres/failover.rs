@@ -133,7 +133,7 @@ fn succeeds(old: &RemoteLease, new: RemoteLease) {
 }
 
 /// Returns a primary, its standby, and a URL that lists both.
-fn pair() -> (Server, Server, String) {
+pub(super) fn pair() -> (Server, Server, String) {
     let primary = server();
     let standby = primary.standby().unwrap_or_else(|error| panic!("{error}"));
     let url = format!("postgres://postgres@{},{}/postgres", primary.addr(), standby.addr());

@@ -6,20 +6,22 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OnceCell, oneshot};
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, Row};
+use tokio_postgres::{Client, Row};
 
-use super::Postgres;
-use super::error::{NO_SESSION, ReadOnly, failed};
-use super::hosts::Hosts;
+use super::SessionLeases;
 use super::promotion::Promotion;
 use super::setup::prepare;
 use super::statements::Statements;
 use super::sweep::{Rights, Sweeper};
-use super::transport::{Link, Task, Transport, one};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::net::{Connection, longest_silence};
 use crate::servers::pool::{Found, Need, Permit, Pool, Pooled};
+use crate::servers::postgres::config::Settings;
+use crate::servers::postgres::error::{NO_SESSION, ReadOnly, failed};
+use crate::servers::postgres::hosts::Hosts;
+use crate::servers::postgres::tables::Tables;
+use crate::servers::postgres::transport::{Link, Task, one};
 use crate::store::{LossNotice, StoreError};
 use crate::transaction::Strength;
 
@@ -40,7 +42,7 @@ pub(super) const SIDE_TIMEOUT: Duration = Duration::from_secs(2);
 /// queue. The time is long because a migration often builds several indexes.
 const INDEX_TIME: Duration = Duration::from_secs(30);
 
-impl Postgres {
+impl SessionLeases {
     /// Opens the store's first session, which tells how many connections the store may have.
     pub(super) async fn start(&self) -> Result<(), StoreError> {
         let first = || {
@@ -89,7 +91,7 @@ impl Postgres {
 
 /// The connections of a store, and what they have found out about the server.
 pub(super) struct Server {
-    pub(super) config: Config,
+    pub(super) tables: Tables,
     pub(super) hosts: Arc<Hosts>,
     pub(super) pool: Arc<Pool<Arc<Session>>>,
     pub(super) sweeper: Sweeper,
@@ -102,20 +104,15 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn new(config: Config, transport: Transport, limit: Option<usize>) -> Arc<Self> {
+    pub(super) fn new(settings: &Settings) -> Arc<Self> {
         Arc::new(Self {
-            hosts: Arc::new(Hosts::new(&config, transport)),
-            config,
-            pool: Arc::new(Pool::new(limit)),
+            hosts: Arc::new(Hosts::new(settings)),
+            tables: settings.tables.clone(),
+            pool: Arc::new(Pool::new(settings.connection_limit)),
             sweeper: Sweeper::default(),
             has_no_pooler: OnceCell::new(),
             index_until: Mutex::default(),
         })
-    }
-
-    /// Returns a copy that has no sessions, and this limit on its connections.
-    pub(super) fn reopen(&self, limit: Option<usize>) -> Arc<Self> {
-        Self::new(self.config.clone(), self.hosts.transport.clone(), limit)
     }
 
     /// Returns a session that holds no lock, and whether that session is new.
@@ -161,7 +158,7 @@ impl Server {
     ) -> Result<Row, StoreError> {
         let _permit = self.pool.room(Need::Ordinary).await;
         let connected = timeout(SIDE_TIMEOUT, self.hosts.connect(session.host)).await;
-        let Link { client, mut wire } = connected.map_err(StoreError::unreachable)??;
+        let Link { client, mut wire, .. } = connected.map_err(StoreError::unreachable)??;
         let rows = timeout(SIDE_TIMEOUT, client.query_typed(query, parameters)).await;
         let row = one(rows.map_err(|_| StoreError::not_now(NO_SESSION))?)?;
         // Dropping the client tells the server that the connection ends.
@@ -194,6 +191,7 @@ pub(super) struct Session {
     allowed_connections: usize,
     pub(super) promotion: Promotion,
     pub(super) rights: Rights,
+    pub(super) tables: Tables,
     exclusive: OnceCell<Statements>,
     shared: OnceCell<Statements>,
 }
@@ -217,9 +215,9 @@ impl Session {
         let primary = server.hosts.primary().await?;
         let deposed = server.hosts.deposed(primary.lineage);
         prepare(&primary, server).await?;
-        let Link { client, mut wire } = primary.link;
-        let promotion = Promotion::of(&client, primary.lineage.timeline).await?;
-        let rights = Rights::ask(&client).await?;
+        let Link { client, mut wire, .. } = primary.link;
+        let promotion = Promotion::of(&client, &server.tables, primary.lineage.timeline).await?;
+        let rights = Rights::ask(&client, &server.tables).await?;
         let life = Arc::new(Life { permit, end: Mutex::default() });
         let to_end = Arc::clone(&life);
         let wire = Task::spawn(async move {
@@ -239,6 +237,7 @@ impl Session {
             allowed_connections: primary.facts.connections,
             promotion,
             rights,
+            tables: server.tables.clone(),
             exclusive: OnceCell::new(),
             shared: OnceCell::new(),
         })
@@ -269,7 +268,7 @@ impl Session {
             Strength::Exclusive => &self.exclusive,
             Strength::Shared => &self.shared,
         };
-        let prepare = || Statements::prepare(&self.client, strength);
+        let prepare = || Statements::prepare(&self.client, &self.tables, strength);
         prepared.get_or_try_init(prepare).await.map_err(failed)
     }
 

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use super::error::failed;
-use super::hosts::LOOKOUT_INTERVAL;
 use super::reserved::{CLOCK, LAST_SPECIAL, PAUSE, PROMOTED, TENTHS, TIMELINE, value};
-use super::transport::{number, one};
 use crate::clock::now;
+use crate::servers::postgres::error::failed;
+use crate::servers::postgres::hosts::LOOKOUT_INTERVAL;
+use crate::servers::postgres::tables::Tables;
+use crate::servers::postgres::transport::{number, one};
 use crate::store::StoreError;
 
 /// After a promotion, no lock is granted for the longest recorded TTL, within these limits. That
@@ -30,13 +31,17 @@ pub(super) struct Promotion {
 
 impl Promotion {
     /// Reads the record of the promotion. The first session on a new timeline writes that record.
-    pub(super) async fn of(client: &Client, timeline: Option<i64>) -> Result<Self, StoreError> {
-        let mut record = Record::read(client).await?;
+    pub(super) async fn of(
+        client: &Client,
+        tables: &Tables,
+        timeline: Option<i64>,
+    ) -> Result<Self, StoreError> {
+        let mut record = Record::read(client, tables).await?;
         let timeline = timeline.unwrap_or(record.timeline);
         // A negative age means that the clock has been set back.
         if record.timeline != timeline || record.age < 0 {
-            Record::write(client, timeline).await?;
-            record = Record::read(client).await?;
+            Record::write(client, tables, timeline).await?;
+            record = Record::read(client, tables).await?;
         }
         let age = Duration::from_micros(record.age.max(0).cast_unsigned());
         Ok(Self { age, seen: now(), pause: Duration::from_millis(record.pause.cast_unsigned()) })
@@ -74,12 +79,12 @@ struct Record {
 }
 
 impl Record {
-    async fn read(client: &Client) -> Result<Self, StoreError> {
+    async fn read(client: &Client, tables: &Tables) -> Result<Self, StoreError> {
         let [timeline, promoted, pause] = [TIMELINE, PROMOTED, PAUSE].map(value);
         let read = format!(
             "SELECT coalesce({timeline}, 1), {CLOCK} - coalesce({promoted}, 0), coalesce({pause}, 0)"
         );
-        let row = one(client.query_typed(&read, &[]).await)?;
+        let row = one(client.query_typed(&tables.qualify(&read), &[]).await)?;
         let column = |index: usize| row.try_get(index).map_err(StoreError::refused);
         Ok(Self { timeline: column(0)?, age: column(1)?, pause: column(2)? })
     }
@@ -93,7 +98,7 @@ impl Record {
     /// - this statement.
     ///
     /// If several sessions do this at once, each of their records is right.
-    async fn write(client: &Client, timeline: i64) -> Result<(), StoreError> {
+    async fn write(client: &Client, tables: &Tables, timeline: i64) -> Result<(), StoreError> {
         let checkpoint = format!(
             "SELECT (extract(epoch FROM checkpoint_time)::bigint + 1) * 1000000
             FROM pg_control_checkpoint() WHERE timeline_id = {timeline}"
@@ -116,6 +121,7 @@ impl Record {
                 ))
             ON CONFLICT (key) DO UPDATE SET below = excluded.below"
         );
+        let write = tables.qualify(&write);
         client.query_typed(&write, &[(&checkpoint, Type::INT8)]).await.map(drop).map_err(failed)
     }
 }

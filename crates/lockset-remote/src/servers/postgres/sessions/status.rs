@@ -1,6 +1,7 @@
 //! Lists the holders and waiters of a lock, and revokes leases. The lists come from PostgreSQL's
 //! system views.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,15 +10,17 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
+use super::SessionLeases;
 use super::connection::Session;
-use super::error::failed;
-use super::{Postgres, key};
+use crate::list::{Listed, Page};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
+use crate::servers::postgres::error::failed;
+use crate::servers::postgres::tables::Keys;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 use crate::{Mode, Request, RequestId};
 
-pub(super) async fn inspect(store: &Postgres, name: &Name) -> Result<Status, StoreError> {
+pub(super) async fn inspect(store: &SessionLeases, name: &Name) -> Result<Status, StoreError> {
     let exchange = |session| inspect_in(store, session, name);
     let mut status = store.in_session(Need::Ordinary, Duration::MAX, exchange).await?;
     status.waiters.extend(store.lines.waiters(name));
@@ -25,42 +28,74 @@ pub(super) async fn inspect(store: &Postgres, name: &Name) -> Result<Status, Sto
 }
 
 async fn inspect_in(
-    store: &Postgres,
+    store: &SessionLeases,
     session: Arc<Session>,
     name: &Name,
 ) -> Result<Status, StoreError> {
-    let key = [(&key(name) as _, Type::INT8)];
+    let key = [(&store.key(name)? as _, Type::INT8)];
     let client = &session.client;
+    let [parties, fence] = [PARTIES, FENCE].map(|sql| session.tables.qualify(sql));
     let (parties, fence) =
-        tokio::try_join!(client.query_typed(PARTIES, &key), client.query_typed(FENCE, &key))
+        tokio::try_join!(client.query_typed(&parties, &key), client.query_typed(&fence, &key))
             .map_err(failed)?;
     let fence = fence.first().map(|row| row.try_get::<_, i64>(0)).transpose();
     let fence = fence.map_err(StoreError::refused)?;
     let fence = fence.map(|fence| Fence::new(fence.cast_unsigned()));
     let mut status = Status { fence, ..Status::default() };
     for row in &parties {
-        let (party, granted) = party(row).map_err(StoreError::refused)?;
-        let side = if granted { &mut status.holders } else { &mut status.waiters };
-        side.push(party);
+        add_party(&mut status, row)?;
     }
     store.server.keep(session);
     Ok(status)
 }
 
+/// Lists all locks on one page. The server can only read its table of locks as a whole, and that
+/// table has a fixed size.
+pub(super) async fn list(store: &SessionLeases) -> Result<Page, StoreError> {
+    let parties = &store.server.tables.qualify(PARTIES);
+    let exchange = |session: Arc<Session>| async move {
+        let every_key = [(&None::<i64> as _, Type::INT8)];
+        let rows = session.client.query_typed(parties, &every_key).await.map_err(failed)?;
+        store.server.keep(session);
+        Ok(rows)
+    };
+    let mut locks = BTreeMap::<Name, Status>::new();
+    for row in store.in_session(Need::Ordinary, Duration::MAX, exchange).await? {
+        let key: i64 = row.try_get("key").map_err(StoreError::refused)?;
+        let name: Option<String> = match store.keys {
+            Keys::Hashed => row.try_get("name").map_err(StoreError::refused)?,
+            Keys::Numbers => Some(key.to_string()),
+        };
+        // The other advisory locks have no name in this store.
+        let name = name.and_then(|name| Name::new(name).ok());
+        let Some(name) = name.filter(|name| store.key(name).ok() == Some(key)) else { continue };
+        let status = locks.entry(name).or_default();
+        let fence: Option<i64> = row.try_get("fence").map_err(StoreError::refused)?;
+        status.fence = fence.map(|fence| Fence::new(fence.cast_unsigned()));
+        add_party(status, &row)?;
+    }
+    let listed = |(name, mut status): (Name, Status)| {
+        status.waiters.extend(store.lines.waiters(&name));
+        Listed::new(name, status)
+    };
+    Ok(Page::new(locks.into_iter().map(listed).collect(), None))
+}
+
 /// Ends the session of a holder, and waits for up to 1.5 s until the server has released that
 /// session's locks.
 pub(super) async fn revoke(
-    store: &Postgres,
+    store: &SessionLeases,
     name: &Name,
     holder: RequestId,
 ) -> Result<Withdrawn, StoreError> {
     // A single statement both finds and ends the session. Between two statements, the session could
     // begin to serve another request.
+    let parties = store.server.tables.qualify(PARTIES);
     let end = format!(
-        "SELECT pg_terminate_backend(pid, 1500) FROM ({PARTIES}) AS parties
+        "SELECT pg_terminate_backend(pid, 1500) FROM ({parties}) AS parties
          WHERE granted AND (starts_with(application, $2) OR lpad(to_hex(pid), 32, '0') = $2)"
     );
-    let parameters = [(&key(name) as _, Type::INT8), (&holder.to_string() as _, Type::TEXT)];
+    let parameters = [(&store.key(name)? as _, Type::INT8), (&holder.to_string() as _, Type::TEXT)];
     let mut tries = 0;
     let exchange = |session: Arc<Session>| {
         tries += 1;
@@ -82,27 +117,36 @@ pub(super) async fn revoke(
     withdrawn(!ended.is_empty(), tries > 1)
 }
 
-/// The sessions that hold or wait for the advisory lock `$1`. The waiters are in the order of
-/// arrival.
+/// The sessions that hold or wait for the advisory lock `$1`, or for any if that is NULL. The waiters
+/// are in the order of arrival.
 ///
 /// `silent` is the time since the session's latest statement. A holder sends nothing but renewals,
 /// so for a holder this is the time since the grant or the latest renewal.
 const PARTIES: &str = "SELECT l.pid, l.mode = 'ExclusiveLock' AS alone, l.granted,
-        coalesce(a.application_name, '') AS application, f.who,
+        coalesce(a.application_name, '') AS application, k.key, g.name, g.fence, f.who,
         extract(epoch FROM now.at - coalesce(f.granted, l.waitstart, a.state_change))::float8
             AS since,
         extract(epoch FROM now.at - a.state_change)::float8 AS silent
     FROM (SELECT clock_timestamp() AS at) AS now
     JOIN pg_locks l ON true
+    CROSS JOIN LATERAL (SELECT l.classid::bigint << 32 | l.objid::bigint AS key) AS k
     LEFT JOIN pg_stat_activity a USING (pid)
+    LEFT JOIN lockset.granted g ON g.key = k.key
     LEFT JOIN lockset.granted f
-        ON f.key = $1 AND l.granted AND starts_with(a.application_name, f.request)
+        ON f.key = k.key AND l.granted AND starts_with(a.application_name, f.request)
     WHERE l.locktype = 'advisory' AND l.objsubid = 1
         AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-        AND (l.classid::bigint << 32 | l.objid::bigint) = $1
+        AND (k.key = $1 OR $1 IS NULL)
     ORDER BY l.granted DESC, l.waitstart";
 
 const FENCE: &str = "SELECT fence FROM lockset.granted WHERE key = $1";
+
+fn add_party(status: &mut Status, row: &Row) -> Result<(), StoreError> {
+    let (party, granted) = party(row).map_err(StoreError::refused)?;
+    let side = if granted { &mut status.holders } else { &mut status.waiters };
+    side.push(party);
+    Ok(())
+}
 
 fn party(row: &Row) -> Result<(Party, bool), tokio_postgres::Error> {
     let (granted, application): (bool, &str) =

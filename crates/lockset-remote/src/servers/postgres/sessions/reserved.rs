@@ -22,7 +22,7 @@ pub(super) const PROMOTED: i64 = i64::MIN + 3;
 /// The row with the milliseconds after the promotion in which no lock at all is granted.
 pub(super) const PAUSE: i64 = i64::MIN + 4;
 /// The rows of locks have greater keys than this.
-pub(super) const LAST_SPECIAL: i64 = i64::MIN + 15;
+pub(in crate::servers::postgres) const LAST_SPECIAL: i64 = i64::MIN + 15;
 
 /// SQL for the TTL in the row `r`, in tenths of a second.
 pub(super) const TENTHS: &str = "coalesce(nullif(r.below % 1000000, 0), 100)";

@@ -1,65 +1,40 @@
-//! Checks that a server is suitable, and prepares a session on it.
-
-use std::time::Duration;
+//! Prepares a session, and creates the tables.
 
 use tokio::time::timeout;
+use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Row};
 
-use super::config::{KEEPALIVE, USER_TIMEOUT};
 use super::connection::{KEEP, Server};
-use super::error::{GRANTS, NO_SESSION, POOLED, described, failed};
-use super::hosts::Primary;
-use super::transport::one;
 use crate::RequestId;
+use crate::servers::postgres::config::{KEEPALIVE, USER_TIMEOUT};
+use crate::servers::postgres::error::{Forbidden, NO_SESSION, POOLED, described, failed};
+use crate::servers::postgres::facts::FIRST_ANSWER;
+use crate::servers::postgres::hosts::Primary;
+use crate::servers::postgres::slots::ONE_AT_A_TIME;
+use crate::servers::postgres::tables::Tables;
+use crate::servers::postgres::transport::{one, send};
 use crate::store::StoreError;
-
-/// The time limit for the first answer in a new session. It is shorter than an attempt's time
-/// limit, so that the caller learns why the attempt failed.
-pub(super) const FIRST_ANSWER: Duration = Duration::from_secs(3);
-
-/// What a new connection finds on its server.
-pub(super) struct Facts {
-    pub(super) is_standby: bool,
-    /// Whether the server's own settings make transactions read-only, as in a switchover. A default
-    /// of the database or the role does not count: the session overrides it.
-    pub(super) is_read_only: bool,
-    has_schema: bool,
-    has_tables: bool,
-    /// The id of the server process that runs the session.
-    pub(super) process: i32,
-    /// How many connections the server, the database and the role allow.
-    pub(super) connections: usize,
-}
-
-impl Facts {
-    pub(super) async fn ask(client: &Client) -> Result<Self, StoreError> {
-        let row = one(client.query_typed(FACTS, &[]).await)?;
-        refuse_other_servers(&row)?;
-        Self::of(&row).map_err(StoreError::refused)
-    }
-
-    fn of(row: &Row) -> Result<Self, tokio_postgres::Error> {
-        Ok(Self {
-            is_standby: row.try_get("is_standby")?,
-            is_read_only: row.try_get("is_read_only")?,
-            has_schema: row.try_get("has_schema")?,
-            has_tables: row.try_get("has_tables")?,
-            process: row.try_get("process")?,
-            connections: usize::try_from(row.try_get::<_, i32>("connections")?).unwrap_or(0),
-        })
-    }
-}
 
 /// Prepares a session, and checks that the connection keeps that session.
 pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), StoreError> {
     let client = &primary.link.client;
     let name = RequestId::random().map_err(StoreError::refused)?.to_string();
     let texts = [&*name, KEEP];
-    client.query_typed(SETTINGS, &typed(&texts)).await.map_err(failed)?;
+    let tables = &server.tables;
+    let exist = format!(
+        "SELECT to_regnamespace('{}') IS NOT NULL,
+            num_nulls(to_regclass('{tables}granted'), to_regclass('{tables}reserved')) = 0",
+        tables.schema(),
+    );
+    let parameters = typed(&texts);
+    let set = send(client.query_typed(SETTINGS, &parameters));
+    let found = send(client.query_typed(&exist, &[]));
+    set.await.map_err(failed)?;
+    let found = one(found.await)?;
+    let has = |index: usize| found.try_get::<_, bool>(index).map_err(StoreError::refused);
     detect_lost_clients(client).await?;
-    if !primary.facts.has_tables {
-        create_tables(client, primary.facts.has_schema).await?;
+    if !has(1)? {
+        create_tables(client, tables, has(0)?).await?;
     }
     server.has_no_pooler.get_or_try_init(|| refuse_poolers(primary, &name, server)).await?;
     if session_name(client).await? != name {
@@ -67,30 +42,6 @@ pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), St
     }
     Ok(())
 }
-
-/// The first version of PostgreSQL that can end idle sessions, and that can detect a lost client
-/// during a wait.
-const OLDEST: i32 = 140_000;
-
-const FACTS: &str = "SELECT version() AS version,
-        current_setting('server_version_num')::int AS number,
-        pg_is_in_recovery() AS is_standby,
-        to_regnamespace('lockset') IS NOT NULL AS has_schema,
-        to_regclass('lockset.granted') IS NOT NULL
-            AND to_regclass('lockset.reserved') IS NOT NULL AS has_tables,
-        pg_backend_pid() AS process,
-        CASE WHEN current_setting('transaction_read_only')::bool THEN (
-            SELECT source NOT IN ('database', 'user', 'database user', 'client')
-            FROM pg_settings WHERE name = 'default_transaction_read_only'
-        ) ELSE false END AS is_read_only,
-        least(
-            current_setting('max_connections')::int
-                - current_setting('superuser_reserved_connections')::int
-                - coalesce(current_setting('reserved_connections', true)::int, 0),
-            (SELECT rolconnlimit FROM pg_roles WHERE rolname = session_user AND rolconnlimit >= 0),
-            (SELECT datconnlimit FROM pg_database
-                WHERE datname = current_database() AND datconnlimit >= 0)
-        ) AS connections";
 
 /// Gives the session the unique name `$1`, and sets everything that a lock relies on, because the
 /// database's defaults may differ. `$2` is how long the session may be idle.
@@ -123,25 +74,6 @@ const SETTINGS: &str = "SELECT set_config('lockset.session', $1, false),
         set_config('plan_cache_mode', 'force_generic_plan', false),
         set_config('synchronous_commit', CASE current_setting('synchronous_commit')
             WHEN 'off' THEN 'on' ELSE current_setting('synchronous_commit') END, false)";
-
-/// Refuses versions that are too old, and servers other than PostgreSQL. Some other servers speak
-/// PostgreSQL's protocol and report success for advisory locks, but lock nothing.
-fn refuse_other_servers(facts: &Row) -> Result<(), StoreError> {
-    let version: &str = facts.try_get("version").map_err(StoreError::refused)?;
-    let number: i32 = facts.try_get("number").map_err(StoreError::refused)?;
-    if !version.starts_with("PostgreSQL ") {
-        let why = format!("{version:?} is not PostgreSQL, whose advisory locks are needed");
-        return Err(StoreError::refused(why));
-    }
-    if number < OLDEST {
-        let why = format!(
-            "{version:?} is too old: version 14 is the first that can end the session of a silent \
-             holder (idle_session_timeout)"
-        );
-        return Err(StoreError::refused(why));
-    }
-    Ok(())
-}
 
 /// Lets the server detect a lost client, if the server's operating system supports that.
 async fn detect_lost_clients(client: &Client) -> Result<(), StoreError> {
@@ -186,27 +118,36 @@ const RESERVED: &str = "CREATE TABLE IF NOT EXISTS lockset.reserved (
         below bigint NOT NULL
     ) WITH (fillfactor = 50)";
 
-/// Without this lock, two clients that create a table at once would conflict.
-pub(super) const ONE_AT_A_TIME: &str = "SELECT pg_advisory_xact_lock(hashtext('lockset'))";
-
 #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-async fn create_tables(client: &Client, has_schema: bool) -> Result<(), StoreError> {
-    let schema = if has_schema { "" } else { "CREATE SCHEMA IF NOT EXISTS lockset;" };
-    let create = format!("BEGIN; {ONE_AT_A_TIME}; {schema} {GRANTED}; {RESERVED}; COMMIT");
+async fn create_tables(
+    client: &Client,
+    tables: &Tables,
+    has_schema: bool,
+) -> Result<(), StoreError> {
+    let schema = match has_schema {
+        true => String::new(),
+        false => format!("CREATE SCHEMA IF NOT EXISTS {};", tables.schema()),
+    };
+    let statements = format!("{schema} {}; {}", tables.qualify(GRANTED), tables.qualify(RESERVED));
+    let create = format!("BEGIN; {ONE_AT_A_TIME}; {statements}; COMMIT");
     client.batch_execute(&create).await.map_err(|error| {
-        let on_one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let why = format!(
             "the tables for fences are missing and cannot be created: {}; the database's owner \
-             has to run: CREATE SCHEMA IF NOT EXISTS lockset; {}; {}; {GRANTS}",
+             has to run: {};",
             described(&error),
-            on_one_line(GRANTED),
-            on_one_line(RESERVED),
+            statements.split_whitespace().collect::<Vec<_>>().join(" "),
         );
         match failed(error) {
-            refusal if refusal.is_refusal() => StoreError::refused(why),
+            refusal if refusal.is_refusal() => StoreError::refused(Forbidden(why)),
             other => other,
         }
     })
+}
+
+/// Returns the statement that lets `user` use the tables. Without `DELETE`, locks work, but this user
+/// does not remove the rows of unused names.
+pub(in crate::servers::postgres) fn grants(tables: &Tables, user: &str) -> String {
+    format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {tables}granted, {tables}reserved TO {user}")
 }
 
 /// Refuses a pooler that assigns each transaction to any free session.

@@ -12,7 +12,8 @@ use tokio_postgres::{Client, Error, Statement};
 
 use super::connection::KEEP;
 use super::reserved::{FLOOR, TENTHS};
-use super::transport::send;
+use crate::servers::postgres::tables::Tables;
+use crate::servers::postgres::transport::send;
 use crate::transaction::Strength;
 use crate::transaction::postgres::suffix;
 
@@ -25,9 +26,14 @@ pub(super) struct Statements {
 }
 
 impl Statements {
-    pub(super) async fn prepare(client: &Client, strength: Strength) -> Result<Self, Error> {
+    pub(super) async fn prepare(
+        client: &Client,
+        tables: &Tables,
+        strength: Strength,
+    ) -> Result<Self, Error> {
         let suffix = suffix(strength);
-        let texts = [attempt(suffix), wait(suffix), count(strength), unlock(suffix)];
+        let texts =
+            [attempt(suffix), wait(suffix), tables.qualify(&count(strength)), unlock(suffix)];
         let [attempt, wait, count, unlock] = texts.each_ref().map(|sql| send(client.prepare(sql)));
         Ok(Self {
             attempt: attempt.await?,

@@ -8,12 +8,12 @@ use tokio::time::sleep;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Error, Row};
 
-use super::Postgres;
+use super::SessionLeases;
 use super::acquire::fence_of;
 use super::connection::{SIDE_TIMEOUT, Session};
-use super::error::is_end_of_wait;
 use super::requests::State;
-use super::transport::{Pending, one};
+use crate::servers::postgres::error::is_end_of_wait;
+use crate::servers::postgres::transport::{Pending, one};
 use crate::store::{Grant, Pauses, StoreError, Wake};
 use crate::{Request, RequestId};
 
@@ -37,7 +37,7 @@ pub(super) type PendingAnswer = Pending<'static, Result<Vec<Row>, Error>>;
 
 /// Waits until the lock is granted, or until the waiter has lost its place in the queue.
 pub(super) async fn wait(
-    store: &Postgres,
+    store: &SessionLeases,
     request: &Request,
     round: u32,
     held: Duration,
@@ -78,7 +78,7 @@ impl Place {
 
     /// Waits for the server's answer. Returns `None` if the place is lost. Cancel-safe: a later
     /// waiter can call this method again.
-    async fn answer(&self, store: &Postgres) -> Option<Result<Vec<Row>, Error>> {
+    async fn answer(&self, store: &SessionLeases) -> Option<Result<Vec<Row>, Error>> {
         let mut answer = self.answer.lock().await;
         tokio::select! {
             biased;
@@ -88,7 +88,7 @@ impl Place {
     }
 
     /// Checks the place from time to time, and returns once it is lost.
-    async fn lost(&self, store: &Postgres) {
+    async fn lost(&self, store: &SessionLeases) {
         let mut has_failed = false;
         loop {
             sleep(if has_failed { SIDE_TIMEOUT } else { CHECK_INTERVAL }).await;
@@ -113,7 +113,7 @@ enum Check {
 }
 
 /// Asks the server, on another connection, about the place of a waiter.
-async fn check(store: &Postgres, waiter: &Session) -> Check {
+async fn check(store: &SessionLeases, waiter: &Session) -> Check {
     /// Asks two questions. Does the session of process `$1` hold or wait for an advisory lock? Does
     /// any session wait for the end of other transactions, as `CREATE INDEX CONCURRENTLY` does?
     const PLACE: &str = "SELECT

@@ -9,9 +9,10 @@ use tokio_postgres::types::Type;
 
 use super::connection::{SIDE_TIMEOUT, Server, Session};
 use super::reserved::{CLOCK, FLOOR, LAST_SPECIAL, TENTHS, value};
-use super::transport::{Pending, one, send};
 use crate::mutex::Mutex;
 use crate::servers::pool::Need;
+use crate::servers::postgres::tables::Tables;
+use crate::servers::postgres::transport::{Pending, one, send};
 use crate::store::StoreError;
 
 /// How many free locks keep their rows, so that their status shows a fence, and their next grant
@@ -59,11 +60,11 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    pub(super) async fn ask(client: &Client) -> Result<Self, StoreError> {
+    pub(super) async fn ask(client: &Client, tables: &Tables) -> Result<Self, StoreError> {
         const RIGHTS: &str = "SELECT bool_and(has_table_privilege(oid, 'DELETE')),
                 bool_and(pg_has_role(relowner, 'USAGE'))
             FROM pg_class WHERE oid IN ('lockset.granted'::regclass, 'lockset.reserved'::regclass)";
-        let row = one(client.query_typed(RIGHTS, &[]).await)?;
+        let row = one(client.query_typed(&tables.qualify(RIGHTS), &[]).await)?;
         let column = |index: usize| row.try_get(index).map_err(StoreError::refused);
         Ok(Self { may_delete: column(0)?, may_vacuum: column(1)? })
     }
@@ -106,8 +107,9 @@ async fn go_on(server: &Weak<Server>, mut count: i64) -> Option<()> {
     server.sweeper.0.lock().removed = 0;
     let (session, _) = server.session(Need::Ordinary).await.ok()?;
     if session.rights.may_vacuum {
-        let vacuum = "VACUUM (SKIP_LOCKED) lockset.granted, lockset.reserved";
-        timeout(VACUUM_TIMEOUT, session.client.batch_execute(vacuum)).await.ok()?.ok()?;
+        let vacuum =
+            server.tables.qualify("VACUUM (SKIP_LOCKED) lockset.granted, lockset.reserved");
+        timeout(VACUUM_TIMEOUT, session.client.batch_execute(&vacuum)).await.ok()?.ok()?;
     }
     server.keep(session);
     Some(())
@@ -117,7 +119,7 @@ async fn go_on(server: &Weak<Server>, mut count: i64) -> Option<()> {
 /// failed.
 fn sweep(session: Arc<Session>) -> Pending<'static, Option<i64>> {
     send(async move {
-        let sql = sweep_sql();
+        let sql = session.tables.qualify(&sweep_sql());
         let parameters = [(&session.promotion.age() as _, Type::INT8)];
         let rows = timeout(SIDE_TIMEOUT, session.client.query_typed(&sql, &parameters)).await;
         one(rows.ok()?).ok()?.try_get(0).ok()

@@ -9,15 +9,15 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Error, Row};
 
 use super::connection::{SIDE_TIMEOUT, Session};
-use super::error::{ReadOnly, failed};
 use super::promotion::held_back;
 use super::requests::State;
 use super::statements::{END_SESSIONS, FORGET_TTL, RENEW, Statements};
-use super::transport::{Pending, one, send};
 use super::wait::Place;
-use super::{Postgres, key, reserved, status, sweep};
+use super::{SessionLeases, reserved, status, sweep};
 use crate::clock::now;
 use crate::servers::pool::{Need, Pooled};
+use crate::servers::postgres::error::{ReadOnly, failed};
+use crate::servers::postgres::transport::{Pending, one, send};
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 use crate::transaction::Strength;
 use crate::{Mode, Request, RequestId};
@@ -28,7 +28,7 @@ use crate::{Mode, Request, RequestId};
 const LONG_TTL: Duration = Duration::from_secs(60);
 
 pub(super) async fn attempt(
-    store: &Postgres,
+    store: &SessionLeases,
     request: &Request,
     patience: Duration,
 ) -> Result<Attempt, StoreError> {
@@ -82,7 +82,7 @@ enum Outcome {
 /// third one computes the fence. All are sent together, so the server starts each as soon as it has
 /// answered the one before.
 async fn attempt_in(
-    store: &Postgres,
+    store: &SessionLeases,
     session: Arc<Session>,
     request: &Request,
     patience: Duration,
@@ -97,7 +97,7 @@ async fn attempt_in(
     let statements = session.statements(strength(request)).await?;
     store.requests.doubt(request.id, request.id);
     let since = now();
-    let key = key(&request.names[0]);
+    let key = store.key(&request.names[0])?;
     let id = request.id.to_string();
     let application = status::application(request);
     let ttl = request.ttl.as_millis().to_string();
@@ -158,7 +158,7 @@ fn count(
 }
 
 /// Reads the answer to the statement that computes the fence.
-pub(super) fn fence_of(store: &Postgres, row: &Row) -> Result<Fence, StoreError> {
+pub(super) fn fence_of(store: &SessionLeases, row: &Row) -> Result<Fence, StoreError> {
     let fence: Option<i64> = row.try_get("fence").map_err(StoreError::refused)?;
     let Some(fence) = fence else {
         return Err(held_back(row.try_get("delay").map_err(StoreError::refused)?));
@@ -169,7 +169,7 @@ pub(super) fn fence_of(store: &Postgres, row: &Row) -> Result<Fence, StoreError>
     Ok(Fence::new(fence.cast_unsigned()))
 }
 
-pub(super) async fn renew(store: &Postgres, request: &Request) -> Result<Renewed, StoreError> {
+pub(super) async fn renew(store: &SessionLeases, request: &Request) -> Result<Renewed, StoreError> {
     let Some(session) = store.requests.held(request.id) else { return Ok(Renewed::Gone) };
     let answer = one(session.client.query_typed(RENEW, &[]).await);
     // The lock ends with the session.
@@ -183,7 +183,10 @@ pub(super) async fn renew(store: &Postgres, request: &Request) -> Result<Renewed
     Ok(if holder == request.id.to_string() && !is_read_only { Renewed::Yes } else { Renewed::Gone })
 }
 
-pub(super) async fn release(store: &Postgres, request: &Request) -> Result<Withdrawn, StoreError> {
+pub(super) async fn release(
+    store: &SessionLeases,
+    request: &Request,
+) -> Result<Withdrawn, StoreError> {
     store.server.pool.leave(request.id);
     store.lines.leave(request, |next| store.requests.pass(request.id, next.id));
     let withdrawn = match store.requests.remove(request.id) {
@@ -202,7 +205,7 @@ pub(super) async fn release(store: &Postgres, request: &Request) -> Result<Withd
             store.requests.doubt(request.id, request.id);
             session.unwatch();
             if request.ttl > LONG_TTL && request.mode == Mode::Exclusive {
-                forget_ttl(&session, request);
+                forget_ttl(&session, request, store.key(&request.names[0])?);
             }
             let unlocked = send(unlock(store, &session, request));
             sweep::after_release(&store.server, &session);
@@ -226,12 +229,12 @@ pub(super) async fn release(store: &Postgres, request: &Request) -> Result<Withd
 
 /// Releases the lock that `session` holds, and keeps the session for the next request.
 async fn unlock(
-    store: &Postgres,
+    store: &SessionLeases,
     session: &Arc<Session>,
     request: &Request,
 ) -> Result<Withdrawn, StoreError> {
     let statement = &session.statements(strength(request)).await?.unlock;
-    let key = key(&request.names[0]);
+    let key = store.key(&request.names[0])?;
     let id = request.id.to_string();
     let rows = session.client.query(statement, &[&key, &id]).await;
     let rows = rows.map_err(|error| match failed(error) {
@@ -246,10 +249,10 @@ async fn unlock(
 }
 
 /// Sends [`FORGET_TTL`], and does not wait for the answer.
-fn forget_ttl(session: &Session, request: &Request) {
-    let key = key(&request.names[0]);
+fn forget_ttl(session: &Session, request: &Request, key: i64) {
     let id = request.id.to_string();
-    drop(send(session.client.query_typed(FORGET_TTL, &[(&key, Type::INT8), (&id, Type::TEXT)])));
+    let forget = session.tables.qualify(FORGET_TTL);
+    drop(send(session.client.query_typed(&forget, &[(&key, Type::INT8), (&id, Type::TEXT)])));
 }
 
 /// Ends the sessions that the server still has for a request, although the client has closed them.

@@ -1,0 +1,81 @@
+//! Checks that a server is suitable, and finds out its role.
+
+use std::time::Duration;
+
+use tokio_postgres::{Client, Row};
+
+use super::transport::one;
+use crate::store::StoreError;
+
+/// The time limit for the first answer in a new session. It is shorter than an attempt's time
+/// limit, so that the caller learns why the attempt failed.
+pub(super) const FIRST_ANSWER: Duration = Duration::from_secs(3);
+
+/// What a new connection finds on its server.
+pub(super) struct Facts {
+    pub(super) is_standby: bool,
+    /// Whether the server's own settings make transactions read-only, as in a switchover. A default
+    /// of the database or the role does not count: the session overrides it.
+    pub(super) is_read_only: bool,
+    /// The id of the server process that runs the session.
+    pub(super) process: i32,
+    /// How many connections the server, the database and the role allow.
+    pub(super) connections: usize,
+}
+
+impl Facts {
+    pub(super) async fn ask(client: &Client) -> Result<Self, StoreError> {
+        let row = one(client.query_typed(FACTS, &[]).await)?;
+        refuse_other_servers(&row)?;
+        Self::of(&row).map_err(StoreError::refused)
+    }
+
+    fn of(row: &Row) -> Result<Self, tokio_postgres::Error> {
+        Ok(Self {
+            is_standby: row.try_get("is_standby")?,
+            is_read_only: row.try_get("is_read_only")?,
+            process: row.try_get("process")?,
+            connections: usize::try_from(row.try_get::<_, i32>("connections")?).unwrap_or(0),
+        })
+    }
+}
+
+/// The first version of PostgreSQL that can end idle sessions, and that can detect a lost client
+/// during a wait.
+const OLDEST: i32 = 140_000;
+
+const FACTS: &str = "SELECT version() AS version,
+        current_setting('server_version_num')::int AS number,
+        pg_is_in_recovery() AS is_standby,
+        pg_backend_pid() AS process,
+        CASE WHEN current_setting('transaction_read_only')::bool THEN (
+            SELECT source NOT IN ('database', 'user', 'database user', 'client')
+            FROM pg_settings WHERE name = 'default_transaction_read_only'
+        ) ELSE false END AS is_read_only,
+        least(
+            current_setting('max_connections')::int
+                - current_setting('superuser_reserved_connections')::int
+                - coalesce(current_setting('reserved_connections', true)::int, 0),
+            (SELECT rolconnlimit FROM pg_roles WHERE rolname = session_user AND rolconnlimit >= 0),
+            (SELECT datconnlimit FROM pg_database
+                WHERE datname = current_database() AND datconnlimit >= 0)
+        ) AS connections";
+
+/// Refuses versions that are too old, and servers other than PostgreSQL. Some other servers speak
+/// PostgreSQL's protocol and report success for advisory locks, but lock nothing.
+fn refuse_other_servers(facts: &Row) -> Result<(), StoreError> {
+    let version: &str = facts.try_get("version").map_err(StoreError::refused)?;
+    let number: i32 = facts.try_get("number").map_err(StoreError::refused)?;
+    if !version.starts_with("PostgreSQL ") {
+        let why = format!("{version:?} is not PostgreSQL, whose advisory locks are needed");
+        return Err(StoreError::refused(why));
+    }
+    if number < OLDEST {
+        let why = format!(
+            "{version:?} is too old: version 14 is the first that can end the session of a silent \
+             holder (idle_session_timeout)"
+        );
+        return Err(StoreError::refused(why));
+    }
+    Ok(())
+}

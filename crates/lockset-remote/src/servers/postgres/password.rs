@@ -1,0 +1,171 @@
+//! Finds the password for a URL that has none, where `psql` looks for it.
+
+use std::env;
+use std::path::{Path, PathBuf};
+
+use lockset_api::Error;
+use tokio_postgres::Config;
+use tokio_postgres::config::Host;
+
+use crate::servers::credentials::read;
+
+/// The passwords that the environment has.
+#[derive(Clone, Default)]
+pub(super) struct Passwords {
+    /// The value of `PGPASSWORD`.
+    variable: Option<String>,
+    /// The content of the password file.
+    file: String,
+}
+
+/// What the error for a missing password advises.
+pub(super) const ADVICE: &str = "put the password into the URL, into a file that `?password_file=` \
+    names, into PGPASSWORD, or into ~/.pgpass, which counts only if others cannot read it (chmod 600)";
+
+impl Passwords {
+    /// Reads the environment. `passfile` is that parameter of the URL. Only a file that the URL
+    /// names has to be readable.
+    pub(super) fn read(passfile: Option<&str>) -> Result<Self, Error> {
+        let variable = env::var("PGPASSWORD").ok().filter(|password| !password.is_empty());
+        let content = |path: &Path| {
+            let content = read(path, "the passwords")?;
+            Ok::<_, Error>(if is_private(path) { content } else { Vec::new() })
+        };
+        let file = match passfile {
+            Some(path) => content(Path::new(path))?,
+            None => usual_file().and_then(|path| content(&path).ok()).unwrap_or_default(),
+        };
+        Ok(Self { variable, file: String::from_utf8_lossy(&file).into_owned() })
+    }
+
+    /// Returns the password for the only host of `config`.
+    pub(super) fn of(&self, config: &Config) -> Option<String> {
+        if self.variable.is_some() {
+            return self.variable.clone();
+        }
+        let hosts = match config.get_hosts().first()? {
+            Host::Tcp(name) => vec![name.clone()],
+            #[cfg(unix)]
+            Host::Unix(path) => {
+                let path = path.display().to_string();
+                let is_usual = ["/run/postgresql", "/var/run/postgresql", "/tmp"].contains(&&*path);
+                is_usual.then(|| "localhost".to_owned()).into_iter().chain([path]).collect()
+            }
+        };
+        let port = config.get_ports().first().unwrap_or(&5432).to_string();
+        let own_name = || ["USER", "LOGNAME", "USERNAME"].iter().find_map(|it| env::var(it).ok());
+        let user = config.get_user().map(str::to_owned).or_else(own_name).unwrap_or_default();
+        let database = config.get_dbname().unwrap_or(&user);
+        let lines = self.file.trim_start_matches('\u{feff}').lines();
+        lines.filter(|line| !line.starts_with('#')).find_map(|line| {
+            let [host, its_port, its_database, its_user, password, ..] = &fields(line)[..] else {
+                return None;
+            };
+            let is_meant = |field: &Field, text: &str| field.is_any || field.text == text;
+            let is_ours = (host.is_any
+                || hosts.iter().any(|it| it.eq_ignore_ascii_case(&host.text)))
+                && is_meant(its_port, &port)
+                && is_meant(its_database, database)
+                && is_meant(its_user, &user);
+            is_ours.then(|| password.text.clone())
+        })
+    }
+}
+
+/// A field of a line `HOST:PORT:DATABASE:USER:PASSWORD`.
+struct Field {
+    text: String,
+    /// Whether it is a `*` without a backslash, which stands for any value.
+    is_any: bool,
+}
+
+/// Splits a line at its colons. A backslash takes the special meaning from the next character.
+fn fields(line: &str) -> Vec<Field> {
+    let mut fields = Vec::new();
+    let mut text = String::new();
+    let mut has_escape = false;
+    let mut characters = line.chars();
+    loop {
+        match characters.next() {
+            Some('\\') => {
+                text.push(characters.next().unwrap_or('\\'));
+                has_escape = true;
+            }
+            end @ (Some(':') | None) => {
+                let is_any = text == "*" && !has_escape;
+                fields.push(Field { text: core::mem::take(&mut text), is_any });
+                has_escape = false;
+                if end.is_none() {
+                    return fields;
+                }
+            }
+            Some(other) => text.push(other),
+        }
+    }
+}
+
+fn usual_file() -> Option<PathBuf> {
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let path = variable("PGPASSFILE").or_else(|| match cfg!(windows) {
+        true => Some(variable("APPDATA")?.join("postgresql").join("pgpass.conf")),
+        false => Some(env::home_dir()?.join(".pgpass")),
+    });
+    // To open a pipe could block for ever.
+    path.filter(|path| path.is_file())
+}
+
+#[cfg(unix)]
+fn is_private(path: &Path) -> bool {
+    use std::os::unix::fs::PermissionsExt;
+    path.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o077 == 0)
+}
+
+/// Windows keeps the usual file in a folder that is private.
+#[cfg(not(unix))]
+fn is_private(_: &Path) -> bool {
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn password(file: &str, config: &Config) -> Option<String> {
+        Passwords { variable: None, file: file.to_owned() }.of(config)
+    }
+
+    #[test]
+    fn first_matching_line_counts() {
+        let config = "postgres://me@db.example/app".parse().unwrap();
+        for (file, expected) in [
+            ("db.example:5432:app:me:right\n*:*:*:*:later", Some("right")),
+            ("\u{feff}*:*:*:*:right\r\n", Some("right")),
+            ("#*:*:*:*:comment\n\nshort:line\n*:5433:*:*:port\n*:*:*:me: r:ight", Some(" r")),
+            ("other:*:*:*:host\n*:*:other:*:database\n*:*:*:other:user\n\\*:*:*:*:star", None),
+        ] {
+            assert_eq!(password(file, &config).as_deref(), expected, "{file}");
+        }
+    }
+
+    /// Tries all texts of up to four of the characters that have a meaning in the file.
+    #[test]
+    fn escaped_fields_are_read_back() {
+        let signs = ['a', ':', '\\', '*', '#', 'ü'];
+        let escape = |text: &str| {
+            text.chars()
+                .flat_map(|c| ['\\', c].into_iter().skip(usize::from(c.is_alphabetic())))
+                .collect::<String>()
+        };
+        let mut texts = vec![String::new()];
+        for _ in 0..4 {
+            texts = texts.iter().flat_map(|text| signs.map(|c| format!("{text}{c}"))).collect();
+            for text in &texts {
+                let mut config = Config::new();
+                config.host(text).user(text).dbname(text);
+                let field = escape(text);
+                let file = format!("{field}a:*:*:*:wrong\n{field}:*:{field}:{field}:{field}");
+                assert_eq!(password(&file, &config).as_ref(), Some(text), "{file}");
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Leases in the rows of a table. `postgres.rs` describes them for users.
+//!
+//! Each exchange is one message that calls a function of `rows/schema.sql`. It leaves nothing in the
+//! session, so any connection and any pooler can carry it.
+
+mod acquire;
+mod connection;
+mod order;
+mod setup;
+mod status;
+mod wait;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::time::Duration;
+
+use lockset_api::{Error, Name};
+
+use super::config::Settings;
+use crate::list::{Cursor, Page};
+use crate::store::{Attempt, LeaseStore, Op, Passed, Renewed, SlotState, Status, Wake, Withdrawn};
+use crate::{Mode, Request, RequestId};
+use acquire::Doubts;
+use connection::Server;
+use order::Order;
+use wait::Lookout;
+
+pub(super) use setup::grants;
+
+pub(super) struct RowLeases {
+    server: Arc<Server>,
+    doubts: Doubts,
+    order: Order,
+    /// Counts the releases, some of which also sweep.
+    releases: AtomicU32,
+    lookout: Lookout,
+}
+
+impl RowLeases {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            server: Server::new(settings),
+            doubts: Doubts::default(),
+            order: Order::default(),
+            releases: AtomicU32::new(0),
+            lookout: Lookout::default(),
+        }
+    }
+}
+
+impl LeaseStore for RowLeases {
+    fn label(&self) -> &str {
+        "PostgreSQL"
+    }
+
+    fn check(&self, _: &[Name], _: Mode) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+        Box::pin(acquire::attempt(self, request, patience))
+    }
+
+    fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
+        Box::pin(self.server.pool.wait(request, wait::wait(self, request, round, held)))
+    }
+
+    fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
+        Box::pin(acquire::let_pass(self, request))
+    }
+
+    fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        Box::pin(acquire::renew(self, request))
+    }
+
+    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        Box::pin(acquire::release(self, request))
+    }
+
+    fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
+        Box::pin(status::inspect(&self.server, name))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        Box::pin(status::list(&self.server, prefix, cursor))
+    }
+
+    fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
+        Box::pin(status::revoke(&self.server, name, holder))
+    }
+
+    fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
+        Box::pin(self.server.record_slot(name, slot))
+    }
+}
+
+/// Returns `text` as a string constant. Its meaning does not depend on any setting of the server.
+///
+/// The statements have their values in their text, because only a message without parameters can
+/// have several statements, and so choose the isolation level of its own transaction.
+fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}

@@ -1,0 +1,184 @@
+//! Acquires, renews and releases locks.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use lockset_api::Fence;
+
+use super::connection::column;
+use super::{RowLeases, literal};
+use crate::clock::now;
+use crate::mutex::Mutex;
+use crate::servers::net::withdrawn;
+use crate::servers::pool::Need;
+use crate::store::{Attempt, Passed, Renewed, StoreError, Withdrawn};
+use crate::{Request, RequestId};
+
+/// How long a waiter keeps its place after an attempt.
+const STAY: Duration = Duration::from_secs(20);
+
+/// A waiter repeats its attempt at least this often. So it keeps its place if two attempts fail.
+const REFRESH: Duration = Duration::from_secs(5);
+
+/// A waiter has its TTL, within these limits, to claim a lock that was handed over to it. That is
+/// enough for several polls, and is all that a dead waiter costs those behind it.
+const SHORTEST_CLAIM: Duration = Duration::from_secs(1);
+const LONGEST_CLAIM: Duration = Duration::from_secs(5);
+
+/// A store sweeps with its first release, and then with each release of this number.
+const SWEEP_EVERY: u32 = 32;
+
+/// How long a doubt is kept if its request is neither repeated nor released.
+const LONGEST_DOUBT: Duration = Duration::from_secs(600);
+
+pub(super) async fn attempt(
+    store: &RowLeases,
+    request: &Request,
+    patience: Duration,
+) -> Result<Attempt, StoreError> {
+    let server = &store.server;
+    server.start().await?;
+    let is_new = !server.waiters.has(request.id);
+    // In a burst, new waiters stand in line here, where no time limit of an exchange runs.
+    let _seat = match is_new && !patience.is_zero() {
+        true => match server.pool.admit(request, patience).await? {
+            None => return Ok(Attempt::Queued { held: REFRESH }),
+            seat => seat,
+        },
+        false => None,
+    };
+    let earlier = is_new.then(|| store.order.earlier(&request.names));
+    let _ahead = (is_new && !patience.is_zero()).then(|| store.order.begin(&request.names));
+    if let Some(earlier) = earlier {
+        earlier.await;
+    }
+
+    // The waiter is known before the server can call it.
+    let waiter = server.waiters.add(request.id)?;
+    let stay = patience.min(STAY);
+    let arguments = [
+        subject(request),
+        format!("{}, {}", request.mode.weight(), request.mode.limit()),
+        interval(request.ttl),
+        interval(stay),
+        interval(request.ttl.clamp(SHORTEST_CLAIM, LONGEST_CLAIM)),
+        literal(&request.holder),
+        request.note.as_deref().map_or_else(|| "NULL".into(), literal),
+        literal(&waiter.channel),
+    ];
+    let arguments = arguments.join(", ");
+    let tables = &server.tables;
+    let mut was_in_doubt = None;
+    let statement = || {
+        let (serial, voids_earlier) = store.doubts.send(request.id);
+        was_in_doubt.get_or_insert(voids_earlier);
+        format!("SELECT * FROM {tables}lease_attempt({arguments}, {serial}, {voids_earlier})")
+    };
+    let answer = server.ask(Need::Ordinary, request.ttl, statement).await;
+    let is_settled = match &answer {
+        Ok(_) => true,
+        Err(error) => !error.may_have_acted() && was_in_doubt == Some(false),
+    };
+    if is_settled {
+        store.doubts.settle(request.id);
+    }
+
+    let answer = answer?;
+    let row = answer.row()?;
+    if let Some(fence) = column(row, 0)? {
+        return Ok(Attempt::Granted(Fence::new(fence)));
+    }
+    let held = column(row, 1)?.map_or(REFRESH, Duration::from_millis).min(REFRESH);
+    if stay.is_zero() {
+        return Ok(Attempt::Busy { held });
+    }
+    waiter.keep();
+    Ok(Attempt::Queued { held })
+}
+
+pub(super) async fn let_pass(store: &RowLeases, request: &Request) -> Result<Passed, StoreError> {
+    if !store.server.waiters.has(request.id) {
+        // The request still waits for a seat.
+        return Ok(Passed::None);
+    }
+    let call = format!("SELECT {}lease_let_pass({})", store.server.tables, subject(request));
+    let answer = store.server.ask(Need::Ordinary, request.ttl, || call.clone()).await?;
+    Ok(if answer.is_true()? { Passed::Some } else { Passed::None })
+}
+
+pub(super) async fn renew(store: &RowLeases, request: &Request) -> Result<Renewed, StoreError> {
+    let tables = &store.server.tables;
+    let ttl = interval(request.ttl);
+    let call = format!("SELECT {tables}lease_renew({}, {ttl})", subject(request));
+    // A silent connection has to be noticed before the engine gives the renewal up, after a quarter
+    // of the TTL.
+    let answer = store.server.ask(Need::Urgent, request.ttl * 2 / 5, || call.clone()).await?;
+    Ok(if answer.is_true()? { Renewed::Yes } else { Renewed::Gone })
+}
+
+pub(super) async fn release(store: &RowLeases, request: &Request) -> Result<Withdrawn, StoreError> {
+    let server = &store.server;
+    server.pool.leave(request.id);
+    server.waiters.remove(request.id);
+    let _ahead = store.order.begin(&request.names);
+    let tables = &server.tables;
+    let serial = store.doubts.bound(request.id).map_or("NULL".into(), |it| it.to_string());
+    let mut call = format!("SELECT {tables}lease_release({}, {serial})", subject(request));
+    // Relaxed: the count guards no other data.
+    if store.releases.fetch_add(1, Ordering::Relaxed).is_multiple_of(SWEEP_EVERY) {
+        call += &format!("; SELECT {tables}lease_sweep('{}')", request.id);
+        store.doubts.sweep();
+    }
+    let answer = server.ask(Need::Urgent, request.ttl, || call.clone()).await?;
+    store.doubts.settle(request.id);
+    withdrawn(answer.is_true()?, answer.is_repeated)
+}
+
+/// The requests with an attempt that has not been answered, and so may still reach the server.
+///
+/// Each attempt has a serial number. The next attempt or the release of such a request tells the
+/// server that the attempts with lower numbers are void.
+#[derive(Default)]
+pub(super) struct Doubts(Mutex<Unanswered>);
+
+#[derive(Default)]
+struct Unanswered {
+    sent: HashMap<RequestId, Instant>,
+    serial: u64,
+}
+
+impl Doubts {
+    /// Records an attempt. Returns its serial number, and whether an earlier one is unanswered.
+    fn send(&self, id: RequestId) -> (u64, bool) {
+        let mut unanswered = self.0.lock();
+        unanswered.serial += 1;
+        (unanswered.serial, unanswered.sent.insert(id, now()).is_some())
+    }
+
+    /// Returns a number above those of all attempts so far, if one of the request is unanswered.
+    fn bound(&self, id: RequestId) -> Option<u64> {
+        let unanswered = self.0.lock();
+        unanswered.sent.contains_key(&id).then_some(unanswered.serial + 1)
+    }
+
+    fn settle(&self, id: RequestId) {
+        self.0.lock().sent.remove(&id);
+    }
+
+    fn sweep(&self) {
+        let now = now();
+        self.0.lock().sent.retain(|_, sent| *sent + LONGEST_DOUBT > now);
+    }
+}
+
+/// Returns the first two arguments of each function: the request's id and its names.
+fn subject(request: &Request) -> String {
+    let names: Vec<_> = request.names.iter().map(|name| literal(name.as_str())).collect();
+    format!("'{}', ARRAY[{}]", request.id, names.join(", "))
+}
+
+/// Rounds up, so that the server never ends a lease earlier than its holder expects.
+fn interval(time: Duration) -> String {
+    format!("'{} milliseconds'", time.as_nanos().div_ceil(1_000_000))
+}

@@ -1,0 +1,254 @@
+//! A few connections that all requests share, one exchange at a time.
+
+use core::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use lockset_api::Name;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
+
+use super::setup::{Route, prepare};
+use super::wait::Waiters;
+use crate::servers::net::{self, Tries, longest_silence};
+use crate::servers::pool::{Found, Need, Permit, Pool, Pooled};
+use crate::servers::postgres::config::Settings;
+use crate::servers::postgres::error::{Missing, ReadOnly, failed};
+use crate::servers::postgres::hosts::Hosts;
+use crate::servers::postgres::slots;
+use crate::servers::postgres::tables::Tables;
+use crate::servers::postgres::transport::{Link, Task};
+use crate::store::{SlotState, StoreError};
+
+/// A connection that has been idle for longer is not used again. Routers forget such connections.
+const MAX_IDLE: Duration = Duration::from_secs(60);
+
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The time limit for an answer on a new connection. The engine waits no longer.
+const LONGEST_EXCHANGE: Duration = Duration::from_secs(5);
+
+/// The default limit is at most that for a server with this many connections, which is eight.
+const ENOUGH: usize = 32;
+
+/// What each transaction relies on, whatever the defaults of the database are.
+///
+/// A function has to see what was committed while it waited for its stripes. Its plans are made
+/// once, and have to use the indexes however small the tables are at the time. An index scan also
+/// marks the entries of removed rows, so that later scans skip them. `lock_timeout` lets the server
+/// refuse during maintenance, before the client takes it for silent.
+const SETTINGS: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+    SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off; \
+    SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off; \
+    SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 1500; ";
+
+/// The connections of a store.
+pub(super) struct Server {
+    hosts: Arc<Hosts>,
+    pub(super) tables: Tables,
+    pub(super) pool: Arc<Pool<Connection>>,
+    pub(super) waiters: Arc<Waiters>,
+}
+
+/// The rows that a statement has returned.
+pub(super) struct Answer {
+    pub(super) rows: Vec<SimpleQueryRow>,
+    /// Whether the server may have run the statement before.
+    pub(super) is_repeated: bool,
+}
+
+impl Server {
+    pub(super) fn new(settings: &Settings) -> Arc<Self> {
+        Arc::new(Self {
+            hosts: Arc::new(Hosts::new(settings)),
+            tables: settings.tables.clone(),
+            pool: Arc::new(Pool::new(settings.connection_limit)),
+            waiters: Arc::default(),
+        })
+    }
+
+    /// Opens the first connection, which tells how many the store may have.
+    pub(super) async fn start(self: &Arc<Self>) -> Result<(), StoreError> {
+        let first = || {
+            let server = Arc::clone(self);
+            async move {
+                let (connection, _) = server.connection(Need::Urgent).await?;
+                let allowed = connection.allowed_connections;
+                server.pool.keep(connection);
+                Ok(allowed.min(ENOUGH))
+            }
+        };
+        self.pool.start(first).await
+    }
+
+    /// Runs a statement in a transaction of its own. If an idle connection turns out to be useless,
+    /// calls `statement` again for another one. `patience` is how long the caller waits.
+    pub(super) async fn ask(
+        self: &Arc<Self>,
+        need: Need,
+        patience: Duration,
+        mut statement: impl FnMut() -> String,
+    ) -> Result<Answer, StoreError> {
+        self.start().await?;
+        let mut tries = Tries::default();
+        loop {
+            let (connection, is_new) = match self.connection(need).await {
+                Ok(found) => found,
+                Err(error) => return Err(tries.error(error)),
+            };
+            let limit = if is_new { LONGEST_EXCHANGE } else { longest_silence(patience) };
+            let pool = Arc::clone(&self.pool);
+            let statement = statement();
+            // The task goes on if the caller gives up. Otherwise a server that is merely slow would
+            // lose its connections, and become slower still.
+            let exchange = tokio::spawn(async move {
+                let rows = connection.ask(&statement, limit).await;
+                match &rows {
+                    // The other connections are probably useless, too.
+                    Err(error) if spoils_connection(error) => pool.clear(),
+                    _ => pool.keep(connection),
+                }
+                rows
+            });
+            match exchange.await.map_err(StoreError::interrupted).flatten() {
+                Ok(rows) => return Ok(Answer { rows, is_repeated: tries.may_have_run() }),
+                Err(error) if !is_new && spoils_connection(&error) => tries.failed(error),
+                Err(error) => return Err(tries.error(error)),
+            }
+        }
+    }
+
+    pub(super) async fn record_slot(
+        self: &Arc<Self>,
+        name: &Name,
+        slot: u64,
+    ) -> Result<SlotState, StoreError> {
+        self.start().await?;
+        let call = slots::Call::new(&self.tables, name, slot);
+        let exchange = || async {
+            loop {
+                let (connection, is_new) = self.connection(Need::Ordinary).await?;
+                let limit = if is_new { Duration::MAX } else { longest_silence(Duration::MAX) };
+                let recorded = call.run(&connection.client, connection.route.access());
+                match timeout(limit, recorded).await.map_err(StoreError::interrupted).flatten() {
+                    Ok(state) => {
+                        self.pool.keep(connection);
+                        return Ok(state);
+                    }
+                    Err(error) if !is_new && spoils_connection(&error) => self.pool.clear(),
+                    Err(error) => return Err(error),
+                }
+            }
+        };
+        call.until_known(exchange).await
+    }
+
+    /// Returns a connection, and whether it is new.
+    pub(super) async fn connection(
+        self: &Arc<Self>,
+        need: Need,
+    ) -> Result<(Connection, bool), StoreError> {
+        let permit = match self.pool.get(need, MAX_IDLE).await {
+            Found::Idle(connection) => return Ok((connection, false)),
+            Found::Room(permit) => permit,
+        };
+        let (reply, answer) = oneshot::channel();
+        let server = Arc::clone(self);
+        // If the caller gives up, a later one can use the connection.
+        tokio::spawn(async move {
+            let opened = timeout(OPEN_TIMEOUT, Connection::open(&server, permit)).await;
+            let opened = opened.map_err(StoreError::unreachable).flatten();
+            if let Err(Ok(connection)) = reply.send(opened) {
+                server.pool.keep(connection);
+            }
+        });
+        answer.await.map_err(StoreError::unreachable)?.map(|connection| (connection, true))
+    }
+}
+
+impl Answer {
+    pub(super) fn row(&self) -> Result<&SimpleQueryRow, StoreError> {
+        self.rows.first().ok_or_else(|| StoreError::refused("its answer is empty"))
+    }
+
+    pub(super) fn is_true(&self) -> Result<bool, StoreError> {
+        Ok(column(self.row()?, 0)? == Some('t'))
+    }
+}
+
+/// Parses a column. Returns `None` for NULL.
+pub(super) fn column<T: FromStr>(
+    row: &SimpleQueryRow,
+    index: usize,
+) -> Result<Option<T>, StoreError> {
+    let text = row.try_get(index).map_err(StoreError::refused)?;
+    let nonsense = |_| StoreError::refused(format!("column {index} of its answer makes no sense"));
+    text.map(str::parse).transpose().map_err(nonsense)
+}
+
+/// A connection. Dropping it closes the connection, even during a statement.
+pub(super) struct Connection {
+    client: Client,
+    /// Owns the connection, and passes its notifications on.
+    _wire: Task,
+    permit: Permit,
+    pub(super) route: Route,
+    allowed_connections: usize,
+}
+
+impl Connection {
+    async fn open(server: &Server, permit: Permit) -> Result<Self, StoreError> {
+        let primary = server.hosts.primary().await?;
+        let deposed = server.hosts.deposed(primary.lineage);
+        let route = prepare(&primary, &server.tables).await?;
+        let Link { client, wire, mut notifications } = primary.link;
+        let waiters = Arc::clone(&server.waiters);
+        let wire = Task::spawn(async move {
+            let pass_on = async {
+                while let Some(id) = notifications.recv().await {
+                    waiters.call(&id);
+                }
+            };
+            tokio::select! {
+                () = pass_on => {}
+                () = deposed => {}
+            }
+            drop(wire);
+        });
+        let allowed_connections = primary.facts.connections;
+        Ok(Self { client, _wire: wire, permit, route, allowed_connections })
+    }
+
+    pub(super) async fn ask(
+        &self,
+        statement: &str,
+        limit: Duration,
+    ) -> Result<Vec<SimpleQueryRow>, StoreError> {
+        let message = [self.route.access(), SETTINGS, statement].concat();
+        let answer = timeout(limit, self.client.simple_query(&message)).await;
+        let messages = answer.map_err(StoreError::interrupted)?.map_err(failed)?;
+        let row = |message| match message {
+            SimpleQueryMessage::Row(row) => Some(row),
+            _ => None,
+        };
+        Ok(messages.into_iter().filter_map(row).collect())
+    }
+}
+
+impl net::Connection for Connection {
+    fn works(&self) -> bool {
+        !self.client.is_closed()
+    }
+}
+
+impl Pooled for Connection {
+    fn permit(&self) -> &Permit {
+        &self.permit
+    }
+}
+
+/// Whether a new connection could do better. It finds the primary, and creates missing tables.
+fn spoils_connection(error: &StoreError) -> bool {
+    error.may_have_acted() || ReadOnly::is_cause_of(error) || Missing::is_cause_of(error)
+}

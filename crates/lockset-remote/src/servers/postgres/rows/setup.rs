@@ -1,0 +1,92 @@
+//! Creates the tables and functions, and finds out what a new connection can do.
+
+use tokio_postgres::Client;
+
+use crate::servers::postgres::error::{Forbidden, described, failed};
+use crate::servers::postgres::hosts::Primary;
+use crate::servers::postgres::slots::ONE_AT_A_TIME;
+use crate::servers::postgres::tables::Tables;
+use crate::servers::postgres::transport::one;
+use crate::store::StoreError;
+
+/// How a connection reaches its server.
+#[derive(Clone, Copy)]
+pub(super) struct Route {
+    /// Whether no pooler is in between. Only then does the connection listen: a pooler would leave
+    /// a listening session to its other clients.
+    pub(super) is_direct: bool,
+    has_read_only_default: bool,
+}
+
+impl Route {
+    /// Returns the statement that lets a transaction write, if it needs one. Without that statement,
+    /// a transaction fails once the whole server is read-only, and the store looks for the primary.
+    pub(super) const fn access(self) -> &'static str {
+        if self.has_read_only_default { "SET TRANSACTION READ WRITE; " } else { "" }
+    }
+}
+
+/// Returns the statement that lets `user` use the tables.
+pub(in crate::servers::postgres) fn grants(tables: &Tables, user: &str) -> String {
+    format!(
+        "GRANT SELECT, INSERT, UPDATE, DELETE ON {tables}leases, {tables}lease_fences, \
+         {tables}lease_voids TO {user}"
+    )
+}
+
+/// Creates what is missing.
+pub(super) async fn prepare(primary: &Primary, tables: &Tables) -> Result<Route, StoreError> {
+    let client = &primary.link.client;
+    let found = Found::ask(client, tables).await?;
+    if found.is_complete {
+        return Ok(found.route);
+    }
+    let schema = match found.has_schema {
+        true => String::new(),
+        false => format!("CREATE SCHEMA IF NOT EXISTS {};", tables.schema()),
+    };
+    let objects = tables.qualify(include_str!("schema.sql")).replace("{stem}", &tables.stem());
+    let create = format!("{}{ONE_AT_A_TIME}; {schema}\n{objects}", found.route.access());
+    let Err(error) = client.batch_execute(&create).await else { return Ok(found.route) };
+    // Another user may have been faster, and owns the functions now.
+    if Found::ask(client, tables).await?.is_complete {
+        return Ok(found.route);
+    }
+    let why = format!(
+        "the tables {tables}leases, {tables}lease_fences and {tables}lease_voids or their \
+         functions are missing, and cannot be created: {}; set `lockset_schema` to a schema in \
+         which this user may create them, or use this URL once with the database's owner as its \
+         user, who then has to run:",
+        described(&error),
+    );
+    Err(match failed(error) {
+        refusal if refusal.is_refusal() => StoreError::refused(Forbidden(why)),
+        other => other,
+    })
+}
+
+struct Found {
+    route: Route,
+    has_schema: bool,
+    is_complete: bool,
+}
+
+impl Found {
+    async fn ask(client: &Client, tables: &Tables) -> Result<Self, StoreError> {
+        // The application's name comes from the client only in a session that was started for this
+        // very connection. A pooler sets it by a statement.
+        let ask = format!(
+            "SELECT (SELECT source = 'client' FROM pg_settings WHERE name = 'application_name'),
+                current_setting('transaction_read_only')::bool,
+                to_regnamespace('{}') IS NOT NULL,
+                num_nulls(to_regclass('{tables}leases'), to_regclass('{tables}lease_fences'),
+                    to_regclass('{tables}lease_voids'), to_regproc('{tables}lease_hand_over'),
+                    to_regproc('{tables}lease_sweep')) = 0",
+            tables.schema(),
+        );
+        let row = one(client.query_typed(&ask, &[]).await)?;
+        let column = |index: usize| row.try_get(index).map_err(StoreError::refused);
+        let route = Route { is_direct: column(0)?, has_read_only_default: column(1)? };
+        Ok(Self { route, has_schema: column(2)?, is_complete: column(3)? })
+    }
+}

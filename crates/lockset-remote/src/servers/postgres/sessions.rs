@@ -1,0 +1,127 @@
+//! Leases as advisory locks, each in a session of its own. `postgres.rs` describes them for users.
+
+mod acquire;
+mod connection;
+mod promotion;
+mod requests;
+mod reserved;
+mod setup;
+mod statements;
+mod status;
+mod sweep;
+mod wait;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lockset_api::{Error, ErrorKind, Name};
+
+use super::config::Settings;
+use super::slots::Call;
+use super::tables::Keys;
+use crate::list::{Cursor, Page};
+use crate::servers::line::Lines;
+use crate::servers::pool::Need;
+use crate::store::{
+    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
+};
+use crate::{Mode, Request, RequestId};
+use connection::{Server, Session};
+use requests::Requests;
+
+pub(super) use reserved::LAST_SPECIAL;
+pub(super) use setup::grants;
+
+pub(super) struct SessionLeases {
+    server: Arc<Server>,
+    keys: Keys,
+    requests: Arc<Requests>,
+    lines: Lines,
+}
+
+impl SessionLeases {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            server: Server::new(settings),
+            keys: settings.keys,
+            requests: Arc::default(),
+            lines: Lines::default(),
+        }
+    }
+
+    fn key(&self, name: &Name) -> Result<i64, StoreError> {
+        self.keys.of(&self.server.tables, name).map_err(StoreError::refused)
+    }
+}
+
+impl LeaseStore for SessionLeases {
+    fn label(&self) -> &str {
+        "PostgreSQL"
+    }
+
+    fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {
+        let refuse = |why| Err(Error::new(ErrorKind::Unsupported, why));
+        match (names, mode) {
+            ([name], Mode::Exclusive | Mode::Shared) => {
+                self.keys.of(&self.server.tables, name).map(drop)
+            }
+            (_, Mode::Permits { .. }) => refuse(
+                "PostgreSQL has a semaphore only with `leases=rows`: a session cannot wait in a queue \
+                 for any one of several advisory locks",
+            ),
+            _ => refuse(
+                "PostgreSQL locks several names at once only with `leases=rows`: it cannot take \
+                 several advisory locks in one step",
+            ),
+        }
+    }
+
+    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+        let ask = move |patience| acquire::attempt(self, request, patience);
+        Box::pin(self.lines.attempt(request, patience, ask))
+    }
+
+    fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
+        let on_server = wait::wait(self, request, round, held);
+        Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
+    }
+
+    fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        Box::pin(acquire::renew(self, request))
+    }
+
+    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        Box::pin(acquire::release(self, request))
+    }
+
+    fn watch(&self, request: &Request, notice: LossNotice) {
+        match self.requests.held(request.id) {
+            Some(session) => session.watch(notice),
+            None => notice.tell(),
+        }
+    }
+
+    fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
+        Box::pin(status::revoke(self, name, holder))
+    }
+
+    fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
+        Box::pin(async move {
+            let call = &Call::new(&self.server.tables, name, slot);
+            let exchange = |session: Arc<Session>| async move {
+                let state = call.run(&session.client, "").await?;
+                self.server.keep(session);
+                Ok(state)
+            };
+            call.until_known(|| self.in_session(Need::Ordinary, Duration::MAX, exchange)).await
+        })
+    }
+
+    fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
+        Box::pin(status::inspect(self, name))
+    }
+
+    fn list<'a>(&'a self, _: &'a str, _: Option<&'a Cursor>) -> Op<'a, Page> {
+        Box::pin(status::list(self))
+    }
+}

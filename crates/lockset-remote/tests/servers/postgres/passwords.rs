@@ -1,0 +1,92 @@
+//! A URL without a password gets it from where `psql` looks, or from a file.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use lockset_api::ErrorKind;
+use lockset_remote::Locks;
+use lockset_remote::postgres::Postgres;
+use testbed::eventually;
+
+use super::server;
+use crate::server::{LONG, job, refused, release};
+
+#[test]
+fn password_is_found_outside_url() {
+    let server = server();
+    server.query("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'hunter:2'").unwrap();
+    let rules = "host all postgres all trust\nhost all all all scram-sha-256\n";
+    fs::write(server.dir().join("data/pg_hba.conf"), rules).unwrap();
+    server.query("SELECT pg_reload_conf()").unwrap();
+    let url = server.url().replace("postgres@", "app@");
+    let home = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str, mode| {
+        let path = home.path().join(name);
+        fs::write(&path, text).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+        path.display().to_string()
+    };
+    let outcome = |url: &str, variables: &[(&str, &str)]| {
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "postgres::passwords::client", "--nocapture"])
+            .env_remove("PGPASSWORD")
+            .env_remove("PGPASSFILE")
+            .env("HOME", home.path())
+            .env(CLIENT, url)
+            .envs(variables.iter().copied())
+            .output();
+        let said = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert!(!said.contains("hunter"), "{said}");
+        said
+    };
+    let gets_in = |url: &str, variables: &[_]| outcome(url, variables).contains("granted");
+    eventually("the rules are in force", || !gets_in(&url, &[]));
+    assert!(outcome(&url, &[]).contains("PGPASSWORD"));
+    assert!(gets_in(&url, &[("PGPASSWORD", "hunter:2")]));
+
+    let lines = format!("*:1:*:*:wrong\n{}:postgres:app:hunter\\:2\n", server.addr());
+    let other = file("other", &lines, 0o600);
+    assert!(gets_in(&url, &[("PGPASSFILE", &other)]));
+    assert!(gets_in(&format!("{url}?passfile={other}&leases=rows"), &[]));
+    file(".pgpass", &lines, 0o644);
+    assert!(outcome(&url, &[]).contains("chmod 600"));
+    file(".pgpass", &lines, 0o600);
+    assert!(gets_in(&url, &[]));
+    assert!(gets_in(&url.replace("app@", "app@127.0.0.1:1,"), &[]), "each host has its own line");
+    assert!(!gets_in(&url, &[("PGPASSWORD", "hunter3")]), "the variable comes before the file");
+    let unknown = url.replace("app@", "hunter3@");
+    assert!(outcome(&unknown, &[("PGPASSWORD", "hunter3")]).contains("***"));
+
+    for text in ["hunter:2", "hunter:2\n", "\u{feff}hunter:2\r\n"] {
+        let secret = file("mounted", text, 0o444);
+        assert!(gets_in(&format!("{url}?password_file={secret}"), &[("PGPASSWORD", "hunter3")]));
+        let store = Postgres::new(&url).unwrap().with_password_file(&secret).unwrap();
+        release(Locks::new(store).mutex("job").unwrap().lock().unwrap());
+        fs::remove_file(secret).unwrap();
+    }
+    for (path, part) in [
+        (file("empty", "\n", 0o600), "is empty"),
+        (file("long", "hunter\n2\n", 0o600), "one line"),
+        (file("wide", "h\0u\0n\0", 0o600), "UTF-8"),
+        ("/dev/zero".into(), "1 MiB"),
+        ("/no/such/file".into(), "/no/such/file"),
+    ] {
+        refused(Postgres::new(&format!("{url}?password_file={path}")), ErrorKind::Config, part);
+    }
+    let both = format!("postgres://app:hunter2@db?password_file={other}");
+    refused(Postgres::new(&both), ErrorKind::Config, "remove one");
+}
+
+/// The variable with the URL for [`client`].
+const CLIENT: &str = "LOCKSET_PASSWORD_CLIENT";
+
+/// Not a test. The test above runs this in processes with other environments.
+#[test]
+fn client() {
+    let Ok(url) = std::env::var(CLIENT) else { return };
+    match job(&url, LONG).lock() {
+        Ok(_) => println!("granted"),
+        Err(error) => println!("{error}"),
+    }
+}

@@ -1,0 +1,425 @@
+//! Leases in rows, on the server itself and behind a pooler in transaction mode.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use lockset_api::{Deadline, ErrorKind, Name};
+use lockset_remote::backend::Page;
+use lockset_remote::postgres::Postgres;
+use lockset_remote::{Attempt, LeaseStore, Locks, Mode, Request, SlotState};
+use testbed::Direction::Requests;
+use testbed::{PgBouncer, Proxy, eventually};
+
+use super::{Server, server};
+use crate::common::queue::in_line;
+use crate::common::{list, many_names, queue, store};
+use crate::failovers::survives;
+use crate::server::{
+    HOUR, LONG, Server as Kind, behind, drain, granted, held_and_waiting, job, locks, named,
+    refused, release, runtime, soon, unique, warm,
+};
+
+/// A server whose clients keep their leases in rows. With `IS_POOLED`, they reach it through a pooler
+/// in transaction mode, which has four connections.
+pub(crate) struct InRows<const IS_POOLED: bool> {
+    server: Server,
+    pooler: Option<PgBouncer>,
+}
+
+pub(crate) type Rows = InRows<false>;
+pub(crate) type PooledRows = InRows<true>;
+
+impl<const IS_POOLED: bool> Kind for InRows<IS_POOLED> {
+    fn own() -> Self {
+        let server = server();
+        let settings = ["default_pool_size=4", "max_client_conn=1000", "server_login_retry=0"];
+        let pooler = IS_POOLED.then(|| PgBouncer::start_with(&server, "transaction", &settings));
+        Self { pooler: pooler.transpose().unwrap_or_else(|error| panic!("{error}")), server }
+    }
+
+    fn shared() -> &'static Self {
+        static DIRECT: LazyLock<Rows> = LazyLock::new(warm);
+        static POOLED: LazyLock<PooledRows> = LazyLock::new(warm);
+        let shared: &'static dyn std::any::Any = if IS_POOLED { &*POOLED } else { &*DIRECT };
+        shared.downcast_ref().expect("it is of this kind")
+    }
+
+    fn addrs(&self) -> Vec<SocketAddr> {
+        vec![self.pooler.as_ref().map_or(self.server.addr(), PgBouncer::addr)]
+    }
+
+    fn url_at(addrs: &[SocketAddr]) -> String {
+        format!("postgres://postgres@{}/postgres?leases=rows", addrs[0])
+    }
+
+    fn pause(&self) -> io::Result<()> {
+        self.server.pause()
+    }
+
+    fn resume(&self) -> io::Result<()> {
+        self.server.resume()
+    }
+
+    fn restart(&mut self) -> Result<(), testbed::Error> {
+        self.server.restart()
+    }
+}
+
+impl<const IS_POOLED: bool> InRows<IS_POOLED> {
+    fn url(&self) -> String {
+        Self::url_at(&self.addrs())
+    }
+
+    fn count(&self, of: &str) -> u64 {
+        self.server.query(&format!("SELECT count(*) FROM {of}")).unwrap()[0][0].parse().unwrap()
+    }
+}
+
+/// Returns a URL of a shared server with tables that no other test uses.
+fn apart<S: Kind>() -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    // Relaxed: the numbers only have to be unique.
+    format!("{}&prefix=test{}_", S::shared_url(), NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+mod direct {
+    use super::*;
+
+    queue::tests!(apart::<Rows>(), |url: &String| locks(url));
+    store::tests!((Postgres::new(&apart::<Rows>()).unwrap(), ()));
+}
+
+mod pooled {
+    use super::*;
+
+    queue::tests!(apart::<PooledRows>(), |url: &String| locks(url));
+}
+
+#[test]
+fn pair_is_two_round_trips() {
+    let delay = Duration::from_millis(30);
+    let proxy = Proxy::with_delay(PooledRows::shared().addrs()[0], delay).unwrap();
+    let round_trips = || proxy.traffic().iter().map(|link| link.round_trips).sum::<u64>();
+    let lock = named(&PooledRows::url_at(&[proxy.addr()]), &unique(), LONG);
+    release(lock.lock().unwrap());
+    for _ in 0..5 {
+        let before = round_trips();
+        let lease = lock.lock().unwrap();
+        assert_eq!(round_trips() - before, 1, "an acquire");
+        release(lease);
+        assert_eq!(round_trips() - before, 2, "a release");
+    }
+    assert_eq!(proxy.traffic().len(), 1, "the client opened another connection");
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn thousand_leases_last_on_four_connections() {
+    const TTL: Duration = Duration::from_secs(10);
+    let pooled = PooledRows::own();
+    let locks = locks(&pooled.url());
+    let lock = |n| locks.mutex(&format!("held/{n}")).unwrap().with_ttl(TTL).unwrap();
+    let requests: Vec<_> = (0..1000).map(|n| lock(n).request(soon())).collect();
+    let leases: Vec<_> = requests.into_iter().map(granted).collect();
+    let end = Deadline::after(TTL * 3);
+    assert!(leases.iter().all(|lease| lease.lost().wait(end).is_none()), "a lease was lost");
+    assert_eq!(locks.list("held/").count(), 1000);
+    let sessions =
+        "pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
+    assert!(pooled.count(sessions) <= 4);
+    leases.into_iter().for_each(release);
+    assert_eq!(pooled.count("lockset.leases"), 0);
+}
+
+/// A session that listens would stay in the pool, and disturb the pooler's other clients.
+#[test]
+fn waiter_behind_pooler_backs_off_and_does_not_listen() {
+    let pooled = PooledRows::own();
+    pooled.server.query("ALTER SYSTEM SET log_statement = 'all'").unwrap();
+    pooled.server.query("SELECT pg_reload_conf()").unwrap();
+    let (held, waiting) = held_and_waiting(&pooled.url(), &job(&pooled.url(), LONG));
+    let polls = || super::queue::said(&pooled.server, "SELECT DISTINCT request FROM");
+    eventually("the pauses have grown", || polls() > 10);
+    let before = polls();
+    let since = Instant::now();
+    eventually("the waiter polls", || polls() > before + 5);
+    assert!(since.elapsed() > Duration::from_millis(400), "{:?}", since.elapsed());
+    drain(held, [waiting]);
+    assert_eq!(super::queue::said(&pooled.server, "LISTEN"), 0);
+}
+
+/// Bug to avoid: a waiter would learn of its grant only at its next periodic attempt or poll.
+#[test]
+fn waiters_are_called_at_once() {
+    for url in [apart::<Rows>(), apart::<PooledRows>()] {
+        let waiter = locks(&url);
+        let lock = waiter.mutex("job").unwrap();
+        let held = job(&url, LONG).lock().unwrap();
+        let queue = |before| in_line(&waiter, "job", before, || lock.request(Deadline::NEVER));
+        let waiting: Vec<_> = (0..20).map(queue).collect();
+        let since = Instant::now();
+        drain(held, waiting);
+        assert!(since.elapsed() < Duration::from_secs(15), "{:?}", since.elapsed());
+    }
+}
+
+#[test]
+fn calls_of_one_store_keep_their_order() {
+    let lock = job(&apart::<Rows>(), LONG);
+    for _ in 0..5 {
+        let held = lock.lock().unwrap();
+        let waiting: Vec<_> = (0..8).map(|_| lock.request(soon())).collect();
+        drain(held, waiting);
+    }
+    for _ in 0..50 {
+        drop(lock.try_lock().unwrap().expect("the try has overtaken the release"));
+    }
+}
+
+#[test]
+fn dead_waiter_keeps_lock_only_briefly() {
+    let url = apart::<Rows>();
+    let held = job(&url, LONG).lock().unwrap();
+    let dead = Postgres::new(&url).unwrap();
+    let queued = runtime().block_on(dead.attempt(&store::request(HOUR), Duration::MAX)).unwrap();
+    assert!(matches!(queued, Attempt::Queued { .. }), "{queued:?}");
+    release(held);
+    let holders = locks(&url).inspect("job").unwrap().holders;
+    assert!(holders[0].remaining <= Duration::from_secs(5), "{holders:?}");
+}
+
+#[test]
+fn late_copy_of_attempt_leaves_nothing() {
+    let rows = Rows::shared();
+    let (wire, url) = behind(rows);
+    let name = unique();
+    let lock = named(&url, &name, LONG);
+    let other = named(&rows.url(), &name, LONG);
+    release(lock.lock().unwrap());
+    // The second copy of the first attempt is granted and released. That of the other is refused.
+    for is_free in [true, false] {
+        let held = (!is_free).then(|| other.lock().unwrap());
+        wire.hold_message(0, Requests);
+        lock.try_lock().unwrap().into_iter().chain(held).for_each(release);
+        assert!(wire.let_go());
+        release(other.try_lock().unwrap().expect("the late copy holds the lock"));
+    }
+}
+
+#[test]
+fn text_of_users_stays_text() {
+    let rows = Rows::own();
+    rows.server.query("ALTER SYSTEM SET standard_conforming_strings = off").unwrap();
+    rows.server.query("SELECT pg_reload_conf()").unwrap();
+    let signs = ["'", "\\", "\"", "$$", "$1", ";", "--", "lockset.leases", "{stem}", "ü"];
+    let texts: Vec<_> = signs.iter().flat_map(|one| signs.map(|it| [one, it].concat())).collect();
+    let locks = locks(&rows.url());
+    for text in &texts {
+        let lock = locks.clone().with_holder(text).mutex(text).unwrap().with_note(text);
+        let lease = lock.lock().unwrap();
+        let [listed] = &list::listed(&locks, text)[..] else { panic!("{text}") };
+        let holder = &listed.status.holders[0];
+        assert_eq!([listed.name.as_str(), &holder.holder], [text, text]);
+        assert_eq!(holder.note.as_ref(), Some(text));
+        release(lease);
+    }
+}
+
+/// The database has defaults under which a careless transaction would not see the latest holder.
+#[test]
+fn defaults_of_database_make_no_second_holder() {
+    let rows = Rows::own();
+    for setting in [
+        "default_transaction_isolation = 'repeatable read'",
+        "synchronous_commit = off",
+        "lock_timeout = 1",
+        // Must come last, as it forbids further changes.
+        "default_transaction_read_only = on",
+    ] {
+        rows.server.query(&format!("ALTER DATABASE postgres SET {setting}")).unwrap();
+    }
+    let inside = AtomicU32::new(0);
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                let locks = locks(&rows.url());
+                for _ in 0..30 {
+                    let lease = locks.mutex("job").unwrap().lock().unwrap();
+                    // SeqCst: the count must not rely on the lock that it checks.
+                    assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
+                    lease.renew().unwrap();
+                    inside.fetch_sub(1, Ordering::SeqCst);
+                    release(lease);
+                }
+            });
+        }
+    });
+    assert_eq!(locks(&rows.url()).record_slot("job", 1).unwrap(), SlotState::New);
+}
+
+#[test]
+fn lease_and_place_survive_crash() {
+    let mut rows = Rows::own();
+    rows.server.query("ALTER SYSTEM SET synchronous_commit = off").unwrap();
+    rows.server.query("ALTER SYSTEM SET wal_writer_delay = '10s'").unwrap();
+    rows.restart().unwrap();
+    let (held, waiting) = held_and_waiting(&rows.url(), &job(&rows.url(), LONG));
+    rows.restart().unwrap();
+    assert!(job(&rows.url(), LONG).try_lock().unwrap().is_none());
+    held.renew().unwrap();
+    drain(held, [waiting]);
+}
+
+#[test]
+fn lease_survives_failover() {
+    let (old, new, url) = pair();
+    let lease = job(&url, LONG).lock().unwrap();
+    new.catch_up(&old).unwrap();
+    old.make_read_only().unwrap();
+    new.promote().unwrap();
+    assert!(job(&url, LONG).try_lock().unwrap().is_none());
+    lease.renew().unwrap();
+    drain(lease, [job(&url, LONG).request(soon())]);
+}
+
+/// Each grant is on the standby before its holder learns of it.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn failovers_with_synchronous_standby_make_no_second_holder() {
+    let (mut primary, mut standby, url) = pair();
+    let set_standbys = |server: &Server, names: &str| {
+        server.query(&format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'")).unwrap();
+        server.query("SELECT pg_reload_conf()").unwrap();
+    };
+    let seen = survives(&url, Duration::from_secs(3), 6, |number| {
+        set_standbys(&primary, "*");
+        let standbys = "SELECT sync_state FROM pg_stat_replication";
+        eventually("it is synchronous", || primary.query(standbys).unwrap() == [["sync"]]);
+        standby.catch_up(&primary).unwrap();
+        match number / 2 {
+            0 => primary.shut_down(),
+            1 => primary.pause(),
+            _ => primary.kill(),
+        }
+        .unwrap();
+        set_standbys(&standby, "");
+        standby.promote().unwrap();
+        mem::swap(&mut primary, &mut standby);
+        standby.follow(&primary).unwrap();
+    });
+    println!("{seen:?}");
+}
+
+/// A fleet that changes over keeps its fences and its slots.
+#[test]
+fn fences_and_slots_continue_those_of_sessions() {
+    let rows = apart::<PooledRows>();
+    let own_tables = rows.rsplit_once('&').unwrap().1;
+    let sessions = format!("{}?{own_tables}", PooledRows::shared().server.url());
+    let before = job(&sessions, LONG).lock().unwrap().fence();
+    assert!(job(&rows, LONG).lock().unwrap().fence() > before);
+    assert_eq!(locks(&sessions).record_slot("job", 1).unwrap(), SlotState::New);
+    assert_eq!(locks(&rows).record_slot("job", 1).unwrap(), SlotState::Old);
+    assert_eq!(locks(&rows).record_slot("job", 2).unwrap(), SlotState::New);
+}
+
+#[test]
+fn ticket_is_resumed_by_another_store() {
+    let url = apart::<PooledRows>();
+    let ticket = job(&url, LONG).lock().unwrap().into_ticket();
+    release(locks(&url).resume(ticket).unwrap());
+}
+
+#[test]
+fn tables_follow_locks_in_use() {
+    let rows = Rows::own();
+    let locks = locks(&rows.url());
+    let crashed = Postgres::new(&rows.url()).unwrap();
+    runtime().block_on(async {
+        for n in 0..50 {
+            let names = Arc::new([Name::new(format!("crashed/{n}")).unwrap()]);
+            let request = Request::of(names, Mode::Exclusive, store::BRIEF).unwrap();
+            crashed.attempt(&request, Duration::ZERO).await.unwrap();
+        }
+    });
+    let held = job(&rows.url(), LONG).lock().unwrap();
+    eventually("the rows of crashed holders are gone", || {
+        release(locks.mutex(&unique()).unwrap().lock().unwrap());
+        rows.count("lockset.leases") == 1
+    });
+    let names: Vec<_> = (0..10_000).map(|n| format!("once/{n}")).collect();
+    let all = locks.mutex_of_all(&Vec::from_iter(names.iter().map(String::as_str))).unwrap();
+    release(all.with_ttl(LONG).unwrap().lock().unwrap());
+    release(held);
+    assert_eq!(rows.count("lockset.leases"), 0);
+    assert!(rows.count("lockset.lease_fences") <= 1024);
+
+    // The clock has been set back by a century.
+    let ahead = 4_900_000_000_000_000;
+    rows.server.query(&format!("UPDATE lockset.lease_fences SET fence = {ahead}")).unwrap();
+    assert_eq!(job(&rows.url(), LONG).lock().unwrap().fence().value(), ahead + 1);
+
+    rows.server.query("DROP SCHEMA lockset CASCADE").unwrap();
+    release(locks.mutex("job").unwrap().lock().expect("the tables should be created again"));
+}
+
+#[test]
+fn missing_permissions_are_named() {
+    let rows = Rows::own();
+    rows.server.query("CREATE ROLE worker LOGIN").unwrap();
+    let url = rows.url().replace("postgres@", "worker@");
+    let said = refused(job(&url, LONG).lock(), ErrorKind::Denied, "lockset.leases");
+    let (_, grants) = said.split_once("has to run: ").expect(&said);
+    locks(&rows.url()).inspect("job").unwrap();
+    refused(job(&url, LONG).lock(), ErrorKind::Denied, grants);
+    rows.server.query(grants).unwrap();
+    let (held, waiting) = held_and_waiting(&url, &job(&url, LONG));
+    drain(held, [waiting]);
+}
+
+#[test]
+fn locks_are_listed() {
+    let url = apart::<PooledRows>();
+    list::held_locks_are_listed(&locks(&url), &locks(&url));
+    list::waiters_are_listed(&locks(&url), &locks(&url));
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn pages_have_each_lock_once() {
+    let url = apart::<Rows>();
+    list::pages_have_each_lock_once(&locks(&url), &locks(&url));
+}
+
+#[test]
+fn listing_reads_each_row_a_few_times() {
+    let rows = Rows::own();
+    let count = u64::from(many_names(100_000));
+    let lister: Locks = locks(&rows.url());
+    // The plans are made while the table is empty.
+    assert_eq!(lister.list("").count(), 0);
+    let fill = format!(
+        "INSERT INTO lockset.leases SELECT md5(n::text), 'held/' || n, 1, 0, n, 1, 1, '1 s', 'test',
+            NULL, now(), now() + '1 hour', '', false, false FROM generate_series(1, {count}) AS n"
+    );
+    rows.server.query(&fill).unwrap();
+    let since = Instant::now();
+    assert_eq!(lister.list("held/").map(Result::unwrap).count() as u64, count);
+    println!("{count} locks in {:?}", since.elapsed());
+    // A session reports its counts when it ends.
+    drop(lister);
+    let read = "SELECT seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes AS i
+        WHERE i.relid = t.relid) FROM pg_stat_user_tables AS t WHERE relname = 'leases'";
+    let read = || rows.server.query(read).unwrap()[0][0].parse::<u64>().unwrap();
+    eventually("the counts are reported", || read() >= 2 * count);
+    assert!(read() <= 2 * (count + Page::SIZE as u64), "{} rows", read());
+}
+
+/// Returns a primary, its standby, and a URL that lists both.
+fn pair() -> (Server, Server, String) {
+    let (primary, standby, url) = super::failover::pair();
+    (primary, standby, format!("{url}?leases=rows"))
+}
