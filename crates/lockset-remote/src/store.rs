@@ -579,7 +579,13 @@ impl StoreError {
     #[cfg(any(feature = "mysql", feature = "postgres"))]
     pub(crate) fn for_another(&self) -> Self {
         let fault = if self.may_have_acted() { Fault::Unreachable } else { self.fault };
-        Self { fault, source: with_causes(String::new(), Some(&*self.source)).into() }
+        Self { fault, ..self.copy() }
+    }
+
+    /// Returns an error of the same kind, with the same text.
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    pub(crate) fn copy(&self) -> Self {
+        Self { fault: self.fault, source: with_causes(String::new(), Some(&*self.source)).into() }
     }
 
     /// Combines the errors of several servers. If any of the errors is

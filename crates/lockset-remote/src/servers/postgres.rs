@@ -212,7 +212,8 @@
 //! # Leases in rows
 //!
 //! With `leases=rows` in the URL, or [`Postgres::with_row_leases`], a lease is a row with an expiry by
-//! the server's clock. Acquiring, renewing and releasing take one round trip each. Each is a single
+//! the server's clock. Acquiring, renewing and releasing take one round trip each, and renewals that are due
+//! together share it. Each is a single
 //! transaction that leaves nothing in its session, so any pooler can carry it. Only
 //! [slots](crate::Locks::record_slot) do not work with a pool in statement mode.
 //!

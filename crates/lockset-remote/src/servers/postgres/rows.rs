@@ -6,6 +6,7 @@
 mod acquire;
 mod connection;
 mod order;
+mod renew;
 mod setup;
 mod status;
 mod wait;
@@ -70,7 +71,7 @@ impl LeaseStore for RowLeases {
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        Box::pin(acquire::renew(self, request))
+        Box::pin(renew::renew(&self.server, request))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
@@ -100,4 +101,13 @@ impl LeaseStore for RowLeases {
 /// have several statements, and so choose the isolation level of its own transaction.
 fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+fn array(values: impl Iterator<Item = String>) -> String {
+    format!("ARRAY[{}]", values.collect::<Vec<_>>().join(", "))
+}
+
+/// Rounds up, so that the server never ends a lease earlier than its holder expects.
+fn interval(time: Duration) -> String {
+    format!("'{} milliseconds'", time.as_nanos().div_ceil(1_000_000))
 }

@@ -6,10 +6,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
-use lockset_api::{Deadline, ErrorKind, Name};
+use lockset_api::{Deadline, ErrorKind, Name, block_on};
 use lockset_remote::backend::Page;
 use lockset_remote::postgres::Postgres;
-use lockset_remote::{Attempt, LeaseStore, Locks, Mode, Request, SlotState};
+use lockset_remote::{Attempt, LeaseStore, Locks, Mode, RemoteLease, Request, SlotState};
 use testbed::Direction::Requests;
 use testbed::{PgBouncer, Proxy, eventually};
 
@@ -132,6 +132,25 @@ fn thousand_leases_last_on_four_connections() {
     assert!(pooled.count(sessions) <= 4);
     leases.into_iter().for_each(release);
     assert_eq!(pooled.count("lockset.leases"), 0);
+}
+
+/// Each transaction waits for the disk, so single renewals would limit the number of leases.
+#[test]
+fn renewals_share_transactions() {
+    let wire =
+        Proxy::with_delay(PooledRows::shared().addrs()[0], Duration::from_millis(2)).unwrap();
+    let locks = locks(&PooledRows::url_at(&[wire.addr()]));
+    let names: Vec<_> = (0..100).map(|_| unique()).collect();
+    let lock = |name: &String| locks.mutex(name).unwrap().with_ttl(HOUR).unwrap().lock().unwrap();
+    let leases: Vec<_> = names.iter().map(lock).collect();
+    let revoked = locks.inspect(&names[7]).unwrap().holders[0].id;
+    locks.revoke(&names[7], revoked).unwrap();
+    let round_trips = || wire.traffic().iter().map(|link| link.round_trips).sum::<u64>();
+    let before = round_trips();
+    let renewals: Vec<_> = leases.iter().map(RemoteLease::renew_async).collect();
+    let lost = renewals.into_iter().map(block_on).enumerate().filter(|(_, it)| it.is_err());
+    assert_eq!(lost.map(|(n, _)| n).collect::<Vec<_>>(), [7]);
+    assert!(round_trips() - before < 50, "{} round trips", round_trips() - before);
 }
 
 /// A session that listens would stay in the pool, and disturb the pooler's other clients.

@@ -1,4 +1,4 @@
-//! Acquires, renews and releases locks.
+//! Acquires and releases locks.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use lockset_api::Fence;
 
 use super::connection::column;
-use super::{RowLeases, literal};
+use super::{RowLeases, array, interval, literal};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
-use crate::store::{Attempt, Passed, Renewed, StoreError, Withdrawn};
+use crate::store::{Attempt, Passed, StoreError, Withdrawn};
 use crate::{Request, RequestId};
 
 /// How long a waiter keeps its place after an attempt.
@@ -107,16 +107,6 @@ pub(super) async fn let_pass(store: &RowLeases, request: &Request) -> Result<Pas
     Ok(if answer.is_true()? { Passed::Some } else { Passed::None })
 }
 
-pub(super) async fn renew(store: &RowLeases, request: &Request) -> Result<Renewed, StoreError> {
-    let tables = &store.server.tables;
-    let ttl = interval(request.ttl);
-    let call = format!("SELECT {tables}lease_renew({}, {ttl})", subject(request));
-    // A silent connection has to be noticed before the engine gives the renewal up, after a quarter
-    // of the TTL.
-    let answer = store.server.ask(Need::Urgent, request.ttl * 2 / 5, || call.clone()).await?;
-    Ok(if answer.is_true()? { Renewed::Yes } else { Renewed::Gone })
-}
-
 pub(super) async fn release(store: &RowLeases, request: &Request) -> Result<Withdrawn, StoreError> {
     let server = &store.server;
     server.pool.leave(request.id);
@@ -174,11 +164,5 @@ impl Doubts {
 
 /// Returns the first two arguments of each function: the request's id and its names.
 fn subject(request: &Request) -> String {
-    let names: Vec<_> = request.names.iter().map(|name| literal(name.as_str())).collect();
-    format!("'{}', ARRAY[{}]", request.id, names.join(", "))
-}
-
-/// Rounds up, so that the server never ends a lease earlier than its holder expects.
-fn interval(time: Duration) -> String {
-    format!("'{} milliseconds'", time.as_nanos().div_ceil(1_000_000))
+    format!("'{}', {}", request.id, array(request.names.iter().map(|name| literal(name.as_str()))))
 }

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
+use super::renew::Renewals;
 use super::setup::{Route, prepare};
 use super::wait::Waiters;
 use crate::servers::net::{self, Tries, longest_silence};
@@ -49,6 +50,7 @@ pub(super) struct Server {
     pub(super) tables: Tables,
     pub(super) pool: Arc<Pool<Connection>>,
     pub(super) waiters: Arc<Waiters>,
+    pub(super) renewals: Renewals,
 }
 
 /// The rows that a statement has returned.
@@ -65,6 +67,7 @@ impl Server {
             tables: settings.tables.clone(),
             pool: Arc::new(Pool::new(settings.connection_limit)),
             waiters: Arc::default(),
+            renewals: Renewals::default(),
         })
     }
 

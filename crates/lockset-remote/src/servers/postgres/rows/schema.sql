@@ -230,16 +230,25 @@ BEGIN
     END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION lockset.lease_renew(id text, names text[], ttl interval)
-RETURNS boolean LANGUAGE plpgsql AS $$
+-- Renews several leases, and returns the ids of those that still hold their names. The first four
+-- arrays have one element for each lease, and `names` has the names of them all.
+CREATE OR REPLACE FUNCTION lockset.lease_renew(
+    ids text[], first_names text[], name_counts int[], ttls interval[], names text[]
+) RETURNS SETOF text LANGUAGE plpgsql AS $$
 DECLARE
     moment timestamptz := lockset.lease_enter(names);
+    due record;
 BEGIN
-    IF (SELECT count(fence) FROM lockset.leases WHERE request = id) <> cardinality(names) THEN
-        RETURN false;
-    END IF;
-    UPDATE lockset.leases SET expires = moment + ttl, is_called = false WHERE request = id;
-    RETURN true;
+    FOR due IN SELECT * FROM unnest(ids, first_names, name_counts, ttls) AS d (id, first, n, ttl) LOOP
+        IF (
+            SELECT count(fence) = due.n AND bool_or(name = due.first)
+            FROM lockset.leases WHERE request = due.id
+        ) THEN
+            UPDATE lockset.leases SET expires = moment + due.ttl, is_called = false
+            WHERE request = due.id;
+            RETURN NEXT due.id;
+        END IF;
+    END LOOP;
 END $$;
 
 -- Removes the request, and returns whether it held its names. `serial` is NULL unless an attempt

@@ -1,0 +1,103 @@
+//! Renews leases. Those that are due together share one transaction, because each transaction waits
+//! for the disk.
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::connection::{Server, column};
+use super::{array, interval, literal};
+use crate::mutex::Mutex;
+use crate::servers::pool::Need;
+use crate::store::{Renewed, StoreError};
+use crate::{Request, RequestId};
+
+/// The most leases in one transaction. It takes some milliseconds, and their stripes are locked
+/// meanwhile.
+const BATCH: usize = 200;
+
+/// How long a batch holds up the next one at most. A lease with a short TTL cannot wait for a batch
+/// whose connection is silent.
+const LONGEST_HOLD_UP: Duration = Duration::from_millis(25);
+
+/// The renewals that have not been sent yet.
+#[derive(Default)]
+pub(super) struct Renewals(Mutex<Queue>);
+
+#[derive(Default)]
+struct Queue {
+    due: VecDeque<Due>,
+    /// Whether a task sends the renewals.
+    has_sender: bool,
+}
+
+struct Due {
+    request: Request,
+    reply: oneshot::Sender<Result<Renewed, StoreError>>,
+}
+
+pub(super) async fn renew(server: &Arc<Server>, request: &Request) -> Result<Renewed, StoreError> {
+    let (reply, answer) = oneshot::channel();
+    let had_sender = {
+        let mut queue = server.renewals.0.lock();
+        queue.due.push_back(Due { request: request.clone(), reply });
+        core::mem::replace(&mut queue.has_sender, true)
+    };
+    if !had_sender {
+        tokio::spawn(send_all(Arc::clone(server)));
+    }
+    answer.await.map_err(StoreError::interrupted)?
+}
+
+async fn send_all(server: Arc<Server>) {
+    while let Some(batch) = server.renewals.next_batch() {
+        drop(timeout(LONGEST_HOLD_UP, tokio::spawn(send(Arc::clone(&server), batch))).await);
+    }
+}
+
+impl Renewals {
+    /// Returns `None` if the queue is empty. The next renewal then starts another sender.
+    fn next_batch(&self) -> Option<Vec<Due>> {
+        let mut queue = self.0.lock();
+        let count = queue.due.len().min(BATCH);
+        queue.has_sender = count > 0;
+        queue.has_sender.then(|| queue.due.drain(..count).collect())
+    }
+}
+
+async fn send(server: Arc<Server>, mut batch: Vec<Due>) {
+    let requests = || batch.iter().map(|due| &due.request);
+    let call = format!(
+        "SELECT * FROM {}lease_renew({}, {}, {}, {}::interval[], {})",
+        server.tables,
+        array(requests().map(|request| format!("'{}'", request.id))),
+        array(requests().map(|request| literal(request.names[0].as_str()))),
+        array(requests().map(|request| request.names.len().to_string())),
+        array(requests().map(|request| interval(request.ttl))),
+        array(requests().flat_map(|it| it.names.iter()).map(|name| literal(name.as_str()))),
+    );
+    // A silent connection has to be noticed before the engine gives a renewal up, after a quarter of
+    // the TTL.
+    let patience = requests().map(|request| request.ttl * 2 / 5).min().unwrap_or_default();
+    let given_up = async {
+        for due in &mut batch {
+            due.reply.closed().await;
+        }
+    };
+    let answer = tokio::select! {
+        answer = server.ask(Need::Urgent, patience, || call.clone()) => answer,
+        () = given_up => return,
+    };
+    let ids = |rows: &[_]| rows.iter().filter_map(|row| column(row, 0).transpose()).collect();
+    let renewed: Result<HashSet<RequestId>, _> = answer.and_then(|answer| ids(&answer.rows));
+    for Due { request, reply } in batch {
+        drop(reply.send(match &renewed {
+            Ok(ids) if ids.contains(&request.id) => Ok(Renewed::Yes),
+            Ok(_) => Ok(Renewed::Gone),
+            Err(error) => Err(StoreError::copy(error)),
+        }));
+    }
+}
