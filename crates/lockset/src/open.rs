@@ -238,6 +238,11 @@ fn sqlite(url: &str) -> Result<Store, Error> {
             ("mode", _) => {
                 return Err(refuse("a lock has to create the file and write to it: mode=rwc"));
             }
+            ("prefix", _) => {
+                return Err(refuse(
+                    "SQLite's locks take no `prefix`; for a separate set of locks, use another file",
+                ));
+            }
             _ => {
                 return Err(refuse(format!(
                     "SQLite's locks have no parameter `{key}`; in a file's name, write `?` as %3F"

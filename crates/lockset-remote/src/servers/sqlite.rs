@@ -48,7 +48,10 @@
 //! A store has one connection, one thread and two sockets, whatever the number of its locks and
 //! waiters. That is five file descriptors, and up to two more during a transaction. A hand-over
 //! costs the same for any number of holders and waiters. A request for several names costs in
-//! proportion to their number, including its wait.
+//! proportion to their number, including its wait. Each page of [`list`](crate::Locks::list) is one
+//! transaction that only reads, so it blocks no other connection.
+//!
+//! The tables take no prefix. For a separate set of locks, use another file.
 //!
 //! # Beside versions 0.1.0 and 0.1.1
 //!
@@ -200,6 +203,7 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
+use crate::list::{Cursor, Page};
 use crate::store::{
     Attempt, Direct, LeaseStore, Op, Passed, Raised, Renewed, SlotState, Status, Wake, Withdrawn,
 };
@@ -381,6 +385,14 @@ impl LeaseStore for Sqlite {
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         let name = name.as_str().to_owned();
         Box::pin(self.worker.run(move |shared| shared.database().read(|it| it.status(&name))))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        let prefix = prefix.to_owned();
+        let from = cursor.and_then(Cursor::get::<String>).unwrap_or(&prefix).clone();
+        Box::pin(
+            self.worker.run(move |shared| shared.database().read(|it| it.page(&prefix, &from))),
+        )
     }
 
     /// In a quorum, a file needs no `recall` and no `enroll`: those methods are for servers that

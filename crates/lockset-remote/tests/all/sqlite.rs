@@ -6,6 +6,7 @@ mod child;
 mod closing;
 mod conformance;
 mod growth;
+mod list;
 mod maintenance;
 mod processes;
 mod queue;

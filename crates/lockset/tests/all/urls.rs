@@ -262,6 +262,7 @@ fn refusal_names_the_right_form() {
         ("mysql://h/app/job#job", "%2F"),
         ("zk://h1/app,h2/app#job", "after the last host"),
         ("zk://h/a?b#job", "no `?`"),
+        ("sqlite:locks.db?prefix=shop#job", "use another file"),
         ("sqlite:locks.db?vfs=none#job", "`vfs`"),
         ("file:locks?mode=rwc", "%3F"),
         ("file://host/locks", "file:PATH"),

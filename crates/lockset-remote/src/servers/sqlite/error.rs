@@ -131,8 +131,9 @@ impl Problem {
                  that transaction (`fuser` lists the processes that have the file open)"
             }
             Self::ReadOnly => {
-                "it cannot be written; allow this user to write the file and its \
-                 directory, on a file system that is not mounted read-only"
+                "it cannot be written; allow this user to write the file, its directory, and the \
+                 files beside it whose names end in `-wal` and `-shm`, on a file system that is \
+                 not mounted read-only"
             }
             Self::Damaged => {
                 "it is damaged, or not a SQLite database; run `PRAGMA integrity_check`, and \
@@ -141,7 +142,8 @@ impl Problem {
             Self::Full => "its file system is full; free some space",
             Self::CannotOpen => {
                 "it cannot be opened; choose a file in an existing directory that this user \
-                 can write"
+                 can write, and allow this user to read and write the file and the files beside \
+                 it whose names end in `-wal` and `-shm`"
             }
             Self::Inherited => {
                 "SQLite cannot use a file in a forked child if its parent had the file open; open \

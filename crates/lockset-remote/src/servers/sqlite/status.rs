@@ -1,10 +1,11 @@
-//! Reads the holders and waiters of a lock from the database's tables.
+//! Reads the holders and waiters of locks from the database's tables.
 
-use lockset_api::Fence;
+use lockset_api::{Fence, Name};
 use rusqlite::{Row, params};
 
 use super::acquire::Ledger;
 use super::clock;
+use crate::list::{Cursor, Listed, Page};
 use crate::store::{Party, Status};
 
 impl Ledger<'_> {
@@ -25,6 +26,32 @@ impl Ledger<'_> {
              WHERE name = ?1 AND ends > ?2 ORDER BY place",
         )?;
         Ok(status)
+    }
+
+    /// Returns a page of the held locks whose names begin with `prefix`, from the name `from` on.
+    /// The cursor is the first name of the next page.
+    pub(super) fn page(&mut self, prefix: &str, from: &str) -> rusqlite::Result<Page> {
+        let mut names = Vec::new();
+        {
+            let mut query = self.transaction.prepare_cached(
+                "SELECT DISTINCT name FROM lockset_lease WHERE name >= ?1 ORDER BY name",
+            )?;
+            // SQLite reads the primary key only as far as rows are requested.
+            for name in query.query_map([from], |row| row.get(0))?.take(Page::SIZE + 1) {
+                let name: String = name?;
+                if !name.starts_with(prefix) {
+                    break;
+                }
+                names.push(name);
+            }
+        }
+        let next = if names.len() > Page::SIZE { names.pop() } else { None };
+        let mut locks = Vec::with_capacity(names.len());
+        for name in names.iter().filter_map(|name| Name::new(name).ok()) {
+            let status = self.status(name.as_str())?;
+            locks.push(Listed::new(name, status));
+        }
+        Ok(Page::new(locks, next.map(Cursor::new)))
     }
 
     fn parties(&mut self, name: &str, query: &str) -> rusqlite::Result<Vec<Party>> {

@@ -54,7 +54,12 @@ fn read_only_file_is_denied() {
     permit(dir.path(), 0o777);
     make(&path);
     permit(&path, 0o444);
-    as_nobody(|| refused(&path, ErrorKind::Denied, &["cannot be written"]));
+    as_nobody(|| refused(&path, ErrorKind::Denied, &["cannot be written", "-wal", "-shm"]));
+    // SQLite gives the two files the permissions of the database.
+    for file in fs::read_dir(dir.path()).unwrap() {
+        permit(&file.unwrap().path(), 0o666);
+    }
+    as_nobody(|| release(lock(&path).lock().unwrap()));
 }
 
 // Not on Windows: it changes the user of a thread.

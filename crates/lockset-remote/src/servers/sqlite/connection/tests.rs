@@ -291,6 +291,25 @@ fn a_turn_costs_the_same_in_a_long_queue() {
     }
 }
 
+#[test]
+fn a_page_costs_the_same_among_many_locks() {
+    let steps_for = |number: u32| {
+        let (mut machine, steps) = counting();
+        let holders: Vec<_> = (0..number).map(|at| claim(&format!("job/{at:05}"))).collect();
+        machine.write(|it| holders.iter().try_for_each(|one| it.attempt(one, MINUTE).map(drop)));
+        let middle = format!("job/{:05}", number / 2);
+        [("job/", "job/"), ("job/", &middle), ("a", "a")].map(|(prefix, from)| {
+            steps();
+            machine.database.read(|ledger| ledger.page(prefix, from)).unwrap();
+            steps()
+        })
+    };
+    let few = steps_for(1100);
+    let many = steps_for(4400);
+    assert!(few.iter().zip(many).all(|(few, many)| many <= few + few / 100), "{few:?} {many:?}");
+    assert!(many[2] < 100, "{} steps for a prefix without locks", many[2]);
+}
+
 /// Two requests wait for all names, whose holders release them one by one.
 #[test]
 fn steps_for_several_names_are_linear() {
