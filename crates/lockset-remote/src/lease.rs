@@ -70,6 +70,11 @@ impl RemoteLease {
         &self.held.request
     }
 
+    #[cfg(feature = "etcd")]
+    pub(crate) fn etcd_prefix(&self) -> &str {
+        self.held.engine.store.etcd_prefix()
+    }
+
     /// Returns the lock's name. If the lock has several names, returns the first.
     #[must_use]
     pub fn name(&self) -> &Name {

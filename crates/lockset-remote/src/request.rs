@@ -99,6 +99,19 @@ impl RequestId {
     }
 }
 
+#[cfg(feature = "etcd")]
+impl RequestId {
+    /// Returns an id for the key that another program has created at this revision of etcd.
+    pub(crate) fn of_revision(revision: i64) -> Self {
+        Self(revision.unsigned_abs().into())
+    }
+
+    /// Reverses [`of_revision`](Self::of_revision). A random id is too great to be a revision.
+    pub(crate) fn revision(self) -> Option<i64> {
+        self.0.try_into().ok()
+    }
+}
+
 #[cfg(feature = "postgres")]
 impl RequestId {
     /// Returns an id for a PostgreSQL backend that uses a lock but has not requested the lock

@@ -30,6 +30,8 @@ pub mod zookeeper;
 mod credentials;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod line;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod login;
 #[cfg(any(
     feature = "etcd",
     feature = "mysql",

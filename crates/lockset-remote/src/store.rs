@@ -174,6 +174,12 @@ pub trait LeaseStore: Send + Sync + 'static {
         false
     }
 
+    /// Returns the prefix of the store's keys in etcd, for `etcd::while_held`.
+    #[doc(hidden)]
+    fn etcd_prefix(&self) -> &str {
+        ""
+    }
+
     /// Lists who holds a lock and who waits for it.
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         let _ = name;

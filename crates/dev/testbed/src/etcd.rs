@@ -135,14 +135,29 @@ impl EtcdTls {
     ///
     /// As [`Etcd::start`]; [`Error::Missing`] also if `openssl` is not installed.
     pub fn start() -> Result<Self, Error> {
+        Self::start_with(&[])
+    }
+
+    /// Like [`start`](Self::start), for a server that demands a client certificate.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn start_mutual() -> Result<Self, Error> {
+        // This option implies `--client-cert-auth`.
+        Self::start_with(&[("--trusted-ca-file", "authority.crt")])
+    }
+
+    /// `files` has further options, each with a file in the server's directory.
+    fn start_with(files: &[(&str, &str)]) -> Result<Self, Error> {
         on_free_ports(|[addr, peer, health]: [SocketAddr; 3]| {
             let member = Member { scheme: "https", ..Member::alone(addr, peer) };
             let server = Etcd::launch(&member, |dir| {
                 make_certificates(dir)?;
                 let health = format!("http://{health}");
                 let mut args: Vec<OsString> = vec!["--listen-metrics-urls".into(), health.into()];
-                for (option, file) in [("--cert-file", "server.crt"), ("--key-file", "server.key")]
-                {
+                let own = [("--cert-file", "server.crt"), ("--key-file", "server.key")];
+                for (option, file) in own.iter().chain(files) {
                     args.extend([option.into(), dir.join(file).into()]);
                 }
                 Ok(args)

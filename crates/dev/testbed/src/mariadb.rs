@@ -156,7 +156,7 @@ impl MariaDb {
     }
 }
 
-/// A MariaDB server that supports TLS.
+/// A MariaDB server that supports TLS. A user with `REQUIRE X509` needs the client certificate.
 pub type MariaDbTls = Tls<MariaDb>;
 
 impl MariaDbTls {
@@ -174,7 +174,12 @@ impl MariaDbTls {
                     arg.push(dir.join(file));
                     arg
                 };
-                Ok([("--ssl-cert=", "server.crt"), ("--ssl-key=", "server.key")].map(path).into())
+                let files = [
+                    ("--ssl-cert=", "server.crt"),
+                    ("--ssl-key=", "server.key"),
+                    ("--ssl-ca=", "authority.crt"),
+                ];
+                Ok(files.map(path).into())
             })?;
             Ok(Self { authority: server.dir().join("authority.crt"), server, addr })
         })

@@ -136,6 +136,19 @@ impl ZooKeeperTls {
     ///
     /// As [`ZooKeeper::start`]; [`Error::Missing`] also if `openssl` is not installed.
     pub fn start() -> Result<Self, Error> {
+        Self::start_with("none")
+    }
+
+    /// Like [`start`](Self::start), for a server that demands a client certificate.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn start_mutual() -> Result<Self, Error> {
+        Self::start_with("need")
+    }
+
+    fn start_with(client_auth: &str) -> Result<Self, Error> {
         on_free_ports(|[plain, addr]: [SocketAddr; 2]| {
             let server = ZooKeeper::launch(plain, &["standalone"], |dir| {
                 make_certificates(dir)?;
@@ -144,12 +157,16 @@ impl ZooKeeperTls {
                 let store = dir.join("server.pem");
                 let key = fs::read_to_string(dir.join("server.key"))?;
                 fs::write(&store, key + &fs::read_to_string(dir.join("server.crt"))?)?;
+                let trusted = dir.join("authority.pem");
+                fs::copy(dir.join("authority.crt"), &trusted)?;
                 Ok(format!(
-                    "secureClientPort={}\nsecureClientPortAddress={}\nssl.clientAuth=none\n\
+                    "secureClientPort={}\nsecureClientPortAddress={}\n\
+                     ssl.clientAuth={client_auth}\nssl.trustStore.location={}\n\
                      serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
                      ssl.keyStore.location={}\n",
                     addr.port(),
                     addr.ip(),
+                    trusted.display(),
                     store.display(),
                 ))
             })?;

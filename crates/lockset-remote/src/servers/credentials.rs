@@ -28,6 +28,11 @@ pub(crate) fn is_parameter(key: &str) -> bool {
     [ROOTS, CERTIFICATE, KEY, PASSWORD].iter().any(|keys| keys.contains(&key))
 }
 
+/// Whether `url` has a parameter for certificates, even one that names no file.
+pub(crate) fn names_certificates(url: &Url) -> bool {
+    [ROOTS, CERTIFICATE, KEY].iter().any(|keys| url.parameter(keys).is_some())
+}
+
 /// Certificates for TLS, in PEM format.
 #[derive(Clone, Default)]
 pub(crate) struct Certificates {

@@ -17,11 +17,21 @@
 //! transaction that creates a request's key. If an attempt was undone, the session's key prevents
 //! that attempt from taking effect later: see `etcd/acquire.rs`. Both kinds of keys belong to a
 //! session, so nothing is left behind. An etcd user needs permission to read and write the keys
-//! that begin with `lockset/`, and no others.
+//! that begin with `lockset/`, and no others. A [prefix](Etcd::with_prefix) stands in front of all
+//! keys.
 //!
 //! Each [recorded slot](crate::Locks::record_slot) of a job has the key `lockset/slot/NAME/SLOT`,
 //! which belongs to no session and does not expire. Its value is a random id of the call that has
 //! recorded it, so that the call recognises its own record after a lost answer.
+//!
+//! # Beside other programs
+//!
+//! Any other key in a lock's queue counts as an exclusive request. So Lockset's lock `job` and
+//! `etcdctl lock lockset/lock/job` wait for each other, as does `concurrency.NewMutex` with that
+//! name. [`inspect`](crate::Locks::inspect) shows such a key as "another program", and
+//! [`revoke`](crate::Locks::revoke) deletes it. The other program does not notice that. A key without
+//! a session blocks the lock until it is deleted. Versions 0.1.0 and 0.1.1 do not wait for such keys,
+//! but fail.
 //!
 //! # etcd needs compaction
 //!
@@ -72,6 +82,9 @@
 //! The server still scans the queue's keys for each read, because it has no index of their order.
 //! There are two exceptions. A reader behind more than 14 other readers reads the whole queue. A
 //! waiter that more than 32 holders of permits block reads it too, and is told of every release.
+//!
+//! A page of [`list`](crate::Locks::list) takes up to three round trips. It reads 500 keys, the rest
+//! of the last queue, and the remaining time of the keys' sessions.
 //!
 //! # Fences
 //!
@@ -149,6 +162,8 @@ mod acquire;
 mod config;
 mod connection;
 mod error;
+mod keys;
+mod list;
 mod loss;
 mod queue;
 mod requests;
@@ -159,18 +174,23 @@ mod wait;
 mod watch;
 
 use core::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp};
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
+use crate::servers::prefix;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
 };
 use crate::{Mode, RemoteLease, Request, RequestId};
+use config::Config;
 use connection::Cluster;
+use keys::Keys;
 use requests::Inner;
 
 pub use etcd_client;
@@ -178,10 +198,6 @@ pub use etcd_client;
 /// A store that keeps leases in etcd, on one server or a cluster.
 pub struct Etcd {
     label: String,
-    #[cfg(feature = "etcd-tls")]
-    servers: config::Servers,
-    #[cfg(feature = "etcd-tls")]
-    tls: config::Tls,
     inner: Arc<Inner>,
 }
 
@@ -194,10 +210,21 @@ impl Etcd {
     /// certificates, unless `with_root_certificates` sets others. The endpoints of `etcdctl` are
     /// also accepted, after `etcd+`: `etcd+https://HOST:PORT,https://HOST:PORT`.
     ///
+    /// | parameter | the same as |
+    /// |---|---|
+    /// | `prefix=TEXT` | [`with_prefix`](Self::with_prefix) |
+    /// | `password_file=FILE`, with `USER@HOST` | [`with_password_file`](Self::with_password_file) |
+    /// | `cacert=FILE`, also `sslrootcert` or `ssl-ca` | `with_root_certificates` |
+    /// | `cert=FILE&key=FILE`, also `sslcert` and `sslkey`, or `ssl-cert` and `ssl-key` | `with_client_certificate` |
+    ///
+    /// This call reads the files. Any other parameter is refused.
+    ///
     /// # Errors
     ///
-    /// [`ErrorKind::Config`] for an invalid URL, [`ErrorKind::Unsupported`] for TLS without the
-    /// feature, and [`ErrorKind::Other`] if the system gives no random numbers.
+    /// [`ErrorKind::Config`] for an invalid URL or a file that cannot be used,
+    /// [`ErrorKind::Unsupported`] for TLS without the feature, and [`ErrorKind::Other`] if the
+    /// system gives no random numbers. A user without a password is refused only when a lock is
+    /// created, because `with_password_file` may follow.
     ///
     /// # Examples
     ///
@@ -212,16 +239,40 @@ impl Etcd {
     /// # Ok::<(), lockset::Error>(())
     /// ```
     pub fn new(url: &str) -> Result<Self, Error> {
-        let servers = config::parse(url)?;
-        let cluster = Cluster::new(servers.clone(), &config::Tls::default())?;
-        Ok(Self {
-            label: servers.to_string(),
-            inner: Arc::new(Inner::new(cluster)),
-            #[cfg(feature = "etcd-tls")]
-            servers,
-            #[cfg(feature = "etcd-tls")]
-            tls: config::Tls::default(),
-        })
+        Self::of(config::parse(url)?)
+    }
+
+    /// Puts `prefix` in front of every key: with `/shop/`, the keys begin with `/shop/lockset/`.
+    /// The user needs no permission for other keys. Stores with different prefixes have different
+    /// locks. The prefix replaces that of the URL.
+    ///
+    /// # Errors
+    ///
+    /// As [`new`](Self::new); also [`ErrorKind::Config`] if `prefix` is empty, has more than 128
+    /// bytes, or has a control character.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use lockset::remote::etcd::Etcd;
+    ///
+    /// let store = Etcd::new("etcd://127.0.0.1:2379")?.with_prefix("/shop/")?;
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    pub fn with_prefix(self, prefix: &str) -> Result<Self, Error> {
+        Self::of(Config { prefix: prefix::of_keys(prefix)?, ..self.config().clone() })
+    }
+
+    /// Reads the password of the URL's user from a file, once. It replaces a password in the URL.
+    /// Line ends after the password do not count.
+    ///
+    /// # Errors
+    ///
+    /// As [`new`](Self::new); also [`ErrorKind::Config`] if the URL has no user, or if the file
+    /// cannot be read or does not have exactly one line.
+    pub fn with_password_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        let login = self.config().login.with_password_file(path.as_ref())?;
+        Self::of(Config { login, ..self.config().clone() })
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's.
@@ -232,9 +283,9 @@ impl Etcd {
     /// does not contain valid certificates.
     #[cfg(feature = "etcd-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        crate::servers::tls::roots(roots)?;
-        let tls = config::Tls { roots: Some(roots.to_owned()), ..self.tls.clone() };
-        self.with_tls(tls)
+        let mut config = self.config().clone();
+        config.certificates.roots = Some(roots.to_owned());
+        Self::of(config)
     }
 
     /// Sets this client's certificate and its key (both PEM), for servers that require a client
@@ -246,20 +297,20 @@ impl Etcd {
     /// arguments are not a certificate and its key.
     #[cfg(feature = "etcd-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
-        crate::servers::tls::certificates(certificate)?;
-        let identity = Some((certificate.to_owned(), key.to_owned()));
-        let tls = config::Tls { identity, ..self.tls.clone() };
-        self.with_tls(tls)
+        use crate::servers::credentials::Identity;
+
+        let mut config = self.config().clone();
+        config.certificates.identity =
+            Some(Identity { certificate: certificate.to_owned(), key: key.to_owned() });
+        Self::of(config)
     }
 
-    #[cfg(feature = "etcd-tls")]
-    fn with_tls(self, tls: config::Tls) -> Result<Self, Error> {
-        if !self.servers.is_tls {
-            let why = "certificates need TLS: use a URL with etcds://";
-            return Err(Error::new(ErrorKind::Config, why));
-        }
-        let cluster = Cluster::new(self.servers.clone(), &tls)?;
-        Ok(Self { tls, inner: Arc::new(Inner::new(cluster)), ..self })
+    fn of(config: Config) -> Result<Self, Error> {
+        Ok(Self { label: config.to_string(), inner: Arc::new(Inner::new(Cluster::new(config)?)) })
+    }
+
+    fn config(&self) -> &Config {
+        &self.inner.cluster.config
     }
 }
 
@@ -267,7 +318,8 @@ impl Etcd {
 ///
 /// etcd checks the condition and writes your data in one step. This is the strongest way to use a
 /// lock in etcd, because no pause or delay can come between the check and the write. The data must
-/// be in the same etcd. For a lease that is kept elsewhere, the condition is never true.
+/// be in the same etcd. For a lease that is kept elsewhere, the condition is never true. The
+/// condition reads the lease's key, including the store's [prefix](Etcd::with_prefix).
 ///
 /// # Examples
 ///
@@ -292,12 +344,13 @@ impl Etcd {
 #[must_use]
 pub fn while_held(lease: &RemoteLease) -> Compare {
     let created = lease.fence().value().cast_signed();
-    Compare::create_revision(requests::request_key(lease.request()), CompareOp::Equal, created)
+    let key = Keys { prefix: lease.etcd_prefix() }.request(lease.request());
+    Compare::create_revision(key, CompareOp::Equal, created)
 }
 
 impl fmt::Debug for Etcd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Omit `servers`, because that field contains the password.
+        // Omit `inner`, because that field contains the password.
         f.debug_struct("Etcd").field("label", &self.label).finish_non_exhaustive()
     }
 }
@@ -308,10 +361,11 @@ impl LeaseStore for Etcd {
     }
 
     fn redact(&self, text: &mut String) {
-        Secrets::new(self.inner.cluster.password()).redact(text);
+        Secrets::new(self.config().login.password()).redact(text);
     }
 
     fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {
+        self.config().login.complete()?;
         match names {
             [_] => Ok(()),
             _ => Err(Error::new(ErrorKind::Unsupported, "a lock in etcd has only one name")),
@@ -346,14 +400,8 @@ impl LeaseStore for Etcd {
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
-        Ok(Some(Arc::new(Self {
-            label: self.label.clone(),
-            #[cfg(feature = "etcd-tls")]
-            servers: self.servers.clone(),
-            #[cfg(feature = "etcd-tls")]
-            tls: self.tls.clone(),
-            inner: Arc::new(Inner::new(self.inner.cluster.reopen()?)),
-        })))
+        let inner = Arc::new(Inner::new(self.inner.cluster.reopen()?));
+        Ok(Some(Arc::new(Self { label: self.label.clone(), inner })))
     }
 
     fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
@@ -366,5 +414,13 @@ impl LeaseStore for Etcd {
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         Box::pin(status::inspect(&self.inner, name))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        Box::pin(list::list(&self.inner, prefix, cursor))
+    }
+
+    fn etcd_prefix(&self) -> &str {
+        &self.config().prefix
     }
 }

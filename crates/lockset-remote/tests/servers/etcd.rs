@@ -10,6 +10,8 @@ mod access;
 mod cluster;
 mod costs;
 mod failovers;
+mod list;
+mod neighbours;
 mod queue;
 
 use std::time::{Duration, Instant};
@@ -381,6 +383,23 @@ fn ticket_can_return() {
 
 fn server() -> Server {
     crate::server::Server::own()
+}
+
+/// Returns a prefix that no other test uses, and the URL of the shared server with that prefix.
+fn space() -> (String, String) {
+    let prefix = format!("/{}/", crate::server::unique());
+    let url = format!("{}?prefix={prefix}", shared().url());
+    (prefix, url)
+}
+
+fn shared() -> &'static Server {
+    crate::server::Server::shared()
+}
+
+/// Runs `work` with a plain client of the shared server, as another program would.
+fn as_other_program<T>(work: impl AsyncFnOnce(Client) -> T) -> T {
+    let address = shared().addr().to_string();
+    runtime().block_on(async { work(Client::connect([address], None).await.unwrap()).await })
 }
 
 fn named_request(name: &str, ttl: Duration) -> Request {

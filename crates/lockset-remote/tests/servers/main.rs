@@ -10,6 +10,7 @@ mod cuts;
 mod etcd;
 mod failovers;
 mod faults;
+mod fitting;
 mod mysql;
 mod postgres;
 mod redis;

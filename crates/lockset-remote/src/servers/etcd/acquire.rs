@@ -25,10 +25,9 @@ use tokio::time::timeout;
 
 use super::connection::{Answer, revision, term};
 use super::error::{after_write, ends_in_not_now, failed};
+use super::keys::Keys;
 use super::queue::{Queue, nearest};
-use super::requests::{
-    Claim, Inner, MOST_ATTEMPTS, queue_prefix, recall, recalls_key, request_key,
-};
+use super::requests::{Claim, Inner, MOST_ATTEMPTS, recall};
 use super::session::Session;
 use crate::Request;
 use crate::servers::net::withdrawn;
@@ -99,10 +98,10 @@ async fn attempt_in(
     loop {
         let recalls = session.recalls();
         let taken = store.cluster.run_within(request.ttl, |link| {
-            let txn = transaction(request, &claim, session, recalls, allowed);
+            let txn = transaction(store.keys(), request, &claim, session, recalls, allowed);
             session.with_keep_alive(Arc::clone(&link), async move {
                 let answer = link.client.kv_client().txn(txn).await.map_err(failed)?;
-                let mut taken = taken(request, recalls, &answer)?;
+                let mut taken = taken(store.keys(), request, recalls, &answer)?;
                 if let Taken::There(_, queue) | Taken::NotThere(_, queue) = &mut taken {
                     queue.settle(&link).await.map_err(after_write)?;
                 }
@@ -168,14 +167,15 @@ enum Taken {
 }
 
 fn transaction(
+    keys: Keys<'_>,
     request: &Request,
     claim: &Claim,
     session: &Session,
     recalls: i64,
     allowed: Allowed,
 ) -> Txn {
-    let queue = queue_prefix(&request.names[0]);
-    let count = recalls_key(session.id);
+    let queue = keys.queue(&request.names[0]);
+    let count = keys.recalls(session.id);
     let mut when = vec![Compare::version(count.as_str(), CompareOp::Equal, recalls)];
     if let Allowed::Since(revision) = allowed {
         // This condition is also true if the queue is empty.
@@ -201,7 +201,12 @@ fn note(request: &Request, claim: &Claim) -> String {
     format!("{}\n{note}\n{began}", request.holder)
 }
 
-fn taken(request: &Request, recalls: i64, answer: &TxnResponse) -> Result<Taken, StoreError> {
+fn taken(
+    keys: Keys<'_>,
+    request: &Request,
+    recalls: i64,
+    answer: &TxnResponse,
+) -> Result<Taken, StoreError> {
     let parts = answer.op_responses();
     let [first, TxnOpResponse::Get(own), TxnOpResponse::Get(read)] = &parts[..] else {
         return Err(StoreError::refused("etcd sent an unexpected answer"));
@@ -213,7 +218,7 @@ fn taken(request: &Request, recalls: i64, answer: &TxnResponse) -> Result<Taken,
         }
     }
     let own = own.kvs().first().map(KeyValue::create_revision);
-    let queue = Queue::new(request, own, read)?;
+    let queue = Queue::new(keys, request, own, read);
     Ok(match own {
         Some(revision) => Taken::There(revision, queue),
         None => Taken::NotThere(revision(answer.header()), queue),
@@ -326,7 +331,7 @@ pub(super) async fn release(store: &Inner, request: &Request) -> Result<Withdraw
 /// Removes the request's key and its claim. The answer says whether the key existed.
 async fn remove(store: &Inner, request: &Request) -> Result<Answer<bool>, StoreError> {
     let claim = store.requests.of(request.id);
-    let txn = removal(request, claim.as_ref());
+    let txn = removal(store.keys(), request, claim.as_ref());
     let removed = store.cluster.run(|link| {
         let mut client = link.client.kv_client();
         let txn = txn.clone();
@@ -358,12 +363,14 @@ async fn remove(store: &Inner, request: &Request) -> Result<Answer<bool>, StoreE
 /// Normally, it removes the key only if the key still has the known revision. In three cases, it
 /// removes the key whatever its revision: the revision is unknown, the session is lost, or an
 /// attempt may still take effect. In the last case, it also recalls the session's attempts.
-fn removal(request: &Request, claim: Option<&Claim>) -> Txn {
-    let key = request_key(request);
+fn removal(keys: Keys<'_>, request: &Request, claim: Option<&Claim>) -> Txn {
+    let key = keys.request(request);
     let delete = TxnOp::delete(key.as_str(), None);
     match claim {
         Some(claim) if claim.session.lost.is_set() => Txn::new().and_then([delete]),
-        Some(claim) if claim.in_doubt => Txn::new().and_then([recall(&claim.session), delete]),
+        Some(claim) if claim.in_doubt => {
+            Txn::new().and_then([recall(keys, &claim.session), delete])
+        }
         Some(Claim { revision: Some(revision), .. }) => {
             let known = Compare::create_revision(key, CompareOp::Equal, *revision);
             Txn::new().when([known]).and_then([delete])

@@ -1,69 +1,104 @@
-//! The URL of the servers, and the connection settings of each server.
+//! The settings of a store, as its URL gives them, and the connection settings of each server.
 
 use core::fmt;
 
 use lockset_api::{Error, ErrorKind};
 use tonic::transport::Endpoint;
 
+use super::keys::Keys;
+use crate::servers::credentials::{self, Certificates};
+use crate::servers::login::Login;
 use crate::servers::net::KEEPALIVE;
-use crate::url::{Url, built_without, credentials};
+use crate::servers::prefix;
+use crate::url::{Url, built_without};
 
-/// The servers of one etcd cluster, and the connection settings.
+/// The settings of a store.
 #[derive(Clone)]
-pub(super) struct Servers {
+pub(super) struct Config {
     /// The servers' addresses, as `HOST:PORT`. There is at least one address.
-    hosts: Vec<String>,
-    pub(super) user: Option<(String, String)>,
+    pub(super) hosts: Vec<String>,
+    pub(super) login: Login,
     pub(super) is_tls: bool,
+    pub(super) certificates: Certificates,
+    /// Stands in front of every key. It may be empty.
+    pub(super) prefix: String,
 }
 
-/// Parses `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT`. Also accepts the prefix `etcd+`, followed by
+impl Config {
+    pub(super) fn keys(&self) -> Keys<'_> {
+        Keys { prefix: &self.prefix }
+    }
+
+    /// Returns the connection settings of all servers, in the order of the URL.
+    pub(super) fn endpoints(&self) -> Result<Vec<Endpoint>, Error> {
+        if !self.is_tls && !self.certificates.is_empty() {
+            return Err(needs_tls());
+        }
+        self.hosts.iter().map(|host| endpoint(self, host)).collect()
+    }
+}
+
+/// Formats the URL without the credentials, for messages.
+impl fmt::Display for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.is_tls { "etcds" } else { "etcd" };
+        write!(f, "{scheme}://{}", self.hosts.join(","))?;
+        if !self.prefix.is_empty() {
+            write!(f, "?prefix={}", self.prefix)?;
+        }
+        Ok(())
+    }
+}
+
+/// Parses `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT?KEY=VALUE`. Also accepts `etcd+`, followed by
 /// the servers in the form that etcd's own clients use: `https://HOST:PORT,https://HOST:PORT`.
-pub(super) fn parse(url: &str) -> Result<Servers, Error> {
-    let refuse = |why: &str| {
-        let form = "etcd://USER:PASSWORD@HOST:PORT,HOST:PORT, where everything except one HOST is optional";
-        Error::new(ErrorKind::Config, format!("not the URL of etcd: {why}; the form is {form}"))
-    };
+pub(super) fn parse(url: &str) -> Result<Config, Error> {
     let url = Url::parse(url).map_err(refuse)?;
     let is_tls = match &*url.scheme {
         "etcd" | "etcd+http" => false,
-        "etcds" | "etcd+https" if !cfg!(feature = "etcd-tls") => {
-            return Err(built_without("etcd-tls"));
-        }
         "etcds" | "etcd+https" => true,
         _ => return Err(refuse("it does not begin with etcd://")),
     };
-    if !url.path.is_empty() || !url.parameters.is_empty() {
-        return Err(refuse("nothing may follow the hosts, because etcd has no databases"));
+    let names_certificates = credentials::names_certificates(&url);
+    if (is_tls || names_certificates) && !cfg!(feature = "etcd-tls") {
+        return Err(built_without("etcd-tls"));
     }
-    let user = url.user.as_deref().map(credentials).transpose().map_err(refuse)?;
-    Ok(Servers { hosts: url.addresses(2379).map_err(refuse)?, user, is_tls })
-}
-
-/// Formats the URL without the user, for messages.
-impl fmt::Display for Servers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_tls { "etcds" } else { "etcd" };
-        write!(f, "{scheme}://{}", self.hosts.join(","))
+    if names_certificates && !is_tls {
+        return Err(needs_tls());
     }
+    if !url.path.is_empty() {
+        return Err(refuse(
+            "no path may follow the hosts, because etcd has no databases; for keys of your own, \
+             add ?prefix=/PATH/",
+        ));
+    }
+    let is_known = |key: &str| key == "prefix" || credentials::is_parameter(key);
+    if let Some((key, _)) = url.parameters.iter().find(|(key, _)| !is_known(key)) {
+        let known = "etcd takes `prefix`, `password_file`, `cacert`, `cert` and `key`";
+        return Err(refuse(&format!("{}; {known}", url.unknown(key))));
+    }
+    let prefix = url.only("prefix").map_err(|why| refuse(&why))?;
+    Ok(Config {
+        hosts: url.addresses(2379).map_err(refuse)?,
+        login: Login::of(&url, refuse)?,
+        is_tls,
+        certificates: Certificates::of(&url)?,
+        prefix: prefix.map(prefix::of_keys).transpose()?.unwrap_or_default(),
+    })
 }
 
-/// Certificates for TLS (PEM): the trusted roots, and this client's own certificate with its key.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Tls {
-    #[cfg(feature = "etcd-tls")]
-    pub(super) roots: Option<Vec<u8>>,
-    #[cfg(feature = "etcd-tls")]
-    pub(super) identity: Option<(Vec<u8>, Vec<u8>)>,
+fn refuse(why: &str) -> Error {
+    let form =
+        "etcd://USER:PASSWORD@HOST:PORT,HOST:PORT, where everything except one HOST is optional";
+    Error::new(ErrorKind::Config, format!("not the URL of etcd: {why}; the form is {form}"))
 }
 
-/// Returns the connection settings of all servers, in the order of the URL.
-pub(super) fn endpoints(servers: &Servers, tls: &Tls) -> Result<Vec<Endpoint>, Error> {
-    servers.hosts.iter().map(|host| endpoint(servers, host, tls)).collect()
+fn needs_tls() -> Error {
+    Error::new(ErrorKind::Config, "certificates need TLS: use a URL with etcds://")
 }
 
-fn endpoint(servers: &Servers, host: &str, tls: &Tls) -> Result<Endpoint, Error> {
-    let scheme = if servers.is_tls { "https" } else { "http" };
+fn endpoint(config: &Config, host: &str) -> Result<Endpoint, Error> {
+    let scheme = if config.is_tls { "https" } else { "http" };
     let endpoint = Endpoint::from_shared(format!("{scheme}://{host}")).map_err(|error| {
         let why = format!("{host:?} is not a valid host");
         Error::new(ErrorKind::Config, why).with_source(error)
@@ -78,24 +113,28 @@ fn endpoint(servers: &Servers, host: &str, tls: &Tls) -> Result<Endpoint, Error>
         .tcp_keepalive_retries(Some(KEEPALIVE.probes))
         .http2_keep_alive_interval(KEEPALIVE.idle)
         .keep_alive_timeout(KEEPALIVE.interval * KEEPALIVE.probes);
-    secured(endpoint, servers, tls)
+    secured(endpoint, config)
 }
 
 #[cfg(feature = "etcd-tls")]
-fn secured(endpoint: Endpoint, servers: &Servers, tls: &Tls) -> Result<Endpoint, Error> {
-    use crate::servers::tls::choose_cryptography;
+fn secured(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Error> {
+    use crate::servers::tls;
     use etcd_client::{Certificate, Identity, TlsOptions};
 
-    if !servers.is_tls {
+    if !config.is_tls {
         return Ok(endpoint);
     }
-    choose_cryptography();
-    let mut options = match &tls.roots {
-        Some(roots) => TlsOptions::new().ca_certificate(Certificate::from_pem(roots)),
+    tls::choose_cryptography();
+    let mut options = match &config.certificates.roots {
+        Some(roots) => {
+            tls::roots(roots)?;
+            TlsOptions::new().ca_certificate(Certificate::from_pem(roots))
+        }
         None => TlsOptions::new().with_native_roots(),
     };
-    if let Some((certificate, key)) = &tls.identity {
-        options = options.identity(Identity::from_pem(certificate, key));
+    if let Some(identity) = &config.certificates.identity {
+        tls::identity(identity)?;
+        options = options.identity(Identity::from_pem(&identity.certificate, &identity.key));
     }
     endpoint.tls_config(options).map_err(|error| {
         let why = "these certificates cannot be used for TLS";
@@ -105,6 +144,6 @@ fn secured(endpoint: Endpoint, servers: &Servers, tls: &Tls) -> Result<Endpoint,
 
 /// Without the feature `etcd-tls`, there is nothing to do: [`parse`] refuses URLs that ask for TLS.
 #[cfg(not(feature = "etcd-tls"))]
-fn secured(endpoint: Endpoint, _: &Servers, _: &Tls) -> Result<Endpoint, Error> {
+fn secured(endpoint: Endpoint, _: &Config) -> Result<Endpoint, Error> {
     Ok(endpoint)
 }

@@ -16,8 +16,8 @@ use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
 
-use super::config::{Servers, Tls, endpoints};
-use super::error::{after_write, has_no_leader, is_about_connection, login_failed};
+use super::config::Config;
+use super::error::{advised, after_write, has_no_leader, is_about_connection, login_failed};
 use super::watch::Watches;
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -46,7 +46,7 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 
 /// The servers of one etcd, and the connection to one of them.
 pub(super) struct Cluster {
-    user: Option<(String, String)>,
+    pub(super) config: Config,
     endpoints: Vec<Endpoint>,
     /// The index of the server for the next connection, modulo the number of servers.
     next: Mutex<usize>,
@@ -68,24 +68,17 @@ pub(super) struct Answer<T> {
 }
 
 impl Cluster {
-    pub(super) fn new(servers: Servers, tls: &Tls) -> Result<Self, lockset_api::Error> {
-        let endpoints = endpoints(&servers, tls)?;
-        Self::of(servers.user, endpoints)
-    }
-
-    pub(super) fn password(&self) -> Option<&str> {
-        self.user.as_ref().map(|(_, password)| password.as_str())
+    pub(super) fn new(config: Config) -> Result<Self, lockset_api::Error> {
+        let endpoints = config.endpoints()?;
+        Self::of(config, endpoints)
     }
 
     /// Returns a copy that has the same servers, but no open connection.
     pub(super) fn reopen(&self) -> Result<Self, lockset_api::Error> {
-        Self::of(self.user.clone(), self.endpoints.clone())
+        Self::of(self.config.clone(), self.endpoints.clone())
     }
 
-    fn of(
-        user: Option<(String, String)>,
-        endpoints: Vec<Endpoint>,
-    ) -> Result<Self, lockset_api::Error> {
+    fn of(config: Config, endpoints: Vec<Endpoint>) -> Result<Self, lockset_api::Error> {
         // Start at a random server, so that the clients of a cluster are spread over its servers.
         let mut random = [0];
         getrandom::fill(&mut random).map_err(|error| {
@@ -93,7 +86,7 @@ impl Cluster {
             lockset_api::Error::new(ErrorKind::Other, why).with_source(error)
         })?;
         let next = Mutex::new(random[0].into());
-        Ok(Self { user, endpoints, next, link: Shared::default() })
+        Ok(Self { config, endpoints, next, link: Shared::default() })
     }
 
     /// Runs an exchange on the current connection. If the server does not answer, refuses
@@ -129,7 +122,7 @@ impl Cluster {
                 !error.is_refusal() && failures.was_silent && now() < until
             };
             if !asks_again {
-                return Err(failures.error(error));
+                return Err(advised(failures.error(error), &self.config));
             }
             failures.tries.failed(error);
             sleep(ELECTION_PAUSE).await;
@@ -219,11 +212,12 @@ impl Cluster {
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Link, StoreError> {
+        let login = self.config.login.complete().map_err(StoreError::refused)?;
         let channel = endpoint.connect().await.map_err(StoreError::unreachable)?;
         // A server without a leader then refuses requests at once, and ends its streams. Otherwise
         // a server that is cut off would keep its waiters, and tell them nothing.
         let mut options = ConnectOptions::new().with_require_leader(true);
-        if let Some((user, password)) = &self.user {
+        if let Some((user, password)) = login {
             options = options.with_user(user, password).with_auto_token_refresh(true);
         }
         let client = Client::from_channel(Channel::Tonic(channel), Some(options)).await;

@@ -8,7 +8,8 @@ use core::fmt;
 use etcd_client::Error;
 use tonic::Code;
 
-use crate::store::StoreError;
+use super::config::Config;
+use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
 pub(super) fn failed(error: Error) -> StoreError {
@@ -113,6 +114,40 @@ pub(super) const NOT_FOUND: &str = "lease not found";
 pub(super) fn login_failed(error: Error) -> StoreError {
     let error = failed(error);
     if error.may_have_acted() { StoreError::unreachable(error) } else { error }
+}
+
+/// Adds what to do to an error about permissions or certificates.
+pub(super) fn advised(error: StoreError, config: &Config) -> StoreError {
+    let said = with_causes(String::new(), error.source());
+    if server_error(&error).is_some_and(|status| status.code() == Code::PermissionDenied) {
+        let root = config.keys().root();
+        return StoreError::refused(format!(
+            "{said}; the user must be allowed to read and write the keys that begin with {root:?}: \
+             etcdctl role grant-permission ROLE --prefix=true readwrite {root:?}"
+        ));
+    }
+    if said.contains("UnknownIssuer") {
+        return StoreError::unreachable(format!(
+            "{said}; to trust a private authority, add `cacert=FILE` to the URL"
+        ));
+    }
+    // With TLS 1.3, the handshake succeeds for the client. The server then sends an alert and closes
+    // the connection, and the client may notice only the latter.
+    const ENDS: [&str; 5] = ["fatal alert", "broken pipe", "reset", "closed", "canceled"];
+    let is_turned_away = ENDS.iter().any(|end| said.to_lowercase().contains(end));
+    if !config.is_tls || !is_turned_away || error.is_refusal() || error.is_not_now() {
+        return error;
+    }
+    let advice = match config.certificates.identity {
+        Some(_) => "the server may not trust the client certificate: see its --trusted-ca-file",
+        None => "if the server wants a client certificate, add `cert=FILE&key=FILE` to the URL",
+    };
+    let said = format!("{said}; {advice}");
+    if error.may_have_acted() {
+        StoreError::interrupted(said)
+    } else {
+        StoreError::unreachable(said)
+    }
 }
 
 /// Whether the exchange failed because its session has ended.

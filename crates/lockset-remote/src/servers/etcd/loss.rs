@@ -50,7 +50,7 @@ async fn watch(link: Arc<Link>, own: OwnKey) -> i64 {
     tokio::select! {
         () = own.gone.wait() => {}
         () = link.broken.wait() => {}
-        deleted = until_deleted(&link, &own.key, own.created) => match deleted {
+        deleted = until_deleted(&link, own.key.as_bytes(), own.created) => match deleted {
             Ok(()) => own.gone.set(),
             Err(error) if is_about_connection(&error) => link.broken.set(),
             Err(_) => {}

@@ -2,12 +2,14 @@
 //!
 //! A request reads only the nearest of them, as many as it usually needs to see that it is blocked.
 //! So the answers are equally short in a short and in a long queue.
+//!
+//! Another program's key in the queue counts as an exclusive request.
 
 use etcd_client::{GetOptions, GetResponse, KeyValue, SortOrder, SortTarget};
 
 use super::connection::Link;
 use super::error::failed;
-use super::requests::{parse_key, queue_prefix};
+use super::keys::{Keys, parse_key};
 use crate::servers::room::{Share, blocking, leave_room};
 use crate::store::StoreError;
 use crate::{Mode, Request};
@@ -23,7 +25,7 @@ const READERS_PAGE: usize = 16;
 /// list leaves room for the waiter's own request, the waiter holds the lock.
 #[derive(Clone, Debug)]
 pub(super) struct Queue {
-    prefix: String,
+    pub(super) prefix: String,
     mode: Mode,
     /// Oldest first.
     earlier: Vec<Earlier>,
@@ -33,25 +35,28 @@ pub(super) struct Queue {
 
 #[derive(Clone, Debug)]
 pub(super) struct Earlier {
-    pub(super) key: String,
+    pub(super) key: Vec<u8>,
     /// The revision at which the key was created.
     pub(super) created: i64,
     share: Share,
+    /// Whether another program has created the key.
+    is_foreign: bool,
 }
 
 impl Queue {
     /// Creates the list from the answer to a read with the options [`nearest`]. `own` is the
     /// revision at which the request has joined the queue, if it has.
     pub(super) fn new(
+        keys: Keys<'_>,
         request: &Request,
         own: Option<i64>,
         read: &GetResponse,
-    ) -> Result<Self, StoreError> {
-        let prefix = queue_prefix(&request.names[0]);
+    ) -> Self {
+        let prefix = keys.queue(&request.names[0]);
         let mut queue =
             Self { prefix, mode: request.mode, earlier: Vec::new(), unknown_before: None };
-        queue.replace_before(own.unwrap_or(i64::MAX), read)?;
-        Ok(queue)
+        queue.replace_before(own.unwrap_or(i64::MAX), read);
+        queue
     }
 
     /// Whether the request holds the lock.
@@ -76,10 +81,14 @@ impl Queue {
     /// Records that the key of the revision `created` is gone. If the request is still blocked,
     /// reads which of the keys before that key are left.
     pub(super) async fn deleted(&mut self, link: &Link, created: i64) -> Result<(), StoreError> {
+        // Another program may have created several keys in one transaction, and so at one revision.
+        let is_foreign = |earlier: &Earlier| earlier.is_foreign && earlier.created == created;
+        let may_have_twin = self.earlier.iter().any(is_foreign);
         self.earlier.retain(|earlier| earlier.created != created);
-        if !self.is_its_turn() {
+        if may_have_twin || !self.is_its_turn() {
+            let before = if may_have_twin { created + 1 } else { created };
             // A read may have passed the key, so do not skip the keys that are unknown since then.
-            let before = created.max(self.unknown_before.unwrap_or(0));
+            let before = before.max(self.unknown_before.unwrap_or(0));
             self.read_before(link, before, nearest(self.mode)).await?;
         }
         self.settle(link).await
@@ -91,7 +100,7 @@ impl Queue {
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) {
-        self.earlier.retain(|earlier| earlier.key.as_bytes() != key);
+        self.earlier.retain(|earlier| earlier.key != key);
     }
 
     /// Returns the requests that together block this request, and the request just before them.
@@ -111,27 +120,28 @@ impl Queue {
         // The first key of a store has the revision 2, so this is never 0, which means no limit.
         let options = options.with_max_create_revision(before - 1);
         let read = link.client.kv_client().get(self.prefix.as_str(), Some(options)).await;
-        self.replace_before(before, &read.map_err(failed)?)
+        self.replace_before(before, &read.map_err(failed)?);
+        Ok(())
     }
 
     /// Replaces the entries that are older than the revision `before` with those of a read.
-    fn replace_before(&mut self, before: i64, read: &GetResponse) -> Result<(), StoreError> {
+    fn replace_before(&mut self, before: i64, read: &GetResponse) {
         let older = read.kvs().iter().rev().filter(|kv| kv.create_revision() < before);
-        let mut earlier = older.map(|kv| self.entry(kv)).collect::<Result<Vec<_>, _>>()?;
+        let mut earlier: Vec<_> = older.map(|kv| self.entry(kv)).collect();
         let oldest = earlier.first().map_or(before, |oldest| oldest.created);
         self.unknown_before = read.more().then_some(oldest);
         earlier.extend(self.earlier.drain(..).filter(|nearer| nearer.created >= before));
         self.earlier = earlier;
-        Ok(())
     }
 
-    fn entry(&self, kv: &KeyValue) -> Result<Earlier, StoreError> {
-        let key = String::from_utf8_lossy(kv.key()).into_owned();
-        let Some((_, mode)) = parse_key(kv.key(), &self.prefix) else {
-            let why = format!("the key {key:?} in a lock's queue was not created by Lockset");
-            return Err(StoreError::refused(why));
-        };
-        Ok(Earlier { key, created: kv.create_revision(), share: mode.into() })
+    fn entry(&self, kv: &KeyValue) -> Earlier {
+        let mode = parse_key(kv.key(), &self.prefix).map(|(_, mode)| mode);
+        Earlier {
+            key: kv.key().to_vec(),
+            created: kv.create_revision(),
+            share: mode.unwrap_or(Mode::Exclusive).into(),
+            is_foreign: mode.is_none(),
+        }
     }
 }
 

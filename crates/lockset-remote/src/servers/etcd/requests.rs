@@ -1,18 +1,17 @@
 //! The requests of this process, their sessions (etcd leases), and the tasks that maintain both.
 //! Each request has a *claim*: this process's record of the request's key on the server.
 
-use core::fmt::Write;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use etcd_client::{Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp};
-use lockset_api::Name;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::connection::{Cluster, Flag, Link, term};
 use super::error::failed;
+use super::keys::Keys;
 use super::loss;
 use super::queue::Queue;
 use super::session::Session;
@@ -20,7 +19,7 @@ use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::session_ttls::session_ttl;
 use crate::store::{Op, StoreError};
-use crate::{Mode, Request, RequestId};
+use crate::{Request, RequestId};
 
 /// How many attempts of a store may be in transit. Without a limit, a burst of attempts would delay
 /// the renewals behind it, and make the connection look silent.
@@ -47,6 +46,10 @@ impl Inner {
             sessions: Mutex::default(),
             beginning: AsyncMutex::default(),
         }
+    }
+
+    pub(super) fn keys(&self) -> Keys<'_> {
+        self.cluster.config.keys()
     }
 
     /// Returns the session for a request. A request stays in its session as long as that lasts.
@@ -119,7 +122,7 @@ impl Inner {
         request: &Request,
         session: &Arc<Session>,
     ) -> Result<Claim, StoreError> {
-        let (claim, upkeep) = self.requests.attempt(request, session)?;
+        let (claim, upkeep) = self.requests.attempt(self.keys(), request, session)?;
         if upkeep == Upkeep::Start {
             tokio::spawn(Arc::clone(self).maintain(Arc::clone(session)));
         }
@@ -162,7 +165,7 @@ impl Inner {
     }
 
     async fn keep_alive(&self, session: &Arc<Session>) -> Result<(), StoreError> {
-        let recalls = &recalls_key(session.id);
+        let recalls = &self.keys().recalls(session.id);
         let kept = self.cluster.run(|link| {
             let mut client = link.client.kv_client();
             session.with_keep_alive(link, async move {
@@ -189,7 +192,7 @@ impl Inner {
             Box::pin(async move {
                 let mut client = link.client.kv_client();
                 if claim.in_doubt {
-                    let recall = Txn::new().and_then([recall(&claim.session)]);
+                    let recall = Txn::new().and_then([recall(self.keys(), &claim.session)]);
                     client.txn(recall).await.map_err(failed)?;
                 }
                 let keys_only = GetOptions::new().with_keys_only();
@@ -218,9 +221,9 @@ impl Inner {
 
 /// Returns the operation that *recalls* (cancels) a session's unanswered attempts. If the server
 /// handles this operation before an attempt that was sent earlier, the attempt has no effect.
-pub(super) fn recall(session: &Session) -> TxnOp {
+pub(super) fn recall(keys: Keys<'_>, session: &Session) -> TxnOp {
     let of_session = PutOptions::new().with_lease(session.id);
-    TxnOp::put(recalls_key(session.id), "", Some(of_session))
+    TxnOp::put(keys.recalls(session.id), "", Some(of_session))
 }
 
 /// The requests that may have a key on the server, by their ids. A request is added before its key
@@ -232,13 +235,14 @@ impl Requests {
     /// Registers an attempt that is about to be sent. Returns the claim as [`Inner::claim`] does.
     fn attempt(
         &self,
+        keys: Keys<'_>,
         request: &Request,
         session: &Arc<Session>,
     ) -> Result<(Claim, Upkeep), StoreError> {
         let state = &mut *self.0.lock();
         let claim = state.claims.entry(request.id).or_insert_with(|| Claim {
             session: Arc::clone(session),
-            key: request_key(request),
+            key: keys.request(request),
             began: SystemTime::now(),
             revision: None,
             in_doubt: false,
@@ -462,53 +466,4 @@ impl Drop for Waiting<'_> {
             claim.life = Life::Until(now() + claim.session.ttl);
         }
     }
-}
-
-const ROOT: &str = "lockset/";
-
-/// Returns the key prefix that all requests for this lock share. No other lock has this prefix.
-pub(super) fn queue_prefix(name: &Name) -> String {
-    let mut key = format!("{ROOT}lock/");
-    for char in name.as_str().chars() {
-        match char {
-            // In a key, a slash marks the end of the name, so a slash in the name is escaped.
-            // Otherwise, `billing/nightly` would be in the queue of `billing`.
-            '/' => key.push_str("%2F"),
-            '%' => key.push_str("%25"),
-            char => key.push(char),
-        }
-    }
-    key.push('/');
-    key
-}
-
-pub(super) fn request_key(request: &Request) -> String {
-    let mut key = queue_prefix(&request.names[0]);
-    // Writing to a string cannot fail.
-    let _ = match request.mode {
-        Mode::Exclusive => write!(key, "{}/exclusive", request.id),
-        Mode::Shared => write!(key, "{}/shared", request.id),
-        Mode::Permits { n, of } => write!(key, "{}/{n}-of-{of}", request.id),
-    };
-    key
-}
-
-/// Returns the key that counts how often a session has recalled its attempts.
-pub(super) fn recalls_key(session: i64) -> String {
-    format!("{ROOT}session/{session:016x}")
-}
-
-/// Parses a key of this queue into its request and mode; `None` for a key that is not Lockset's.
-pub(super) fn parse_key(key: &[u8], queue: &str) -> Option<(RequestId, Mode)> {
-    let rest = core::str::from_utf8(key).ok()?.strip_prefix(queue)?;
-    let (id, mode) = rest.split_once('/')?;
-    let mode = match mode {
-        "exclusive" => Mode::Exclusive,
-        "shared" => Mode::Shared,
-        permits => {
-            let (n, of) = permits.split_once("-of-")?;
-            Mode::Permits { n: n.parse().ok()?, of: of.parse().ok()? }
-        }
-    };
-    Some((id.parse().ok()?, mode))
 }

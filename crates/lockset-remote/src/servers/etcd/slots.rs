@@ -7,7 +7,7 @@ use lockset_api::Name;
 
 use super::connection::Link;
 use super::error::failed;
-use super::requests::{Inner, queue_prefix};
+use super::requests::Inner;
 use crate::RequestId;
 use crate::store::{SlotState, StoreError};
 
@@ -15,7 +15,7 @@ use crate::store::{SlotState, StoreError};
 ///
 /// The key's value is a random id of this call, so a repeated exchange recognises its own record.
 pub(super) async fn record(store: &Inner, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
-    let prefix = &queue_prefix(name).replacen("/lock/", "/slot/", 1);
+    let prefix = &store.keys().slots(name);
     // With leading zeros, etcd sorts the keys by their numbers.
     let key = &format!("{prefix}{slot:020}");
     let call = &RequestId::random().map_err(StoreError::refused)?.to_string();

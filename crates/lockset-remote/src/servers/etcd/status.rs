@@ -1,43 +1,35 @@
 //! Lists the holders and waiters of a lock by reading the keys in its queue. Also revokes leases.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use etcd_client::{DeleteOptions, GetOptions, KeyValue};
+use etcd_client::{
+    Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, Txn, TxnOp,
+};
 use lockset_api::Name;
+use tokio::task::JoinSet;
 
 use super::acquire::fence;
 use super::connection::Link;
 use super::error::failed;
-use super::requests::{Inner, parse_key, queue_prefix};
-use crate::RequestId;
+use super::keys::parse_key;
+use super::requests::Inner;
 use crate::servers::net::withdrawn;
 use crate::servers::room::Room;
 use crate::store::{Party, Status, StoreError, Withdrawn};
+use crate::{Mode, RequestId};
 
 pub(super) async fn inspect(store: &Inner, name: &Name) -> Result<Status, StoreError> {
-    let answer = store.cluster.run(|link| Box::pin(read(link, name)));
-    let (kvs, left) = answer.await?.value;
-    let prefix = queue_prefix(name);
-    let mut status = Status::default();
-    let mut room = Room::default();
-    let mut is_held = true;
-    for kv in &kvs {
-        let Some((id, mode)) = parse_key(kv.key(), &prefix) else { continue };
-        let (holder, note, since) = notes(kv.value());
-        let remaining = left.get(&kv.lease()).copied().unwrap_or_default();
-        let party = Party::new(id, holder, mode.weight(), since, remaining).with_note(note);
-        is_held &= room.has_room_for(mode.into());
-        if is_held {
-            status.fence = Some(fence(kv.create_revision()));
-            status.holders.push(party);
-        } else {
-            status.waiters.push(party);
-        }
-    }
-    Ok(status)
+    let queue = &store.keys().queue(name);
+    let answer = store.cluster.run(|link| {
+        Box::pin(async move {
+            let all = GetOptions::new().with_prefix();
+            let mut kvs = read(&link, queue.as_bytes(), all).await?.take_kvs();
+            let sessions = Sessions::of(&link, &kvs).await?;
+            Ok(status(queue, &mut kvs, &sessions))
+        })
+    });
+    Ok(answer.await?.value)
 }
 
 /// Deletes the key of a holder, whatever its mode.
@@ -46,36 +38,89 @@ pub(super) async fn revoke(
     name: &Name,
     holder: RequestId,
 ) -> Result<Withdrawn, StoreError> {
-    let prefix = &format!("{}{holder}/", queue_prefix(name));
+    let queue = &store.keys().queue(name);
     let deleted = store.cluster.run(|link| {
         Box::pin(async move {
-            let (mut keys, all) = (link.client.kv_client(), DeleteOptions::new().with_prefix());
-            Ok(keys.delete(prefix.as_str(), Some(all)).await.map_err(failed)?.deleted() > 0)
+            if let Some(created) = holder.revision() {
+                return delete_foreign(&link, queue, created).await;
+            }
+            let all = DeleteOptions::new().with_prefix();
+            let mut keys = link.client.kv_client();
+            let deleted = keys.delete(format!("{queue}{holder}/"), Some(all)).await;
+            Ok(deleted.map_err(failed)?.deleted() > 0)
         })
     });
     let deleted = deleted.await?;
     withdrawn(deleted.value, deleted.repeated)
 }
 
-/// Reads all keys of the queue, and the remaining time of their sessions.
-async fn read(
-    link: Arc<Link>,
-    name: &Name,
-) -> Result<(Vec<KeyValue>, HashMap<i64, Duration>), StoreError> {
-    let (mut keys, mut sessions) = (link.client.kv_client(), link.client.lease_client());
-    let queue = GetOptions::new().with_prefix();
-    let mut read = keys.get(queue_prefix(name), Some(queue)).await.map_err(failed)?;
-    let mut kvs = read.take_kvs();
+/// Returns the status of the lock whose queue has the keys `kvs`.
+pub(super) fn status(queue: &str, kvs: &mut [KeyValue], sessions: &Sessions) -> Status {
     kvs.sort_by_key(KeyValue::create_revision);
-    let mut left = HashMap::new();
-    for kv in &kvs {
-        if let Entry::Vacant(unknown) = left.entry(kv.lease()) {
-            let ttl = sessions.time_to_live(kv.lease(), None).await.map_err(failed)?.ttl();
-            // The TTL is negative if the session has ended since the keys were read.
-            unknown.insert(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
+    let mut status = Status::default();
+    let mut room = Room::default();
+    let mut is_held = true;
+    for kv in kvs {
+        let (mode, party) = party(queue, kv, sessions.remaining(kv));
+        is_held &= room.has_room_for(mode.into());
+        if is_held {
+            status.fence = Some(fence(kv.create_revision()));
+            status.holders.push(party);
+        } else {
+            status.waiters.push(party);
         }
     }
-    Ok((kvs, left))
+    status
+}
+
+/// Reads keys with their values. Those of other programs may exceed the client's usual size limit.
+pub(super) async fn read(
+    link: &Link,
+    key: &[u8],
+    options: GetOptions,
+) -> Result<GetResponse, StoreError> {
+    let mut keys = link.client.kv_client().max_decoding_message_size(usize::MAX);
+    keys.get(key, Some(options)).await.map_err(failed)
+}
+
+/// The remaining time of some sessions, by their ids.
+pub(super) struct Sessions(HashMap<i64, Duration>);
+
+impl Sessions {
+    /// Asks for the sessions of these keys, all at once.
+    pub(super) async fn of(link: &Link, kvs: &[KeyValue]) -> Result<Self, StoreError> {
+        let ids: HashSet<_> = kvs.iter().map(KeyValue::lease).filter(|&id| id != 0).collect();
+        let mut asked = JoinSet::new();
+        for id in ids {
+            let mut sessions = link.client.lease_client();
+            asked.spawn(async move { (id, sessions.time_to_live(id, None).await) });
+        }
+        let mut remaining = HashMap::new();
+        while let Some(answer) = asked.join_next().await {
+            let (id, answer) = answer.map_err(StoreError::interrupted)?;
+            // The TTL is negative if the session has ended since the keys were read.
+            let seconds = u64::try_from(answer.map_err(failed)?.ttl()).unwrap_or(0);
+            remaining.insert(id, Duration::from_secs(seconds));
+        }
+        Ok(Self(remaining))
+    }
+
+    /// Another program's key may have no session, and then never expires.
+    fn remaining(&self, kv: &KeyValue) -> Duration {
+        self.0.get(&kv.lease()).copied().unwrap_or(Duration::MAX)
+    }
+}
+
+/// Describes the request that has this key.
+fn party(queue: &str, kv: &KeyValue, remaining: Duration) -> (Mode, Party) {
+    let Some((id, mode)) = parse_key(kv.key(), queue) else {
+        let id = RequestId::of_revision(kv.create_revision());
+        let holder = format!("another program (key {:?})", String::from_utf8_lossy(kv.key()));
+        let mode = Mode::Exclusive;
+        return (mode, Party::new(id, holder, mode.weight(), Duration::ZERO, remaining));
+    };
+    let (holder, note, since) = notes(kv.value());
+    (mode, Party::new(id, holder, mode.weight(), since, remaining).with_note(note))
 }
 
 /// Parses the value of a key into the holder, the note, and the time since the first attempt.
@@ -88,4 +133,17 @@ fn notes(value: &[u8]) -> (String, Option<String>, Duration) {
     let began = UNIX_EPOCH + Duration::from_millis(began.parse().unwrap_or(0));
     let since = SystemTime::now().duration_since(began).unwrap_or_default();
     (holder.to_owned(), note, since)
+}
+
+/// Deletes the key that another program has created at this revision. Returns whether it existed.
+async fn delete_foreign(link: &Link, queue: &str, created: i64) -> Result<bool, StoreError> {
+    let all = GetOptions::new().with_prefix().with_keys_only();
+    let all = read(link, queue.as_bytes(), all).await?;
+    let is_meant =
+        |kv: &&KeyValue| kv.create_revision() == created && parse_key(kv.key(), queue).is_none();
+    let Some(key) = all.kvs().iter().find(is_meant).map(KeyValue::key) else { return Ok(false) };
+    // The program may create the same key again. A late copy must not delete that key.
+    let is_same = Compare::create_revision(key, CompareOp::Equal, created);
+    let txn = Txn::new().when([is_same]).and_then([TxnOp::delete(key, None)]);
+    Ok(link.client.kv_client().txn(txn).await.map_err(failed)?.succeeded())
 }

@@ -17,7 +17,7 @@ use super::acquire;
 use super::connection::Link;
 use super::error::is_about_connection;
 use super::queue::{Earlier, Queue};
-use super::requests::{Inner, queue_prefix};
+use super::requests::Inner;
 use super::watch::{Watch, until_deleted};
 use crate::Request;
 use crate::clock::now;
@@ -41,7 +41,7 @@ pub(super) async fn wait(
         let turn = tokio::select! {
             biased;
             () = link.broken.wait() => Err(StoreError::interrupted("the connection broke")),
-            turn = until_turn(&link, request, revision, queue) => turn,
+            turn = until_turn(&link, revision, queue) => turn,
         };
         if turn.as_ref().is_err_and(is_about_connection) {
             link.broken.set();
@@ -80,18 +80,13 @@ pub(super) async fn wait(
 }
 
 /// Waits until the requests in `queue` leave room for the request, whose key has the revision `own`.
-async fn until_turn(
-    link: &Arc<Link>,
-    request: &Request,
-    own: i64,
-    mut queue: Queue,
-) -> Result<(), StoreError> {
+async fn until_turn(link: &Arc<Link>, own: i64, mut queue: Queue) -> Result<(), StoreError> {
     let mut deletions = Deletions::default();
     while !queue.is_its_turn() {
         let watched = queue.watched();
         if watched.len() > MOST_WATCHED {
             drop(deletions);
-            return watch_all(link, request, own, queue).await;
+            return watch_all(link, own, queue).await;
         }
         deletions.watch(link, &watched);
         queue.deleted(link, deletions.next().await?).await?;
@@ -100,14 +95,8 @@ async fn until_turn(
 }
 
 /// Like [`until_turn`], with one watch for all keys of the queue.
-async fn watch_all(
-    link: &Link,
-    request: &Request,
-    own: i64,
-    mut queue: Queue,
-) -> Result<(), StoreError> {
-    let prefix = queue_prefix(&request.names[0]);
-    let mut watch = Watch::start(link, &prefix, WatchOptions::new().with_prefix());
+async fn watch_all(link: &Link, own: i64, mut queue: Queue) -> Result<(), StoreError> {
+    let mut watch = Watch::start(link, queue.prefix.as_bytes(), WatchOptions::new().with_prefix());
     watch.started().await?;
     queue.complete(link, own).await?;
     while !queue.is_its_turn() {
@@ -148,7 +137,10 @@ impl Deletions {
     async fn next(&mut self) -> Result<i64, StoreError> {
         loop {
             match self.tasks.join_next().await {
-                Some(Ok(deleted)) => return deleted,
+                Some(Ok(deleted)) => {
+                    // Another key may have the same revision, and needs a new watch.
+                    return deleted.inspect(|created| drop(self.watched.remove(created)));
+                }
                 Some(Err(ended)) if ended.is_cancelled() => {}
                 _ => return Err(StoreError::interrupted("a watch has ended without a report")),
             }

@@ -22,7 +22,7 @@ use crate::store::StoreError;
 const MOST_SPENT: usize = 32;
 
 /// Waits until the key that was created at the revision `created` no longer exists.
-pub(super) async fn until_deleted(link: &Link, key: &str, created: i64) -> Result<(), StoreError> {
+pub(super) async fn until_deleted(link: &Link, key: &[u8], created: i64) -> Result<(), StoreError> {
     let mut watch = Watch::start(link, key, WatchOptions::new());
     let Some(seen) = last_seen(link, key, created).await? else { return Ok(()) };
     if seen < watch.started().await? && last_seen(link, key, created).await?.is_none() {
@@ -32,7 +32,7 @@ pub(super) async fn until_deleted(link: &Link, key: &str, created: i64) -> Resul
 }
 
 /// Returns the store's current revision if the key exists.
-async fn last_seen(link: &Link, key: &str, created: i64) -> Result<Option<i64>, StoreError> {
+async fn last_seen(link: &Link, key: &[u8], created: i64) -> Result<Option<i64>, StoreError> {
     let keys_only = GetOptions::new().with_keys_only();
     let read = link.client.kv_client().get(key, Some(keys_only)).await.map_err(failed)?;
     let exists = read.kvs().iter().any(|kv| kv.create_revision() == created);
@@ -47,7 +47,7 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Asks for a watch on `key`, or on the range that `options` describes.
-    pub(super) fn start(link: &Link, key: &str, options: WatchOptions) -> Self {
+    pub(super) fn start(link: &Link, key: &[u8], options: WatchOptions) -> Self {
         let options = options.with_filters([WatchFilterType::NoPut]);
         let (watcher, news) = unbounded_channel();
         let orders = link.watches.orders(link);
@@ -102,7 +102,7 @@ impl Watches {
 }
 
 enum Order {
-    Start(String, WatchOptions, Watcher),
+    Start(Vec<u8>, WatchOptions, Watcher),
     End,
 }
 

@@ -2,13 +2,16 @@
 
 use lockset_api::ErrorKind;
 use lockset_remote::etcd::Etcd;
-use lockset_remote::etcd::etcd_client::{Client, ConnectOptions, Permission};
-use lockset_remote::{Attempt, LeaseStore as _, Renewal, Wake};
+use lockset_remote::etcd::etcd_client::{
+    Client, ConnectOptions, Permission, RoleRevokePermissionOptions,
+};
+use lockset_remote::{Attempt, LeaseStore as _, Locks, Renewal, Wake};
 use testbed::{Etcd as Server, eventually};
 use tokio::runtime::Runtime;
 
 use super::{BRIEF, server};
 use crate::common::store::request;
+use crate::fitting::{child_logs_in, password_file, use_and_administer, value};
 use crate::server::{
     LONG, brief, job, locks, refused, release, runtime, soon, use_every_operation,
 };
@@ -49,6 +52,37 @@ fn documented_permissions_are_exact() {
 
     use_every_operation(&locks(&url("few")));
     refused(job(&url("none"), LONG).lock(), ErrorKind::Denied, "");
+}
+
+#[test]
+fn refusal_names_the_keys_that_suffice() {
+    let mut server = Allowing::start();
+    server.allow(Permission::read_write);
+    let locks = locks(&format!("{}?prefix=/shop/", server.url("us:secret")));
+    refused(locks.list("").next().unwrap(), ErrorKind::Denied, "grant-permission");
+    let said = refused(locks.mutex("job").unwrap().lock(), ErrorKind::Denied, "readwrite \"");
+    let named = said.split("readwrite \"").nth(1).unwrap().split('"').next().unwrap();
+    assert_eq!(named, "/shop/lockset/");
+    let Allowing { runtime, root, .. } = &mut server;
+    let usual = RoleRevokePermissionOptions::new().with_prefix();
+    runtime.block_on(root.role_revoke_permission("us", "lockset/", Some(usual))).unwrap();
+    let keys = Permission::read_write(named).with_prefix();
+    runtime.block_on(root.role_grant_permission("us", keys)).unwrap();
+    use_and_administer(&locks);
+}
+
+#[test]
+fn password_comes_from_file() {
+    let server = server();
+    server.require_login("hunter2").unwrap();
+    let file = password_file();
+    let url = format!("etcd://root@{}", server.addr());
+    let store = || Etcd::new(&url).unwrap();
+    child_logs_in(&Etcd::new(&format!("{url}?password_file={}", value(&file))).unwrap());
+    child_logs_in(&store().with_password_file(&file).unwrap().with_prefix("a/").unwrap());
+    refused(Locks::new(store()).mutex("job"), ErrorKind::Config, "needs a password");
+    let anonymous = Etcd::new(&server.url()).unwrap();
+    refused(anonymous.with_password_file(&file), ErrorKind::Config, "needs a user");
 }
 
 /// If logins use JSON Web Tokens (JWT), each change of a user or a role makes all earlier logins
@@ -124,7 +158,6 @@ fn unremovable_key_ends_with_session() {
 mod tls {
     use std::fs;
 
-    use lockset_remote::{Locks, etcd::Etcd};
     use testbed::EtcdTls;
 
     use super::*;
@@ -139,6 +172,25 @@ mod tls {
         let lock = |url: &str| locks(url).mutex("job").unwrap().lock();
         refused(lock(&server.url()), ErrorKind::Unavailable, "");
         assert!(lock(&server.url().replace("etcds", "etcd")).is_err());
+    }
+
+    #[test]
+    fn client_shows_its_certificate() {
+        let server = EtcdTls::start_mutual().unwrap_or_else(|error| panic!("{error}"));
+        let files = [server.authority(), server.client_certificate(), server.client_key()];
+        let [roots, certificate, key] = files.each_ref().map(value);
+        let url = server.url();
+        let with = |query: &str| job(&format!("{url}?{query}"), LONG).try_lock();
+        release(with(&format!("cacert={roots}&cert={certificate}&key={key}")).unwrap().unwrap());
+        refused(with(""), ErrorKind::Unavailable, "add `cacert=FILE`");
+        let said = with(&format!("sslrootcert={roots}")).unwrap_err().to_string();
+        assert!(said.contains("client certificate, add `cert=FILE&key=FILE`"), "{said}");
+        refused(Etcd::new(&format!("etcd://h?cacert={roots}")), ErrorKind::Config, "etcds://");
+
+        let [roots, certificate, key] = files.map(|file| fs::read(file).unwrap());
+        let store = Etcd::new(&url).unwrap().with_client_certificate(&certificate, &key).unwrap();
+        let store = store.with_prefix("a/").unwrap().with_root_certificates(&roots).unwrap();
+        use_every_operation(&Locks::new(store));
     }
 
     #[test]
