@@ -101,6 +101,10 @@
 //! joins behind a reader or at the same moment as another process, when a watched waiter gives up or
 //! a holder dies, and in each turn of a semaphore.
 //!
+//! ZooKeeper cannot page the queues either. So [`list`](crate::Locks::list) first reads the names of
+//! all of them in one answer, and keeps those with the prefix until it ends. Each page of 500 locks
+//! then takes two round trips.
+//!
 //! # What may go wrong
 //!
 //! - *No answer to the creation of a node.* The node may exist or not. Its name contains the
@@ -148,12 +152,24 @@
 //! Without a user in the URL, every client that reaches the servers has access to all nodes that
 //! Lockset creates. With a user (scheme `digest`), these nodes belong to that user alone,
 //! containers included. So clients that share locks must log in as the same user, and different
-//! users need different paths.
+//! users need different paths. A client certificate alone does not restrict the nodes.
+//!
+//! A user needs the permission `c` on CHROOT, or on its nearest parent that exists. Alternatively,
+//! an administrator creates `CHROOT/lockset` and `CHROOT/lockset-slots`, and grants `cdrw` on them.
+//!
+//! # Beside version 0.1.0
+//!
+//! Version 0.1.0 takes a URL's parameters as part of its path. With the same URL, it could thus have
+//! other locks than this version. So upgrade all programs before you add parameters to a URL with a
+//! path. The methods are always safe, and so is `password_file`, because version 0.1.0 refuses a
+//! user without a password. As a safeguard, a new session fails if it finds locks at the mistaken
+//! path. It cannot notice a program that starts later, or that has been idle for a minute.
 
 mod acquire;
 mod config;
 mod connection;
 mod join;
+mod list;
 mod probe;
 mod queue;
 mod sessions;
@@ -162,17 +178,20 @@ mod status;
 mod wait;
 
 use core::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId};
 use acquire::Requests;
+use config::Ensemble;
 use connection::Transport;
 use join::Queues;
 use sessions::Sessions;
@@ -194,20 +213,37 @@ impl ZooKeeper {
     /// the servers' `secureClientPort`. The client trusts the system's root certificates, unless
     /// `with_root_certificates` sets others.
     ///
+    /// | parameter | the same as |
+    /// |---|---|
+    /// | `password_file=FILE`, with `USER@HOST` | [`with_password_file`](Self::with_password_file) |
+    /// | `sslrootcert=FILE`, also `ssl-ca` or `cacert` | `with_root_certificates` |
+    /// | `sslcert=FILE&sslkey=FILE`, also `ssl-cert` and `ssl-key`, or `cert` and `key` | `with_client_certificate` |
+    ///
+    /// This call reads the files. Any other parameter is refused, also `prefix`: the path does that
+    /// job. See also [Beside version 0.1.0](self#beside-version-010).
+    ///
     /// # Errors
     ///
-    /// [`ErrorKind::Config`] for an invalid URL. [`ErrorKind::Unsupported`] for TLS without the
-    /// feature, or if this process is a forked child whose parent has used ZooKeeper.
+    /// [`ErrorKind::Config`] for an invalid URL or a file that cannot be used.
+    /// [`ErrorKind::Unsupported`] for TLS without the feature, or if this process is a forked child
+    /// whose parent has used ZooKeeper. A user without a password is refused only when a lock is
+    /// created, because `with_password_file` may follow.
     pub fn new(url: &str) -> Result<Self, Error> {
         connection::check_process()?;
-        let ensemble = config::parse(url)?;
-        let transport = Transport::new(&ensemble)?;
-        Ok(Self::of(Sessions::new(ensemble, transport)))
+        Self::at(config::parse(url)?)
     }
 
-    fn of(sessions: Sessions) -> Self {
-        let root = format!("{}/lockset", sessions.ensemble.chroot);
-        Self { sessions, root, requests: Arc::default(), queues: Queues::default() }
+    /// Reads the password of the URL's user from a file, once. It replaces a password in the URL.
+    /// Line ends after the password do not count.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] if the URL has no user, or if the file cannot be read or does not have
+    /// exactly one line.
+    pub fn with_password_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        let mut ensemble = self.sessions.ensemble;
+        ensemble.login = ensemble.login.with_password_file(path.as_ref())?;
+        Self::at(ensemble)
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's.
@@ -218,12 +254,45 @@ impl ZooKeeper {
     /// certificates.
     #[cfg(feature = "zookeeper-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        let ensemble = self.sessions.ensemble;
-        if !ensemble.is_tls {
-            let why = "certificates need TLS: use a URL with zks://";
-            return Err(Error::new(ErrorKind::Config, why));
-        }
-        Ok(Self::of(Sessions::new(ensemble, Transport::Tls(config::tls::trusting(roots)?))))
+        let mut ensemble = self.sessions.ensemble;
+        ensemble.certificates.roots = Some(roots.to_owned());
+        Self::at(ensemble)
+    }
+
+    /// Sets this client's certificate and its key (both PEM), for servers that require a client
+    /// certificate.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] if the URL does not use TLS, or if the arguments are not a certificate
+    /// and its key.
+    #[cfg(feature = "zookeeper-tls")]
+    pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
+        use crate::servers::credentials::Identity;
+
+        let mut ensemble = self.sessions.ensemble;
+        ensemble.certificates.identity =
+            Some(Identity { certificate: certificate.to_owned(), key: key.to_owned() });
+        Self::at(ensemble)
+    }
+
+    fn at(ensemble: Ensemble) -> Result<Self, Error> {
+        let transport = Transport::new(&ensemble)?;
+        Ok(Self::of(Sessions::new(ensemble, transport)))
+    }
+
+    fn of(sessions: Sessions) -> Self {
+        let root = format!("{}/lockset", sessions.ensemble.chroot);
+        Self { sessions, root, requests: Arc::default(), queues: Queues::default() }
+    }
+
+    /// Boxes an exchange. If it lacks a permission, its error says which ones are needed.
+    fn advised<'a, T>(
+        &'a self,
+        exchange: impl Future<Output = Result<T, StoreError>> + Send + 'a,
+    ) -> Op<'a, T> {
+        let chroot = &self.sessions.ensemble.chroot;
+        Box::pin(async move { exchange.await.map_err(|error| connection::advised(error, chroot)) })
     }
 
     fn path(&self, name: &Name) -> String {
@@ -244,11 +313,11 @@ impl LeaseStore for ZooKeeper {
     }
 
     fn redact(&self, text: &mut String) {
-        let login = self.sessions.ensemble.digest.as_deref().and_then(|user| user.split_once(':'));
-        Secrets::new(login.map(|(_, password)| password)).redact(text);
+        Secrets::new(self.sessions.ensemble.login.password()).redact(text);
     }
 
     fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {
+        self.sessions.ensemble.login.complete()?;
         match names {
             [_] => Ok(()),
             _ => Err(Error::new(ErrorKind::Unsupported, "a lock in ZooKeeper has only one name")),
@@ -256,19 +325,19 @@ impl LeaseStore for ZooKeeper {
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        Box::pin(acquire::attempt(self, request, patience))
+        self.advised(acquire::attempt(self, request, patience))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
-        Box::pin(wait::wait(self, request, round, held))
+        self.advised(wait::wait(self, request, round, held))
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        Box::pin(acquire::renew(self, request))
+        self.advised(acquire::renew(self, request))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        Box::pin(self.requests.withdraw(request.id))
+        self.advised(self.requests.withdraw(request.id))
     }
 
     fn watch(&self, request: &Request, notice: LossNotice) {
@@ -281,18 +350,22 @@ impl LeaseStore for ZooKeeper {
     }
 
     fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
-        Box::pin(status::revoke(self, name, holder))
+        self.advised(status::revoke(self, name, holder))
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(async move {
+        self.advised(async move {
             let job = format!("{}-slots/{}", self.root, encoded(name));
             slots::record(self, &job, slot).await
         })
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
-        Box::pin(status::inspect(self, name))
+        self.advised(status::inspect(self, name))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        self.advised(list::list(self, prefix, cursor))
     }
 }
 

@@ -5,6 +5,7 @@
 mod access;
 mod costs;
 mod failovers;
+mod list;
 mod queue;
 
 use std::fs;

@@ -2,9 +2,11 @@
 
 use lockset_api::{Error, ErrorKind};
 
-use crate::url::{Url, built_without, credentials};
+use crate::servers::credentials::{self, Certificates};
+use crate::servers::login::Login;
+use crate::url::{Url, built_without};
 
-/// What a URL contains: the servers, the login, and the path of the locks.
+/// What a URL contains: the servers, the credentials, and the path of the locks.
 #[derive(Clone)]
 pub(super) struct Ensemble {
     /// The URL without secrets, for messages.
@@ -14,45 +16,83 @@ pub(super) struct Ensemble {
     /// The path of Lockset's data. It is either empty, or begins with a slash and does not end with
     /// a slash.
     pub(super) chroot: String,
-    /// `USER:PASSWORD`, for ZooKeeper's authentication scheme `digest`.
-    pub(super) digest: Option<String>,
-    #[cfg(feature = "zookeeper-tls")]
+    /// If the URL has a path and parameters: both together, which Lockset 0.1.0 takes as the path.
+    pub(super) mistaken_chroot: Option<String>,
+    /// For ZooKeeper's authentication scheme `digest`.
+    pub(super) login: Login,
     pub(super) is_tls: bool,
+    pub(super) certificates: Certificates,
 }
 
-/// Parses a URL: `zk://USER:PASSWORD@HOST:PORT,HOST:PORT/CHROOT`, or `zks://` for TLS.
-pub(super) fn parse(url: &str) -> Result<Ensemble, Error> {
-    let url = Url::parse(url).map_err(refuse)?;
+impl Ensemble {
+    /// Refuses certificates that no connection would use.
+    pub(super) fn check_certificates(&self) -> Result<(), Error> {
+        if self.is_tls || self.certificates.is_empty() { Ok(()) } else { Err(needs_tls()) }
+    }
+}
+
+/// Parses a URL: `zk://USER:PASSWORD@HOST:PORT,HOST:PORT/CHROOT?KEY=VALUE`, or `zks://` for TLS.
+pub(super) fn parse(text: &str) -> Result<Ensemble, Error> {
+    let url = Url::parse(text).map_err(refuse)?;
     let is_tls = match &*url.scheme {
         "zk" | "zookeeper" => false,
-        "zks" if !cfg!(feature = "zookeeper-tls") => return Err(built_without("zookeeper-tls")),
         "zks" => true,
         _ => return Err(refuse("it does not begin with zk://")),
     };
-    // Lockset 0.1.0 treats `#` and `?` as part of the path. If this version accepted such a URL,
-    // the two versions would keep the same lock at different paths.
-    if url.has_name || !url.parameters.is_empty() {
-        return Err(refuse("a path has no `#` and no `?`"));
+    let names_certificates = credentials::names_certificates(&url);
+    if (is_tls || names_certificates) && !cfg!(feature = "zookeeper-tls") {
+        return Err(built_without("zookeeper-tls"));
     }
+    if names_certificates && !is_tls {
+        return Err(needs_tls());
+    }
+    check_ending(&url)?;
     let hosts = url.addresses(2181).map_err(refuse)?.join(",");
     // Like ZooKeeper's own clients, this function does not percent-decode the path.
-    let chroot = url.path;
+    let chroot = url.path.clone();
     check_chroot(&chroot)?;
-    let label = format!("{}://{hosts}{chroot}", if is_tls { "zks" } else { "zk" });
-    let digest = match url.user.as_deref().map(credentials).transpose().map_err(refuse)? {
-        Some((name, _)) if name.contains(':') => {
-            return Err(refuse("a user's name must not contain a colon"));
-        }
-        user => user.map(|(name, password)| format!("{name}:{password}")),
-    };
+    let login = Login::of(&url, refuse)?;
+    if login.user().is_some_and(|name| name.contains(':')) {
+        return Err(refuse("a user's name must not contain a colon"));
+    }
     Ok(Ensemble {
-        label,
+        label: format!("{}://{hosts}{chroot}", if is_tls { "zks" } else { "zk" }),
         hosts,
         chroot,
-        digest,
-        #[cfg(feature = "zookeeper-tls")]
+        mistaken_chroot: path_of(text).filter(|_| !url.parameters.is_empty()).map(str::to_owned),
+        login,
         is_tls,
+        certificates: Certificates::of(&url)?,
     })
+}
+
+/// Refuses a lock's name and all parameters except the credentials. Lockset 0.1.0 treats `#` and
+/// `?` as part of the path, so the two versions would keep the same lock at different paths.
+fn check_ending(url: &Url) -> Result<(), Error> {
+    const NOT_IN_PATH: &str = "a path has no `#` and no `?`";
+    if url.has_name {
+        return Err(refuse(NOT_IN_PATH));
+    }
+    match url.parameters.iter().find(|(key, _)| !credentials::is_parameter(key)) {
+        None => Ok(()),
+        Some((key, _)) if key == "prefix" => Err(refuse(
+            "ZooKeeper takes no `prefix`; for a separate set of locks, use a path, as in \
+             zk://HOST/shop",
+        )),
+        Some((key, _)) => Err(refuse(&format!("{}, and {NOT_IN_PATH}", url.unknown(key)))),
+    }
+}
+
+/// Returns the path of a URL as Lockset 0.1.0 reads it.
+fn path_of(url: &str) -> Option<&str> {
+    let (_, rest) = url.trim().split_once("://")?;
+    let rest = rest.rsplit('@').next()?;
+    let path = &rest[rest.find(['/', '?'])?..];
+    path.starts_with('/').then_some(path)
+}
+
+fn needs_tls() -> Error {
+    Error::new(ErrorKind::Config, "certificates need TLS: use a URL with zks://")
 }
 
 /// Refuses an invalid path. ZooKeeper would also refuse it, but later and with a less helpful
@@ -72,7 +112,7 @@ fn refuse(why: &str) -> Error {
     Error::new(ErrorKind::Config, format!("not the URL of ZooKeeper: {why}; the form is {form}"))
 }
 
-/// The certificates that the client trusts if the URL asks for TLS.
+/// The certificates that the client trusts and shows if the URL asks for TLS.
 #[cfg(feature = "zookeeper-tls")]
 pub(super) mod tls {
     use base64::Engine as _;
@@ -81,7 +121,8 @@ pub(super) mod tls {
     use rustls::pki_types::ServerName;
     use zookeeper_client::TlsOptions;
 
-    use crate::servers::tls::{choose_cryptography, native_roots, roots};
+    use crate::servers::credentials::Identity;
+    use crate::servers::tls::{self, choose_cryptography, native_roots, roots};
 
     pub(crate) fn trusting(pem: &[u8]) -> Result<TlsOptions, Error> {
         roots(pem)?;
@@ -99,10 +140,20 @@ pub(super) mod tls {
 
     fn options(pem: &str) -> Result<TlsOptions, Error> {
         choose_cryptography();
-        TlsOptions::new().with_pem_ca(pem).map_err(|error| {
-            Error::new(ErrorKind::Config, "these certificates cannot be used for TLS")
-                .with_source(error)
-        })
+        TlsOptions::new().with_pem_ca(pem).map_err(unusable)
+    }
+
+    /// Adds the client's own certificate.
+    pub(crate) fn showing(options: TlsOptions, identity: &Identity) -> Result<TlsOptions, Error> {
+        tls::identity(identity)?;
+        let certificate = String::from_utf8_lossy(&identity.certificate);
+        let key = String::from_utf8_lossy(&identity.key);
+        options.with_pem_identity(&certificate, &key).map_err(unusable)
+    }
+
+    fn unusable(error: zookeeper_client::Error) -> Error {
+        Error::new(ErrorKind::Config, "these certificates cannot be used for TLS")
+            .with_source(error)
     }
 
     /// Refuses host names that cannot appear in a certificate, because the ZooKeeper client would

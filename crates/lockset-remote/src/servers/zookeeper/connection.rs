@@ -8,7 +8,7 @@ use std::time::Duration;
 use lockset_api::ErrorKind;
 use tokio::time::sleep;
 use zookeeper_client::{
-    Acls, CheckWriteError, Client, Connector, Error, EventType, OneshotWatcher, SessionState, Stat,
+    Acls, CheckWriteError, Client, Connector, Error, EventType, OneshotWatcher, SessionState,
 };
 
 use super::config::Ensemble;
@@ -84,12 +84,16 @@ impl Session {
         let mut connector = Client::connector()
             .with_session_timeout(wanted)
             .with_connection_timeout(silence(wanted));
-        if let Some(digest) = &ensemble.digest {
-            connector = connector.with_auth("digest", digest.as_bytes());
+        let login = ensemble.login.complete().map_err(StoreError::refused)?;
+        if let Some((user, password)) = login {
+            connector = connector.with_auth("digest", format!("{user}:{password}").as_bytes());
         }
         CONNECTED.get_or_init(Process::current);
         let client = transport.connect(connector, &ensemble.hosts).await?;
-        let acls = if ensemble.digest.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
+        if let Some(chroot) = &ensemble.mistaken_chroot {
+            check_unused(&client, chroot).await?;
+        }
+        let acls = if login.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
         Ok(Self { lasts: client.session_timeout(), client, acls })
     }
 
@@ -195,14 +199,6 @@ impl Session {
         Ok(stat.and_then(|stat| stat.czxid.try_into().ok()))
     }
 
-    /// Reads a node. The request is sent by this call, not at the first poll.
-    pub(super) fn entry<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> impl Future<Output = Result<(Vec<u8>, Stat), Error>> + Send + 'a {
-        self.client.get_data(path)
-    }
-
     /// Watches for the deletion of a node. This uses a watch on the node's children, which also
     /// fires when the node itself is deleted. The node has no children, so the watch reports
     /// nothing else.
@@ -275,6 +271,21 @@ impl Session {
     }
 }
 
+/// Fails if Lockset 0.1.0 keeps locks at this path, because it has taken the URL's parameters as
+/// part of the path.
+async fn check_unused(client: &Client, chroot: &str) -> Result<(), StoreError> {
+    let root = format!("{chroot}/lockset");
+    match client.check_stat(&root).await {
+        // The path may be invalid, or the user may not be allowed to see it.
+        Ok(None) | Err(_) => Ok(()),
+        Ok(Some(_)) => Err(StoreError::refused(format!(
+            "lockset 0.1.0 takes the parameters of this URL as part of the path, and has other \
+             locks at {root}; upgrade all programs before you add parameters, and delete that node \
+             if it stays"
+        ))),
+    }
+}
+
 #[derive(Clone)]
 pub(super) enum Transport {
     Plain,
@@ -286,23 +297,32 @@ pub(super) enum Transport {
 }
 
 impl Transport {
-    /// Returns the transport for a URL. With TLS, it trusts the system's root certificates.
+    /// Returns the transport for a URL. By default, TLS trusts the system's root certificates.
     #[cfg(feature = "zookeeper-tls")]
     pub(super) fn new(ensemble: &Ensemble) -> Result<Self, lockset_api::Error> {
         use super::config::tls;
 
+        ensemble.check_certificates()?;
         if !ensemble.is_tls {
             return Ok(Self::Plain);
         }
         tls::check_names(&ensemble.hosts)?;
-        Ok(match tls::system_roots() {
-            Ok(options) => Self::Tls(options),
-            Err(error) => Self::NoRoots(format!("{error:?}")),
-        })
+        let options = match &ensemble.certificates.roots {
+            Some(roots) => tls::trusting(roots)?,
+            None => match tls::system_roots() {
+                Ok(options) => options,
+                Err(error) => return Ok(Self::NoRoots(format!("{error:?}"))),
+            },
+        };
+        Ok(Self::Tls(match &ensemble.certificates.identity {
+            Some(identity) => tls::showing(options, identity)?,
+            None => options,
+        }))
     }
 
     #[cfg(not(feature = "zookeeper-tls"))]
-    pub(super) fn new(_: &Ensemble) -> Result<Self, lockset_api::Error> {
+    pub(super) fn new(ensemble: &Ensemble) -> Result<Self, lockset_api::Error> {
+        ensemble.check_certificates()?;
         Ok(Self::Plain)
     }
 
@@ -327,7 +347,9 @@ impl Transport {
             }
             #[cfg(feature = "zookeeper-tls")]
             Self::Tls(_) | Self::NoRoots(_) => {
-                "no server answers in time with TLS and a trusted certificate"
+                "no server answers in time with TLS and a trusted certificate; to trust a private \
+                 authority, add `sslrootcert=FILE` to the URL; if the servers want a client \
+                 certificate, add `sslcert=FILE&sslkey=FILE`, from an authority that they trust"
             }
         }
     }
@@ -346,6 +368,18 @@ pub(super) fn failed(error: Error) -> StoreError {
         _ if is_interrupted(&error) => StoreError::interrupted(error),
         _ => StoreError::refused(error),
     }
+}
+
+/// Adds the nodes and permissions that a store needs to a refusal for lack of a permission.
+pub(super) fn advised(error: StoreError, chroot: &str) -> StoreError {
+    let cause = core::error::Error::source(&error).and_then(|cause| cause.downcast_ref());
+    let Some(denied @ Error::NoAuth) = cause else { return error };
+    let parent = if chroot.is_empty() { "/" } else { chroot };
+    StoreError::refused(format!(
+        "{denied}; the user needs the permissions `cdrw` on {chroot}/lockset, {chroot}/lockset-slots \
+         and the nodes below them; if these two are missing, `c` on {parent} is enough; nodes that \
+         Lockset has created for another user belong to that user, so use that login or another path"
+    ))
 }
 
 /// Converts the error of an attempt to create a session.

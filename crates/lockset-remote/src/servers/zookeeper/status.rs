@@ -1,9 +1,9 @@
-//! Reads the holders and waiters of a lock from the nodes in its queue. Also revokes leases.
+//! Reads the holders and waiters of locks from the nodes in their queues. Also revokes leases.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lockset_api::{Fence, Name};
-use zookeeper_client::Error;
+use zookeeper_client::{Error, Stat};
 
 use super::ZooKeeper;
 use super::acquire::{Location, find_nodes};
@@ -15,7 +15,9 @@ use crate::{Request, RequestId};
 
 pub(super) async fn inspect(store: &ZooKeeper, name: &Name) -> Result<Status, StoreError> {
     let session = store.sessions.any().await?;
-    read_queue(&session, &store.path(name)).await.map_err(failed)
+    let locks = [store.path(name)];
+    let statuses = session.retried(|| read_queues(&session, &locks)).await;
+    Ok(statuses.map_err(failed)?.pop().unwrap_or_default())
 }
 
 /// Removes the node of a holder.
@@ -31,19 +33,39 @@ pub(super) async fn revoke(
     at.session.remove(&at.path(&node.name)).await.map_err(failed)
 }
 
-async fn read_queue(session: &Session, lock: &str) -> Result<Status, Error> {
-    let names = match session.retried(|| session.synced_queue(lock)).await {
-        Err(Error::NoNode) => return Ok(Status::default()),
-        names => names?,
-    };
-    let nodes = in_order(&names);
-    // All requests are sent before the first answer is awaited.
-    let paths: Vec<_> = nodes.iter().map(|node| format!("{lock}/{}", node.name)).collect();
-    let asked: Vec<_> = paths.iter().map(|path| session.entry(path)).collect();
+/// Returns the status of the lock at each of these paths, in two round trips.
+pub(super) async fn read_queues(session: &Session, locks: &[String]) -> Result<Vec<Status>, Error> {
+    // A call of the client sends its request. The server answers in the same order.
+    let synced = session.client.sync("/");
+    let listed: Vec<_> = locks.iter().map(|lock| session.client.list_children(lock)).collect();
+    synced.await?;
+    let mut queues = Vec::with_capacity(locks.len());
+    for (lock, names) in locks.iter().zip(listed) {
+        let nodes = match names.await {
+            Err(Error::NoNode) => Vec::new(),
+            names => in_order(&names?),
+        };
+        let ask = |node: Node| {
+            let entry = session.client.get_data(&format!("{lock}/{}", node.name));
+            (node, entry)
+        };
+        queues.push(nodes.into_iter().map(ask).collect::<Vec<_>>());
+    }
+    let mut statuses = Vec::with_capacity(locks.len());
+    for queue in queues {
+        statuses.push(status(queue).await?);
+    }
+    Ok(statuses)
+}
+
+/// Returns the status of a lock, given its nodes in order and the pending reads of their content.
+async fn status(
+    queue: Vec<(Node, impl Future<Output = Result<(Vec<u8>, Stat), Error>>)>,
+) -> Result<Status, Error> {
     let mut status = Status::default();
     let mut room = Room::default();
     let mut is_held = true;
-    for (node, entry) in nodes.into_iter().zip(asked) {
+    for (node, entry) in queue {
         let (data, stat) = match entry.await {
             // The node was removed after the queue was listed.
             Err(Error::NoNode) => continue,

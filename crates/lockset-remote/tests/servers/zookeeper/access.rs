@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use lockset_api::ErrorKind;
+use lockset_remote::{Locks, zookeeper::ZooKeeper};
 use testbed::eventually;
-use zookeeper_client::{Acl, AuthId, Permission};
+use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
 
 use super::{administer, nodes, space};
-use crate::server::{LONG, job, refused, release};
+use crate::fitting::{child_logs_in, password_file, use_and_administer, value};
+use crate::server::{LONG, job, locks, refused, release};
 
 #[test]
 fn locks_belong_to_their_user() {
@@ -24,6 +26,68 @@ fn locks_belong_to_their_user() {
     // The same password, with an escaped character.
     let again = server.url_of("me:%68unter2");
     release(job(&again, LONG).lock().unwrap());
+}
+
+/// The message offers two ways to grant access. Each of them must be enough.
+#[test]
+fn refusal_names_the_nodes_that_suffice() {
+    let acl = |what| [Acl::new(what, AuthId::anyone())];
+    let cdrw = Permission::CREATE | Permission::DELETE | Permission::READ | Permission::WRITE;
+    let ways: [(_, &[_]); 2] =
+        [(Permission::CREATE, &[]), (Permission::ADMIN, &["/lockset", "/lockset-slots"])];
+    for (on_chroot, nodes) in ways {
+        let server = space();
+        let chroot = &server.chroot;
+        let create = async |client: &Client, node: &str, what| {
+            let acl = acl(what);
+            let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
+            client.create(&format!("{chroot}{node}"), b"", &options).await.unwrap();
+        };
+        administer(&server, async |client| create(&client, "", Permission::ADMIN).await);
+        let locks = locks(&server.url_of("me:hunter2"));
+        let named = format!("`cdrw` on {chroot}/lockset, {chroot}/lockset-slots");
+        refused(locks.mutex("job").unwrap().lock(), ErrorKind::Denied, &named);
+        refused(locks.record_slot("job", 1), ErrorKind::Denied, &format!("`c` on {chroot} is"));
+        administer(&server, async |client| {
+            client.set_acl(chroot, &acl(Permission::ALL), None).await.unwrap();
+            for node in nodes {
+                create(&client, node, cdrw).await;
+            }
+            client.set_acl(chroot, &acl(on_chroot), None).await.unwrap();
+        });
+        use_and_administer(&locks);
+    }
+}
+
+#[test]
+fn password_comes_from_file() {
+    let server = space();
+    let file = password_file();
+    // Only this user can read the lock from now on.
+    let _held = job(&server.url_of("me:hunter2"), LONG).lock().unwrap();
+    let store = |user, query| ZooKeeper::new(&format!("{}{query}", server.url_of(user)));
+    let query = &*format!("?password_file={}", value(&file));
+    child_logs_in(&store("me", query).unwrap());
+    child_logs_in(&store("me", "").unwrap().with_password_file(&file).unwrap());
+    let incomplete = Locks::new(store("me", "").unwrap());
+    refused(incomplete.mutex("job"), ErrorKind::Config, "needs a password");
+    // Version 0.1.0 would accept this URL, and use another path.
+    refused(store("me:", query), ErrorKind::Config, "without a colon");
+    refused(store("me", "?prefix=shop"), ErrorKind::Config, "use a path");
+    refused(store("me", "?namespace=shop"), ErrorKind::Config, "`namespace` is unknown");
+}
+
+/// Version 0.1.0 takes the parameters as part of the path.
+#[test]
+fn locks_at_mistaken_path_are_not_ignored() {
+    let server = space();
+    let file = password_file();
+    let query = format!("?password_file={}", value(&file));
+    administer(&server, async |client| {
+        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+        client.mkdir(&format!("{}{query}/lockset", server.chroot), &options).await.unwrap();
+    });
+    refused(job(&(server.url_of("me") + &query), LONG).lock(), ErrorKind::Denied, "0.1.0");
 }
 
 /// A release removes the lease's node from the server. The server refuses the removal while the
@@ -58,11 +122,10 @@ fn too_long_ttl_is_refused_with_advice() {
 mod tls {
     use std::fs;
 
-    use lockset_remote::{Locks, zookeeper::ZooKeeper};
     use testbed::ZooKeeperTls;
 
     use super::*;
-    use crate::server::{locks, use_every_operation};
+    use crate::server::use_every_operation;
 
     #[test]
     fn only_given_roots_are_trusted() {
@@ -76,6 +139,24 @@ mod tls {
         let plain = format!("zks://me:hunter2@{}", server.server().addr());
         unreachable(&trusting(&plain, &server), "trusted certificate");
         unreachable(&locks(&url.replace("zks://", "zk://")), "write zks://");
+    }
+
+    #[test]
+    fn client_shows_its_certificate() {
+        let server = ZooKeeperTls::start_mutual().unwrap_or_else(|error| panic!("{error}"));
+        let files = [server.authority(), server.client_certificate(), server.client_key()];
+        let [roots, certificate, key] = files.each_ref().map(value);
+        let url = format!("{}/shop", server.url());
+        let trusting = format!("{url}?sslrootcert={roots}");
+        let showing = format!("{trusting}&sslcert={certificate}&sslkey={key}");
+        let _held = job(&showing, LONG).lock().unwrap();
+        unreachable(&locks(&trusting), "certificate, add `sslcert=FILE&sslkey=FILE`");
+        refused(ZooKeeper::new(&showing.replace("zks:", "zk:")), ErrorKind::Config, "zks://");
+
+        let [roots, certificate, key] = files.map(|file| fs::read(file).unwrap());
+        let store = ZooKeeper::new(&url).unwrap().with_client_certificate(&certificate, &key);
+        let locks = Locks::new(store.unwrap().with_root_certificates(&roots).unwrap());
+        assert!(locks.mutex("job").unwrap().try_lock().unwrap().is_none());
     }
 
     #[test]
