@@ -17,6 +17,7 @@ mod keyed;
 mod methods;
 mod mutex;
 mod observed;
+mod prefixes;
 mod recipes;
 mod remote;
 mod rwlock;
@@ -46,6 +47,7 @@ fn main() -> Result {
     keyed::run()?;
     in_memory::run()?;
     methods::run()?;
+    prefixes::run()?;
     backend::run()?;
     clients::run()?;
     #[cfg(feature = "sqlx")]

@@ -8,7 +8,8 @@
 //! that row.
 //!
 //! Each lock that is in use has one row in the table `lockset_lease` of the database in the URL.
-//! The table is created if it is missing.
+//! The table is created if it is missing. A [prefix](Mysql::with_prefix) stands in front of the names
+//! of all tables.
 //!
 //! | column | |
 //! |---|---|
@@ -151,7 +152,7 @@
 //! characters and ignores their case, while MariaDB accepts 192 bytes and distinguishes case. So
 //! the name for `GET_LOCK` is `lockset/DB/NAME` only if that text has at most 64 characters, all of
 //! them lower-case ASCII letters, digits or `/_.-:`. Otherwise the name is `lockset#`, followed by
-//! the SHA-224 of that text.
+//! the SHA-224 of that text. With a prefix, the text is `PREFIXlockset/DB/NAME`.
 //!
 //! # Limits
 //!
@@ -165,7 +166,8 @@
 //!
 //! `inspect` finds the holder in the row, and the waiters in the list of sessions. It sees only its
 //! own user's sessions, unless the user has the privilege `PROCESS`. It sorts the waiters by how
-//! long they have waited, which MySQL reports in seconds.
+//! long they have waited, which MySQL reports in seconds. A page of
+//! [`list`](crate::Locks::list) takes two round trips: for 500 rows, and for the list of sessions.
 //!
 //! The server has to be MySQL 5.7 or MariaDB 10.1, or later. The tests run against MariaDB, because
 //! Debian's stable release does not have MySQL.
@@ -174,7 +176,8 @@
 //!
 //! The user needs `SELECT` and `UPDATE` on the table, and `INSERT` for a lock that has no row.
 //! Without `DELETE`, everything works, but this user's stores remove no rows.
-//! To create the table, the user needs `CREATE` in the database, once.
+//! To create the table, the user needs `CREATE` in the database, once. An error about a missing
+//! privilege has the `GRANT` statements for both tables.
 
 mod acquire;
 mod config;
@@ -187,23 +190,29 @@ mod slots;
 mod sql;
 mod status;
 mod sweep;
+mod tables;
+mod tls;
 mod transaction;
 mod wait;
 
 use core::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
 use crate::servers::line::Lines;
+use crate::servers::{credentials, prefix};
 use crate::store::{Attempt, LeaseStore, Op, Renewed, SlotState, Status, Wake, Withdrawn};
 use crate::{Mode, Request, RequestId};
 use config::Config;
 use connection::Server;
 use requests::Requests;
 use sweep::Sweeps;
+use tables::Tables;
 
 /// A store that keeps leases in a database on a MySQL or MariaDB server.
 pub struct Mysql {
@@ -228,39 +237,107 @@ impl Mysql {
     /// `?require_ssl=true`. The other values of `ssl-mode` that MySQL's own clients accept also
     /// have their usual meaning, so `REQUIRED` trusts any server.
     ///
+    /// | parameter | the same as |
+    /// |---|---|
+    /// | `prefix=TEXT` | [`with_prefix`](Self::with_prefix) |
+    /// | `password_file=FILE`, with `USER@HOST` | [`with_password_file`](Self::with_password_file) |
+    /// | `ssl-ca=FILE`, also `sslrootcert` or `cacert` | `with_root_certificates` |
+    /// | `ssl-cert=FILE&ssl-key=FILE`, also `sslcert` and `sslkey`, or `cert` and `key` | `with_client_certificate` |
+    ///
+    /// This call reads the files. As in MySQL's own clients, certificates turn TLS on if the URL has
+    /// no `ssl-mode` or only `PREFERRED`. Root certificates then mean `VERIFY_CA`. A client
+    /// certificate alone means `REQUIRED`, which trusts any server.
+    ///
     /// # Errors
     ///
-    /// [`ErrorKind::Config`] for an invalid URL, [`ErrorKind::Unsupported`] for TLS without the
-    /// feature.
+    /// [`ErrorKind::Config`] for an invalid URL or a file that cannot be used,
+    /// [`ErrorKind::Unsupported`] for TLS without the feature.
     pub fn new(url: &str) -> Result<Self, Error> {
-        let (config, label) = config::parse(url)?;
-        Ok(Self::of(config, label))
+        config::parse(url).map(Self::of)
+    }
+
+    /// Puts `prefix` in front of the names of the tables: with `shop_`, the leases are in
+    /// `shop_lockset_lease`. Stores with different prefixes have different locks, which never wait
+    /// for each other. The prefix replaces that of the URL.
+    ///
+    /// [Locks in a transaction](crate::transaction) lock rows of your own tables and use no store,
+    /// so no prefix applies to them.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] unless `prefix` has 1 to 30 of the characters `a` to `z`, `0` to `9`
+    /// and `_`, and no digit first.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use lockset::remote::mysql::Mysql;
+    ///
+    /// let store = Mysql::new("mysql://app@127.0.0.1/app")?.with_prefix("shop_")?;
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    pub fn with_prefix(self, prefix: &str) -> Result<Self, Error> {
+        let mut config = self.config().clone();
+        config.tables = Tables::new(&config.tables.database, prefix::of_tables(prefix)?);
+        Ok(Self::of(config))
+    }
+
+    /// Reads the password from a file, once. It replaces a password in the URL. Line ends after the
+    /// password do not count.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] if the file cannot be read or does not have exactly one line.
+    pub fn with_password_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        let password = credentials::password_in(path.as_ref())?;
+        Ok(Self::of(self.config().clone().with_hosts(|opts| opts.pass(Some(&password)))))
     }
 
     /// Sets how many connections the store may have, in place of a share of the server's limit. See
     /// [Sessions](self#sessions). A limit below two counts as two.
     #[must_use]
     pub fn with_connection_limit(self, limit: usize) -> Self {
-        Self::of(Config { connection_limit: Some(limit), ..self.config().clone() }, self.label)
+        let mut config = self.config().clone();
+        config.connection_limit = Some(limit);
+        Self::of(config)
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the default ones. With
     /// `verify_identity=false` in the URL, the name in the server's certificate is not checked.
+    /// If the URL says nothing about TLS, this means `ssl-mode=VERIFY_CA`.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Config`] if the URL does not use TLS, if it turns off the check of certificates
+    /// [`ErrorKind::Config`] if the URL turns TLS off, if it turns off the check of certificates
     /// with `verify_ca=false`, or if `roots` contains no valid certificates.
     #[cfg(feature = "mysql-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        let hosts = self.config().hosts.iter().map(|opts| config::trust(opts, roots));
-        let hosts = hosts.collect::<Result<_, _>>()?;
-        Ok(Self::of(Config { hosts, ..self.config().clone() }, self.label))
+        let mut config = self.config().clone();
+        config.tls.certificates.roots = Some(roots.to_owned());
+        config.secured().map(Self::of)
     }
 
-    fn of(config: Config, label: String) -> Self {
+    /// Sets this client's certificate and its key (both PEM), for a user who must have one
+    /// (`REQUIRE X509`). If the URL says nothing about TLS and there are no root certificates, this
+    /// means `ssl-mode=REQUIRED`, which trusts any server.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] if the URL turns TLS off, or if the arguments are not a certificate and
+    /// its key.
+    #[cfg(feature = "mysql-tls")]
+    pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
+        let mut config = self.config().clone();
+        config.tls.certificates.identity = Some(credentials::Identity {
+            certificate: certificate.to_owned(),
+            key: key.to_owned(),
+        });
+        config.secured().map(Self::of)
+    }
+
+    fn of(config: Config) -> Self {
         Self {
-            label,
+            label: config.label(),
             server: Arc::new(Server::new(config)),
             requests: Requests::default(),
             lines: Lines::default(),
@@ -325,7 +402,7 @@ impl LeaseStore for Mysql {
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
-        Ok(Some(Arc::new(Self::of(self.config().clone(), self.label.clone()))))
+        Ok(Some(Arc::new(Self::of(self.config().clone()))))
     }
 
     fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
@@ -338,5 +415,9 @@ impl LeaseStore for Mysql {
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         Box::pin(status::inspect(self, name))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        Box::pin(status::list(self, prefix, cursor))
     }
 }

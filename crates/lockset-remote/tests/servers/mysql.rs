@@ -5,6 +5,8 @@ mod access;
 mod failover;
 mod growth;
 mod library;
+mod list;
+mod prefix;
 mod queue;
 mod repeats;
 #[cfg(feature = "sqlx-mysql")]

@@ -168,7 +168,7 @@ impl RequestSession {
     ) -> Result<Renewed, StoreError> {
         // A lease from a ticket has no seat yet, and can do without one.
         self.seat = self.seat.take().or_else(|| server.pool.free_seat());
-        let text = sql::renew(&server.database, request, self.seat.is_some());
+        let text = sql::renew(server.tables(), request, self.seat.is_some());
         // The caller (this crate's engine) allows a quarter of the TTL for a renewal.
         let answer = self.exchange(server, &text, request.ttl / 4).await?;
         match self.seat {
@@ -185,7 +185,10 @@ impl RequestSession {
             // A late attempt must not take the row after the release.
             self.end_lost(server, request).await?;
         }
-        let text = Text { chores: store.sweeps.due(), ..sql::release(&server.database, request) };
+        let text = Text {
+            chores: store.sweeps.due(server.tables()),
+            ..sql::release(server.tables(), request)
+        };
         let Answer { session, rows, repeated } = self.exchange(server, &text, request.ttl).await?;
         match end {
             End::Natural => server.pool.keep(session),

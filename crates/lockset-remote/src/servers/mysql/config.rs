@@ -1,4 +1,4 @@
-//! The URL of a server: its address and connection settings, and which certificates to trust.
+//! The URL of a server: its address and connection settings.
 
 use std::time::Duration;
 
@@ -6,8 +6,11 @@ use lockset_api::{Error, ErrorKind};
 use mysql_async::{Opts, OptsBuilder, UrlError};
 
 use super::session::KEPT;
+use super::tables::Tables;
+use super::tls::{self, Tls};
 use crate::servers::pool::limit_of;
-use crate::url::{Url, built_without, encode, is_in, printable};
+use crate::servers::{credentials, prefix};
+use crate::url::{Url, encode, is_in, printable};
 
 /// How long a connection may be idle before the system sends a TCP keep-alive probe.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -18,7 +21,7 @@ const PACKET: usize = 1 << 20;
 
 /// Parameters of other clients that make no difference to a lock: character sets, time zones,
 /// timeouts and connection pools. The last four parameters give the user and the password, which
-/// `Url::login` reads separately.
+/// `credentials::login` reads separately.
 const IGNORED: &str = "
     allowPublicKeyRetrieval autoReconnect characterEncoding charset collation connectTimeout
     connect_timeout encoding loc multiStatements parseTime pool pool_timeout
@@ -33,6 +36,32 @@ pub(super) struct Config {
     pub(super) hosts: Vec<Opts>,
     pub(super) connection_limit: Option<usize>,
     pub(super) replicas: Replicas,
+    pub(super) tables: Tables,
+    /// [`secured`](Self::secured) applies it to `hosts`.
+    pub(super) tls: Tls,
+    /// `HOST:PORT,HOST:PORT`.
+    addresses: String,
+}
+
+impl Config {
+    /// Returns the URL without secrets, for messages.
+    pub(super) fn label(&self) -> String {
+        let Tables { database, prefix, .. } = &self.tables;
+        let key = if prefix.is_empty() { "" } else { "?prefix=" };
+        printable(&format!("mysql://{}/{database}{key}{prefix}", self.addresses))
+    }
+
+    /// Applies the settings for TLS to all hosts.
+    pub(super) fn secured(self) -> Result<Self, Error> {
+        let ssl = self.tls.settings(&self.hosts[0])?;
+        Ok(self.with_hosts(|opts| opts.ssl_opts(ssl.clone())))
+    }
+
+    /// Changes the client's settings for all hosts.
+    pub(super) fn with_hosts(self, change: impl Fn(OptsBuilder) -> OptsBuilder) -> Self {
+        let hosts = self.hosts.into_iter().map(|opts| change(OptsBuilder::from_opts(opts)).into());
+        Self { hosts: hosts.collect(), ..self }
+    }
 }
 
 /// Whether a server that replicates from another one may grant locks, if it is not read-only.
@@ -42,9 +71,7 @@ pub(super) enum Replicas {
     Allowed,
 }
 
-/// Parses a URL. Returns the settings, and a label for the server. The label is the URL without
-/// secrets.
-pub(super) fn parse(url: &str) -> Result<(Config, String), Error> {
+pub(super) fn parse(url: &str) -> Result<Config, Error> {
     let url = Url::parse(url).map_err(refuse)?;
     if !["mysql", "mariadb"].contains(&&*url.scheme) {
         return Err(refuse("it does not begin with mysql://"));
@@ -62,8 +89,8 @@ pub(super) fn parse(url: &str) -> Result<(Config, String), Error> {
     let mut replicas = Replicas::Refused;
     for (key, value) in &url.parameters {
         match &**key {
-            "ssl-mode" | "ssl_mode" | "sslmode" | "sslMode" | "sslaccept" => {
-                query += tls(value).ok_or_else(|| {
+            key if tls::MODES.contains(&key) => {
+                query += tls::parameters(value).ok_or_else(|| {
                     let modes = "DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY";
                     refuse(&format!("`{key}` must be {modes}"))
                 })?;
@@ -76,22 +103,27 @@ pub(super) fn parse(url: &str) -> Result<(Config, String), Error> {
                     _ => return Err(refuse("`allow_replica` must be true or false")),
                 };
             }
-            key if is_in(IGNORED, key) => {}
+            "prefix" => {}
+            key if credentials::is_parameter(key) || is_in(IGNORED, key) => {}
             key => query += &format!("&{}={}", encode(key), encode(value)),
         }
     }
     let options = |address| options(&url, &format!("mysql://{address}{path}?{query}"));
     let hosts: Vec<_> = addresses.iter().map(options).collect::<Result<_, _>>()?;
-    let database = hosts[0].db_name().unwrap_or_default();
-    let label = printable(&format!("mysql://{}/{database}", addresses.join(",")));
-    Ok((Config { hosts, connection_limit, replicas }, label))
+    let prefix = url.only("prefix").map_err(|why| refuse(&why))?;
+    let prefix = prefix.map(prefix::of_tables).transpose()?.unwrap_or_default();
+    let tables = Tables::new(hosts[0].db_name().unwrap_or_default(), prefix);
+    let tls = Tls::of(&url, &hosts[0])?;
+    let (user, password) = credentials::login(&url)?;
+    let addresses = addresses.join(",");
+    let config = Config { hosts, connection_limit, replicas, tables, tls, addresses };
+    config.with_hosts(|opts| opts.user(user.clone()).pass(password.clone())).secured()
 }
 
 /// Returns the client's settings for one host of `url`. `plain` is the URL of that host in the
 /// client's own form.
 fn options(url: &Url, plain: &str) -> Result<Opts, Error> {
-    let (user, password) = url.login().map_err(refuse)?;
-    // The user and the password are left out of `plain` and added below, so that the client's error
+    // The user and the password are left out of `plain` and added later, so that the client's error
     // messages cannot contain them.
     let opts = Opts::from_url(plain).map_err(|error| {
         refuse(&match error {
@@ -100,16 +132,7 @@ fn options(url: &Url, plain: &str) -> Result<Opts, Error> {
             _ => "its host or a parameter is invalid".into(),
         })
     })?;
-    if opts.ssl_opts().is_some() && !cfg!(feature = "mysql-tls") {
-        return Err(built_without("mysql-tls"));
-    }
-    #[cfg(feature = "mysql-tls")]
-    if opts.ssl_opts().is_some() {
-        crate::servers::tls::choose_cryptography();
-    }
     let opts = OptsBuilder::from_opts(opts)
-        .user(user)
-        .pass(password)
         // Without these three settings, the client would ask for the server's values on every new
         // connection.
         .prefer_socket(Some(false))
@@ -128,34 +151,4 @@ fn refuse(why: &str) -> Error {
     let form = "mysql://USER:PASSWORD@HOST:PORT/DB";
     let why = format!("not the URL of a MySQL server: {why}; the form is {form}");
     Error::new(ErrorKind::Config, why)
-}
-
-/// Translates an `ssl-mode` of MySQL's own clients into this client's parameters. Also accepts
-/// `strict`, the value of Prisma's equivalent parameter `sslaccept`.
-fn tls(mode: &str) -> Option<&'static str> {
-    Some(match &*mode.to_lowercase().replace('-', "_") {
-        // `PREFERRED` allows a connection without TLS, so it is treated like `DISABLED`.
-        "disable" | "disabled" | "prefer" | "preferred" => "",
-        "require" | "required" => "&require_ssl=true&verify_ca=false&verify_identity=false",
-        "verify_ca" => "&require_ssl=true&verify_identity=false",
-        "strict" | "verify_full" | "verify_identity" => "&require_ssl=true",
-        _ => return None,
-    })
-}
-
-/// Makes `roots` the only trusted root certificates.
-#[cfg(feature = "mysql-tls")]
-pub(super) fn trust(opts: &Opts, roots: &[u8]) -> Result<Opts, Error> {
-    let Some(ssl) = opts.ssl_opts().cloned() else {
-        let why = "certificates need TLS: add ?ssl-mode=VERIFY_IDENTITY to the URL";
-        return Err(Error::new(ErrorKind::Config, why));
-    };
-    if ssl.accept_invalid_certs() {
-        let why = "root certificates cannot be combined with ?verify_ca=false or \
-                   ?ssl-mode=REQUIRED, which accept any; use ?ssl-mode=VERIFY_IDENTITY";
-        return Err(Error::new(ErrorKind::Config, why));
-    }
-    crate::servers::tls::roots(roots)?;
-    let ssl = ssl.with_root_certs(vec![roots.to_owned().into()]).with_disable_built_in_roots(true);
-    Ok(OptsBuilder::from_opts(opts.clone()).ssl_opts(ssl).into())
 }

@@ -16,6 +16,7 @@ use super::hosts::Hosts;
 use super::session::{KEPT, SESSION, Session, Text, Token, first_number};
 use super::slots;
 use super::sql::{self, TOOK, Take, Taken};
+use super::tables::Tables;
 use crate::mutex::Mutex;
 use crate::servers::net::{Connection as _, Tries, longest_silence};
 use crate::servers::pool::{Found, Need, Permit, Pool};
@@ -30,7 +31,6 @@ const RUNS: u32 = 4;
 
 pub(super) struct Server {
     pub(super) hosts: Hosts,
-    pub(super) database: String,
     pub(super) pool: Arc<Pool<Session>>,
     /// Whether the user may insert rows, as far as the latest attempt has shown.
     may_insert: AtomicBool,
@@ -49,11 +49,14 @@ pub(super) struct Answer {
 impl Server {
     pub(super) fn new(config: Config) -> Self {
         Self {
-            database: config.hosts[0].db_name().unwrap_or_default().to_owned(),
             pool: Arc::new(Pool::new(config.connection_limit)),
             hosts: Hosts::new(config),
             may_insert: AtomicBool::new(true),
         }
+    }
+
+    pub(super) fn tables(&self) -> &Tables {
+        &self.hosts.config.tables
     }
 
     /// Opens the store's first session, unless that has been done.
@@ -87,16 +90,18 @@ impl Server {
         let permit = match self.session(own, need).await {
             Found::Room(permit) => permit,
             Found::Idle(mut session) => {
-                match timeout(longest_silence(patience), run(&mut session, text)).await {
+                match timeout(longest_silence(patience), run(&mut session, self.tables(), text))
+                    .await
+                {
                     Ok(Ok(rows)) if session.is_writable => {
                         return Ok(Answer { session, rows, repeated: false });
                     }
                     Ok(Ok(_)) if text.writes => tries.failed(deposed()),
                     Ok(Ok(_)) => {}
                     Ok(Err(error)) if is_broken(&error) || is_read_only(&error) => {
-                        tries.failed(failed(error));
+                        tries.failed(self.failed(error));
                     }
-                    Ok(Err(error)) => return Err(failed(error)),
+                    Ok(Err(error)) => return Err(self.failed(error)),
                     Err(_) => tries.failed(StoreError::interrupted("it does not answer")),
                 }
                 self.doubt();
@@ -106,7 +111,8 @@ impl Server {
         let repeated = tries.may_have_run();
         let answer = async {
             let mut session = self.connect(permit, patience).await?;
-            let rows = run(&mut session, text).await.map_err(failed)?;
+            let rows =
+                run(&mut session, self.tables(), text).await.map_err(|error| self.failed(error))?;
             if text.writes && !session.is_writable {
                 return Err(deposed());
             }
@@ -153,7 +159,7 @@ impl Server {
                     self.doubt();
                     found = Found::Room(session.close());
                 }
-                Err(error) => return Err(failed(error)),
+                Err(error) => return Err(self.failed(error)),
             }
         }
     }
@@ -197,7 +203,7 @@ impl Server {
         let mut inserts = self.may_insert.load(Ordering::Relaxed);
         let mut lacks_row = false;
         loop {
-            match run(session, &take.text(&self.database, inserts)).await {
+            match run(session, self.tables(), &take.text(self.tables(), inserts)).await {
                 Err(error) if lacks_right(&error) && inserts && !lacks_row => inserts = false,
                 // Either there was no `INSERT`, or a sweep has just removed the row.
                 Ok(rows) if Taken::lacks_row(&rows) && !lacks_row => {
@@ -212,6 +218,10 @@ impl Server {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    fn failed(&self, error: Error) -> StoreError {
+        failed(error, self.tables())
     }
 
     async fn session(&self, own: Option<Session>, need: Need) -> Found<Session> {
@@ -231,10 +241,10 @@ impl Server {
 
 /// Runs `text`. Runs it again after it has created a missing table, or after a conflict with another
 /// session.
-async fn run(session: &mut Session, text: &Text) -> Result<Vec<Row>, Error> {
+async fn run(session: &mut Session, tables: &Tables, text: &Text) -> Result<Vec<Row>, Error> {
     for _ in 1..RUNS {
         match session.run(text).await {
-            Err(error) if lacks_table(&error) => create_table(session, error).await?,
+            Err(error) if lacks_table(&error) => create_table(session, tables, error).await?,
             Err(error) if is_conflict(&error) => {}
             ran => return ran,
         }
@@ -249,10 +259,10 @@ async fn may_have_taken(session: &mut Session) -> bool {
 }
 
 /// Creates the table that the server's error `missing` reports.
-async fn create_table(session: &mut Session, missing: Error) -> Result<(), Error> {
-    let is_for_slots = missing.to_string().contains(".lockset_slot'");
-    let table = if is_for_slots { slots::TABLE } else { sql::TABLE };
-    session.run(&Text::write(table.into())).await.map(drop).map_err(|error| {
+async fn create_table(session: &mut Session, tables: &Tables, missing: Error) -> Result<(), Error> {
+    let is_for_slots = missing.to_string().contains(&format!(".{}'", tables.slots));
+    let table = if is_for_slots { slots::create(tables) } else { sql::create(tables) };
+    session.run(&Text::write(table.clone())).await.map(drop).map_err(|error| {
         if is_broken(&error) || is_passing(&error) {
             return error;
         }

@@ -3,6 +3,8 @@
 
 use mysql_async::{DriverError, Error, ServerError};
 
+use super::config::Config;
+use super::tables::Tables;
 use crate::store::StoreError;
 use crate::transaction::mysql::ENDED;
 
@@ -32,8 +34,11 @@ const LOCKED: u16 = 1205;
 /// code for that, but MariaDB answers as if the password were wrong.
 const DENIED: &[u16] = &[1045, 3159];
 
+/// Error codes: the user lacks a privilege for a database, a table or a column.
+const NOT_GRANTED: &[u16] = &[1044, 1142, 1143];
+
 /// Converts the error of an exchange on an open connection.
-pub(super) fn failed(error: Error) -> StoreError {
+pub(super) fn failed(error: Error, tables: &Tables) -> StoreError {
     match &error {
         Error::Server(answer) if STOPPED.contains(&answer.code) => StoreError::interrupted(error),
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::interrupted(error),
@@ -47,6 +52,7 @@ pub(super) fn failed(error: Error) -> StoreError {
              dumps with --single-transaction"
         )),
         _ if is_passing(&error) => StoreError::not_now(error),
+        _ if has_code(&error, NOT_GRANTED) => not_granted(&error, tables),
         // `Other` is an error of this crate, such as that of `create_table`.
         Error::Server(_) | Error::Other(_) => StoreError::refused(error),
         _ => StoreError::interrupted(error),
@@ -55,22 +61,37 @@ pub(super) fn failed(error: Error) -> StoreError {
 
 /// Converts the error of an attempt to connect. If the server rejects the login or speaks another
 /// protocol, the error is a refusal, because the server was reached.
-#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-pub(super) fn not_connected(error: Error, has_tls: bool) -> StoreError {
+pub(super) fn not_connected(error: Error, config: &Config) -> StoreError {
+    const CERTIFICATE: &str = "for a client certificate, add ssl-cert=FILE&ssl-key=FILE to the URL";
+    let has_tls = config.hosts[0].ssl_opts().is_some();
     match &error {
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),
         _ if is_passing(&error) => StoreError::not_now(error),
+        Error::Io(_) if error.to_string().contains("UnknownIssuer") => StoreError::unreachable(
+            format!("{error}; to trust a private authority, add ssl-ca=FILE to the URL"),
+        ),
         Error::Io(_) | Error::Driver(DriverError::ConnectionClosed) => {
             StoreError::unreachable(error)
         }
         Error::Server(answer) if !has_tls && DENIED.contains(&answer.code) => {
             StoreError::refused(format!(
                 "{error}; either the password is wrong, or the server wants TLS; for TLS, add \
-                 ?ssl-mode=VERIFY_IDENTITY to the URL"
+                 ?ssl-mode=VERIFY_IDENTITY to the URL; {CERTIFICATE}"
             ))
         }
+        _ if has_code(&error, DENIED) && config.tls.certificates.identity.is_none() => {
+            StoreError::refused(format!(
+                "{error}; either the password is wrong, or the user must have a certificate; \
+                 {CERTIFICATE}"
+            ))
+        }
+        _ if has_code(&error, NOT_GRANTED) => not_granted(&error, &config.tables),
         _ => StoreError::refused(error),
     }
+}
+
+fn not_granted(error: &Error, tables: &Tables) -> StoreError {
+    StoreError::refused(format!("{error}; {}", tables.grants()))
 }
 
 /// Whether the connection is unusable, and the outcome unknown.

@@ -19,7 +19,7 @@ use crate::store::StoreError;
 const HESITATION: Duration = Duration::from_millis(300);
 
 pub(super) struct Hosts {
-    pub(super) config: Config,
+    pub(super) config: Arc<Config>,
     primary: Mutex<Option<Primary>>,
 }
 
@@ -34,7 +34,7 @@ struct Primary {
 
 impl Hosts {
     pub(super) fn new(config: Config) -> Self {
-        Self { config, primary: Mutex::default() }
+        Self { config: Arc::new(config), primary: Mutex::default() }
     }
 
     /// Opens a session on the primary. If there is none, returns a session on a server that only
@@ -102,9 +102,9 @@ impl Hosts {
 
     fn open(&self, host: usize) -> impl Future<Output = Result<Session, StoreError>> + use<> {
         let opts = self.config.hosts[host].clone();
-        let has_tls = opts.ssl_opts().is_some();
-        let open = Session::open(opts, self.config.replicas);
-        async move { open.await.map_err(|error| not_connected(error, has_tls)) }
+        let config = Arc::clone(&self.config);
+        let open = Session::open(opts, config.replicas);
+        async move { open.await.map_err(|error| not_connected(error, &config)) }
     }
 
     /// If the session's server accepts writes, records it as the primary. Sessions on an earlier

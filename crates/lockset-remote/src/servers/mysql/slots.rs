@@ -12,16 +12,22 @@ use lockset_api::Name;
 use super::Mysql;
 use super::session::{Text, first_number};
 use super::sql::hex;
+use super::tables::Tables;
 use crate::RequestId;
 use crate::servers::pool::Need;
 use crate::store::{SlotState, StoreError};
 
-pub(super) const TABLE: &str = "CREATE TABLE IF NOT EXISTS lockset_slot (\
-    name VARBINARY(512), slot BIGINT UNSIGNED, PRIMARY KEY (name, slot)) ENGINE=InnoDB";
+/// Returns the statement that creates the table of slots.
+pub(super) fn create(Tables { slots, .. }: &Tables) -> String {
+    format!(
+        "CREATE TABLE IF NOT EXISTS {slots} (\
+         name VARBINARY(512), slot BIGINT UNSIGNED, PRIMARY KEY (name, slot)) ENGINE=InnoDB"
+    )
+}
 
 pub(super) async fn record(store: &Mysql, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
     let call = RequestId::random().map_err(StoreError::refused)?;
-    let text = Text::write(record_sql(name, slot, call));
+    let text = Text::write(record_sql(&store.server.tables().slots, name, slot, call));
     let ask = || store.server.ask(Need::Ordinary, &text, Duration::MAX);
     let rows = match ask().await {
         // Another client may be creating the table, which can take longer than a statement waits.
@@ -34,25 +40,25 @@ pub(super) async fn record(store: &Mysql, name: &Name, slot: u64) -> Result<Slot
 
 /// Returns SQL that removes the slots below the kept ones, and then adds `slot`. In that order, a
 /// failed removal leaves the slot unrecorded.
-fn record_sql(name: &Name, slot: u64, call: RequestId) -> String {
+fn record_sql(slots: &str, name: &Name, slot: u64, call: RequestId) -> String {
     let name = hex(name.as_str().as_bytes());
     // No name begins with a control character.
     let named = |end: &str| format!("CONCAT(X'01', SHA2({name}, 256), '{end}')");
     let [first, receipt, last] = ["", &call.to_string(), "~"].map(named);
     let least = format!(
-        "COALESCE((SELECT slot FROM lockset_slot WHERE name = {name} \
+        "COALESCE((SELECT slot FROM {slots} WHERE name = {name} \
          ORDER BY slot DESC LIMIT {}, 1), 0)",
         SlotState::KEPT - 1
     );
     format!(
         "SELECT {least} INTO @lockset_least; \
-         DELETE FROM lockset_slot WHERE name = {name} AND slot < @lockset_least; \
-         DELETE FROM lockset_slot WHERE name > {first} AND name < {last} \
+         DELETE FROM {slots} WHERE name = {name} AND slot < @lockset_least; \
+         DELETE FROM {slots} WHERE name > {first} AND name < {last} \
          AND slot < @lockset_least; \
          SELECT COUNT(*) = 0 AND {slot} >= @lockset_least INTO @lockset_is_new \
-         FROM lockset_slot WHERE name = {name} AND slot = {slot}; \
-         INSERT INTO lockset_slot (name, slot) SELECT name, {slot} \
+         FROM {slots} WHERE name = {name} AND slot = {slot}; \
+         INSERT INTO {slots} (name, slot) SELECT name, {slot} \
          FROM (SELECT {name} AS name UNION ALL SELECT {receipt}) AS pair WHERE @lockset_is_new; \
-         SELECT COUNT(*) > 0 AND {slot} >= {least} FROM lockset_slot WHERE name = {receipt}"
+         SELECT COUNT(*) > 0 AND {slot} >= {least} FROM {slots} WHERE name = {receipt}"
     )
 }

@@ -10,22 +10,27 @@
 
 use std::time::Duration;
 
-use lockset_api::{Fence, Name};
+use lockset_api::Fence;
 use mysql_async::Row;
 
 use super::session::{KEPT, REFUSES, Text, first_number};
+use super::tables::Tables;
 use crate::{Request, RequestId};
 
-/// The table, with one row for each lock. `name` is binary, because text comparison would treat
-/// some different names as equal.
-pub(super) const TABLE: &str = "CREATE TABLE IF NOT EXISTS lockset_lease (\
-    name VARBINARY(512) NOT NULL PRIMARY KEY, \
-    fence BIGINT UNSIGNED NOT NULL, \
-    request BINARY(16), \
-    holder TEXT, \
-    note TEXT, \
-    granted DATETIME(6), \
-    expires DATETIME(6)) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4";
+/// Returns the statement that creates the table with one row for each lock. `name` is binary,
+/// because text comparison would treat some different names as equal.
+pub(super) fn create(Tables { leases, .. }: &Tables) -> String {
+    format!(
+        "CREATE TABLE IF NOT EXISTS {leases} (\
+         name VARBINARY(512) NOT NULL PRIMARY KEY, \
+         fence BIGINT UNSIGNED NOT NULL, \
+         request BINARY(16), \
+         holder TEXT, \
+         note TEXT, \
+         granted DATETIME(6), \
+         expires DATETIME(6)) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4"
+    )
+}
 
 /// An attempt to take a lock. The answer is a [`Taken`].
 pub(super) struct Take {
@@ -46,9 +51,10 @@ pub(super) enum Start {
 impl Take {
     /// Returns the statements. With `inserts`, they add the lock's row if it is missing.
     #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    pub(super) fn text(&self, database: &str, inserts: bool) -> Text {
+    pub(super) fn text(&self, tables: &Tables, inserts: bool) -> Text {
         let request = &self.request;
-        let lock = user_lock(database, &request.names[0]);
+        let leases = &tables.leases;
+        let lock = tables.user_lock(&request.names[0]);
         let name = name_of(request);
         let id = id_of(request);
         let holder = text(&request.holder);
@@ -59,7 +65,7 @@ impl Take {
         // Only the session that has `GET_LOCK` inserts a row. A sweep raises the high-water mark
         // before it removes a row, so a read that misses the row sees the raised mark.
         let insert = format!(
-            "INSERT INTO lockset_lease (name, fence, request, holder, note, granted, expires) \
+            "INSERT INTO {leases} (name, fence, request, holder, note, granted, expires) \
              SELECT {name}, GREATEST(@lockset_mark + 1, {CLOCK}), {id}, {holder}, {note}, \
              UTC_TIMESTAMP(6), {expires} FROM DUAL WHERE {GOT} = 1 AND NOT @lockset_has_row; \
              SET {TOOK} = {TOOK} + ROW_COUNT(); "
@@ -71,8 +77,8 @@ impl Take {
         // so the columns that use `FREE` are assigned before `request` and `expires`.
         let body = format!(
             "SELECT COALESCE(MAX(name <> ''), 0), COALESCE(MAX(IF(name = '', fence, 0)), 0) \
-             INTO @lockset_has_row, @lockset_mark FROM lockset_lease WHERE name IN ('', {name}); \
-             UPDATE lockset_lease SET fence = \
+             INTO @lockset_has_row, @lockset_mark FROM {leases} WHERE name IN ('', {name}); \
+             UPDATE {leases} SET fence = \
              IF({FREE}, GREATEST(IF(fence = 0, @lockset_mark, fence) + 1, {CLOCK}), fence), \
              granted = IF({FREE}, UTC_TIMESTAMP(6), granted), \
              request = {id}, holder = {holder}, note = {note}, expires = {expires} \
@@ -82,15 +88,15 @@ impl Take {
              SET SESSION wait_timeout = IF({stays}, {seconds}, {kept}), \
              @lockset_left = IF({GOT} AND NOT ({stays}), RELEASE_LOCK({lock}), 0); \
              SELECT {GOT}, request <=> {id}, fence, {LEFT} \
-             FROM (SELECT 1) AS always LEFT JOIN lockset_lease ON name = {name}"
+             FROM (SELECT 1) AS always LEFT JOIN {leases} ON name = {name}"
         );
-        Text { wait: Some(self.wait(&lock)), ..Text::write(body) }
+        Text { wait: Some(self.wait(tables, &lock)), ..Text::write(body) }
     }
 
     /// Returns the statements that wait for `lock`. Those that wait use no table. So they delay
     /// neither the holder's renewals nor `ALTER TABLE`.
-    fn wait(&self, lock: &str) -> String {
-        let mark = whole_mark(&self.request);
+    fn wait(&self, tables: &Tables, lock: &str) -> String {
+        let mark = whole_mark(tables, &self.request);
         let seconds = whole_seconds(self.request.ttl);
         let limit = if self.patience.is_zero() {
             "0".to_owned()
@@ -108,11 +114,12 @@ impl Take {
         if self.start == Start::AtOnce {
             return turn;
         }
+        let leases = &tables.leases;
         let name = name_of(&self.request);
         let id = id_of(&self.request);
         format!(
             "SELECT COALESCE(MAX(LEAST({TURN_SECONDS}, {LEFT} / 1e6)), 0) INTO @lockset_pause \
-             FROM lockset_lease WHERE name = {name} AND request <> {id}; \
+             FROM {leases} WHERE name = {name} AND request <> {id}; \
              SELECT /* {mark} */ SLEEP(@lockset_pause); {turn}"
         )
     }
@@ -153,18 +160,19 @@ impl Taken {
 /// With `keeps_session`, a new session also takes `GET_LOCK` again if that lock is free, so that
 /// later waiters queue for `GET_LOCK` and need not poll the row.
 #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-pub(super) fn renew(database: &str, request: &Request, keeps_session: bool) -> Text {
+pub(super) fn renew(tables: &Tables, request: &Request, keeps_session: bool) -> Text {
+    let leases = &tables.leases;
     let name = name_of(request);
     let id = id_of(request);
     let expires = expiry_of(request);
     let update = format!(
-        "UPDATE lockset_lease SET expires = {expires} \
+        "UPDATE {leases} SET expires = {expires} \
          WHERE name = {name} AND request = {id} AND expires > UTC_TIMESTAMP(6)"
     );
     if !keeps_session {
         return Text::write(format!("{update}; SELECT ROW_COUNT()"));
     }
-    let lock = user_lock(database, &request.names[0]);
+    let lock = tables.user_lock(&request.names[0]);
     let seconds = whole_seconds(request.ttl);
     Text::write(format!(
         "SET SESSION wait_timeout = {seconds}; {update}; SET {GOT} = ROW_COUNT(); \
@@ -175,13 +183,14 @@ pub(super) fn renew(database: &str, request: &Request, keeps_session: bool) -> T
 
 /// Returns statements that release the lease and then release `GET_LOCK`. Releasing `GET_LOCK` wakes
 /// the next waiter.
-pub(super) fn release(database: &str, request: &Request) -> Text {
+pub(super) fn release(tables: &Tables, request: &Request) -> Text {
+    let leases = &tables.leases;
     let name = name_of(request);
     let id = id_of(request);
-    let lock = user_lock(database, &request.names[0]);
+    let lock = tables.user_lock(&request.names[0]);
     let kept = KEPT.as_secs();
     Text::write(format!(
-        "UPDATE lockset_lease SET request = NULL, holder = NULL, note = NULL \
+        "UPDATE {leases} SET request = NULL, holder = NULL, note = NULL \
          WHERE name = {name} AND request = {id}; \
          SET SESSION wait_timeout = {kept}, {GOT} = ROW_COUNT(); \
          SELECT {GOT}, RELEASE_LOCK({lock})"
@@ -206,28 +215,15 @@ const GOT: &str = "@lockset_got";
 /// The user variable that is 1 if the latest attempt has written the lock's row, and 0 if not.
 pub(super) const TOOK: &str = "@lockset_took";
 
-/// Returns the name for `GET_LOCK`: readable where possible, and otherwise a hash. The section
-/// "Names" in `mysql.rs` gives the reasons.
-pub(super) fn user_lock(database: &str, name: &Name) -> String {
-    let plain = format!("lockset/{database}/{name}");
-    let tame =
-        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"/_.-:".contains(&byte);
-    if plain.len() <= 64 && plain.bytes().all(tame) {
-        return format!("'{plain}'");
-    }
-    format!("CONCAT('lockset#', SHA2({}, 224))", hex(plain.as_bytes()))
-}
-
 /// Returns the text by which a waiter's statement is found in the server's process list.
 pub(super) fn mark(id: RequestId) -> String {
     format!("lockset {id}")
 }
 
 /// Like [`mark`], but adds the lock's name, the holder and the note, which `inspect` reads.
-fn whole_mark(request: &Request) -> String {
+fn whole_mark(tables: &Tables, request: &Request) -> String {
     let who = [request.holder.as_ref(), "\n", request.note.as_deref().unwrap_or_default()].concat();
-    let [name, who] = [request.names[0].as_str(), &who].map(|text| digits(text.as_bytes()));
-    [mark(request.id), name, who].join(" ")
+    [mark(request.id), tables.word(&request.names[0]), digits(who.as_bytes())].join(" ")
 }
 
 fn name_of(request: &Request) -> String {

@@ -1,6 +1,7 @@
-//! Reads a lock's holder from the lock's row, and reads the lock's waiters from the server's
-//! process list. Also revokes leases.
+//! Reads the holders of locks from their rows, and reads their waiters from the server's process
+//! list. Also revokes leases.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
@@ -10,22 +11,47 @@ use tokio::time::sleep;
 use super::Mysql;
 use super::connection::Answer;
 use super::session::{SESSION, Text, first_number, number, text};
-use super::sql::{FREE, LEFT, digits, hex, user_lock};
+use super::sql::{FREE, LEFT, hex};
+use super::tables::Tables;
+use crate::list::{Cursor, Listed, Page};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 use crate::{Mode, RequestId};
 
 pub(super) async fn inspect(store: &Mysql, name: &Name) -> Result<Status, StoreError> {
-    let row = read(store, row_sql(name)).await?;
-    let waiting = read(store, waiters_sql(name)).await?;
-    let mut waiters: Vec<Party> = waiting.iter().filter_map(waiter).collect();
-    waiters.sort_by_key(|waiter| core::cmp::Reverse(waiter.since));
-    waiters.extend(store.lines.waiters(name));
-    let row = row.first();
-    // A fence of 0 belongs to a lock that was never granted.
-    let fence = row.and_then(|row| number(row, 0)).filter(|fence| *fence > 0).map(Fence::new);
-    Ok(Status { fence, holders: row.and_then(holder).into_iter().collect(), waiters })
+    let tables = store.server.tables();
+    let is_named = format!("name = {}", hex(name.as_str().as_bytes()));
+    let row = read(store, rows_sql(tables, &is_named)).await?;
+    let is_for_lock = format!("INSTR(info, ' {} ') > 0", tables.word(name));
+    let mut waiters = waiters(store, &is_for_lock).await?;
+    Ok(status(store, name, row.first(), &mut waiters))
+}
+
+/// Reads a page of rows by the primary key, and then all waiters. The cursor is the first name of
+/// the next page. The rows of free locks count too, so that each page costs the same.
+pub(super) async fn list(
+    store: &Mysql,
+    prefix: &str,
+    cursor: Option<&Cursor>,
+) -> Result<Page, StoreError> {
+    let prefix = prefix.as_bytes();
+    let from = hex(cursor.and_then(Cursor::get::<Vec<u8>>).map_or(prefix, Vec::as_slice));
+    // UTF-8 never has this byte.
+    let end = hex(&[prefix, &[0xff]].concat());
+    let page = format!("name >= {from} AND name < {end} ORDER BY name LIMIT {}", Page::SIZE + 1);
+    let mut rows = read(store, rows_sql(store.server.tables(), &page)).await?;
+    let name_of = |row: &Row| row.get_opt::<Vec<u8>, _>("name")?.ok();
+    let next = rows.get(Page::SIZE).and_then(name_of);
+    rows.truncate(Page::SIZE);
+    let mut waiters = waiters(store, "INSTR(info, 'lockset ') > 0").await?;
+    let locks = rows.iter().filter_map(|row| {
+        // The row of the high-water mark has no valid name.
+        let name = Name::new(str::from_utf8(&name_of(row)?).ok()?).ok()?;
+        let status = status(store, &name, Some(row), &mut waiters);
+        Some(Listed::new(name, status))
+    });
+    Ok(Page::new(locks.collect(), next.map(Cursor::new)))
 }
 
 /// Removes the holder from the lock's row, and ends the session that holds the server's named lock
@@ -39,11 +65,12 @@ pub(super) async fn revoke(
     name: &Name,
     holder: RequestId,
 ) -> Result<Withdrawn, StoreError> {
-    let lock = user_lock(&store.server.database, name);
+    let leases = &store.server.tables().leases;
+    let lock = store.server.tables().user_lock(name);
     let name = hex(name.as_str().as_bytes());
     let text = Text::write(format!(
         "SET {SESSION} = IS_USED_LOCK({lock}); \
-         UPDATE lockset_lease SET request = NULL, holder = NULL, note = NULL \
+         UPDATE {leases} SET request = NULL, holder = NULL, note = NULL \
          WHERE name = {name} AND request = X'{holder}'; \
          SELECT ROW_COUNT(), {SESSION}"
     ));
@@ -83,23 +110,40 @@ async fn read(store: &Mysql, statements: String) -> Result<Vec<Row>, StoreError>
     store.server.ask(Need::Ordinary, &Text::read(statements), Duration::MAX).await
 }
 
-fn row_sql(name: &Name) -> String {
-    let name = hex(name.as_str().as_bytes());
+/// Returns the query for the rows that meet `condition`.
+fn rows_sql(Tables { leases, .. }: &Tables, condition: &str) -> String {
     format!(
         "SELECT fence, HEX(IF({FREE}, NULL, request)), holder, note, \
-         GREATEST(0, TIMESTAMPDIFF(MICROSECOND, granted, UTC_TIMESTAMP(6))), {LEFT} \
-         FROM lockset_lease WHERE name = {name}"
+         GREATEST(0, TIMESTAMPDIFF(MICROSECOND, granted, UTC_TIMESTAMP(6))), {LEFT}, name \
+         FROM {leases} WHERE {condition}"
     )
 }
 
-/// Lists the statements that wait for the lock in `GET_LOCK`. The statements of other database
-/// users are included only if the connected user may see those statements.
-fn waiters_sql(name: &Name) -> String {
-    let name = digits(name.as_str().as_bytes());
-    format!(
+/// The waiters on the server, by the [word](Tables::word) for their lock.
+type Waiters = HashMap<String, Vec<Party>>;
+
+/// Reads the statements that wait in `GET_LOCK` and meet `condition`. The statements of other
+/// database users are included only if the connected user may see those statements.
+async fn waiters(store: &Mysql, condition: &str) -> Result<Waiters, StoreError> {
+    let query = format!(
         "SELECT * FROM information_schema.processlist \
-         WHERE state = 'User lock' AND INSTR(info, ' {name} ') > 0"
-    )
+         WHERE state = 'User lock' AND db = DATABASE() AND {condition}"
+    );
+    let mut waiters = Waiters::new();
+    for (word, waiter) in read(store, query).await?.iter().filter_map(waiter) {
+        waiters.entry(word).or_default().push(waiter);
+    }
+    Ok(waiters)
+}
+
+/// Returns the status of the lock that has this row. Takes its waiters out of `all`.
+fn status(store: &Mysql, name: &Name, row: Option<&Row>, all: &mut Waiters) -> Status {
+    let mut waiters = all.remove(&store.server.tables().word(name)).unwrap_or_default();
+    waiters.sort_by_key(|waiter| core::cmp::Reverse(waiter.since));
+    waiters.extend(store.lines.waiters(name));
+    // A fence of 0 belongs to a lock that was never granted.
+    let fence = row.and_then(|row| number(row, 0)).filter(|fence| *fence > 0).map(Fence::new);
+    Status { fence, holders: row.and_then(holder).into_iter().collect(), waiters }
 }
 
 fn holder(row: &Row) -> Option<Party> {
@@ -110,19 +154,20 @@ fn holder(row: &Row) -> Option<Party> {
     Some(Party::new(id, holder, Mode::Exclusive.weight(), since, left).with_note(text(row, 3)))
 }
 
-/// Parses the comment in a waiter's statement: `/* lockset ID NAME WHO */`. NAME and WHO are texts
-/// in hexadecimal. WHO consists of the holder, a line break and the note.
-fn waiter(row: &Row) -> Option<Party> {
+/// Parses the comment in a waiter's statement: `/* lockset ID WORD WHO */`. Returns WORD, which
+/// names the lock, and the waiter. WHO is the holder, a line break and the note, in hexadecimal.
+fn waiter(row: &Row) -> Option<(String, Party)> {
     let statement: String = row.get_opt::<Option<String>, _>("INFO")?.ok()??;
     let mut words = statement.split_once("/* lockset ")?.1.split(' ');
     let id: RequestId = words.next()?.parse().ok()?;
-    let who = String::from_utf8_lossy(&bytes(words.nth(1)?)?).into_owned();
+    let word = words.next()?.to_owned();
+    let who = String::from_utf8_lossy(&bytes(words.next()?)?).into_owned();
     let (holder, note) = who.split_once('\n')?;
     let note = (!note.is_empty()).then(|| note.to_owned());
     let since = waited(row);
     // The remaining time of a wait is not known.
     let party = Party::new(id, holder.into(), Mode::Exclusive.weight(), since, Duration::ZERO);
-    Some(party.with_note(note))
+    Some((word, party.with_note(note)))
 }
 
 /// Returns how long a session has waited. MariaDB reports milliseconds, and MySQL reports seconds.

@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use super::sql::{CLOCK, FREE};
+use super::tables::Tables;
 use crate::mutex::Mutex;
 
 /// How many free rows a sweep keeps: those that were granted last.
@@ -25,7 +26,7 @@ pub(super) struct Sweeps(Mutex<Option<(Instant, u32)>>);
 
 impl Sweeps {
     /// Counts a release, and returns the SQL of a sweep if one is due.
-    pub(super) fn due(&self) -> Option<String> {
+    pub(super) fn due(&self, tables: &Tables) -> Option<String> {
         let mut latest = self.0.lock();
         if let Some((time, releases)) = &mut *latest {
             *releases += 1;
@@ -34,7 +35,7 @@ impl Sweeps {
             }
         }
         *latest = Some((Instant::now(), 0));
-        Some(sweep_sql())
+        Some(sweep_sql(&tables.leases))
     }
 }
 
@@ -45,21 +46,21 @@ impl Sweeps {
 /// or was added by an administrator. A row whose fence is ahead of the clock stays because earlier
 /// versions ignore the mark, and would continue from the clock; but if the mark itself is ahead, the
 /// clock was set back, and all new fences are ahead.
-fn sweep_sql() -> String {
+fn sweep_sql(leases: &str) -> String {
     let unused = format!("name > '' AND fence > 0 AND {FREE}");
     let page = format!(
-        "(SELECT name, fence FROM lockset_lease WHERE {unused} \
+        "(SELECT name, fence FROM {leases} WHERE {unused} \
          AND (fence <= {CLOCK} OR @lockset_mark > {CLOCK}) ORDER BY name LIMIT {PAGE}) AS page"
     );
     format!(
-        "SELECT MAX(fence) INTO @lockset_mark FROM lockset_lease WHERE name = ''; \
+        "SELECT MAX(fence) INTO @lockset_mark FROM {leases} WHERE name = ''; \
          SELECT (SELECT fence FROM {page} ORDER BY fence DESC LIMIT {KEPT}, 1) INTO @lockset_old; \
          SELECT MAX(name), GREATEST(MAX(fence), @lockset_old) INTO @lockset_last, @lockset_top \
          FROM {page}; \
-         INSERT INTO lockset_lease (name, fence) SELECT '', @lockset_top FROM DUAL \
+         INSERT INTO {leases} (name, fence) SELECT '', @lockset_top FROM DUAL \
          WHERE @lockset_top IS NOT NULL AND @lockset_mark IS NULL; \
-         UPDATE lockset_lease SET fence = @lockset_top WHERE name = '' AND fence < @lockset_top; \
-         DELETE FROM lockset_lease WHERE {unused} AND name <= @lockset_last \
+         UPDATE {leases} SET fence = @lockset_top WHERE name = '' AND fence < @lockset_top; \
+         DELETE FROM {leases} WHERE {unused} AND name <= @lockset_last \
          AND fence <= @lockset_old"
     )
 }

@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use lockset_api::{Deadline, ErrorKind};
+use lockset_remote::mysql::Mysql;
 use testbed::MariaDb;
 
-use super::{ask, rows, server};
+use super::{SERVER, ask, rows, server};
+use crate::fitting::{child_logs_in, password_file, use_and_administer, value};
 use crate::server::{LONG, job, locks, named, refused, use_every_operation};
 
 #[test]
@@ -25,6 +27,33 @@ fn documented_permissions_are_exact() {
         user(&server, name, &format!("{rights} ON lockset.lockset_lease"));
         denied(&server, &format!("{name}:hunter2"), missing);
     }
+}
+
+#[test]
+fn refusal_names_the_privileges_that_suffice() {
+    ask(&SERVER, "CREATE USER shop IDENTIFIED BY 'hunter2'");
+    let url = format!("{}?prefix=shop_", SERVER.url_of("shop:hunter2"));
+    let needed = "`lockset`.shop_lockset_lease TO USER";
+    // The server refuses first the database, and then the table.
+    refused(job(&url, LONG).lock(), ErrorKind::Denied, needed);
+    ask(&SERVER, "GRANT SELECT ON lockset.lockset_lease TO shop");
+    let said = refused(job(&url, LONG).lock(), ErrorKind::Denied, needed);
+    ask(&SERVER, "REVOKE SELECT ON lockset.lockset_lease FROM shop");
+    let grants = &said[said.find("GRANT ").unwrap()..];
+    for grant in grants.split("; ") {
+        ask(&SERVER, &grant.replace("USER", "shop"));
+    }
+    use_and_administer(&locks(&url));
+}
+
+#[test]
+fn password_comes_from_file() {
+    user(&SERVER, "filed", "ALL ON lockset.*");
+    let file = password_file();
+    let url = SERVER.url_of("filed");
+    child_logs_in(&Mysql::new(&format!("{url}?password_file={}", value(&file))).unwrap());
+    let store = Mysql::new(&url).unwrap().with_password_file(&file).unwrap();
+    child_logs_in(&store.with_connection_limit(4));
 }
 
 #[test]
@@ -97,7 +126,7 @@ fn denied(server: &MariaDb, user: &str, part: &str) {
 mod tls {
     use std::fs;
 
-    use lockset_remote::{Locks, mysql::Mysql};
+    use lockset_remote::Locks;
     use testbed::MariaDbTls;
 
     use super::*;
@@ -113,6 +142,44 @@ mod tls {
         let plain = server.server().url_of("us:hunter2");
         refused(job(&plain, LONG).lock(), ErrorKind::Denied, "Access denied");
         use_every_operation(&trusting(&format!("{plain}?require_ssl=true"), &server));
+    }
+
+    #[test]
+    fn client_shows_its_certificate() {
+        let server = tls();
+        ask(server.server(), "CREATE USER us IDENTIFIED BY 'hunter2' REQUIRE X509");
+        ask(server.server(), "GRANT ALL ON lockset.* TO us");
+        let files = [server.authority(), server.client_certificate(), server.client_key()];
+        let [roots, certificate, key] = files.each_ref().map(value);
+        let url = server.server().url_of("us:hunter2");
+        let with = |query: &str| job(&format!("{url}?{query}"), LONG).lock();
+        let own = format!("ssl-cert={certificate}&ssl-key={key}");
+        for more in ["", &format!("ssl-ca={roots}"), &format!("ssl-ca={roots}&sslmode=verify-full")]
+        {
+            release(with(&format!("{own}&{more}")).unwrap());
+        }
+        for query in ["", &format!("ssl-ca={roots}")] {
+            refused(with(query), ErrorKind::Denied, "add ssl-cert=FILE&ssl-key=FILE");
+        }
+        // Without a mode, root certificates are checked. This one has signed nothing.
+        let distrusting = with(&format!("{own}&ssl-ca={certificate}"));
+        refused(distrusting, ErrorKind::Unavailable, "add ssl-ca=FILE");
+        for (query, why) in [
+            (format!("{own}&ssl-mode=DISABLED"), "turns it off"),
+            (format!("{own}&require_ssl=false"), "turns it off"),
+            (format!("{own}&socket=/none"), "`socket`"),
+            (format!("ssl-ca={roots}&ssl-mode=REQUIRED"), "accept any"),
+            ("sslrootcert=system".into(), "name their file"),
+        ] {
+            refused(Mysql::new(&format!("{url}?{query}")), ErrorKind::Config, why);
+        }
+
+        let [roots, certificate, key] = files.map(|file| fs::read(file).unwrap());
+        let store = || Mysql::new(&url).unwrap();
+        let showing = |store: Mysql| store.with_client_certificate(&certificate, &key).unwrap();
+        child_logs_in(&showing(store().with_root_certificates(&roots).unwrap()));
+        let distrusting = showing(store()).with_root_certificates(&certificate).unwrap();
+        refused(Locks::new(distrusting).inspect("job"), ErrorKind::Unavailable, "certificate");
     }
 
     #[test]

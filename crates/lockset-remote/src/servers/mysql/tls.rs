@@ -1,0 +1,133 @@
+//! Decides whether connections use TLS, and what they check, by the rules of MySQL's own client.
+
+use lockset_api::{Error, ErrorKind};
+use mysql_async::{Opts, SslOpts};
+
+use crate::servers::credentials::{self, Certificates};
+use crate::url::{Url, built_without};
+
+/// What the URL and the store's methods say about TLS.
+#[derive(Clone)]
+pub(super) struct Tls {
+    mode: Mode,
+    pub(super) certificates: Certificates,
+}
+
+#[derive(Clone)]
+enum Mode {
+    Off,
+    On(SslOpts),
+    /// The URL leaves the choice to the certificates. It may still say what to check.
+    Open {
+        verify_ca: Option<bool>,
+        verify_identity: Option<bool>,
+    },
+}
+
+/// The parameters that give an `ssl-mode`. The last one is Prisma's.
+pub(super) const MODES: &[&str] = &["ssl-mode", "ssl_mode", "sslmode", "sslMode", "sslaccept"];
+
+/// Translates an `ssl-mode` of MySQL's own clients into this client's parameters. Also accepts
+/// `strict`, the value of Prisma's equivalent parameter `sslaccept`.
+pub(super) fn parameters(mode: &str) -> Option<&'static str> {
+    Some(match &*mode.to_lowercase().replace('-', "_") {
+        // `PREFERRED` allows a connection without TLS, so only certificates turn TLS on.
+        "disable" | "disabled" | "prefer" | "preferred" => "",
+        "require" | "required" => "&require_ssl=true&verify_ca=false&verify_identity=false",
+        "verify_ca" => "&require_ssl=true&verify_identity=false",
+        "strict" | "verify_full" | "verify_identity" => "&require_ssl=true",
+        _ => return None,
+    })
+}
+
+impl Tls {
+    /// Reads the certificates that `url` names. `opts` is what the client has made of its other
+    /// parameters.
+    pub(super) fn of(url: &Url, opts: &Opts) -> Result<Self, Error> {
+        let names_certificates = credentials::names_certificates(url);
+        if (opts.ssl_opts().is_some() || names_certificates) && !cfg!(feature = "mysql-tls") {
+            return Err(built_without("mysql-tls"));
+        }
+        let is_root = |key: &str| credentials::is_parameter(key) && !key.starts_with("password");
+        if url.parameters.iter().any(|(key, value)| is_root(key) && value == "system") {
+            return Err(refuse(
+                "the client for MySQL cannot find the system's root certificates; name their file, \
+                 or trust the public authorities with only ?ssl-mode=VERIFY_IDENTITY",
+            ));
+        }
+        let flag = |key| url.parameter(&[key]).map(|value| value == "true");
+        let is_disabled = |mode: &str| mode.to_lowercase().starts_with("disable");
+        let mode = match opts.ssl_opts() {
+            Some(ssl) => Mode::On(ssl.clone()),
+            None if flag("require_ssl").is_some() => Mode::Off,
+            None if url.parameter(MODES).is_some_and(is_disabled) => Mode::Off,
+            None => Mode::Open {
+                verify_ca: flag("verify_ca"),
+                verify_identity: flag("verify_identity"),
+            },
+        };
+        Ok(Self { mode, certificates: Certificates::of(url)? })
+    }
+
+    /// Returns the client's settings for TLS to the server of `opts`, or `None` for no TLS. Refuses
+    /// certificates that would not be used.
+    pub(super) fn settings(&self, opts: &Opts) -> Result<Option<SslOpts>, Error> {
+        let has_roots = self.certificates.roots.is_some();
+        if opts.socket().is_some() && !self.certificates.is_empty() {
+            return Err(refuse("certificates need TLS, which is not used with `socket`"));
+        }
+        let ssl = match &self.mode {
+            Mode::On(ssl) => ssl.clone(),
+            _ if self.certificates.is_empty() => return Ok(None),
+            Mode::Off => {
+                return Err(refuse(
+                    "certificates need TLS, but the URL turns it off; use ?ssl-mode=VERIFY_IDENTITY",
+                ));
+            }
+            Mode::Open { verify_ca, verify_identity } => {
+                let verify_identity = verify_identity.unwrap_or(false);
+                SslOpts::default()
+                    .with_danger_accept_invalid_certs(
+                        !verify_ca.unwrap_or(has_roots || verify_identity),
+                    )
+                    .with_danger_skip_domain_validation(!verify_identity)
+            }
+        };
+        if has_roots && ssl.accept_invalid_certs() {
+            return Err(refuse(
+                "root certificates cannot be combined with ?verify_ca=false or \
+                 ?ssl-mode=REQUIRED, which accept any; use ?ssl-mode=VERIFY_IDENTITY",
+            ));
+        }
+        with_certificates(ssl, &self.certificates).map(Some)
+    }
+}
+
+#[cfg(feature = "mysql-tls")]
+fn with_certificates(mut ssl: SslOpts, certificates: &Certificates) -> Result<SslOpts, Error> {
+    use crate::servers::tls;
+    use mysql_async::ClientIdentity;
+
+    tls::choose_cryptography();
+    if let Some(roots) = &certificates.roots {
+        tls::roots(roots)?;
+        ssl = ssl.with_root_certs(vec![roots.clone().into()]).with_disable_built_in_roots(true);
+    }
+    if let Some(identity) = &certificates.identity {
+        tls::identity(identity)?;
+        // The client reads anything but UTF-8 as DER, although PEM may have such comments.
+        let pem = |pem| String::from_utf8_lossy(pem).into_owned().into_bytes().into();
+        let identity = ClientIdentity::new(pem(&identity.certificate), pem(&identity.key));
+        ssl = ssl.with_client_identity(Some(identity));
+    }
+    Ok(ssl)
+}
+
+#[cfg(not(feature = "mysql-tls"))]
+fn with_certificates(_: SslOpts, _: &Certificates) -> Result<SslOpts, Error> {
+    Err(built_without("mysql-tls"))
+}
+
+fn refuse(why: &str) -> Error {
+    Error::new(ErrorKind::Config, why)
+}
