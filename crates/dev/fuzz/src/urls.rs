@@ -49,10 +49,13 @@ pub fn check(input: &[u8]) {
 #[must_use]
 pub fn confine(text: &str, missing: &Path) -> Option<String> {
     let decoded = percent_decode_str(text).decode_utf8_lossy();
-    // The value of `sslrootcert` is a path, unless it is `system`.
+    // The values of the parameters with these endings are paths, except for `sslrootcert=system`.
+    let endings = ["ca=", "cert=", "certs=", "file=", "key="];
+    let paths: usize = endings.iter().map(|ending| decoded.matches(ending).count()).sum();
+    let checks = decoded.matches("verify_ca=").count();
     let ends = text.split("sslrootcert=system").skip(1);
     let harmless = ends.filter(|end| end.starts_with(['&', '#'])).count();
-    if decoded.matches("sslrootcert").count() > harmless {
+    if paths > harmless + checks {
         return None;
     }
 
@@ -122,7 +125,7 @@ fn check_label(label: &str) {
     if scheme == "postgres" || scheme == "redis+unix" || scheme.starts_with("redlock") {
         return;
     }
-    for address in rest.split('/').next().unwrap().split(',') {
+    for address in rest.split(['/', '?']).next().unwrap().split(',') {
         let (host, port) = address.rsplit_once(':').unwrap();
         assert!(!host.trim_matches(['[', ']']).is_empty(), "a host is missing in {label}");
         assert_ne!(port.parse::<u16>().unwrap(), 0, "{label}");

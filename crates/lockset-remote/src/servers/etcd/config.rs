@@ -3,6 +3,7 @@
 use core::fmt;
 
 use lockset_api::{Error, ErrorKind};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tonic::transport::Endpoint;
 
 use super::keys::Keys;
@@ -38,13 +39,17 @@ impl Config {
     }
 }
 
+/// The characters of a prefix that a label encodes, so that it is a URL of the same locks.
+const ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'/').remove(b'_').remove(b'.').remove(b'-').remove(b':');
+
 /// Formats the URL without the credentials, for messages.
 impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.is_tls { "etcds" } else { "etcd" };
         write!(f, "{scheme}://{}", self.hosts.join(","))?;
         if !self.prefix.is_empty() {
-            write!(f, "?prefix={}", self.prefix)?;
+            write!(f, "?prefix={}", utf8_percent_encode(&self.prefix, ENCODED))?;
         }
         Ok(())
     }

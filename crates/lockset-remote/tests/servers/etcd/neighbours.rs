@@ -28,6 +28,9 @@ fn prefixes_are_separate_locks() {
     assert_eq!(store.reopen().unwrap().unwrap().label(), url);
     assert!(Locks::new(store).mutex("job").unwrap().try_lock().unwrap().is_none());
 
+    let odd = Etcd::new("etcd://h").unwrap().with_prefix("a&b#%41").unwrap();
+    assert_eq!(odd.label(), "etcd://h:2379?prefix=a%26b%23%2541");
+
     let check = Txn::new().when([while_held(&held)]);
     let is_held = || as_other_program(async |mut it| it.txn(check.clone()).await.unwrap());
     assert!(is_held().succeeded());
