@@ -271,7 +271,7 @@ const TICK: u32 = 200;
 /// - The server removes empty container nodes every second instead of every minute, so that a test
 ///   need not wait long for the removal.
 const JAVA_ARGS: &[&str] = &[
-    "-Xmx160m",
+    "-Xmx400m",
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
     "-Dzookeeper.forceSync=no",

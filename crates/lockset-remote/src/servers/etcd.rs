@@ -61,7 +61,8 @@
 //! trip. The lease's TTL counts from the moment at which the messages are sent.
 //!
 //! All locks of one [`Etcd`] with the same TTL share a session. Creating the session takes one more
-//! exchange. The session expires about a TTL after its last holder or waiter has gone.
+//! exchange. The session expires about a TTL after its last holder or waiter has gone. With TLS, the
+//! first connection of a store takes one more exchange, which shows that the server accepts it.
 //!
 //! # Costs
 //!

@@ -7,6 +7,7 @@
 
 use core::error::Error as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{Channel, Client, ConnectOptions, ResponseHeader};
@@ -17,7 +18,10 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
 
 use super::config::Config;
-use super::error::{advised, after_write, has_no_leader, is_about_connection, login_failed};
+use super::error::{
+    advised, after_write, has_no_leader, is_about_connection, login_failed, not_connected,
+    turned_away,
+};
 use super::watch::Watches;
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -51,6 +55,8 @@ pub(super) struct Cluster {
     /// The index of the server for the next connection, modulo the number of servers.
     next: Mutex<usize>,
     link: Shared<Arc<Link>>,
+    /// Whether a server has [accepted](Self::confirm_tls) this store's TLS.
+    is_accepted: AtomicBool,
 }
 
 /// An open connection.
@@ -86,7 +92,13 @@ impl Cluster {
             lockset_api::Error::new(ErrorKind::Other, why).with_source(error)
         })?;
         let next = Mutex::new(random[0].into());
-        Ok(Self { config, endpoints, next, link: Shared::default() })
+        Ok(Self {
+            config,
+            endpoints,
+            next,
+            link: Shared::default(),
+            is_accepted: AtomicBool::new(false),
+        })
     }
 
     /// Runs an exchange on the current connection. If the server does not answer, refuses
@@ -213,7 +225,14 @@ impl Cluster {
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Link, StoreError> {
         let login = self.config.login.complete().map_err(StoreError::refused)?;
-        let channel = endpoint.connect().await.map_err(StoreError::unreachable)?;
+        let channel =
+            endpoint.connect().await.map_err(|error| not_connected(error, &self.config))?;
+        // Relaxed: the flag guards no other data, and a stale value costs one round trip.
+        if self.config.is_tls && !self.is_accepted.load(Ordering::Relaxed) {
+            self.confirm_tls(Channel::Tonic(channel.clone())).await?;
+            // Relaxed: as above.
+            self.is_accepted.store(true, Ordering::Relaxed);
+        }
         // A server without a leader then refuses requests at once, and ends its streams. Otherwise
         // a server that is cut off would keep its waiters, and tell them nothing.
         let mut options = ConnectOptions::new().with_require_leader(true);
@@ -224,6 +243,23 @@ impl Cluster {
         let client = client.map_err(login_failed)?;
         let watches = Watches::default();
         Ok(Link { client, broken: Flag::default(), watches, silence: Silence::new() })
+    }
+
+    /// Fails unless the server answers a question that changes nothing.
+    ///
+    /// With TLS 1.3, the handshake succeeds for the client even if the server wants another client
+    /// certificate. The server then closes the connection, and the first request fails or hangs.
+    /// If that request were an attempt, its outcome would count as unknown.
+    async fn confirm_tls(&self, channel: Channel) -> Result<(), StoreError> {
+        let ask = async { Client::from_channel(channel, None).await?.status().await };
+        match timeout(ASK_ANOTHER, ask).await {
+            Ok(Ok(_)) => Ok(()),
+            // A status without a cause comes from the server.
+            Ok(Err(etcd_client::Error::GRpcStatus(status))) if status.source().is_none() => Ok(()),
+            Ok(Err(_)) | Err(_) => {
+                Err(turned_away("there is no answer after the TLS handshake", &self.config))
+            }
+        }
     }
 }
 

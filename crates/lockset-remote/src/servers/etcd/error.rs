@@ -116,38 +116,37 @@ pub(super) fn login_failed(error: Error) -> StoreError {
     if error.may_have_acted() { StoreError::unreachable(error) } else { error }
 }
 
-/// Adds what to do to an error about permissions or certificates.
+/// Adds the keys that a store needs to a refusal for lack of a permission.
 pub(super) fn advised(error: StoreError, config: &Config) -> StoreError {
-    let said = with_causes(String::new(), error.source());
-    if server_error(&error).is_some_and(|status| status.code() == Code::PermissionDenied) {
-        let root = config.keys().root();
-        return StoreError::refused(format!(
-            "{said}; the user must be allowed to read and write the keys that begin with {root:?}: \
-             etcdctl role grant-permission ROLE --prefix=true readwrite {root:?}"
-        ));
-    }
+    let denial = server_error(&error).filter(|status| status.code() == Code::PermissionDenied);
+    let Some(said) = denial.map(tonic::Status::message) else { return error };
+    let root = config.keys().root();
+    StoreError::refused(format!(
+        "{said}; the user must be allowed to read and write the keys that begin with {root:?}: \
+         etcdctl role grant-permission ROLE --prefix=true readwrite {root:?}"
+    ))
+}
+
+/// Converts the error of an attempt to connect.
+pub(super) fn not_connected(error: tonic::transport::Error, config: &Config) -> StoreError {
+    let said = with_causes(String::new(), Some(&error));
     if said.contains("UnknownIssuer") {
-        return StoreError::unreachable(format!(
-            "{said}; to trust a private authority, add `cacert=FILE` to the URL"
-        ));
+        let advice = "to trust a private authority, add `cacert=FILE` to the URL";
+        StoreError::unreachable(format!("{said}; {advice}"))
+    } else if said.contains("fatal alert") {
+        turned_away(&said, config)
+    } else {
+        StoreError::unreachable(error)
     }
-    // With TLS 1.3, the handshake succeeds for the client. The server then sends an alert and closes
-    // the connection, and the client may notice only the latter.
-    const ENDS: [&str; 5] = ["fatal alert", "broken pipe", "reset", "closed", "canceled"];
-    let is_turned_away = ENDS.iter().any(|end| said.to_lowercase().contains(end));
-    if !config.is_tls || !is_turned_away || error.is_refusal() || error.is_not_now() {
-        return error;
-    }
+}
+
+/// Returns the error for a server that has not accepted a connection with TLS.
+pub(super) fn turned_away(why: &str, config: &Config) -> StoreError {
     let advice = match config.certificates.identity {
         Some(_) => "the server may not trust the client certificate: see its --trusted-ca-file",
         None => "if the server wants a client certificate, add `cert=FILE&key=FILE` to the URL",
     };
-    let said = format!("{said}; {advice}");
-    if error.may_have_acted() {
-        StoreError::interrupted(said)
-    } else {
-        StoreError::unreachable(said)
-    }
+    StoreError::unreachable(format!("{why}; {advice}"))
 }
 
 /// Whether the exchange failed because its session has ended.

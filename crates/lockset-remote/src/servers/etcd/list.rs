@@ -166,14 +166,15 @@ mod tests {
             &|n| format!("lock/{}{long}{n}/id", n % 3).into(),
             &|n| [b"lock/\xff", &n.to_be_bytes()[..]].concat(),
         ];
-        for kind in kinds {
+        // The last kind is the worst: its keys differ in few bytes, each of which has 256 values.
+        for (kind, most) in kinds.into_iter().zip([20, 20, 20, 60]) {
             let mut keys: Vec<_> = (0..100_000).map(kind).collect();
             keys.sort_unstable();
             let (pages, visits) = walk(&keys);
             println!("{pages} pages, {} visits for each key", visits / keys.len());
             // Reads to the end of all keys would take 200 pages, and 100 visits for each key.
             assert!(pages <= 500, "{pages} pages");
-            assert!(visits <= 45 * keys.len(), "{visits} visits");
+            assert!(visits <= most * keys.len(), "{visits} visits");
         }
     }
 }

@@ -183,8 +183,8 @@ mod tls {
         let with = |query: &str| job(&format!("{url}?{query}"), LONG).try_lock();
         release(with(&format!("cacert={roots}&cert={certificate}&key={key}")).unwrap().unwrap());
         refused(with(""), ErrorKind::Unavailable, "add `cacert=FILE`");
-        let said = with(&format!("sslrootcert={roots}")).unwrap_err().to_string();
-        assert!(said.contains("client certificate, add `cert=FILE&key=FILE`"), "{said}");
+        let advice = "client certificate, add `cert=FILE&key=FILE`";
+        refused(with(&format!("sslrootcert={roots}")), ErrorKind::Unavailable, advice);
         refused(Etcd::new(&format!("etcd://h?cacert={roots}")), ErrorKind::Config, "etcds://");
 
         let [roots, certificate, key] = files.map(|file| fs::read(file).unwrap());
