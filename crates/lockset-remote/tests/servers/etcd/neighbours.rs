@@ -89,8 +89,14 @@ fn etcds_own_locks_take_turns_with_ours() {
 /// Another program's keys need not be UTF-8, and several may have the same revision.
 #[test]
 fn waiter_waits_for_each_foreign_key() {
+    waits_for_keys([0xfe, 0xff]);
+    waits_for_keys([0xff, 0xfe]);
+}
+
+/// Creates two keys that end with these bytes, and deletes them in this order.
+fn waits_for_keys(ends: [u8; 2]) {
     let (prefix, url) = space();
-    let keys = [0xfe, 0xff].map(|end| [prefix.as_bytes(), b"lockset/lock/job/", &[end]].concat());
+    let keys = ends.map(|end| [prefix.as_bytes(), b"lockset/lock/job/", &[end]].concat());
     let put = Txn::new().and_then(keys.clone().map(|key| TxnOp::put(key, "", None)));
     as_other_program(async |mut client| client.txn(put).await.unwrap());
     let (proxy, proxied) = behind(shared());
