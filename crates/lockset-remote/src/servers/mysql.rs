@@ -302,9 +302,11 @@ impl Mysql {
         Self::of(config)
     }
 
-    /// Sets the root certificates (PEM, one or more) for TLS, in place of the default ones. With
-    /// `verify_identity=false` in the URL, the name in the server's certificate is not checked.
-    /// If the URL says nothing about TLS, this means `ssl-mode=VERIFY_CA`.
+    /// Sets the root certificates (PEM, one or more) for TLS, in place of the default ones. If the
+    /// URL says nothing about TLS, this means `ssl-mode=VERIFY_CA`.
+    ///
+    /// Unlike MySQL's own clients, the client library checks the name in the server's certificate
+    /// even with `VERIFY_CA` or `verify_identity=false`. So the URL must use one of those names.
     ///
     /// # Errors
     ///
