@@ -8,7 +8,8 @@ use core::fmt;
 use etcd_client::Error;
 use tonic::Code;
 
-use crate::store::StoreError;
+use super::config::Config;
+use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
 pub(super) fn failed(error: Error) -> StoreError {
@@ -113,6 +114,39 @@ pub(super) const NOT_FOUND: &str = "lease not found";
 pub(super) fn login_failed(error: Error) -> StoreError {
     let error = failed(error);
     if error.may_have_acted() { StoreError::unreachable(error) } else { error }
+}
+
+/// Adds the keys that a store needs to a refusal for lack of a permission.
+pub(super) fn advised(error: StoreError, config: &Config) -> StoreError {
+    let denial = server_error(&error).filter(|status| status.code() == Code::PermissionDenied);
+    let Some(said) = denial.map(tonic::Status::message) else { return error };
+    let root = config.keys().root();
+    StoreError::refused(format!(
+        "{said}; the user must be allowed to read and write the keys that begin with {root:?}: \
+         etcdctl role grant-permission ROLE --prefix=true readwrite {root:?}"
+    ))
+}
+
+/// Converts the error of an attempt to connect.
+pub(super) fn not_connected(error: tonic::transport::Error, config: &Config) -> StoreError {
+    let said = with_causes(String::new(), Some(&error));
+    if said.contains("UnknownIssuer") {
+        let advice = "to trust a private authority, add `cacert=FILE` to the URL";
+        StoreError::unreachable(format!("{said}; {advice}"))
+    } else if said.contains("fatal alert") {
+        turned_away(&said, config)
+    } else {
+        StoreError::unreachable(error)
+    }
+}
+
+/// Returns the error for a server that has not accepted a connection with TLS.
+pub(super) fn turned_away(why: &str, config: &Config) -> StoreError {
+    let advice = match config.certificates.identity {
+        Some(_) => "the server may not trust the client certificate: see its --trusted-ca-file",
+        None => "if the server wants a client certificate, add `cert=FILE&key=FILE` to the URL",
+    };
+    StoreError::unreachable(format!("{why}; {advice}"))
 }
 
 /// Whether the exchange failed because its session has ended.
