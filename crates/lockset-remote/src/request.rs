@@ -72,6 +72,9 @@ impl Request {
 pub struct RequestId(u128);
 
 impl RequestId {
+    /// Stands for another program that holds a lock without a request of this crate.
+    pub(crate) const FOREIGN: Self = Self(u128::MAX);
+
     pub(crate) fn random() -> Result<Self, Error> {
         let mut bytes = [0; 16];
         getrandom::fill(&mut bytes).map_err(|error| {

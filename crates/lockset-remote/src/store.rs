@@ -196,6 +196,11 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// a release is enough unless a lease belongs to a session.
     fn revoke<'a>(&'a self, name: &'a Name, holder: RequestId) -> Op<'a, Withdrawn> {
         Box::pin(async move {
+            if holder == RequestId::FOREIGN {
+                return Err(StoreError::refused(
+                    "another program holds the lock: stop that program, or delete its key",
+                ));
+            }
             let request = Request::new(name.clone(), REVOCATION).map_err(StoreError::refused)?;
             self.release(&Request { id: holder, ..request }).await
         })

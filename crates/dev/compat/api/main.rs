@@ -18,6 +18,7 @@ mod methods;
 mod mutex;
 mod observed;
 mod recipes;
+mod redis_keys;
 mod remote;
 mod rwlock;
 mod semaphore;
@@ -48,6 +49,7 @@ fn main() -> Result {
     methods::run()?;
     backend::run()?;
     clients::run()?;
+    redis_keys::run()?;
     #[cfg(feature = "sqlx")]
     with_sqlx::run()?;
     println!("ok     programs against the API");

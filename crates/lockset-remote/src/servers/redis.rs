@@ -81,6 +81,55 @@
 //! waiters join the same queue, but poll. A release grants the lock to such a waiter only until the
 //! waiter would have lost its place. The waiter's next attempt renews that lease for the whole TTL.
 //!
+//! # Plain keys
+//!
+//! With [`keys=plain`](Redis::with_plain_keys), a lock is the key that `SET NAME ID NX PX TTL` sets.
+//! So Lockset excludes redis-py's lock, the Redlock clients and hand-written locks, and they exclude
+//! Lockset. Only the request whose id is in the key renews or deletes it. Any other key of that name
+//! counts as a holder, whatever its type, and even if it never expires.
+//!
+//! | key | type | content |
+//! |---|---|---|
+//! | `NAME` | string | the holder's request id |
+//! | `lockset:plain:{TAG}:NAME:holder` | string | the fence, the holder and the note; it ends with the lease |
+//! | `lockset:plain:fence` | string | the greatest fence of any plain key; it does not expire |
+//!
+//! TAG puts the second key into the cluster slot of the first. In a cluster, each slot has its own
+//! `lockset:plain:{NUMBER}:fence`. Notes on late attempts and the slots of jobs are as above.
+//!
+//! Leases keep their renewal, loss notice, fence, ticket and note. The differences are:
+//!
+//! - **There is no queue.** Waiters poll, after 5 ms at first and after 100 ms at most. They are not
+//!   served in order, and `inspect` does not show them. A release does not wake them, so they have no
+//!   advantage over the waiters of other programs. It does publish the message for which Redisson's
+//!   waiters listen, if the user may use the channel `redisson_lock__channel:{NAME}`.
+//! - **There are no readers, no permits, and no locks on several names.**
+//! - **Only Lockset's grants have a fence.** A free lock shows none.
+//! - `inspect` shows a foreign key as a holder named `another program`, without the key's value. If
+//!   the key never expires, its remaining time is [`Duration::MAX`]. `revoke` refuses that holder.
+//! - A name cannot begin with `lockset:`, or contain the beginning of one of Lockset's keys. In a
+//!   cluster, a name with `}` needs a hash tag, as in `{orders}/1`.
+//!
+//! # A prefix
+//!
+//! [`prefix=shop:`](Redis::with_prefix) puts that text in front of every key and channel on this
+//! page: `shop:lockset:{NAME}`, or `shop:NAME` with plain keys. So a user with `~shop:* &shop:*` needs
+//! no other keys or channels. A prefix with a hash tag, such as `{shop}:`, puts all locks into one
+//! slot of a cluster.
+//!
+//! Lockset 0.1.0 and 0.1.1 ignore `prefix` and `keys` in a URL. So they do not exclude a store that
+//! has either, even with the same URL.
+//!
+//! # Listing
+//!
+//! [`Locks::list`](crate::Locks::list) uses `SCAN`, on each master of a cluster in turn. A page is
+//! one round trip, and looks at about 500 keys. So the time follows the number of all keys in the
+//! database. A listing fails if the server is replaced meanwhile, or if slots have moved by its end.
+//! It may lack the locks of a slot whose migration is still running then.
+//!
+//! With plain keys, a listing has only the locks that Lockset holds. Nothing tells another program's
+//! lock from its data, so a foreign key shows only if you `inspect` it by name.
+//!
 //! # Connections
 //!
 //! A store has one connection to each server. After 32 blocking calls that are less than half a
@@ -175,7 +224,8 @@
 //!
 //! In special cases the user needs more: `+sentinel|get-master-addr-by-name` on sentinels;
 //! `+hmget +hsetnx` on members of a quorum; `+select` for databases other than 0; `+asking` while
-//! slots of a cluster are migrated.
+//! slots of a cluster are migrated; `+scan` to list the locks. Plain keys need `+get +set +del +pttl`,
+//! and the key of each lock. With a prefix, the patterns begin with that prefix.
 //!
 //! If the server lacks the command `SCRIPT`, the store uses `EVAL`, and needs `+eval`.
 //!
@@ -200,11 +250,14 @@ mod doubts;
 mod endpoint;
 mod error;
 mod hash_slots;
+mod keys;
+mod list;
 mod lookout;
 #[cfg(feature = "redis-connection-manager")]
 mod manager;
 mod master;
 mod member;
+mod parameters;
 mod recent;
 mod role;
 mod script;
@@ -214,12 +267,16 @@ mod status;
 mod wait;
 
 use core::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
+use crate::list::{Cursor, Page};
 use crate::mutex::Mutex;
+#[cfg(feature = "redis-tls")]
+use crate::servers::credentials::Identity;
 use crate::store::{
     Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Passed, Raised, Renewed, SlotState,
     SlotVote, Status, Wake, Withdrawn,
@@ -229,6 +286,7 @@ use acquire::{Manner, Scripts};
 use config::{Config, Servers};
 use connection::Connections;
 use doubts::Doubts;
+use keys::Keys;
 use member::Moment;
 use recent::Recent;
 use wait::Waiting;
@@ -236,6 +294,8 @@ use wait::Waiting;
 /// A store that keeps leases in Redis: on one server, on the current master behind sentinels, or in
 /// a cluster.
 pub struct Redis {
+    /// The servers' URL without secrets, with the parameters that decide which keys are meant.
+    label: String,
     config: Config,
     connections: Connections,
     /// The requests, from all connections, that wait for the server to publish their grant.
@@ -263,20 +323,31 @@ impl Redis {
     /// With `rediss` in place of `redis`, the connection uses TLS (feature `redis-tls`). It trusts
     /// the system's root certificates, unless `with_root_certificates` sets others.
     ///
-    /// With `?eviction=allow`, the store uses servers that may evict held locks: see
-    /// [`allow_eviction`](Self::allow_eviction).
+    /// | parameter | meaning |
+    /// |---|---|
+    /// | `keys=plain` | [the keys of other programs' locks](Self::with_plain_keys) |
+    /// | `prefix=PREFIX` | [a prefix](Self::with_prefix) for all keys and channels |
+    /// | `eviction=allow` | [accepts servers](Self::allow_eviction) that may evict held locks |
+    /// | `password_file=FILE`, `sentinel_password_file=FILE` | [a password in a file](Self::with_password_file) |
+    /// | `sslrootcert=FILE`, or `ssl_ca_certs`, `cacert` | the only authorities to trust |
+    /// | `sslcert=FILE`, or `ssl_certfile`, `cert` | the client's certificate |
+    /// | `sslkey=FILE`, or `ssl_keyfile`, `key` | its key, unless the certificate's file has it |
+    ///
+    /// Files are read once, by this function. Parameters with which other clients tune their
+    /// timeouts, pools, retries and the like are ignored. Any other parameter is refused, because it
+    /// may change which lock is meant.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Config`] for an invalid URL, [`ErrorKind::Unsupported`] for TLS without the
-    /// feature.
+    /// [`ErrorKind::Config`] for an invalid URL or a file that cannot be used,
+    /// [`ErrorKind::Unsupported`] for TLS without the feature.
     pub fn new(url: &str) -> Result<Self, Error> {
         Config::parse(url).map(Self::of)
     }
 
     /// Creates a store for the cluster to which the nodes at `urls` belong. One node that answers
     /// is enough. The first URL's user, password and TLS setting also apply to nodes that are not
-    /// listed. Nothing is sent yet.
+    /// listed. Keys, a prefix and certificates in any URL apply to all nodes. Nothing is sent yet.
     ///
     /// All names of one lock must be in the same slot. Names share a slot if they are equal up to
     /// their first `}`, such as `{orders}/1` and `{orders}/2`.
@@ -375,7 +446,8 @@ impl Redis {
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's. In a store
-    /// from a client, they replace all certificates of that client.
+    /// from a client, they replace all certificates of that client. In a URL, `?sslrootcert=FILE`
+    /// does the same.
     ///
     /// # Errors
     ///
@@ -383,42 +455,106 @@ impl Redis {
     /// if `roots` contains no valid certificates.
     #[cfg(feature = "redis-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        self.config.trusting(roots).map(Self::of)
+        self.config.with_certificates(|all| all.roots = Some(roots.to_owned())).map(Self::of)
+    }
+
+    /// Sets the certificate and its key (both PEM) that the store shows to servers and sentinels. In
+    /// a URL, `?sslcert=FILE&sslkey=FILE` does the same. A store from a client loses that client's
+    /// root certificates, so [set them again](Self::with_root_certificates).
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] if a URL does not use TLS, if the store uses a connection manager, or
+    /// if `key` is not the unencrypted key of `certificate`.
+    #[cfg(feature = "redis-tls")]
+    pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
+        let identity = Identity { certificate: certificate.to_owned(), key: key.to_owned() };
+        self.config.with_certificates(|all| all.identity = Some(identity)).map(Self::of)
+    }
+
+    /// Logs in with the password in this file, in place of any other. The file is read once, now.
+    /// Line ends after the password do not count. In a URL, `?password_file=FILE` does the same.
+    /// The password is not for sentinels, which have `?sentinel_password_file=FILE`.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] if the file cannot be read, if it has no line or several, or if the
+    /// store uses a connection manager.
+    pub fn with_password_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
+        self.config.with_password_file(path.as_ref()).map(Self::of)
+    }
+
+    /// Makes each lock the string key of its name, as in `SET NAME ID NX PX TTL`, so that it excludes
+    /// the locks of other programs: see [Plain keys](self#plain-keys). In a URL, `?keys=plain` does
+    /// the same. Stores with and without plain keys do not exclude each other.
+    ///
+    /// ```no_run
+    /// use lockset::remote::redis::Redis;
+    /// use lockset::Locks;
+    ///
+    /// let locks = Locks::new(Redis::new("redis://127.0.0.1")?.with_plain_keys());
+    /// // In Python, `redis.Redis().lock("lock:report")` now waits.
+    /// let lease = locks.mutex("lock:report")?.lock()?;
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    #[must_use]
+    pub fn with_plain_keys(mut self) -> Self {
+        self.config.options.keys.are_plain = true;
+        Self::of(self.config)
+    }
+
+    /// Puts `prefix` in front of every key and channel, in place of any other prefix: see
+    /// [A prefix](self#a-prefix). In a URL, `?prefix=PREFIX` does the same. Stores with different
+    /// prefixes do not exclude each other.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Config`] if `prefix` is empty, has more than 128 bytes, or has a control
+    /// character, or if it has a brace but no whole hash tag such as `{shop}`.
+    pub fn with_prefix(mut self, prefix: &str) -> Result<Self, Error> {
+        self.config.options.keys.set_prefix(prefix)?;
+        Ok(Self::of(self.config))
     }
 
     /// Accepts servers that may evict held locks. After an eviction, a lock may have two holders.
     /// By default, such a server is refused: see [What a server may
     /// forget](self#what-a-server-may-forget). In a URL, `?eviction=allow` does the same.
     #[must_use]
-    pub fn allow_eviction(self) -> Self {
-        Self::of(Config { allows_eviction: true, ..self.config })
+    pub fn allow_eviction(mut self) -> Self {
+        self.config.options.allows_eviction = true;
+        Self::of(self.config)
     }
 
     fn of(config: Config) -> Self {
         let waiting = Arc::default();
-        let connections = Connections::new(&config, &waiting);
+        let keys = &config.options.keys;
         Self {
-            config,
-            connections,
+            label: config.address.clone() + &keys.query(),
+            connections: Connections::new(&config, &waiting),
             waiting,
-            scripts: Scripts::new(),
+            scripts: Scripts::new(keys),
             doubts: Doubts::default(),
-            recent: Recent::default(),
+            recent: Recent::new(keys),
             recalled: Mutex::default(),
+            config,
         }
+    }
+
+    const fn keys(&self) -> &Keys {
+        &self.config.options.keys
     }
 }
 
 impl fmt::Debug for Redis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Omit the servers, because their settings contain the password.
-        f.debug_struct("Redis").field("label", &self.config.label).finish_non_exhaustive()
+        f.debug_struct("Redis").field("label", &self.label).finish_non_exhaustive()
     }
 }
 
 impl LeaseStore for Redis {
     fn label(&self) -> &str {
-        &self.config.label
+        &self.label
     }
 
     fn redact(&self, text: &mut String) {
@@ -429,19 +565,13 @@ impl LeaseStore for Redis {
         self.connections.may_fail_over()
     }
 
-    fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {
-        // In a cluster, the text between the first `{` of a key and the next `}` decides the key's
-        // slot. If a lock's name started with `}`, this text would be empty. Then the whole key
-        // would decide, and the lock's keys would be in different slots.
-        if let Some(name) = names.iter().find(|name| name.as_str().starts_with('}')) {
-            let why = "a lock kept by Redis cannot have a name that starts with '}'";
-            return Err(Error::new(ErrorKind::InvalidName, why).with_lock(name));
-        }
+    fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {
+        self.keys().check(names, mode)?;
         match self.config.servers {
             Servers::One(_) => Ok(()),
             #[cfg(feature = "redis-connection-manager")]
             Servers::Managed(_) => Ok(()),
-            Servers::Cluster(_) => cluster::check(names),
+            Servers::Cluster(_) => self.keys().check_in_cluster(names),
         }
     }
 
@@ -451,7 +581,7 @@ impl LeaseStore for Redis {
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
         let news = wait::wait(&self.waiting, request, round, held);
-        Box::pin(self.connections.wait(&request.names, news))
+        Box::pin(self.connections.wait(|| self.keys().slot(&request.names[0]), news))
     }
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
@@ -490,6 +620,10 @@ impl LeaseStore for Redis {
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         Box::pin(status::inspect(self, name))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        Box::pin(list::page(self, prefix, cursor))
     }
 
     fn raise<'a>(&'a self, request: &'a Request, fence: Fence) -> Op<'a, Raised> {

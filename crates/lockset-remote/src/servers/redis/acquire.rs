@@ -14,7 +14,8 @@ use redis::{
 use super::Redis;
 use super::config::Servers;
 use super::connection::Answer;
-use super::error::server_error;
+use super::error::is_cross_slot;
+use super::keys::Keys;
 use super::script::Script;
 use crate::Request;
 use crate::servers::net::withdrawn;
@@ -43,14 +44,15 @@ const STAGGER: Duration = Duration::from_millis(10);
 const BUSY: u8 = 0;
 const GRANTED: u8 = 1;
 
-/// Takes the lock if it is free. Otherwise joins the lock's queue, unless `patience` is zero.
+/// Takes the lock if it is free. Otherwise joins the lock's queue, unless `patience` is zero. A plain
+/// key has no queue.
 pub(super) async fn attempt(
     redis: &Redis,
     request: &Request,
     patience: Duration,
     manner: Manner,
 ) -> Result<Attempt, StoreError> {
-    let stays = !patience.is_zero();
+    let stays = !patience.is_zero() && !redis.keys().are_plain;
     let note = request.note.as_deref().unwrap_or_default();
     let group = stays.then(|| redis.waiting.take_group(request.id)).flatten();
     let first_copy = OnceLock::new();
@@ -128,8 +130,9 @@ impl FromRedisValue for Attempted {
 }
 
 pub(super) async fn renew(redis: &Redis, request: &Request) -> Result<Renewed, StoreError> {
-    let answer = redis.connections.run(&request.names, Manner::Plain, |_| {
-        let mut call = Call::of_holders(&redis.scripts.renew, &request.names);
+    let slot = || redis.keys().slot(&request.names[0]);
+    let answer = redis.connections.run(slot, Manner::Plain, |_| {
+        let mut call = Call::of_holders(redis, &redis.scripts.renew, &request.names);
         call.arg(&request.id.digits()[..]).arg(millis(request.ttl));
         call
     });
@@ -173,15 +176,16 @@ pub(super) async fn run<'s, T: FromRedisValue + Send>(
     call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
 ) -> Result<Answer<T>, StoreError> {
     if matches!(redis.config.servers, Servers::Cluster(_)) {
-        redis.recent.use_slots();
+        redis.recent.use_slots(redis.keys());
     }
-    match redis.connections.run(names, manner, &call).await {
+    let slot = || redis.keys().slot(&names[0]);
+    match redis.connections.run(slot, manner, &call).await {
         // Some servers have one address, and still divide their keys into slots.
-        Err(error) if server_error(&error).is_some_and(|it| it.code() == Some("CROSSSLOT")) => {}
+        Err(error) if is_cross_slot(&error) => {}
         answer => return answer,
     }
-    redis.recent.use_slots();
-    Box::pin(redis.connections.run(names, Manner::Plain, &call)).await
+    redis.recent.use_slots(redis.keys());
+    Box::pin(redis.connections.run(slot, Manner::Plain, &call)).await
 }
 
 /// Returns `channel` if it identifies the connection of a call. A connection manager has no channel,
@@ -200,6 +204,7 @@ pub(super) struct Scripts {
     pub(super) renew: Script,
     pub(super) release: Script,
     pub(super) inspect: Script,
+    pub(super) list: Script,
     pub(super) raise: Script,
     pub(super) recall: Script,
     pub(super) enroll: Script,
@@ -208,15 +213,45 @@ pub(super) struct Scripts {
 }
 
 impl Scripts {
-    pub(super) fn new() -> Self {
-        let script = |parts: &[&str]| Script::new(&parts.join("\n"));
+    pub(super) fn new(of: &Keys) -> Self {
+        // The prefix is an argument, so that the server need not keep scripts for each prefix.
+        let prefix = match of.prefix() {
+            "" => "local PREFIX = ''\n",
+            _ => "local PREFIX = table.remove(ARGV, 1)\n",
+        };
+        let script = |parts: &[&str]| Script::new(&[prefix, &parts.join("\n")].concat());
         let keys = include_str!("scripts/keys.lua");
         let basics = include_str!("scripts/basics.lua");
         let member = include_str!("scripts/member.lua");
         let holders = include_str!("scripts/holders.lua");
         let queue = include_str!("scripts/queue.lua");
-        let of_queue = |quick, main| script(&[keys, quick, basics, member, holders, queue, main]);
+        let inspect = "return status_of(KEYS[1])";
+        let list = include_str!("scripts/list.lua");
         let of_member = |main| script(&[keys, basics, member, main]);
+        let recall = of_member(include_str!("scripts/recall.lua"));
+        let enroll = of_member(include_str!("scripts/enroll.lua"));
+        let slot = of_member(include_str!("scripts/slot.lua"));
+        if of.are_plain {
+            let key = include_str!("scripts/plain/key.lua");
+            let status = include_str!("scripts/plain/status.lua");
+            let of_key = |main| script(&[keys, basics, member, key, main]);
+            return Self {
+                attempt: of_key(include_str!("scripts/plain/attempt.lua")),
+                renew: of_key(include_str!("scripts/plain/renew.lua")),
+                release: of_key(include_str!("scripts/plain/release.lua")),
+                // There is no queue in which a waiter could pass.
+                pass: script(&["return 0"]),
+                inspect: script(&[keys, basics, key, status, inspect]),
+                list: script(&[keys, basics, member, key, status, list]),
+                raise: of_key(include_str!("scripts/plain/raise.lua")),
+                recall,
+                enroll,
+                slot,
+            };
+        }
+        let status = include_str!("scripts/status.lua");
+        let of_queue = |quick, main| script(&[keys, quick, basics, member, holders, queue, main]);
+        let of_status = |main| script(&[keys, basics, member, holders, queue, status, main]);
         Self {
             attempt: of_queue(
                 include_str!("scripts/attempt_quick.lua"),
@@ -228,11 +263,12 @@ impl Scripts {
                 include_str!("scripts/release.lua"),
             ),
             pass: of_queue("", include_str!("scripts/pass.lua")),
-            inspect: of_queue("", include_str!("scripts/inspect.lua")),
+            inspect: of_status(inspect),
+            list: of_status(list),
             raise: of_member(include_str!("scripts/raise.lua")),
-            recall: of_member(include_str!("scripts/recall.lua")),
-            enroll: of_member(include_str!("scripts/enroll.lua")),
-            slot: of_member(include_str!("scripts/slot.lua")),
+            recall,
+            enroll,
+            slot,
         }
     }
 }
@@ -243,20 +279,25 @@ pub(super) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// Prepares a call that needs only one key of each lock: the key that stores the lock's
-    /// holders.
-    pub(super) fn of_holders(script: &'a Script, names: &[Name]) -> Self {
+    /// Prepares a call that needs only the keys with the holders of these locks.
+    pub(super) fn of_holders(redis: &Redis, script: &'a Script, names: &[Name]) -> Self {
+        let keys = redis.keys();
+        if keys.are_plain {
+            let name = &names[0];
+            let record = keys.holders(name);
+            return Self::of_keys(redis, script, &[&record, &keys.prefixed(name.as_str())]);
+        }
         let mut command = Cmd::with_capacity(6, 256);
         command.arg("EVALSHA").arg(script.hash()).arg(names.len());
-        names.iter().for_each(|name| _ = command.arg(key(name)));
-        Self { script, command }
+        names.iter().for_each(|name| _ = command.arg(keys.holders(name)));
+        Self::after_keys(keys, script, command)
     }
 
     /// Prepares a call with these keys.
-    pub(super) fn of_keys(script: &'a Script, keys: &[&str]) -> Self {
+    pub(super) fn of_keys(redis: &Redis, script: &'a Script, keys: &[&str]) -> Self {
         let mut command = redis::cmd("EVALSHA");
         command.arg(script.hash()).arg(keys.len()).arg(keys);
-        Self { script, command }
+        Self::after_keys(redis.keys(), script, command)
     }
 
     /// Prepares a call for a request, with its keys and its id.
@@ -268,12 +309,23 @@ impl<'a> Call<'a> {
 
     /// Prepares a call that needs all keys of these locks, and the list of recent locks.
     pub(super) fn new(redis: &Redis, script: &'a Script, names: &[Name]) -> Self {
+        let keys = redis.keys();
+        let recent = redis.recent.key(keys, &names[0]);
+        if keys.are_plain {
+            let name = &names[0];
+            let record = keys.holders(name);
+            return Self::of_keys(
+                redis,
+                script,
+                &[&record, &keys.prefixed(name.as_str()), &recent],
+            );
+        }
         // This capacity is enough for the longest call with one name of usual length. Longer calls
         // reallocate.
-        let mut command = Cmd::with_capacity(19, 512);
+        let mut command = Cmd::with_capacity(20, 512);
         command.arg("EVALSHA").arg(script.hash()).arg(names.len() * 3 + 1);
         for name in names {
-            let mut key = key(name);
+            let mut key = keys.holders(name);
             let lock = key.len();
             command.arg(&key);
             for part in [":queue", ":waiters"] {
@@ -282,7 +334,15 @@ impl<'a> Call<'a> {
                 command.arg(&key);
             }
         }
-        command.arg(&*redis.recent.key(&names[0]));
+        command.arg(&*recent);
+        Self::after_keys(keys, script, command)
+    }
+
+    /// Completes a command that has all its keys. A prefix is the script's first argument.
+    fn after_keys(keys: &Keys, script: &'a Script, mut command: Cmd) -> Self {
+        if !keys.prefix().is_empty() {
+            command.arg(keys.prefix());
+        }
         Self { script, command }
     }
 
@@ -340,14 +400,4 @@ pub(super) enum Manner {
     /// The call follows the command `ASKING`, and goes to a cluster node that is importing the
     /// keys' hash slot. Without `ASKING`, the node would redirect the call.
     Asking,
-}
-
-/// Returns the key of a lock. The text in braces decides the key's hash slot in a cluster.
-pub(super) fn key(name: &Name) -> String {
-    // This allocates only once and avoids `format!`, because it runs for every call to the server.
-    let mut key = String::with_capacity(name.as_str().len() + "lockset:{}:waiters".len());
-    key.push_str("lockset:{");
-    key.push_str(name.as_str());
-    key.push('}');
-    key
 }

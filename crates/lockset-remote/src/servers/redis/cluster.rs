@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Error, ErrorKind, Name};
 use redis::{ConnectionInfo, FromRedisValue, Value};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::{sleep, timeout};
@@ -26,7 +25,8 @@ use super::acquire::{Call, Manner};
 use super::config;
 use super::connection::{Answer, FOLLOW, Server};
 use super::error::{Redirection, reason, redirection};
-use super::hash_slots::{Slots, slot};
+use super::hash_slots::Slots;
+use super::parameters::Options;
 use super::wait::Waiting;
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -59,7 +59,7 @@ pub(super) struct Cluster {
     /// The nodes that were given by URL. There is at least one. The settings of the first node also
     /// apply to all nodes that are not listed.
     seeds: Vec<ConnectionInfo>,
-    allows_eviction: bool,
+    options: Options,
     waiting: Arc<Waiting>,
     known: Mutex<Known>,
     /// Held while the nodes are asked for their slots, so that concurrent calls ask only once.
@@ -71,15 +71,14 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(super) fn new(
         seeds: Vec<ConnectionInfo>,
-        allows_eviction: bool,
+        options: &Options,
         waiting: &Arc<Waiting>,
     ) -> Self {
         Self {
             seeds,
-            allows_eviction,
+            options: options.clone(),
             waiting: Arc::clone(waiting),
             known: Mutex::default(),
             asking: AsyncMutex::default(),
@@ -135,6 +134,12 @@ impl Cluster {
     /// Whether a node has answered lately, so that a master that has failed may be replaced.
     pub(super) fn is_alive(&self) -> bool {
         self.known.lock().opinion.as_ref().is_some_and(|opinion| opinion.asked + ALIVE > now())
+    }
+
+    /// Asks the cluster which node has each slot.
+    pub(super) async fn current_slots(&self) -> Result<Arc<Slots>, StoreError> {
+        self.refresh_slots().await?;
+        Ok(self.slots().unwrap_or_default())
     }
 
     async fn run_on<'s, T: FromRedisValue>(
@@ -294,7 +299,7 @@ impl Cluster {
                 (None, Some((host, port))) => config::at(&self.seeds[0], host, port),
                 (seed, _) => seed.unwrap_or(&self.seeds[0]).clone(),
             };
-            Arc::new(Server::new(server, self.allows_eviction, &self.waiting))
+            Arc::new(Server::new(server, &self.options, &self.waiting))
         });
         Arc::clone(server)
     }
@@ -426,16 +431,6 @@ struct Opinion {
     /// A point in time before the node answered.
     asked: Instant,
     slots: Slots,
-}
-
-/// Refuses a set of names unless all of them are in the same slot, and so on the same node.
-pub(super) fn check(names: &[Name]) -> Result<(), Error> {
-    if names.iter().any(|name| slot(name) != slot(&names[0])) {
-        let why = "in a cluster, the names of one lock must have the same beginning in braces, \
-                   such as {orders}/1 and {orders}/2: only then are they on one server";
-        return Err(Error::new(ErrorKind::InvalidName, why));
-    }
-    Ok(())
 }
 
 /// Completes the address in a redirection. If the address has no host, uses the host of the node

@@ -1,21 +1,32 @@
 //! Parses Redis URLs into server addresses and connection settings.
 
+use std::path::Path;
+use std::slice;
+
 use lockset_api::{Error, ErrorKind};
 use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion};
 
+use super::parameters::{self, Options};
 use super::sentinel::Sentinels;
 use crate::secrets::Secrets;
+#[cfg(feature = "redis-tls")]
+use crate::servers::credentials::Certificates;
+use crate::servers::credentials::{self, login, password_in};
 use crate::servers::net::KEEPALIVE;
+#[cfg(feature = "redis-tls")]
+use crate::servers::tls;
 use crate::url::{Url, built_without, decode, printable};
 
 #[derive(Clone)]
 pub(super) struct Config {
-    /// The servers' URL without secrets, for messages.
-    pub(super) label: String,
+    /// The servers' URL without secrets and parameters, for messages.
+    pub(super) address: String,
     pub(super) servers: Servers,
-    /// Whether to use servers that may evict held locks.
-    pub(super) allows_eviction: bool,
+    pub(super) options: Options,
+    /// The certificates so far. A connection's settings take them only all at once.
+    #[cfg(feature = "redis-tls")]
+    certificates: Certificates,
 }
 
 const PORT: u16 = 6379;
@@ -23,31 +34,47 @@ const PORT: u16 = 6379;
 const SENTINEL: u16 = 26379;
 
 impl Config {
-    fn of(label: String, servers: Servers) -> Self {
-        Self { label: printable(&label), servers, allows_eviction: false }
+    fn of(address: String, servers: Servers) -> Self {
+        Self {
+            address: printable(&address),
+            servers,
+            options: Options::default(),
+            #[cfg(feature = "redis-tls")]
+            certificates: Certificates::default(),
+        }
     }
 
     pub(super) fn parse(url: &str) -> Result<Self, Error> {
         let url = read(url)?;
-        Ok(Self { allows_eviction: allows_eviction(&url), ..Self::of_url(&url)? })
+        Self::of_url(&url)?.with_parameters(&[url])
+    }
+
+    /// Applies the parameters that concern the whole store.
+    fn with_parameters(mut self, urls: &[Url]) -> Result<Self, Error> {
+        self.options = Options::of(urls)?;
+        #[cfg(feature = "redis-tls")]
+        {
+            let parameters = urls.iter().flat_map(|url| url.parameters.clone()).collect();
+            self.certificates = Certificates::of(&Url { parameters, ..Url::default() })?;
+            self.use_certificates()?;
+        }
+        Ok(self)
     }
 
     fn of_url(url: &Url) -> Result<Self, Error> {
         let path = decode(url.path.trim_start_matches('/')).map_err(not_a_url)?;
         match url.scheme.split_once('+') {
             Some((_, "cluster")) => {
-                Self::of_cluster(infos(url, PORT, url.login(), number(url, &path)?)?)
+                Self::of_cluster(infos(url, PORT, &login(url)?, number(url, &path)?)?)
             }
             Some((_, "sentinel")) => {
                 let (name, db) = path.split_once('/').unwrap_or((&path, ""));
                 // The user and the password in front of the hosts are for the master.
-                let parameter = |key| url.parameter(&[key]).map(str::to_owned);
-                let login = (parameter("sentinel_username"), parameter("sentinel_password"));
-                let sentinels = infos(url, SENTINEL, Ok(login), 0)?;
+                let sentinels = infos(url, SENTINEL, &sentinel_login(url)?, 0)?;
                 Self::of_sentinels(sentinels, master(url, name, db)?)
             }
             None if url.scheme != "unix" => {
-                match &infos(url, PORT, url.login(), number(url, &path)?)?[..] {
+                match &infos(url, PORT, &login(url)?, number(url, &path)?)?[..] {
                     [server] => Ok(Self::of_server(server.clone())),
                     _ => Err(refuse(
                         "the URL has several hosts, so it must say what they are: a cluster \
@@ -60,7 +87,7 @@ impl Config {
             None | Some((_, "unix")) if url.hosts.is_empty() && !path.is_empty() => {
                 let db = url.parameter(DATABASE).unwrap_or_default();
                 let socket = ConnectionAddr::Unix(format!("/{path}").into());
-                Ok(Self::of_server(info(socket, url.login(), number(url, db)?)?))
+                Ok(Self::of_server(info(socket, &login(url)?, number(url, db)?)?))
             }
             _ => Err(not_a_url(
                 "the path of a socket follows three slashes, as in redis+unix:///run/redis.sock",
@@ -69,24 +96,29 @@ impl Config {
     }
 
     pub(super) fn cluster(urls: &[impl AsRef<str>]) -> Result<Self, Error> {
-        let (nodes, allows_eviction) = parse_all(urls)?;
-        Ok(Self { allows_eviction, ..Self::of_cluster(nodes)? })
+        let urls = read_all(urls)?;
+        Self::of_cluster(infos_of_all(&urls, login)?)?.with_parameters(&urls)
     }
 
     pub(super) fn sentinel(urls: &[impl AsRef<str>], name: &str) -> Result<Self, Error> {
-        let (sentinels, allows_eviction) = parse_all(urls)?;
+        let mut urls = read_all(urls)?;
+        let sentinels = infos_of_all(&urls, |url| match login(url)? {
+            (None, None) => sentinel_login(url),
+            own => Ok(own),
+        })?;
         let is_url = name.contains("://");
         let url = read(&if is_url { name.into() } else { format!("redis://{name}") })?;
         let name = url.hosts.split(':').next().unwrap_or_default();
         let master = master(&url, name, url.path.trim_start_matches('/'))?;
-        Ok(Self { allows_eviction, ..Self::of_sentinels(sentinels, master)? })
+        urls.push(url);
+        Self::of_sentinels(sentinels, master)?.with_parameters(&urls)
     }
 
     pub(super) fn of_client(client: &Client) -> Self {
         let server = client.get_connection_info().clone();
         #[cfg(feature = "redis-tls")]
-        if matches!(server.addr(), ConnectionAddr::TcpTls { .. }) {
-            crate::servers::tls::choose_cryptography();
+        if has_tls(&server) {
+            tls::choose_cryptography();
         }
         Self::of_server(for_locks(server))
     }
@@ -138,33 +170,54 @@ impl Config {
         Secrets::new(servers.iter().filter_map(|server| server.redis_settings().password()))
     }
 
-    /// Makes every connection trust only these root certificates.
-    #[cfg(feature = "redis-tls")]
-    pub(super) fn trusting(mut self, roots: &[u8]) -> Result<Self, Error> {
-        crate::servers::tls::roots(roots)?;
-        let servers: Vec<_> = match &mut self.servers {
-            Servers::One(target) => match &mut **target {
-                Target::Address(server) => vec![server],
-                Target::Master(Sentinels { sentinels, master }) => {
-                    sentinels.iter_mut().chain([master]).collect()
-                }
-            },
-            Servers::Cluster(nodes) => nodes.iter_mut().collect(),
-            #[cfg(feature = "redis-connection-manager")]
-            Servers::Managed(_) => {
-                return Err(refuse("set the root certificates on the connection manager's client"));
-            }
-        };
+    /// Makes every connection to a server log in with the password in this file. Sentinels keep
+    /// their own password.
+    pub(super) fn with_password_file(mut self, path: &Path) -> Result<Self, Error> {
+        let (servers, _) = self.servers.settings("the password")?;
+        let password = password_in(path)?;
         for server in servers {
-            let certificates =
-                redis::TlsCertificates { client_tls: None, root_cert: Some(roots.to_owned()) };
-            let client = Client::build_with_tls(server.clone(), certificates);
-            let client = client.map_err(|error| {
-                refuse("root certificates can be used only with a rediss: URL").with_source(error)
-            })?;
-            *server = client.get_connection_info().clone();
+            let settings = server.redis_settings().clone().set_password(&password);
+            *server = server.clone().set_redis_settings(settings);
         }
         Ok(self)
+    }
+
+    /// Changes the certificates of every connection. All of them must use TLS.
+    #[cfg(feature = "redis-tls")]
+    pub(super) fn with_certificates(
+        mut self,
+        change: impl FnOnce(&mut Certificates),
+    ) -> Result<Self, Error> {
+        let (servers, sentinels) = self.servers.settings("certificates")?;
+        if !servers.iter().chain(&*sentinels).all(has_tls) {
+            return Err(refuse("certificates can be used only with a rediss: URL"));
+        }
+        change(&mut self.certificates);
+        self.use_certificates()?;
+        Ok(self)
+    }
+
+    /// Puts the certificates into the settings of all connections that use TLS.
+    #[cfg(feature = "redis-tls")]
+    fn use_certificates(&mut self) -> Result<(), Error> {
+        if self.certificates.is_empty() {
+            return Ok(());
+        }
+        let Certificates { roots, identity } = self.certificates.clone();
+        roots.as_deref().map(tls::roots).transpose()?;
+        identity.as_ref().map(tls::identity).transpose()?;
+        let client_tls = identity.map(|identity| redis::ClientTlsConfig {
+            client_cert: identity.certificate,
+            client_key: identity.key,
+        });
+        let certificates = redis::TlsCertificates { client_tls, root_cert: roots };
+        let (servers, sentinels) = self.servers.settings("certificates")?;
+        for server in servers.iter_mut().chain(sentinels).filter(|server| has_tls(server)) {
+            let client = Client::build_with_tls(server.clone(), certificates.clone())
+                .map_err(|error| refuse("the certificates cannot be used").with_source(error))?;
+            *server = client.get_connection_info().clone();
+        }
+        Ok(())
     }
 }
 
@@ -176,6 +229,28 @@ pub(super) enum Servers {
     /// The server behind the user's connection manager.
     #[cfg(feature = "redis-connection-manager")]
     Managed(redis::aio::ConnectionManager),
+}
+
+impl Servers {
+    /// Returns the settings of the servers, and those of their sentinels. Fails for a connection
+    /// manager, on which the store cannot set `what`.
+    #[allow(clippy::unnecessary_wraps, unused_variables, reason = "only a manager fails")]
+    fn settings(
+        &mut self,
+        what: &str,
+    ) -> Result<(&mut [ConnectionInfo], &mut [ConnectionInfo]), Error> {
+        match self {
+            Self::One(target) => Ok(match &mut **target {
+                Target::Address(server) => (slice::from_mut(server), &mut []),
+                Target::Master(all) => (slice::from_mut(&mut all.master), &mut all.sentinels),
+            }),
+            Self::Cluster(nodes) => Ok((nodes, &mut [])),
+            #[cfg(feature = "redis-connection-manager")]
+            Self::Managed(_) => {
+                Err(refuse(&format!("set {what} on the connection manager's client")))
+            }
+        }
+    }
 }
 
 /// A single server.
@@ -197,24 +272,41 @@ fn not_a_url(why: &str) -> Error {
 /// The parameters by which some clients choose the database.
 const DATABASE: &[&str] = &["db", "database"];
 
-fn allows_eviction(url: &Url) -> bool {
-    url.parameter(&["eviction"]) == Some("allow")
-}
-
-/// Parses the URLs of one or more servers. Also returns whether any of the URLs allows eviction.
-fn parse_all(urls: &[impl AsRef<str>]) -> Result<(Vec<ConnectionInfo>, bool), Error> {
-    let (mut all, mut allows) = (Vec::new(), false);
-    for url in urls {
-        let url = read(url.as_ref())?;
-        let db = number(&url, url.path.trim_start_matches('/'))?;
-        all.extend(infos(&url, PORT, url.login(), db)?);
-        allows |= allows_eviction(&url);
+fn read_all(urls: &[impl AsRef<str>]) -> Result<Vec<Url>, Error> {
+    if urls.is_empty() {
+        return Err(refuse("no server was given"));
     }
-    if all.is_empty() { Err(refuse("no server was given")) } else { Ok((all, allows)) }
+    urls.iter().map(|url| read(url.as_ref())).collect()
 }
 
-/// Splits a URL into its parts. Ignores most of the URL parameters that other Redis clients define,
-/// because those parameters configure timeouts and connection pools.
+/// Returns the settings of all servers in these URLs. `login` reads the login of a URL.
+fn infos_of_all(
+    urls: &[Url],
+    login: impl Fn(&Url) -> Result<Login, Error>,
+) -> Result<Vec<ConnectionInfo>, Error> {
+    let mut all = Vec::new();
+    for url in urls {
+        let db = number(url, url.path.trim_start_matches('/'))?;
+        all.extend(infos(url, PORT, &login(url)?, db)?);
+    }
+    Ok(all)
+}
+
+fn sentinel_login(url: &Url) -> Result<Login, Error> {
+    let parameter = |key| url.parameter(&[key]).map(str::to_owned);
+    let password = match (parameter("sentinel_password"), parameter("sentinel_password_file")) {
+        (password, None) => password,
+        (None, Some(path)) => Some(password_in(Path::new(&path))?),
+        (Some(_), Some(_)) => {
+            return Err(refuse(
+                "the URL has both `sentinel_password` and `sentinel_password_file`; remove one",
+            ));
+        }
+    };
+    Ok((parameter("sentinel_username"), password))
+}
+
+/// Splits a URL into its parts, and checks its scheme and the names of its parameters.
 fn read(url: &str) -> Result<Url, Error> {
     let url = Url::parse(url).map_err(not_a_url)?;
     let (protocol, _) = url.scheme.split_once('+').unwrap_or((&url.scheme, ""));
@@ -225,12 +317,18 @@ fn read(url: &str) -> Result<Url, Error> {
     if !is_tls(&url) && url.parameter(&["ssl", "tls"]).is_some_and(asks_for_tls) {
         return Err(refuse("for TLS, the URL of a Redis server begins with rediss://"));
     }
+    parameters::check(&url)?;
+    let is_for_tls = |key: &str| credentials::is_parameter(key) && !key.starts_with("password");
+    if let Some((key, _)) = url.parameters.iter().find(|(key, _)| is_for_tls(key) && !is_tls(&url))
+    {
+        return Err(refuse(&format!("`{key}` needs TLS: begin the URL with rediss://")));
+    }
     if is_tls(&url) && !cfg!(feature = "redis-tls") {
         return Err(built_without("redis-tls"));
     }
     #[cfg(feature = "redis-tls")]
     if is_tls(&url) {
-        crate::servers::tls::choose_cryptography();
+        tls::choose_cryptography();
     }
     Ok(url)
 }
@@ -239,17 +337,22 @@ fn is_tls(url: &Url) -> bool {
     url.scheme.starts_with("rediss") || url.scheme.starts_with("valkeys")
 }
 
-/// A user and a password, or why they cannot be read.
-type Login = Result<(Option<String>, Option<String>), &'static str>;
+#[cfg(feature = "redis-tls")]
+fn has_tls(server: &ConnectionInfo) -> bool {
+    matches!(server.addr(), ConnectionAddr::TcpTls { .. })
+}
 
-fn infos(url: &Url, port: u16, login: Login, db: i64) -> Result<Vec<ConnectionInfo>, Error> {
+/// A user and a password.
+type Login = (Option<String>, Option<String>);
+
+fn infos(url: &Url, port: u16, login: &Login, db: i64) -> Result<Vec<ConnectionInfo>, Error> {
     let hosts = url.addresses(port).map_err(not_a_url)?;
-    hosts.iter().map(|host| info(address(url, host), login.clone(), db)).collect()
+    hosts.iter().map(|host| info(address(url, host), login, db)).collect()
 }
 
 /// Returns the settings of the master behind [`Sentinels`].
 fn master(url: &Url, name: &str, db: &str) -> Result<ConnectionInfo, Error> {
-    info(address(url, &format!("{name}:{PORT}")), url.login(), number(url, db)?)
+    info(address(url, &format!("{name}:{PORT}")), &login(url)?, number(url, db)?)
 }
 
 fn address(url: &Url, host: &str) -> ConnectionAddr {
@@ -268,16 +371,15 @@ fn address(url: &Url, host: &str) -> ConnectionAddr {
 fn number(url: &Url, db: &str) -> Result<i64, Error> {
     let read = |db: &str| if db.is_empty() { Ok(0_i64) } else { db.parse() };
     let number = read(db).map_err(|_| not_a_url("a database is a number, as in redis://HOST/0"))?;
-    match url.parameter(DATABASE).map(read) {
-        Some(other) if other != Ok(number) => {
-            Err(refuse("write the database as the path of the URL, as in redis://HOST/0"))
-        }
-        _ => Ok(number),
+    let mut given = url.parameters.iter().filter(|(key, _)| DATABASE.contains(&&**key));
+    if given.any(|(_, other)| read(other) != Ok(number)) {
+        return Err(refuse("write the database as the path of the URL, as in redis://HOST/0"));
     }
+    Ok(number)
 }
 
-fn info(addr: ConnectionAddr, login: Login, db: i64) -> Result<ConnectionInfo, Error> {
-    let (user, password) = login.map_err(not_a_url)?;
+fn info(addr: ConnectionAddr, login: &Login, db: i64) -> Result<ConnectionInfo, Error> {
+    let (user, password) = login;
     let info = addr
         .into_connection_info()
         .map_err(|error| not_a_url("its address cannot be used").with_source(error))?;
@@ -369,7 +471,9 @@ mod tests {
     #[test]
     fn database_does_not_depend_on_spelling() {
         let third = settings("redis://h/3");
-        for url in ["valkey://H:6379/3/", "redis://h/%33?db=3", " redis://h/3?database=3&x=1\n"] {
+        for url in
+            ["valkey://H:6379/3/", "redis://h/%33?db=3", " redis://h/3?database=3&timeout=1\n"]
+        {
             assert_eq!(settings(url), third, "{url}");
         }
         assert_ne!(settings("redis://h"), third);
@@ -391,7 +495,7 @@ mod tests {
             (Config::sentinel(&[url], "m"), true),
             (Config::parse("redis://h?eviction=no"), false),
         ] {
-            assert_eq!(config.unwrap().allows_eviction, allows);
+            assert_eq!(config.unwrap().options.allows_eviction, allows);
         }
     }
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-use lockset_api::Name;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, ErrorKind, FromRedisValue,
@@ -21,12 +20,13 @@ use super::config::{Config, Servers, Target};
 use super::direct::Lender;
 use super::endpoint::Endpoint;
 use super::error::{
-    failed, from_single_server, is_demoted, not_connected, not_connected_without_tls,
+    failed, from_single_server, is_demoted, not_connected, not_connected_with_tls,
+    not_connected_without_tls, not_subscribed,
 };
-use super::hash_slots::slot;
 #[cfg(feature = "redis-connection-manager")]
 use super::manager::Managed;
 use super::master::Master;
+use super::parameters::Options;
 use super::role::{Info, Role, on_master};
 use super::wait::{Push, Waiting};
 use crate::RequestId;
@@ -53,33 +53,31 @@ pub(super) enum Connections {
 
 impl Connections {
     pub(super) fn new(config: &Config, waiting: &Arc<Waiting>) -> Self {
-        let allows_eviction = config.allows_eviction;
+        let options = &config.options;
         match &config.servers {
             Servers::One(target) => match (**target).clone() {
                 Target::Address(settings) => {
-                    let server = Server::new(settings, allows_eviction, waiting);
+                    let server = Server::new(settings, options, waiting);
                     Self::One(Box::new(Endpoint::new(server)))
                 }
                 Target::Master(sentinels) => {
-                    Self::Master(Box::new(Master::new(sentinels, allows_eviction, waiting)))
+                    Self::Master(Box::new(Master::new(sentinels, options, waiting)))
                 }
             },
             Servers::Cluster(nodes) => {
-                Self::Cluster(Box::new(Cluster::new(nodes.clone(), allows_eviction, waiting)))
+                Self::Cluster(Box::new(Cluster::new(nodes.clone(), options, waiting)))
             }
             #[cfg(feature = "redis-connection-manager")]
-            Servers::Managed(manager) => {
-                Self::Managed(Managed::new(manager.clone(), allows_eviction))
-            }
+            Servers::Managed(manager) => Self::Managed(Managed::new(manager.clone(), options)),
         }
     }
 
-    /// Runs a script for the locks with these names, which are on one server. `call` prepares the
-    /// call of the script. Its argument is the channel on which that server can push messages,
+    /// Runs a script. In a cluster, `slot` returns the slot of the script's keys. `call` prepares
+    /// the call of the script. Its argument is the channel on which the server can push messages,
     /// or an empty text if the connection receives none. A cluster and a manager ignore `manner`.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,
-        names: &[Name],
+        slot: impl FnOnce() -> u16 + Send,
         manner: Manner,
         call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
     ) -> Result<Answer<T>, StoreError> {
@@ -87,7 +85,7 @@ impl Connections {
             Self::One(server) => server.run(manner, &call).await.map_err(from_single_server),
             // Boxed, so that these large futures do not enlarge the future for a single server.
             Self::Master(master) => Box::pin(master.run(manner, &call)).await,
-            Self::Cluster(cluster) => Box::pin(cluster.run(slot(&names[0]), &call)).await,
+            Self::Cluster(cluster) => Box::pin(cluster.run(slot(), &call)).await,
             #[cfg(feature = "redis-connection-manager")]
             Self::Managed(managed) => {
                 Box::pin(managed.run(&call)).await.map_err(from_single_server)
@@ -110,17 +108,17 @@ impl Connections {
         }
     }
 
-    /// Waits for the `news` of a waiter for these names. Ends the wait if the locks move to another
+    /// Waits for the `news` of a waiter. Ends the wait if its locks move to another
     /// server, and rejects a grant by a master that is deposed.
     pub(super) async fn wait(
         &self,
-        names: &[Name],
+        slot: impl FnOnce() -> u16 + Send,
         news: impl Future<Output = Result<Wake, StoreError>>,
     ) -> Result<Wake, StoreError> {
         match self {
             Self::One(endpoint) => endpoint.wait(news).await,
             Self::Master(master) => Box::pin(master.wait(news)).await,
-            Self::Cluster(cluster) => Box::pin(cluster.wait(slot(&names[0]), news)).await,
+            Self::Cluster(cluster) => Box::pin(cluster.wait(slot(), news)).await,
             #[cfg(feature = "redis-connection-manager")]
             Self::Managed(_) => news.await,
         }
@@ -141,20 +139,15 @@ impl Connections {
 /// The shared connection to one address.
 pub(super) struct Server {
     settings: ConnectionInfo,
-    allows_eviction: bool,
+    options: Options,
     waiting: Arc<Waiting>,
     connection: Shared<Link>,
 }
 
 impl Server {
-    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    pub(super) fn new(
-        settings: ConnectionInfo,
-        allows_eviction: bool,
-        waiting: &Arc<Waiting>,
-    ) -> Self {
+    pub(super) fn new(settings: ConnectionInfo, options: &Options, waiting: &Arc<Waiting>) -> Self {
         let waiting = Arc::clone(waiting);
-        Self { settings, allows_eviction, waiting, connection: Shared::default() }
+        Self { settings, options: options.clone(), waiting, connection: Shared::default() }
     }
 
     /// Runs a script.
@@ -286,7 +279,7 @@ impl Server {
     fn checked<T>(&self, state: &State, answer: RedisResult<T>) -> Result<T, StoreError> {
         answer.map_err(|error| {
             let is_broken = error.is_unrecoverable_error() || error.kind() == ErrorKind::Parse;
-            let error = failed(error);
+            let error = failed(error, &self.options.keys);
             if is_broken || is_demoted(&error) {
                 state.close(&self.waiting);
             }
@@ -331,7 +324,7 @@ impl Server {
 
     async fn open(&self) -> Result<Link, StoreError> {
         let id = RequestId::random().map_err(StoreError::unreachable)?;
-        let channel: Arc<str> = format!("lockset:push:{id}").into();
+        let channel: Arc<str> = self.options.keys.channel(id).into();
         let (is_broken, silence) = (AtomicBool::new(false), Silence::new());
         let state = Arc::new(State { channel, is_broken, silence });
         let push = {
@@ -348,17 +341,21 @@ impl Server {
             .set_response_timeout(None)
             .set_push_sender(push);
         let server = self.settings.clone();
-        let is_plain = matches!(server.addr(), ConnectionAddr::Tcp(..));
+        let explain = match server.addr() {
+            ConnectionAddr::Tcp(..) => not_connected_without_tls,
+            ConnectionAddr::TcpTls { .. } => not_connected_with_tls,
+            _ => not_connected,
+        };
         let lender = Lender::new(&server, &state.channel);
         let server = Client::open(server).map_err(StoreError::refused)?;
         let connecting = server.get_multiplexed_async_connection_with_config(&config);
-        let mut client = connecting.await.map_err(match is_plain {
-            true => not_connected_without_tls,
-            false => not_connected,
-        })?;
-        let checked = check_policy(client.clone(), self.allows_eviction);
+        let mut client = connecting.await.map_err(explain)?;
+        let checked = check_policy(client.clone(), &self.options);
         let role = Role::ask(client.clone());
-        let subscribed = async { client.subscribe(&*state.channel).await.map_err(not_connected) };
+        let subscribed = async {
+            let subscribed = client.subscribe(&*state.channel).await;
+            subscribed.map_err(|error| not_subscribed(error, &self.options.keys))
+        };
         // The subscription and the questions share one round trip.
         let all = async { tokio::try_join!(subscribed, checked, role) };
         let ((), (), role) =
@@ -372,12 +369,11 @@ impl Server {
 ///
 /// Every policy except `noeviction` may evict locks, because the keys of locks have an expiry
 /// time. Without a memory limit, the server evicts nothing.
-#[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
 pub(super) async fn check_policy(
     client: impl ConnectionLike,
-    allows_eviction: bool,
+    options: &Options,
 ) -> Result<(), StoreError> {
-    if allows_eviction {
+    if options.allows_eviction {
         return Ok(());
     }
     let Some(info) = Info::ask(client, "memory").await? else { return Ok(()) };

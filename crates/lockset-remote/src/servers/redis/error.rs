@@ -4,15 +4,17 @@ use core::error::Error as _;
 
 use redis::{ErrorKind, RedisError, ServerErrorKind};
 
+use super::keys::{Keys, literal};
 use crate::store::{Fault, StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
-pub(super) fn failed(error: RedisError) -> StoreError {
+pub(super) fn failed(error: RedisError, keys: &Keys) -> StoreError {
     match error.kind() {
         // An answer that cannot be parsed counts as a missing answer: the server may have acted.
         ErrorKind::Io | ErrorKind::Parse => StoreError::interrupted(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
         _ if lacks_command(&error) => missing_command(&error),
+        _ if lacks_permission(&error) => missing_permission(&error, keys),
         _ if has_code(&error, &["WRONGTYPE"]) => StoreError::refused(format!(
             "another program uses the key of this lock; give the lock another name ({error})"
         )),
@@ -48,6 +50,27 @@ pub(super) fn not_connected_without_tls(error: RedisError) -> StoreError {
     not_connected(error)
 }
 
+/// Like [`not_connected`], for a connection with TLS. A server that misses the client's certificate
+/// says so only after the handshake, and may reset the connection before that message is read.
+pub(super) fn not_connected_with_tls(error: RedisError) -> StoreError {
+    let said = error.to_string();
+    let is_dropped = error.is_connection_dropped() && !error.is_connection_refusal();
+    let advice = if said.contains("UnknownIssuer") {
+        "if the server has a private authority, add ?sslrootcert=FILE to the URL"
+    } else if said.contains("fatal alert") || is_dropped {
+        "if the server wants a client certificate, add ?sslcert=FILE&sslkey=FILE to the URL, with \
+         a certificate that the server trusts"
+    } else {
+        return not_connected(error);
+    };
+    StoreError::unreachable(format!("{said}; {advice}"))
+}
+
+/// Like [`not_connected`], for the subscription to a connection's channel.
+pub(super) fn not_subscribed(error: RedisError, keys: &Keys) -> StoreError {
+    if lacks_permission(&error) { missing_permission(&error, keys) } else { not_connected(error) }
+}
+
 /// Like [`not_connected`], for a sentinel.
 pub(super) fn not_connected_to_sentinel(error: RedisError) -> StoreError {
     match error.code() {
@@ -55,6 +78,7 @@ pub(super) fn not_connected_to_sentinel(error: RedisError) -> StoreError {
             "a sentinel wants a password of its own: add ?sentinel_password=PASSWORD to the URL \
              ({error})"
         )),
+        _ if error.to_string().contains("fatal alert") => not_connected_with_tls(error),
         _ => not_connected(error),
     }
 }
@@ -92,6 +116,39 @@ fn missing_command(error: &RedisError) -> StoreError {
     }
     StoreError::refused(format!("it lacks a command that locks need: {said}"))
 }
+
+/// Whether an access control list has refused a command. Within a script, that error has no code.
+fn lacks_permission(error: &RedisError) -> bool {
+    let detail = error.detail().unwrap_or_default();
+    let phrases = ["The user executing the script can't", "ACL failure in script"];
+    has_code(error, &["NOPERM"]) || phrases.iter().any(|phrase| detail.contains(phrase))
+}
+
+/// Says which permissions are needed. Before Redis 7.2, the server names neither the key, nor the
+/// channel, nor the command of a script that it has refused.
+fn missing_permission(error: &RedisError, keys: &Keys) -> StoreError {
+    if error.detail().is_some_and(|detail| detail.contains(" run ")) {
+        let more = if keys.are_plain { " +get +set +del +pttl" } else { "" };
+        return StoreError::refused(format!(
+            "its user lacks the permission for a command: locks need {COMMANDS}{more}, a listing \
+             +scan, a quorum +hmget +hsetnx, and a cluster +cluster|slots ({error})"
+        ));
+    }
+    let prefix = literal(keys.prefix());
+    let plain = match keys.are_plain {
+        true => format!(" and ~{prefix}NAME for each lock,"),
+        false => String::new(),
+    };
+    StoreError::refused(format!(
+        "its user needs the permission for the keys ~{prefix}lockset:*{plain} and for the channels \
+         &{prefix}lockset:push:*; if the user has a prefix of its own, write that into the URL, \
+         as in ?prefix=app: ({error})"
+    ))
+}
+
+/// The commands that all locks need. `redis.rs` lists them, too.
+const COMMANDS: &str = "+evalsha +script|load +subscribe +time +hgetall +hget +hset +hdel +pexpire \
+    +exists +zrange +zrevrange +zrank +zadd +zrem +pubsub|numsub +publish";
 
 /// The codes with which a server refuses commands that it may accept later.
 const NOT_NOW: &[&str] = &[
@@ -138,6 +195,11 @@ pub(super) fn is_unknown_command(error: &RedisError) -> bool {
 /// Returns the `redis` crate's error behind a store error, if there is one.
 pub(super) fn server_error(error: &StoreError) -> Option<&RedisError> {
     error.source()?.downcast_ref()
+}
+
+/// Whether the server has refused a call because its keys are in different slots.
+pub(super) fn is_cross_slot(error: &StoreError) -> bool {
+    server_error(error).is_some_and(|error| error.code() == Some("CROSSSLOT"))
 }
 
 /// Whether the error shows that the server is a replica instead of the expected master.

@@ -1,26 +1,25 @@
 //! The slots into which a cluster divides its keys, and which node has each slot.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crc::{CRC_16_XMODEM, Crc};
-use lockset_api::Name;
 use redis::{Value, from_redis_value, from_redis_value_ref};
-
-use super::acquire::key;
 
 pub(super) const CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
 
 pub(super) const SLOTS: u16 = 16384;
 
-/// Returns the slot of a lock's keys.
-///
-/// A key's slot depends on the text between its first `{` and the next `}`. In a lock's keys, that
-/// text is the lock's name. If the name contains a `}`, only the part before the first `}` counts.
-pub(super) fn slot(name: &Name) -> u16 {
-    let key = key(name);
-    let tag = key.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
-    CRC.checksum(tag.map_or(&*key, |(tag, _)| tag).as_bytes()) % SLOTS
+/// Returns the slot of a key. It depends on the key's hash tag, or else on the whole key.
+pub(super) fn slot_of(key: &str) -> u16 {
+    CRC.checksum(tag_of(key).unwrap_or(key).as_bytes()) % SLOTS
+}
+
+/// Returns a key's hash tag: the text between its first `{` and the next `}`, unless that is empty.
+pub(super) fn tag_of(key: &str) -> Option<&str> {
+    let (tag, _) = key.split_once('{')?.1.split_once('}')?;
+    (!tag.is_empty()).then_some(tag)
 }
 
 /// The master node of each range of slots. If ranges overlap after [`assign`](Self::assign), the
@@ -59,6 +58,19 @@ impl Slots {
     /// Returns all nodes that have slots, some of them more than once.
     pub(super) fn owners(&self) -> impl Iterator<Item = &Arc<str>> {
         self.0.iter().map(|(_, node)| node)
+    }
+
+    /// Returns one slot of each node that has slots.
+    pub(super) fn one_of_each_owner(&self) -> Vec<u16> {
+        let owners: BTreeMap<_, _> = self.0.iter().map(|(part, node)| (node, part)).collect();
+        owners.values().map(|part| *part.start()).collect()
+    }
+
+    /// Returns the ranges in the order of their slots. Nodes list them in different orders.
+    pub(super) fn sorted(&self) -> Self {
+        let mut parts = self.0.clone();
+        parts.sort_by_key(|(part, _)| *part.start());
+        Self(parts)
     }
 
     pub(super) fn of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a RangeInclusive<u16>> {

@@ -10,6 +10,7 @@ use redis::{FromRedisValue, RedisError};
 use super::acquire::{Call, Manner};
 use super::connection::{Answer, check_policy};
 use super::error::{failed, is_demoted, server_error};
+use super::parameters::Options;
 use super::role::{Role, on_master};
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -21,7 +22,7 @@ const LEAVING_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Managed {
     manager: ConnectionManager,
-    allows_eviction: bool,
+    options: Options,
     /// `None` until the server's eviction policy is accepted, and after the connection has broken.
     checked: Mutex<Option<Checked>>,
     /// When the store last closed the manager's connection.
@@ -34,9 +35,9 @@ struct Checked {
 }
 
 impl Managed {
-    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    pub(super) fn new(manager: ConnectionManager, allows_eviction: bool) -> Self {
-        Self { manager, allows_eviction, checked: Mutex::default(), left: Mutex::default() }
+    pub(super) fn new(manager: ConnectionManager, options: &Options) -> Self {
+        let options = options.clone();
+        Self { manager, options, checked: Mutex::default(), left: Mutex::default() }
     }
 
     /// Runs a script. A manager may notice a broken connection only when a command fails, and does
@@ -69,14 +70,15 @@ impl Managed {
             true => exchange.await,
             false => on_master(self.manager.clone(), exchange).await,
         };
-        Ok(Answer { value: value.map_err(failed)?, repeated: false, asked })
+        let value = value.map_err(|error| failed(error, &self.options.keys))?;
+        Ok(Answer { value, repeated: false, asked })
     }
 
     async fn check(&self) -> Result<Checked, StoreError> {
         if let Some(checked) = *self.checked.lock() {
             return Ok(checked);
         }
-        let policy = check_policy(self.manager.clone(), self.allows_eviction);
+        let policy = check_policy(self.manager.clone(), &self.options);
         let ((), role) = tokio::try_join!(policy, Role::ask(self.manager.clone()))?;
         Ok(*self.checked.lock().insert(Checked { may_call_info: role.is_some() }))
     }

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::acquire::{Call, Manner};
 use super::connection::{Answer, FOLLOW, Server};
 use super::error::{copy, reason};
+use super::parameters::Options;
 use super::sentinel::{Place, Sentinels, Standing, View, Watch};
 use super::wait::Waiting;
 use crate::clock::now;
@@ -45,7 +46,7 @@ const REPLICATION: Duration = Duration::from_millis(200);
 
 pub(super) struct Master {
     watch: Arc<Watch>,
-    allows_eviction: bool,
+    options: Options,
     waiting: Arc<Waiting>,
     current: Mutex<Option<Current>>,
     /// The latest question to the replicas. Locked while they are asked, so that concurrent calls
@@ -78,11 +79,10 @@ enum Failure {
 }
 
 impl Master {
-    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    pub(super) fn new(sentinels: Sentinels, allows_eviction: bool, waiting: &Arc<Waiting>) -> Self {
+    pub(super) fn new(sentinels: Sentinels, options: &Options, waiting: &Arc<Waiting>) -> Self {
         Self {
             watch: Arc::new(Watch::new(sentinels)),
-            allows_eviction,
+            options: options.clone(),
             waiting: Arc::clone(waiting),
             current: Mutex::default(),
             copied: AsyncMutex::default(),
@@ -243,8 +243,7 @@ impl Master {
             Some(current) => current.server.close(),
             None => {}
         }
-        let server =
-            Server::new(self.watch.settings_at(place), self.allows_eviction, &self.waiting);
+        let server = Server::new(self.watch.settings_at(place), &self.options, &self.waiting);
         let server = Arc::new(server);
         *current = Some(Current {
             place: place.clone(),

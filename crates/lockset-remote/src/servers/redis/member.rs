@@ -27,7 +27,7 @@ pub(super) async fn raise(
 }
 
 pub(super) async fn recall(redis: &Redis) -> Result<Option<Memory>, StoreError> {
-    let call = |_: &_| Call::of_keys(&redis.scripts.recall, &[]);
+    let call = |_: &_| Call::of_keys(redis, &redis.scripts.recall, &[]);
     let (process, time, known): (String, u64, Vec<u64>) =
         redis.connections.run_on_single_server(call).await?.value;
     *redis.recalled.lock() = Some((process, time));
@@ -45,7 +45,7 @@ pub(super) async fn enroll(
 ) -> Result<Enrolled, StoreError> {
     let recalled = redis.recalled.lock().take();
     let answer = redis.connections.run_on_single_server(|_| {
-        let mut call = Call::of_keys(&redis.scripts.enroll, &[]);
+        let mut call = Call::of_keys(redis, &redis.scripts.enroll, &[]);
         call.arg(millis(abstinence)).arg(memory.top.value()).arg(millis(memory.longest));
         call.arg(&recalled);
         call

@@ -1,4 +1,5 @@
-//! The key in which a server lists its latest locks with their fences: see `keys.lua`.
+//! The key in which a server lists its latest locks with their fences: see `keys.lua`. With plain
+//! keys, a key with only the greatest fence takes the place of that list.
 //!
 //! A script has to name that key beside the keys of its locks, and in a cluster, all keys of a
 //! script must be in one slot. So there, each slot has a list of its own.
@@ -9,27 +10,36 @@ use std::sync::OnceLock;
 
 use lockset_api::Name;
 
-use super::hash_slots::{CRC, SLOTS, slot};
+use super::hash_slots::{CRC, SLOTS};
+use super::keys::Keys;
 
 /// Names the list for a lock.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Recent {
+    /// The key on a server without slots.
+    single: String,
     /// For each slot, the least number whose digits hash to it. Set once the server is known to
     /// have slots.
     tags: OnceLock<Box<[u32]>>,
 }
 
 impl Recent {
-    pub(super) fn key(&self, name: &Name) -> Cow<'static, str> {
-        match self.tags.get() {
-            None => "lockset:recent".into(),
-            Some(tags) => format!("lockset:{{{}}}:recent", tags[usize::from(slot(name))]).into(),
-        }
+    pub(super) fn new(keys: &Keys) -> Self {
+        let single = if keys.are_plain { "lockset:plain:fence" } else { "lockset:recent" };
+        Self { single: keys.prefixed(single), tags: OnceLock::new() }
+    }
+
+    pub(super) fn key(&self, keys: &Keys, name: &Name) -> Cow<'_, str> {
+        let Some(tags) = self.tags.get() else { return Cow::Borrowed(&self.single) };
+        let (start, end) = self.single.rsplit_once(':').unwrap_or_default();
+        format!("{start}:{{{}}}:{end}", tags[usize::from(keys.slot(name))]).into()
     }
 
     /// Makes all later calls use the list of their slot.
-    pub(super) fn use_slots(&self) {
-        self.tags.get_or_init(tags);
+    pub(super) fn use_slots(&self, keys: &Keys) {
+        if !keys.share_one_slot() {
+            self.tags.get_or_init(tags);
+        }
     }
 }
 

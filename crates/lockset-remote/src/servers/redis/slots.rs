@@ -1,12 +1,12 @@
 //! Records the time slots in which a job has begun.
 
-use std::slice;
 use std::time::Duration;
 
 use lockset_api::Name;
 
 use super::Redis;
-use super::acquire::{Call, Manner, key};
+use super::acquire::{Call, Manner};
+use super::hash_slots::slot_of;
 use crate::RequestId;
 use crate::store::{SlotState, SlotVote, StoreError};
 
@@ -28,13 +28,17 @@ async fn add(
     // A repetition of the call recognises its own record by this id.
     let id = RequestId::random().map_err(StoreError::unreachable)?;
     let digits = format!("{slot:020}");
-    let slots = key(name) + ":slots";
+    let slots = redis.keys().time_slots(name);
     let recorder = format!("{slots}:{digits}");
-    let answer = redis.connections.run(slice::from_ref(name), Manner::Plain, |_| {
-        let mut call = Call::of_keys(&redis.scripts.slot, &[&slots, &recorder]);
-        call.arg(&digits).arg(SlotState::KEPT).arg(&id.digits()[..]).arg(quorum);
-        call
-    });
+    let answer = redis.connections.run(
+        || slot_of(&slots),
+        Manner::Plain,
+        |_| {
+            let mut call = Call::of_keys(redis, &redis.scripts.slot, &[&slots, &recorder]);
+            call.arg(&digits).arg(SlotState::KEPT).arg(&id.digits()[..]).arg(quorum);
+            call
+        },
+    );
     let (outcome, millis): (u8, i64) = answer.await?.value;
     let time = u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis);
     Ok(match outcome {

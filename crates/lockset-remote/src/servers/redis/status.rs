@@ -8,6 +8,7 @@ use lockset_api::{Fence, Name};
 use super::Redis;
 use super::acquire::{Call, Manner, run};
 use crate::store::{Party, Status, StoreError};
+use crate::{Mode, RequestId};
 
 pub(super) async fn inspect(redis: &Redis, name: &Name) -> Result<Status, StoreError> {
     let names = slice::from_ref(name);
@@ -16,15 +17,15 @@ pub(super) async fn inspect(redis: &Redis, name: &Name) -> Result<Status, StoreE
     parse(answer.await?.value)
 }
 
-/// The answer of the `inspect` script: the server's time in milliseconds, the fence, a list of the
+/// The answer of `status.lua`: the server's time in milliseconds, the fence, a list of the
 /// holders, and a list of the waiters. Each entry of a list has an id and a record.
-type Answer = (u64, String, Vec<(String, String)>, Vec<(String, String)>);
+pub(super) type Answer = (u64, String, Vec<(String, String)>, Vec<(String, String)>);
 
-fn parse((now, fence, holders, waiters): Answer) -> Result<Status, StoreError> {
+pub(super) fn parse((now, fence, holders, waiters): Answer) -> Result<Status, StoreError> {
     let parties = |records: Vec<(String, String)>| -> Result<Vec<Party>, StoreError> {
         let mut parties = Vec::with_capacity(records.len());
         for (id, record) in records {
-            let party = party(now, &id, &record);
+            let party = if id.is_empty() { foreign(&record) } else { party(now, &id, &record) };
             parties.push(party.ok_or_else(|| {
                 StoreError::refused(format!("the record {record:?} was not written by Lockset"))
             })?);
@@ -38,6 +39,15 @@ fn parse((now, fence, holders, waiters): Answer) -> Result<Status, StoreError> {
     status.holders = parties(holders)?;
     status.waiters = parties(waiters)?;
     Ok(status)
+}
+
+/// Describes another program that holds a plain key. `left` is the key's `PTTL`, which is -1 if the
+/// key never expires.
+fn foreign(left: &str) -> Option<Party> {
+    let left = u64::try_from(left.parse::<i64>().ok()?);
+    let left = left.map_or(Duration::MAX, |millis| Duration::from_millis(millis.max(1)));
+    let holder = "another program".to_owned();
+    Some(Party::new(RequestId::FOREIGN, holder, Mode::Exclusive.weight(), Duration::ZERO, left))
 }
 
 /// Parses a record: `ENDS WEIGHT SINCE FENCE HOLDER`, a line break, and the note. ENDS and SINCE

@@ -1,14 +1,15 @@
 -- How long keys stay, and how a lock's fence outlives the lock's key. redis.rs describes the keys.
+-- PREFIX is the store's prefix: see `Scripts::new`.
 
 -- How long a key stays after the end of its last lease, in milliseconds.
 local LINGER = 600000
-local MEMBER = 'lockset:member'
+local MEMBER = PREFIX .. 'lockset:member'
 -- The field of a lock that sums up its holders: see holders.lua.
 local SUM = '00000000000000000000000000000000'
 -- The latest locks that were granted, with their fences. Its greatest fence is at least that of any
 -- lock whose key is gone.
 local RECENT = KEYS[#KEYS]
-local IS_SINGLE = RECENT == 'lockset:recent'
+local IS_SINGLE = RECENT == PREFIX .. 'lockset:recent'
 
 -- Deletes a lock's key if the lock is free. The key need not belong to the call, so a cluster may
 -- refuse to read it. It then expires later.
