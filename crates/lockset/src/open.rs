@@ -40,7 +40,8 @@ use crate::opened::{Opened, no_fence};
 /// | `zks://` | `zookeeper-tls` |
 ///
 /// The servers of a quorum (`redlock:`) must be of one kind. List an odd number of servers, at
-/// least three. Give each server's URL without `#NAME`.
+/// least three. Give each server's URL without `#NAME`. The parameters `keys` and `prefix` of the last
+/// server apply to all of them.
 ///
 /// NAME is everything after the `#`. As in every URL, write `%23` for a `#` within NAME, and `%25`
 /// for a `%`. Spaces and line ends around the URL are ignored. This function locks nothing and
@@ -283,6 +284,7 @@ fn redlock(url: &str) -> Result<Store, Error> {
     let (urls, _) = url::split(url)?;
     let nodes = nodes(urls.split_once(':').map_or("", |(_, urls)| urls));
     let schemes = nodes.iter().map(|url| scheme(url)).collect::<Result<Vec<_>, _>>()?;
+    let nodes = with_common_keys(&nodes);
     let stores = nodes.iter().zip(&schemes).map(|(url, scheme)| match scheme.kind {
         Kind::Server(_) if scheme.names == ["redlock"] => {
             Err(refuse("a quorum cannot be part of another"))
@@ -294,6 +296,25 @@ fn redlock(url: &str) -> Result<Store, Error> {
         Kind::File => Err(no_fence()),
     });
     Ok(Arc::new(lockset_remote::redlock::Redlock::new(stores.collect::<Result<_, _>>()?)?))
+}
+
+/// Adds the parameters `keys` and `prefix` of the last URL to all others. At the end of a quorum's
+/// URL, they read as parameters of the whole quorum.
+#[cfg(feature = "redlock")]
+fn with_common_keys(nodes: &[&str]) -> Vec<String> {
+    // A `?` before the last `@` may be part of a password.
+    fn query(url: &str) -> Option<&str> {
+        url.rsplit('@').next()?.split_once('?').map(|(_, query)| query)
+    }
+    let last = nodes.last().and_then(|url| query(url)).unwrap_or_default();
+    let is_common = |pair: &&str| pair.starts_with("keys=") || pair.starts_with("prefix=");
+    let common = last.split('&').filter(is_common).collect::<Vec<_>>().join("&");
+    let complete = |url: &&str| match query(url) {
+        _ if common.is_empty() => (*url).to_owned(),
+        Some(_) => format!("{}&{common}", url.trim_end()),
+        None => format!("{}?{common}", url.trim_end()),
+    };
+    nodes.iter().map(complete).collect()
 }
 
 /// Splits the URLs of a quorum. A comma ends a URL only if another URL follows, because a comma may

@@ -28,6 +28,7 @@
 //! all states of that model (`tests/redlock_fence/`).
 
 mod ballot;
+mod list;
 mod quorum;
 mod slots;
 
@@ -40,6 +41,7 @@ use lockset_api::{Error, ErrorKind, Name};
 use tokio::time::sleep;
 
 use crate::clock::{limited, now};
+use crate::list::{Cursor, Page};
 use crate::store::{
     Attempt, LeaseStore, Op, Party, Passed, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
@@ -106,6 +108,12 @@ use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
 /// to wait. The error says whether nodes have failed, or are rejoining after a restart.
 ///
 /// If the nodes have no queues, a waiter asks again after random pauses.
+///
+/// # Listing
+///
+/// A [listing](crate::Locks::list) collects the names from a majority of the nodes, and inspects each
+/// lock on all nodes. To show each lock once, it keeps up to 60 bytes for each name. It leaves out a
+/// node that has failed once, and fails if no majority is left.
 ///
 /// # Ways to fail
 ///
@@ -174,7 +182,9 @@ impl Redlock {
     /// - fewer than three servers, because such a quorum survives no failure;
     /// - an even number of servers, because a quorum with one server fewer survives the same number
     ///   of failures;
-    /// - two servers with the same label, because one server would have two votes.
+    /// - two servers with the same label, because one server would have two votes;
+    /// - servers whose labels differ in the parameters `keys` or `prefix`, because a name would mean
+    ///   different locks on them.
     pub fn new(stores: Vec<Arc<dyn LeaseStore>>) -> Result<Self, Error> {
         let refuse = |why: String| Err(Error::new(ErrorKind::Config, why));
         let count = stores.len();
@@ -190,6 +200,12 @@ impl Redlock {
         let labels: Vec<_> = stores.iter().map(|store| store.label()).collect();
         if let Some(twice) = (1..count).find(|&at| labels[..at].contains(&labels[at])) {
             return refuse(format!("{} is in the quorum twice", labels[twice]));
+        }
+        if let Some(other) = labels.iter().find(|label| keys_of(label) != keys_of(labels[0])) {
+            return refuse(format!(
+                "all servers of a quorum need the same `keys` and `prefix`, but {} and {other} differ",
+                labels[0]
+            ));
         }
         let label = format!("redlock:{}", labels.join(","));
         let nodes = stores.into_iter().map(|store| Arc::new(Node::new(store))).collect();
@@ -419,6 +435,10 @@ impl LeaseStore for Redlock {
             Ok(merge(answers, nodes.len()))
         })
     }
+
+    fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
+        Box::pin(list::page(&self.quorum, prefix, cursor))
+    }
 }
 
 impl fmt::Debug for Redlock {
@@ -456,6 +476,12 @@ impl Surroundings for System {
     fn time_of_day(&self) -> Duration {
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
     }
+}
+
+/// Returns the end of a label that says which keys its store uses, or an empty text.
+fn keys_of(label: &str) -> &str {
+    let start = label.find("?keys=").or_else(|| label.find("?prefix="));
+    start.map_or("", |start| &label[start..])
 }
 
 /// Combines the answers of nodes into the status of a lock. `all` is the number of nodes, including

@@ -247,6 +247,20 @@ fn name_begins_at_first_hash() {
 }
 
 #[test]
+fn keys_at_the_end_apply_to_the_whole_quorum() {
+    let url = "redlock:redis://:a?b@a,redis://b?timeout=1,redis://c?prefix=x%26&keys=plain#job";
+    let lock = open(url).unwrap().into_lease_lock().unwrap();
+    let label = ["a", "b", "c"].map(|host| format!("redis://{host}:6379?keys=plain&prefix=x%26"));
+    assert_eq!(lock.locks().label(), format!("redlock:{}", label.join(",")));
+    for url in [
+        "redlock:redis://a?keys=plain,redis://b,redis://c#job",
+        "redlock:redis://a?prefix=x,redis://b,redis://c?prefix=y#job",
+    ] {
+        assert!(open(url).unwrap_err().to_string().contains("`prefix`"), "{url}");
+    }
+}
+
+#[test]
 fn refusal_names_the_right_form() {
     for (url, form) in [
         ("redis://a,b#job", "redis+cluster://"),
