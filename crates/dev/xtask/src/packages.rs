@@ -35,6 +35,7 @@ pub(crate) const FOR_TESTS: &[Requirement] = &[
     Requirement("openssl", Needed::Program("openssl")),
     Requirement("pgbouncer", Needed::Program("pgbouncer")),
     Requirement("python3-filelock", Needed::PythonModule("filelock")),
+    Requirement("python3-redis", Needed::PythonModule("redis")),
 ];
 
 /// The browser that shows the book and the pages of the tour and of the comparison.

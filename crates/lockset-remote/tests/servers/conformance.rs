@@ -15,6 +15,7 @@ use testbed::{
 };
 
 use crate::common::{Kept, LONG, Store, TTL, Tasks, WatchedTasks, slow};
+use crate::redis::plain::Plain;
 use crate::server::{Server, job, locks, unique};
 
 suite!(etcd: key::<Etcd>() => lock, process, lease, fifo);
@@ -104,6 +105,11 @@ mod also {
     own!(redis_client: "client+");
     #[cfg(feature = "redis-connection-manager")]
     own!(redis_manager: "manager+");
+
+    slow!(redis_plain: key::<Plain<1>>() => lock, process, lease);
+    slow!(redis_plain_hurt: Hurt::new(Plain::<1>::own()) => faults);
+    slow!(redlock_plain: key::<Plain<3>>() => lock, process, lease);
+    slow!(redlock_plain_hurt: Hurt::new(Plain::<3>::own()) => faults);
 
     slow!(three_etcd_hurt: Hurt::new(EtcdCluster::own()) => faults);
     // This server keeps acknowledged writes when it is killed.

@@ -49,6 +49,13 @@ cut! {
     zookeeper: ZooKeeper, every 5 or 5 of 200 bytes;
 }
 
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn cuts_leave_no_plain_key() {
+    cut_every::<crate::redis::plain::Plain>(5, Requests, 200);
+    cut_every::<crate::redis::plain::Plain>(5, Replies, 100);
+}
+
 /// Runs one [`round`] after another, and cuts the connection `step` bytes later in each. Stops when
 /// a round finishes before its cut is due. That complete round must have sent more than `least`
 /// bytes in `direction`.

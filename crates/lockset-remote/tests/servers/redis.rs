@@ -4,13 +4,17 @@
 mod access;
 mod client;
 mod cluster;
+mod credentials;
 mod direct;
 mod endpoint;
 mod fenced;
 mod growth;
 mod late;
+pub(crate) mod list;
 #[cfg(feature = "redis-connection-manager")]
 pub(crate) mod manager;
+pub(crate) mod plain;
+mod prefix;
 pub(crate) mod queue;
 mod sentinel;
 

@@ -7,6 +7,8 @@
 //! holder.
 
 mod faults;
+mod list;
+mod plain;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -37,6 +37,13 @@ repeats! {
     zookeeper: ZooKeeper;
 }
 
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn late_and_lost_messages_leave_no_plain_key() {
+    disturb_each_message::<crate::redis::plain::Plain>(Fate::Late);
+    disturb_each_message::<crate::redis::plain::Plain>(Fate::Lost);
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// The message arrives when the client has done everything else.

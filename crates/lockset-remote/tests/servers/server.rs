@@ -48,7 +48,7 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
 /// Starts a shared server. Also acquires and releases one lock there, because a server's first
 /// client has to set the server up, for example by creating a table. That setup is then complete
 /// before any test begins.
-fn warm<S: Server>() -> S {
+pub(crate) fn warm<S: Server>() -> S {
     let server = S::own();
     release(named(&S::url_at(&server.addrs()), "first", LONG).lock().unwrap());
     server

@@ -1,0 +1,342 @@
+//! Locks that are plain keys, as other programs set them with `SET NAME ID NX PX TTL`.
+
+use std::io;
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Released};
+use lockset_remote::{Attempt, LeaseStore as _, Locks, Memory, Withdrawn, redis::Redis};
+use redis::Commands as _;
+use testbed::{Direction, Redis as Server, RedisCluster};
+
+use super::{admin, server};
+use crate::common::store::{self, BRIEF, granted, request, votes};
+use crate::server::{
+    LONG, Server as _, behind, hand_over, job, locks, refused, release, runtime, soon,
+};
+
+store::tests!(open(); request_owns_only_its_grant expired_lease_is_not_renewed);
+
+#[test]
+fn lock_is_the_key_of_its_name() {
+    let server = server();
+    let mut other = admin(&server);
+    let locks = locks(&url(&server));
+    let lock = locks.mutex("lock:job").unwrap().with_ttl(LONG).unwrap().with_note("nightly");
+    let lease = lock.lock().unwrap();
+    let status = locks.inspect("lock:job").unwrap();
+    let holder = &status.holders[0];
+    assert_eq!(status.fence, Some(lease.fence()));
+    assert_eq!(holder.note.as_deref(), Some("nightly"));
+    assert!(holder.holder.contains("pid"), "{holder:?}");
+    assert_eq!(other.get::<_, String>("lock:job").unwrap(), holder.id.to_string());
+    assert!(!other.set_nx::<_, _, bool>("lock:job", "other").unwrap());
+
+    for key in keys(&server).iter().filter(|key| key.contains("job")) {
+        other.expire::<_, ()>(key, 10).unwrap();
+    }
+    lease.renew().unwrap();
+    for key in keys(&server).iter().filter(|key| key.contains("job")) {
+        assert!(other.ttl::<_, i64>(key).unwrap() > 10, "{key} was not renewed");
+    }
+    release(self::locks(&url(&server)).resume(lease.into_ticket()).unwrap());
+    assert_eq!(keys(&server), ["lockset:plain:fence"]);
+}
+
+#[test]
+fn foreign_key_is_a_holder_and_stays_as_it_is() {
+    let (store, server) = open();
+    let locks = locks(&url(&server));
+    let runtime = runtime();
+    let mut other = admin(&server);
+    for (command, expires) in [
+        (&["SET", "job", "hunter2", "EX", "600"][..], true),
+        (&["SET", "job", "0123456789abcdef0123456789abcdef"], false),
+        (&["SET", "job", ""], false),
+        (&["HSET", "job", "hunter2", "1"], false),
+    ] {
+        server.command(command).unwrap();
+        let before: Vec<u8> = redis::cmd("DUMP").arg("job").query(&mut other).unwrap();
+        assert!(locks.mutex("job").unwrap().try_lock().unwrap().is_none(), "{command:?}");
+        let mut stranger = request(LONG);
+        stranger.names = ["job".parse().unwrap()].into();
+        assert_eq!(runtime.block_on(store.release(&stranger)).unwrap(), Withdrawn::NotHeld);
+
+        let status = locks.inspect("job").unwrap();
+        assert_eq!(status.holders[0].holder, "another program");
+        assert_eq!(status.holders[0].remaining < Duration::MAX, expires);
+        assert!(!format!("{status:?}").contains("hunter2"));
+        refused(locks.revoke("job", status.holders[0].id), ErrorKind::Denied, "another program");
+        assert_eq!(redis::cmd("DUMP").arg("job").query::<Vec<u8>>(&mut other).unwrap(), before);
+
+        let waiting = locks.mutex("job").unwrap().request(soon());
+        server.command(&["DEL", "job"]).unwrap();
+        release(crate::server::granted(waiting));
+    }
+}
+
+#[test]
+fn holder_learns_that_another_program_has_its_key() {
+    let server = server();
+    let locks = locks(&url(&server));
+    let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
+    let revoked = lock.lock().unwrap();
+    let id = locks.inspect("job").unwrap().holders[0].id;
+    assert_eq!(locks.revoke("job", id).unwrap(), Withdrawn::Freed);
+    let lease = lock.lock().unwrap();
+    assert!(lease.fence() > revoked.fence());
+
+    server.command(&["SET", "job", "other"]).unwrap();
+    assert_eq!(locks.inspect("job").unwrap().holders[0].holder, "another program");
+    lease.renew().unwrap_err();
+    assert_eq!(lease.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Revoked)));
+    assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
+    assert_eq!(server.command(&["PTTL", "job"]).unwrap(), ":-1\r\n");
+}
+
+#[test]
+fn fence_rises_although_free_locks_leave_no_key() {
+    let server = server();
+    let locks = locks(&url(&server));
+    // A fence as from a clock that was a century ahead.
+    let ahead = 4_900_000_000_000_000_u64;
+    server.command(&["SET", "lockset:plain:fence", &ahead.to_string()]).unwrap();
+    // After many blocking calls, the store uses its second connection.
+    for n in 1..=100 {
+        let lease = locks.mutex(&format!("job/{}", n % 50)).unwrap().lock().unwrap();
+        assert_eq!(lease.fence().value(), ahead + n);
+        release(lease);
+    }
+    assert_eq!(keys(&server), ["lockset:plain:fence"]);
+}
+
+#[test]
+fn repeated_attempt_gets_the_same_fence() {
+    let (store, _server) = open();
+    let runtime = runtime();
+    let request = request(LONG);
+    let attempt = || granted(runtime.block_on(store.attempt(&request, LONG)).unwrap());
+    assert_eq!(attempt(), attempt());
+}
+
+#[test]
+fn late_attempt_takes_nothing_after_release() {
+    let server = Plain::<1>::own();
+    let (proxy, url) = behind(&server);
+    let lock = job(&url, LONG);
+    release(lock.lock().unwrap());
+    proxy.hold_message(0, Direction::Requests);
+    release(lock.lock().unwrap());
+    assert!(proxy.let_go());
+    assert_eq!(lock.locks().inspect("job").unwrap().holders, []);
+}
+
+#[test]
+fn server_can_vote_in_a_quorum() {
+    let (store, _server) = open();
+    let runtime = runtime();
+    let mut vote = request(LONG);
+    vote.floor = Some(Fence::new(1));
+    assert_eq!(runtime.block_on(store.attempt(&vote, LONG)).unwrap(), Attempt::Stranger);
+    runtime.block_on(store.enroll(Duration::ZERO, Memory::new(Fence::new(5), BRIEF))).unwrap();
+    votes(&runtime, &store);
+    assert_eq!(runtime.block_on(store.recall()).unwrap().unwrap().longest, LONG);
+}
+
+#[test]
+fn locks_that_one_key_cannot_be_are_refused() {
+    let locks = locks("redis://127.0.0.1:1?keys=plain");
+    refused(locks.rw_lock("job"), ErrorKind::Unsupported, "keys=plain");
+    refused(locks.semaphore("job", 2), ErrorKind::Unsupported, "keys=plain");
+    refused(locks.mutex_of_all(&["a", "b"]), ErrorKind::Unsupported, "keys=plain");
+    for name in ["lockset:job", "lockset:{job}", "shop:lockset:recent"] {
+        refused(locks.mutex(name), ErrorKind::InvalidName, "keys=plain");
+    }
+    let split = self::locks("redis://127.0.0.1:1?keys=plain&prefix=lockset:");
+    refused(split.mutex("member"), ErrorKind::InvalidName, "keys=plain");
+    assert_eq!(split.label(), "redis://127.0.0.1:1?keys=plain&prefix=lockset:");
+}
+
+#[test]
+fn names_with_braces_work_in_a_cluster_or_are_refused() {
+    let cluster = RedisCluster::own();
+    let locks = Locks::new(Redis::cluster(&cluster.urls()).unwrap().with_plain_keys());
+    for name in ["job", "{a}", "{a}/1", "a{b}c", "{", "a}{b}", "ü{ß}", "a}:{b}:holder"] {
+        let lock = locks.mutex(name).unwrap();
+        let held = lock.lock().unwrap();
+        held.renew().unwrap();
+        let node = cluster.node(cluster.node_of(name).unwrap());
+        assert_eq!(node.command(&["EXISTS", name]).unwrap(), ":1\r\n", "{name}");
+        assert_eq!(crate::common::list::names(&locks, ""), [name]);
+        locks.record_slot(name, 1).unwrap();
+        release(hand_over(held, lock.request(soon())));
+    }
+    for name in ["a}b", "{}", "{}{x}"] {
+        refused(locks.mutex(name), ErrorKind::InvalidName, "{orders}/1");
+    }
+    for node in 0..3 {
+        let errors = cluster.node(node).command(&["INFO", "errorstats"]).unwrap();
+        assert!(!errors.contains("MOVED"), "{errors}");
+    }
+}
+
+#[test]
+fn release_wakes_the_waiters_of_redisson_if_it_may() {
+    let server = server();
+    let mut listener = admin(&server);
+    let mut listener = listener.as_pubsub();
+    listener.set_read_timeout(Some(LONG)).unwrap();
+    for (name, channel) in [("job", "{job}"), ("{a}/1", "{a}/1")] {
+        listener.subscribe(format!("redisson_lock__channel:{channel}")).unwrap();
+        release(locks(&url(&server)).mutex(name).unwrap().lock().unwrap());
+        assert_eq!(listener.get_message().unwrap().get_payload_bytes(), b"0");
+    }
+    server.add_user("me", "secret", &["~*", "resetchannels", "&lockset:*", "+@all"]).unwrap();
+    release(job(&format!("redis://me:secret@{}?keys=plain", server.addr()), LONG).lock().unwrap());
+}
+
+/// Without `GET`, the store cannot tell whose the key is. That must not look like a lost lease.
+#[test]
+fn missing_command_is_no_foreign_key() {
+    let server = server();
+    server.add_user("me", "secret", &["~*", "&*", "+@all", "-get"]).unwrap();
+    let lock = job(&format!("redis://me:secret@{}?keys=plain", server.addr()), LONG);
+    refused(lock.try_lock(), ErrorKind::Denied, "+get");
+}
+
+#[test]
+fn redis_py_and_lockset_exclude_each_other() {
+    // The same steps as in `take_turns`.
+    let script = "
+import redis, sys
+server = redis.Redis.from_url(sys.argv[1])
+for turn in range(int(sys.argv[2])):
+    while turn > int(server.get('lockset') or 0) + int(sys.argv[3]):
+        pass
+    with server.lock('job', timeout=60, sleep=0.001):
+        if server.incr('inside') != 1:
+            server.incr('overlaps')
+        server.incr('other')
+        server.decr('inside')
+";
+    // Debian's package works only with Debian's Python, which need not be first in the search path.
+    let has_it = |program: &&str| {
+        let import = Command::new(program).args(["-c", "import redis"]).output();
+        import.is_ok_and(|import| import.status.success())
+    };
+    let python = ["python3", "/usr/bin/python3"].into_iter().find(has_it);
+    let python = python.expect("redis-py is missing: apt-get install python3-redis");
+    let server = server();
+    let mut other = Command::new(python)
+        .args(["-c", script, &server.url(), &GRANTS.to_string(), &LEAD.to_string()])
+        .stdin(Stdio::null())
+        .spawn()
+        .unwrap();
+    take_turns_as_lockset(&server, &url(&server));
+    assert!(other.wait().unwrap().success());
+    assert_no_overlap(&server);
+}
+
+/// How often each of two clients takes their common lock.
+const GRANTS: u32 = 1000;
+
+/// How many grants a client may be ahead of the other. So the clients compete throughout.
+const LEAD: u32 = 20;
+
+/// Calls `with_lock` for each grant of the client `me`. It has to run its argument under the lock.
+/// `judge` counts the grants, and the holders at each moment.
+pub(crate) fn take_turns(
+    judge: &Server,
+    [me, other]: [&str; 2],
+    mut with_lock: impl FnMut(&mut dyn FnMut()),
+) {
+    let mut judge = admin(judge);
+    for turn in 0..GRANTS {
+        let limit = Deadline::after(LONG);
+        while turn > judge.get::<_, Option<u32>>(other).unwrap().unwrap_or(0) + LEAD {
+            assert!(!limit.has_passed(), "{other} gets no turn");
+        }
+        with_lock(&mut || {
+            let mut add = |key, n: i32| judge.incr::<_, _, i32>(key, n).unwrap();
+            if add("inside", 1) != 1 {
+                add("overlaps", 1);
+            }
+            add(me, 1);
+            add("inside", -1);
+        });
+    }
+}
+
+/// Takes Lockset's turns with the lock `job` at `url`, and checks that the fences rise.
+pub(crate) fn take_turns_as_lockset(judge: &Server, url: &str) {
+    let lock = job(url, LONG);
+    let mut last = None;
+    take_turns(judge, ["lockset", "other"], |inside| {
+        let lease = lock.lock().unwrap();
+        assert!(Some(lease.fence()) > last, "{} after {last:?}", lease.fence());
+        last = Some(lease.fence());
+        inside();
+        release(lease);
+    });
+}
+
+pub(crate) fn assert_no_overlap(judge: &Server) {
+    let counts: [Option<u32>; 3] = admin(judge).mget(&["lockset", "other", "overlaps"]).unwrap();
+    assert_eq!(counts, [Some(GRANTS), Some(GRANTS), None]);
+}
+
+/// `N` servers with plain keys and a prefix, for the tests of all servers. Several are a quorum.
+pub(crate) struct Plain<const N: usize = 1>([Server; N]);
+
+macro_rules! plain {
+    ($($count:literal)+) => { $(
+        impl crate::server::Server for Plain<$count> {
+            fn own() -> Self {
+                Self([(); $count].map(|()| server()))
+            }
+
+            fn shared() -> &'static Self {
+                static SHARED: LazyLock<Plain<$count>> = LazyLock::new(crate::server::warm);
+                &SHARED
+            }
+
+            fn addrs(&self) -> Vec<SocketAddr> {
+                self.0.iter().map(Server::addr).collect()
+            }
+
+            fn url_at(addrs: &[SocketAddr]) -> String {
+                let url = |addr| format!("redis://{addr}?keys=plain&prefix=app:");
+                addrs.iter().map(url).collect::<Vec<_>>().join(",")
+            }
+
+            fn pause(&self) -> io::Result<()> {
+                self.0.iter().try_for_each(Server::pause)
+            }
+
+            fn resume(&self) -> io::Result<()> {
+                self.0.iter().try_for_each(Server::resume)
+            }
+
+            fn restart(&mut self) -> Result<(), testbed::Error> {
+                self.0.iter_mut().try_for_each(Server::restart)
+            }
+        }
+    )+ };
+}
+plain!(1 3);
+
+fn url(server: &Server) -> String {
+    format!("{}?keys=plain", server.url())
+}
+
+fn open() -> (Redis, Server) {
+    let server = server();
+    (Redis::new(&server.url()).unwrap().with_plain_keys(), server)
+}
+
+/// Returns all keys of the server.
+pub(crate) fn keys(server: &Server) -> Vec<String> {
+    admin(server).keys("*").unwrap()
+}
