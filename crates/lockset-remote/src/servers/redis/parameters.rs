@@ -90,7 +90,7 @@ const HARMLESS: &str = "abortconnect alias allowadmin async asyncconnect autores
     disableindentity disableofflinequeue driver dropbuffersupport enableofflinequeue \
     enablereadycheck errors failover family insecure insecureskipverify ipfamily lazy lazyconnect \
     legacymode libname libraryname libraryversion libversion maxactive maxactiveconns maxconnage \
-    maxflushdelay maxredirections maxredirects maxtotal maxwait maxwaitmillis name nodelay \
+    maxflushdelay maxredirections maxredirects maxtotal maxwait maxwaitmillis nodelay \
     persistent persistentid pinginterval protocol readfrom readonly rejectunauthorized resp \
     returnbuffers routebylatency routerandomly scalereads serializer showfriendlyerrorstack \
     singleconnectionclient skipverify socketfamily socketnodelay socketreadsize sslcertreqs \

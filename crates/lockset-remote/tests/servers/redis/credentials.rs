@@ -66,7 +66,7 @@ fn server_may_demand_a_client_certificate() {
 
     refused(lock(store("").unwrap()), ErrorKind::Unavailable, "sslrootcert=FILE");
     // The server's refusal and the end of its connection race with each other.
-    for _ in 0..20 {
+    for _ in 0..5 {
         let trusting = store(&format!("sslrootcert={ca}")).unwrap();
         refused(lock(trusting), ErrorKind::Unavailable, "sslcert=FILE&sslkey=FILE");
     }

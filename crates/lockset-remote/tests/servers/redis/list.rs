@@ -37,7 +37,22 @@ fn lists_its_locks(url: &str) {
     waiters_are_listed(&locks(url), &locks(url));
     for url in [url, &format!("{url}?keys=plain")] {
         held_locks_are_listed(&locks(url), &locks(url));
-        pages_have_each_lock_once(&locks(url), &locks(url));
+    }
+}
+
+#[test]
+fn pages_of_a_server_have_each_lock_once() {
+    let server = server();
+    pages_have_each_lock_once(&locks(&server.url()), &locks(&server.url()));
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn pages_of_a_cluster_have_each_lock_once() {
+    let cluster = RedisCluster::own();
+    let url = RedisCluster::url_at(&cluster.addrs());
+    for url in [format!("{url}?keys=plain"), url] {
+        pages_have_each_lock_once(&locks(&url), &locks(&url));
     }
 }
 
@@ -64,6 +79,7 @@ fn listing_fails_if_the_server_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn listing_fails_if_slots_move() {
     let cluster = RedisCluster::own();
     let store = Redis::cluster(&cluster.urls()).unwrap();

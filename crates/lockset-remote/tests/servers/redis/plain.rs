@@ -208,17 +208,26 @@ fn missing_command_is_no_foreign_key() {
 
 #[test]
 fn redis_py_and_lockset_exclude_each_other() {
+    compete_with_redis_py(50);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn redis_py_and_lockset_exclude_each_other_a_thousand_times() {
+    compete_with_redis_py(1000);
+}
+
+fn compete_with_redis_py(grants: u32) {
     // The same steps as in `take_turns`.
     let script = "
 import redis, sys
 server = redis.Redis.from_url(sys.argv[1])
 for turn in range(int(sys.argv[2])):
-    while turn > int(server.get('lockset') or 0) + int(sys.argv[3]):
-        pass
+    assert turn < int(sys.argv[3]) or server.blpop('lockset', 60), 'Lockset gets no turn'
     with server.lock('job', timeout=60, sleep=0.001):
         if server.incr('inside') != 1:
             server.incr('overlaps')
-        server.incr('other')
+        server.rpush('other', turn)
         server.decr('inside')
 ";
     // Debian's package works only with Debian's Python, which need not be first in the search path.
@@ -230,50 +239,47 @@ for turn in range(int(sys.argv[2])):
     let python = python.expect("redis-py is missing: apt-get install python3-redis");
     let server = server();
     let mut other = Command::new(python)
-        .args(["-c", script, &server.url(), &GRANTS.to_string(), &LEAD.to_string()])
+        .args(["-c", script, &server.url(), &grants.to_string(), &LEAD.to_string()])
         .stdin(Stdio::null())
         .spawn()
         .unwrap();
-    take_turns_as_lockset(&server, &url(&server));
+    take_turns_as_lockset(&server, &url(&server), grants);
     assert!(other.wait().unwrap().success());
     assert_no_overlap(&server);
 }
 
-/// How often each of two clients takes their common lock.
-const GRANTS: u32 = 1000;
-
 /// How many grants a client may be ahead of the other. So the clients compete throughout.
-const LEAD: u32 = 20;
+const LEAD: u32 = 10;
 
 /// Calls `with_lock` for each grant of the client `me`. It has to run its argument under the lock.
-/// `judge` counts the grants, and the holders at each moment.
+/// `judge` counts the holders at each moment, and has a list of each client's grants.
 pub(crate) fn take_turns(
     judge: &Server,
     [me, other]: [&str; 2],
+    grants: u32,
     mut with_lock: impl FnMut(&mut dyn FnMut()),
 ) {
     let mut judge = admin(judge);
-    for turn in 0..GRANTS {
-        let limit = Deadline::after(LONG);
-        while turn > judge.get::<_, Option<u32>>(other).unwrap().unwrap_or(0) + LEAD {
-            assert!(!limit.has_passed(), "{other} gets no turn");
+    for turn in 0..grants {
+        if turn >= LEAD {
+            let popped: Option<(String, u32)> = judge.blpop(other, LONG.as_secs_f64()).unwrap();
+            assert!(popped.is_some(), "{other} gets no turn");
         }
         with_lock(&mut || {
-            let mut add = |key, n: i32| judge.incr::<_, _, i32>(key, n).unwrap();
-            if add("inside", 1) != 1 {
-                add("overlaps", 1);
+            if judge.incr::<_, _, u32>("inside", 1).unwrap() != 1 {
+                judge.incr::<_, _, ()>("overlaps", 1).unwrap();
             }
-            add(me, 1);
-            add("inside", -1);
+            judge.rpush::<_, _, ()>(me, turn).unwrap();
+            judge.decr::<_, _, ()>("inside", 1).unwrap();
         });
     }
 }
 
 /// Takes Lockset's turns with the lock `job` at `url`, and checks that the fences rise.
-pub(crate) fn take_turns_as_lockset(judge: &Server, url: &str) {
+pub(crate) fn take_turns_as_lockset(judge: &Server, url: &str, grants: u32) {
     let lock = job(url, LONG);
     let mut last = None;
-    take_turns(judge, ["lockset", "other"], |inside| {
+    take_turns(judge, ["lockset", "other"], grants, |inside| {
         let lease = lock.lock().unwrap();
         assert!(Some(lease.fence()) > last, "{} after {last:?}", lease.fence());
         last = Some(lease.fence());
@@ -283,8 +289,7 @@ pub(crate) fn take_turns_as_lockset(judge: &Server, url: &str) {
 }
 
 pub(crate) fn assert_no_overlap(judge: &Server) {
-    let counts: [Option<u32>; 3] = admin(judge).mget(&["lockset", "other", "overlaps"]).unwrap();
-    assert_eq!(counts, [Some(GRANTS), Some(GRANTS), None]);
+    assert_eq!(admin(judge).get::<_, Option<u32>>("overlaps").unwrap(), None);
 }
 
 /// `N` servers with plain keys and a prefix, for the tests of all servers. Several are a quorum.

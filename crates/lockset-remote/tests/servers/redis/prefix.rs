@@ -46,6 +46,7 @@ fn user_of_a_prefix_can_do_everything() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn user_of_a_prefix_can_do_everything_in_a_cluster() {
     let cluster = RedisCluster::own();
     let nodes = [0, 1, 2].map(|node| cluster.node(node));

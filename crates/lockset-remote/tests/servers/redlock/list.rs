@@ -16,10 +16,17 @@ fn quorum_lists_its_locks() {
     let servers = servers();
     let own = url(&servers, "");
     waiters_are_listed(&locks(&own), &locks(&own));
-    pages_have_each_lock_once(&locks(&own), &locks(&own));
     for url in [own, url(&servers, "?keys=plain")] {
         held_locks_are_listed(&locks(&url), &locks(&url));
     }
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn pages_of_a_quorum_have_each_lock_once() {
+    let servers = servers();
+    let url = url(&servers, "");
+    pages_have_each_lock_once(&locks(&url), &locks(&url));
 }
 
 #[test]

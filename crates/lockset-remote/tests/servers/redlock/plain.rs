@@ -13,13 +13,23 @@ use crate::server::{LONG, Server as _, locks, refused, release, runtime};
 
 #[test]
 fn rslock_and_lockset_exclude_each_other() {
+    compete_with_rslock(50);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn rslock_and_lockset_exclude_each_other_a_thousand_times() {
+    compete_with_rslock(1000);
+}
+
+fn compete_with_rslock(grants: u32) {
     let servers = [(); 3].map(|()| Server::own());
     thread::scope(|scope| {
-        scope.spawn(|| take_turns_as_lockset(&servers[0], &url(&servers)));
+        scope.spawn(|| take_turns_as_lockset(&servers[0], &url(&servers), grants));
         let runtime = runtime();
         let mut other = rslock::LockManager::new(servers.iter().map(Server::url).collect());
         other.set_retry(u32::MAX, Duration::from_millis(3));
-        take_turns(&servers[0], ["other", "lockset"], |inside| {
+        take_turns(&servers[0], ["other", "lockset"], grants, |inside| {
             let lock = runtime.block_on(other.lock("job", LONG)).unwrap();
             inside();
             runtime.block_on(other.unlock(&lock));
