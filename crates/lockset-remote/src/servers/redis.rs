@@ -83,10 +83,10 @@
 //!
 //! # Plain keys
 //!
-//! With [`keys=plain`](Redis::with_plain_keys), a lock is the key that `SET NAME ID NX PX TTL` sets.
-//! So Lockset excludes redis-py's lock, the Redlock clients and hand-written locks, and they exclude
-//! Lockset. Only the request whose id is in the key renews or deletes it. Any other key of that name
-//! counts as a holder, whatever its type, and even if it never expires.
+//! With [`keys=plain`](Redis::with_plain_keys), a lock is the key that `SET NAME ID NX PX TTL`
+//! sets. So Lockset excludes redis-py's lock, the Redlock clients and hand-written locks, and they
+//! exclude Lockset. Only the request whose id is in the key renews or deletes it. Any other key of
+//! that name counts as a holder, whatever its type, and even if it never expires.
 //!
 //! | key | type | content |
 //! |---|---|---|
@@ -99,10 +99,10 @@
 //!
 //! Leases keep their renewal, loss notice, fence, ticket and note. The differences are:
 //!
-//! - **There is no queue.** Waiters poll, after 5 ms at first and after 100 ms at most. They are not
-//!   served in order, and `inspect` does not show them. A release does not wake them, so they have no
-//!   advantage over the waiters of other programs. It does publish the message for which Redisson's
-//!   waiters listen, if the user may use the channel `redisson_lock__channel:{NAME}`.
+//! - **There is no queue.** Waiters poll, after 5 ms at first and after 100 ms at most. They are
+//!   not served in order, and `inspect` does not show them. A release does not wake them, so they
+//!   have no advantage over the waiters of other programs. It does publish the message for which
+//!   Redisson's waiters listen, if the user may use the channel `redisson_lock__channel:{NAME}`.
 //! - **There are no readers, no permits, and no locks on several names.**
 //! - **Only Lockset's grants have a fence.** A free lock shows none.
 //! - `inspect` shows a foreign key as a holder named `another program`, without the key's value. If
@@ -113,9 +113,9 @@
 //! # A prefix
 //!
 //! [`prefix=shop:`](Redis::with_prefix) puts that text in front of every key and channel on this
-//! page: `shop:lockset:{NAME}`, or `shop:NAME` with plain keys. So a user with `~shop:* &shop:*` needs
-//! no other keys or channels. A prefix with a hash tag, such as `{shop}:`, puts all locks into one
-//! slot of a cluster.
+//! page: `shop:lockset:{NAME}`, or `shop:NAME` with plain keys. So a user with `~shop:* &shop:*`
+//! needs no other keys or channels. A prefix with a hash tag, such as `{shop}:`, puts all locks
+//! into one slot of a cluster.
 //!
 //! Lockset 0.1.0 and 0.1.1 ignore `prefix` and `keys` in a URL. So they do not exclude a store that
 //! has either, even with the same URL.
@@ -124,11 +124,11 @@
 //!
 //! [`Locks::list`](crate::Locks::list) uses `SCAN`, on each master of a cluster in turn. A page is
 //! one round trip, and looks at about 500 keys. So the time follows the number of all keys in the
-//! database. A listing fails if the server is replaced meanwhile, or if slots have moved by its end.
-//! It may lack the locks of a slot whose migration is still running then.
+//! database. A listing fails if the server is replaced meanwhile, or if slots have moved by its
+//! end. It may lack the locks of a slot whose migration is still running then.
 //!
-//! With plain keys, a listing has only the locks that Lockset holds. Nothing tells another program's
-//! lock from its data, so a foreign key shows only if you `inspect` it by name.
+//! With plain keys, a listing has only the locks that Lockset holds. Nothing tells another
+//! program's lock from its data, so a foreign key shows only if you `inspect` it by name.
 //!
 //! # Connections
 //!
@@ -224,8 +224,8 @@
 //!
 //! In special cases the user needs more: `+sentinel|get-master-addr-by-name` on sentinels;
 //! `+hmget +hsetnx` on members of a quorum; `+select` for databases other than 0; `+asking` while
-//! slots of a cluster are migrated; `+scan` to list the locks. Plain keys need `+get +set +del +pttl`,
-//! and the key of each lock. With a prefix, the patterns begin with that prefix.
+//! slots of a cluster are migrated; `+scan` to list the locks. Plain keys need `+get +set +del
+//! +pttl`, and the key of each lock. With a prefix, the patterns begin with that prefix.
 //!
 //! If the server lacks the command `SCRIPT`, the store uses `EVAL`, and needs `+eval`.
 //!
@@ -271,7 +271,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Error, ErrorKind, Fence, Name};
+#[cfg(any(doc, feature = "redis-connection-manager"))]
+use lockset_api::ErrorKind;
+use lockset_api::{Error, Fence, Name};
 
 use crate::list::{Cursor, Page};
 use crate::mutex::Mutex;
@@ -334,8 +336,8 @@ impl Redis {
     /// | `sslkey=FILE`, or `ssl_keyfile`, `key` | its key, unless the certificate's file has it |
     ///
     /// Files are read once, by this function. Parameters with which other clients tune their
-    /// timeouts, pools, retries and the like are ignored. Any other parameter is refused, because it
-    /// may change which lock is meant.
+    /// timeouts, pools, retries and the like are ignored. Any other parameter is refused, because
+    /// it may change which lock is meant.
     ///
     /// # Errors
     ///
@@ -458,9 +460,9 @@ impl Redis {
         self.config.with_certificates(|all| all.roots = Some(roots.to_owned())).map(Self::of)
     }
 
-    /// Sets the certificate and its key (both PEM) that the store shows to servers and sentinels. In
-    /// a URL, `?sslcert=FILE&sslkey=FILE` does the same. A store from a client loses that client's
-    /// root certificates, so [set them again](Self::with_root_certificates).
+    /// Sets the certificate and its key (both PEM) that the store shows to servers and sentinels.
+    /// In a URL, `?sslcert=FILE&sslkey=FILE` does the same. A store from a client loses that
+    /// client's root certificates, so [set them again](Self::with_root_certificates).
     ///
     /// # Errors
     ///
@@ -484,9 +486,9 @@ impl Redis {
         self.config.with_password_file(path.as_ref()).map(Self::of)
     }
 
-    /// Makes each lock the string key of its name, as in `SET NAME ID NX PX TTL`, so that it excludes
-    /// the locks of other programs: see [Plain keys](self#plain-keys). In a URL, `?keys=plain` does
-    /// the same. Stores with and without plain keys do not exclude each other.
+    /// Makes each lock the string key of its name, as in `SET NAME ID NX PX TTL`, so that it
+    /// excludes the locks of other programs: see [Plain keys](self#plain-keys). In a URL,
+    /// `?keys=plain` does the same. Stores with and without plain keys do not exclude each other.
     ///
     /// ```no_run
     /// use lockset::remote::redis::Redis;

@@ -111,9 +111,9 @@ use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
 ///
 /// # Listing
 ///
-/// A [listing](crate::Locks::list) collects the names from a majority of the nodes, and inspects each
-/// lock on all nodes. To show each lock once, it keeps up to 60 bytes for each name. It leaves out a
-/// node that has failed once, and fails if no majority is left.
+/// A [listing](crate::Locks::list) collects the names from a majority of the nodes, and inspects
+/// each lock on all nodes. To show each lock once, it keeps up to 60 bytes for each name. It leaves
+/// out a node that has failed once, and fails if no majority is left.
 ///
 /// # Ways to fail
 ///
@@ -183,8 +183,8 @@ impl Redlock {
     /// - an even number of servers, because a quorum with one server fewer survives the same number
     ///   of failures;
     /// - two servers with the same label, because one server would have two votes;
-    /// - servers whose labels differ in the parameters `keys` or `prefix`, because a name would mean
-    ///   different locks on them.
+    /// - servers whose labels differ in the parameters `keys` or `prefix`, because a name would
+    ///   mean different locks on them.
     pub fn new(stores: Vec<Arc<dyn LeaseStore>>) -> Result<Self, Error> {
         let refuse = |why: String| Err(Error::new(ErrorKind::Config, why));
         let count = stores.len();
@@ -203,7 +203,8 @@ impl Redlock {
         }
         if let Some(other) = labels.iter().find(|label| keys_of(label) != keys_of(labels[0])) {
             return refuse(format!(
-                "all servers of a quorum need the same `keys` and `prefix`, but {} and {other} differ",
+                "all servers of a quorum need the same `keys` and `prefix`, but {} and {other} \
+                 differ",
                 labels[0]
             ));
         }

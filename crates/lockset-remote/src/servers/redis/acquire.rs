@@ -44,8 +44,8 @@ const STAGGER: Duration = Duration::from_millis(10);
 const BUSY: u8 = 0;
 const GRANTED: u8 = 1;
 
-/// Takes the lock if it is free. Otherwise joins the lock's queue, unless `patience` is zero. A plain
-/// key has no queue.
+/// Takes the lock if it is free. Otherwise joins the lock's queue, unless `patience` is zero. A
+/// plain key has no queue.
 pub(super) async fn attempt(
     redis: &Redis,
     request: &Request,

@@ -84,19 +84,20 @@ const HARMLESS_PARTS: &str = "attempts backoff buffer connections encoding healt
 /// The other harmless parameters of redis-py, Celery, go-redis, rueidis, ioredis, node-redis,
 /// Lettuce, Jedis, redis-rs, StackExchange.Redis, Predis and Symfony. Those that weaken TLS do not
 /// apply: Lockset always checks the server's certificate.
-const HARMLESS: &str = "abortconnect alias allowadmin async asyncconnect autoresendunfulfilledcommands \
+const HARMLESS: &str = "\
+    abortconnect alias allowadmin async asyncconnect autoresendunfulfilledcommands \
     autoresubscribe charset class clientcache clientinfo clientname commandsqueuemaxlength \
     compression connectionname connmaxage decoderesponses disableclientinfo disableidentity \
     disableindentity disableofflinequeue driver dropbuffersupport enableofflinequeue \
-    enablereadycheck errors failover family insecure insecureskipverify ipfamily lazy lazyconnect \
-    legacymode libname libraryname libraryversion libversion maxactive maxactiveconns maxconnage \
-    maxflushdelay maxredirections maxredirects maxtotal maxwait maxwaitmillis nodelay \
-    persistent persistentid pinginterval protocol readfrom readonly rejectunauthorized resp \
-    returnbuffers routebylatency routerandomly scalereads serializer showfriendlyerrorstack \
-    singleconnectionclient skipverify socketfamily socketnodelay socketreadsize sslcertreqs \
-    sslcheckhostname sslciphers sslminversion sslprotocols sslverifypeer sslverifypeername \
-    stringnumbers tcpnodelay testonborrow testonreturn tlsrejectunauthorized unstableresp3 \
-    verifypeer";
+    enablereadycheck errors failover family insecure insecureskipverify ipfamily lazy \
+    lazyconnect legacymode libname libraryname libraryversion libversion maxactive \
+    maxactiveconns maxconnage maxflushdelay maxredirections maxredirects maxtotal maxwait \
+    maxwaitmillis nodelay persistent persistentid pinginterval protocol readfrom readonly \
+    rejectunauthorized resp returnbuffers routebylatency routerandomly scalereads serializer \
+    showfriendlyerrorstack singleconnectionclient skipverify socketfamily socketnodelay \
+    socketreadsize sslcertreqs sslcheckhostname sslciphers sslminversion sslprotocols \
+    sslverifypeer sslverifypeername stringnumbers tcpnodelay testonborrow testonreturn \
+    tlsrejectunauthorized unstableresp3 verifypeer";
 
 fn refuse(why: impl Into<String>) -> Error {
     Error::new(ErrorKind::Config, why)
@@ -112,10 +113,11 @@ mod tests {
 
     #[test]
     fn parameters_of_other_clients_are_ignored() {
-        let harmless = "socket_connect_timeout health_check_interval decode_responses ssl_cert_reqs \
+        let harmless = "\
+            socket_connect_timeout health_check_interval decode_responses ssl_cert_reqs \
             max_connections retry_on_timeout dial_timeout pool_size min_idle_conns client_name \
-            conn_max_lifetime maxRetriesPerRequest family lazyConnect keepAlive clientName protocol \
-            read_write_timeout persistent tcp-keepalive TIMEOUT visibility_timeout";
+            conn_max_lifetime maxRetriesPerRequest family lazyConnect keepAlive clientName \
+            protocol read_write_timeout persistent tcp-keepalive TIMEOUT visibility_timeout";
         for key in harmless.split_whitespace() {
             Redis::new(&format!("redis://h?{key}=1")).expect(key);
         }

@@ -1,9 +1,9 @@
 //! Lists the held locks of a quorum.
 //!
 //! A held lock has a vote on at least one node of any majority. So the listing collects names from
-//! one node after the other, until it has those of a majority. It then treats each name as `inspect`
-//! does. A call either fetches a page of names, or inspects some of them, so that it ends soon even
-//! if a node hangs.
+//! one node after the other, until it has those of a majority. It then treats each name as
+//! `inspect` does. A call either fetches a page of names, or inspects some of them, so that it ends
+//! soon even if a node hangs.
 
 use core::error::Error as _;
 use std::collections::HashMap;

@@ -28,7 +28,8 @@ end
 local latest = floor and redis.call('HGET', MEMBER, 'top') or redis.call('GET', LATEST) or 0
 local fence = math.max(floor or micros, latest + 1)
 local text, expiry = digits(fence), digits(ttl + 1)
+local record = table.concat({ id, weight, digits(now), text, holder }, ' ')
 if floor then remember(fence, ttl) else redis.call('SET', LATEST, text) end
 redis.call('SET', KEY, id, 'PX', expiry)
-redis.call('SET', RECORD, table.concat({ id, weight, digits(now), text, holder }, ' '), 'PX', expiry)
+redis.call('SET', RECORD, record, 'PX', expiry)
 return fence
