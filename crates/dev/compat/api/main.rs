@@ -19,6 +19,7 @@ mod mutex;
 mod observed;
 mod prefixes;
 mod recipes;
+mod redis_keys;
 mod remote;
 mod rwlock;
 mod semaphore;
@@ -50,6 +51,7 @@ fn main() -> Result {
     prefixes::run()?;
     backend::run()?;
     clients::run()?;
+    redis_keys::run()?;
     #[cfg(feature = "sqlx")]
     with_sqlx::run()?;
     println!("ok     programs against the API");
