@@ -275,18 +275,18 @@ fn the_late_write_of_the_pictured_lease_is_refused() -> Result<(), lockset::Erro
     Ok(())
 }
 
-/// The page of `lockset::remote` cannot link to the book, so it repeats one column.
+/// The page of `lockset::remote` cannot link to the book, so it repeats three columns.
 #[test]
 fn the_api_docs_agree_with_the_guarantees() {
     let cells = |row: &str| row.split('|').map(|cell| cell.trim().to_owned()).collect::<Vec<_>>();
     let overview = read(&workspace().join("crates/lockset-remote/src/overview.md"));
     let guarantees = read(&docs().join("src/guarantees.md"));
-    let table = guarantees.split("| server | kinds of locks |").nth(1).expect("the table");
+    let table = guarantees.split("| server | readers |").nth(1).expect("the table");
     let rows: Vec<_> = table.lines().skip(2).take_while(|row| !row.is_empty()).map(cells).collect();
-    assert_eq!(rows.len(), 7);
+    assert_eq!(rows.len(), 9);
     for row in rows {
         let mut repeated = overview.lines().filter(|line| line.starts_with('|')).map(cells);
-        let repeated = repeated.find(|other| other[1].contains(&row[1])).expect("a row");
-        assert_eq!(repeated[3], row[2], "{}", row[1]);
+        let repeated = repeated.find(|other| other[1] == row[1]).expect("a row");
+        assert_eq!(repeated[3..], row[2..], "{}", row[1]);
     }
 }

@@ -71,8 +71,8 @@ impl RemoteLease {
     }
 
     #[cfg(feature = "etcd")]
-    pub(crate) fn etcd_prefix(&self) -> &str {
-        self.held.engine.store.etcd_prefix()
+    pub(crate) fn key_prefix(&self) -> &str {
+        self.held.engine.store.key_prefix()
     }
 
     /// Returns the lock's name. If the lock has several names, returns the first.

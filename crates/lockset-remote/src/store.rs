@@ -174,9 +174,9 @@ pub trait LeaseStore: Send + Sync + 'static {
         false
     }
 
-    /// Returns the prefix of the store's keys in etcd, for `etcd::while_held`.
-    #[doc(hidden)]
-    fn etcd_prefix(&self) -> &str {
+    /// Returns the text that the user has put before the store's keys. A store that wraps another
+    /// one has to pass this on, because `etcd::while_held` names a lease's key. By default, it is empty.
+    fn key_prefix(&self) -> &str {
         ""
     }
 

@@ -28,6 +28,15 @@ use crate::opened::{Opened, no_fence};
 /// the password are never printed. The book has a page with all forms, and with examples for the
 /// common providers: `docs/src/urls.md`.
 ///
+/// | parameter | meaning |
+/// |---|---|
+/// | `keys=plain` | in Redis, the lock is the key NAME, as for `SET NAME ID NX` |
+/// | `keys=number` | in PostgreSQL, NAME is the number of an advisory lock |
+/// | `leases=rows` | PostgreSQL keeps the leases in rows, which works behind any pooler |
+/// | `prefix=TEXT` | stands before the keys of Redis and etcd, and the tables of PostgreSQL and MySQL |
+/// | `password_file=FILE` | the password |
+/// | `sslrootcert=FILE`, `sslcert=FILE`, `sslkey=FILE` | a private authority, a client certificate and its key |
+///
 /// The following URLs use TLS, and check the server's identity. Some backends also offer weaker TLS
 /// settings, which the backend's documentation lists.
 ///

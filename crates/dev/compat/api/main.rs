@@ -14,6 +14,7 @@ mod file;
 mod front;
 mod in_memory;
 mod keyed;
+mod listing;
 mod methods;
 mod mutex;
 mod observed;
@@ -50,6 +51,7 @@ fn main() -> Result {
     methods::run()?;
     prefixes::run()?;
     backend::run()?;
+    listing::run()?;
     clients::run()?;
     redis_keys::run()?;
     #[cfg(feature = "sqlx")]

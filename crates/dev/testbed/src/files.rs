@@ -64,11 +64,13 @@ impl<S> Tls<S> {
 
 /// Creates a certificate authority, and certificates of a server and a client signed by that
 /// authority. Writes `authority.crt`, `server.crt`, `client.crt` and their keys into `dir`.
+/// `nameless.crt` names no host, like the certificate that MySQL makes for itself.
 pub(crate) fn make_certificates(dir: &Path) -> Result<(), Error> {
     fs::write(dir.join("openssl.cnf"), CONFIG)?;
     certificate(dir, "authority", &[])?;
     let signed = ["-CA", "authority.crt", "-CAkey", "authority.key"];
     certificate(dir, "server", &signed)?;
+    certificate(dir, "nameless", &signed)?;
     certificate(dir, "client", &signed)
 }
 
@@ -117,6 +119,8 @@ basicConstraints = critical,CA:FALSE
 keyUsage = critical,digitalSignature
 extendedKeyUsage = serverAuth
 subjectAltName = IP:127.0.0.1,DNS:localhost
+[nameless]
+basicConstraints = critical,CA:FALSE
 [client]
 basicConstraints = critical,CA:FALSE
 keyUsage = critical,digitalSignature

@@ -345,7 +345,7 @@ impl Etcd {
 #[must_use]
 pub fn while_held(lease: &RemoteLease) -> Compare {
     let created = lease.fence().value().cast_signed();
-    let key = Keys { prefix: lease.etcd_prefix() }.request(lease.request());
+    let key = Keys { prefix: lease.key_prefix() }.request(lease.request());
     Compare::create_revision(key, CompareOp::Equal, created)
 }
 
@@ -421,7 +421,7 @@ impl LeaseStore for Etcd {
         Box::pin(list::list(&self.inner, prefix, cursor))
     }
 
-    fn etcd_prefix(&self) -> &str {
+    fn key_prefix(&self) -> &str {
         &self.config().prefix
     }
 }

@@ -305,9 +305,6 @@ impl Mysql {
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the default ones. If the
     /// URL says nothing about TLS, this means `ssl-mode=VERIFY_CA`.
     ///
-    /// Unlike MySQL's own clients, the client library checks the name in the server's certificate
-    /// even with `VERIFY_CA` or `verify_identity=false`. So the URL must use one of those names.
-    ///
     /// # Errors
     ///
     /// [`ErrorKind::Config`] if the URL turns TLS off, if it turns off the check of certificates

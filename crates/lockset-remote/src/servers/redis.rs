@@ -559,6 +559,10 @@ impl LeaseStore for Redis {
         &self.label
     }
 
+    fn key_prefix(&self) -> &str {
+        self.keys().prefix()
+    }
+
     fn redact(&self, text: &mut String) {
         self.config.secrets().redact(text);
     }

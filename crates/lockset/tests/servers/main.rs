@@ -1,9 +1,10 @@
-//! Runs the examples that need a server. Each test must have the same name as its example. An
+//! Runs the examples that need a server. Each test here must have the same name as its example. An
 //! example starts this test program again as a child process, and uses its own name to select the
 //! test that the child runs.
 
 #![allow(clippy::duplicate_mod, reason = "examples that share a module each include it")]
 
+mod beside;
 #[path = "../../examples/fenced_hash.rs"]
 mod fenced_hash;
 #[path = "../../examples/job_queue.rs"]

@@ -1,7 +1,7 @@
 //! Decides whether connections use TLS, and what they check, by the rules of MySQL's own client.
 
 use lockset_api::{Error, ErrorKind};
-use mysql_async::{Opts, SslOpts};
+use mysql_async::{Conn, Opts, OptsBuilder, SslOpts};
 
 use crate::servers::credentials::{self, Certificates};
 use crate::url::{Url, built_without};
@@ -101,6 +101,24 @@ impl Tls {
         }
         with_certificates(ssl, &self.certificates).map(Some)
     }
+}
+
+/// Connects to the server of `opts`.
+///
+/// With `VERIFY_CA`, the name in the server's certificate must not matter. The client accepts a wrong
+/// name only if the error of rustls contains `NotValidForName`, which it no longer does. But that
+/// error quotes the expected name, so a second try expects that very word. The certificate's
+/// signature is checked before its name.
+pub(super) async fn connect(opts: Opts) -> Result<Conn, mysql_async::Error> {
+    let error = match Conn::new(opts.clone()).await {
+        Err(error) if error.to_string().contains("not valid for name") => error,
+        connected => return connected,
+    };
+    let Some(ssl) = opts.ssl_opts().filter(|ssl| ssl.skip_domain_validation()) else {
+        return Err(error);
+    };
+    let ssl = ssl.clone().with_danger_tls_hostname_override(Some("NotValidForName"));
+    Conn::new(OptsBuilder::from_opts(opts).ssl_opts(ssl)).await
 }
 
 #[cfg(feature = "mysql-tls")]

@@ -183,6 +183,25 @@ mod tls {
     }
 
     #[test]
+    fn only_verify_identity_checks_host_name() {
+        let [server, stranger] = [tls(), tls()];
+        let dir = server.server().dir();
+        for end in ["crt", "key"] {
+            let nameless = fs::read(dir.join(format!("nameless.{end}"))).unwrap();
+            fs::write(dir.join(format!("server.{end}")), nameless).unwrap();
+        }
+        ask(server.server(), "FLUSH SSL");
+        let lock = |of: &MariaDbTls, more: &str| {
+            job(&format!("{}?ssl-ca={}{more}", server.server().url(), value(of.authority())), LONG)
+                .lock()
+        };
+        release(lock(&server, "").unwrap());
+        release(lock(&server, "&ssl-mode=VERIFY_CA").unwrap());
+        refused(lock(&server, "&ssl-mode=VERIFY_IDENTITY"), ErrorKind::Unavailable, "for name");
+        refused(lock(&stranger, ""), ErrorKind::Unavailable, "certificate");
+    }
+
+    #[test]
     fn foreign_certificate_is_refused() {
         let [server, stranger] = [tls(), tls()];
         let strange = trusting(&server.url(), &stranger).mutex("job").unwrap();

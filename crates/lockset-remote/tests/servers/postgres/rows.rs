@@ -14,12 +14,11 @@ use testbed::Direction::Requests;
 use testbed::{PgBouncer, Proxy, eventually};
 
 use super::{Server, server};
-use crate::common::queue::in_line;
 use crate::common::{list, many_names, queue, store};
 use crate::failovers::survives;
 use crate::server::{
     HOUR, LONG, Server as Kind, behind, drain, granted, held_and_waiting, job, locks, named,
-    refused, release, runtime, soon, unique, warm,
+    refused, release, run, runtime, soon, unique, warm,
 };
 
 /// A server whose clients keep their leases in rows. With `IS_POOLED`, they reach it through a pooler
@@ -170,18 +169,24 @@ fn waiter_behind_pooler_backs_off_and_does_not_listen() {
     assert_eq!(super::queue::said(&pooled.server, "LISTEN"), 0);
 }
 
-/// Bug to avoid: a waiter would learn of its grant only at its next periodic attempt or poll.
+/// Bug to avoid: a waiter would learn of its grant only at its next attempt, or at the check that a
+/// listening store makes every 2 s.
 #[test]
 fn waiters_are_called_at_once() {
     for url in [apart::<Rows>(), apart::<PooledRows>()] {
-        let waiter = locks(&url);
-        let lock = waiter.mutex("job").unwrap();
-        let held = job(&url, LONG).lock().unwrap();
-        let queue = |before| in_line(&waiter, "job", before, || lock.request(Deadline::NEVER));
-        let waiting: Vec<_> = (0..20).map(queue).collect();
-        let since = Instant::now();
-        drain(held, waiting);
-        assert!(since.elapsed() < Duration::from_secs(15), "{:?}", since.elapsed());
+        let [holder, waiter] = [(); 2].map(|()| Postgres::new(&url).unwrap());
+        let turns = async {
+            for _ in 0..30 {
+                let [first, second] = [LONG; 2].map(store::request);
+                store::granted(holder.attempt(&first, Duration::ZERO).await?);
+                waiter.attempt(&second, LONG).await?;
+                tokio::try_join!(waiter.wait(&second, 1, HOUR), holder.release(&first))?;
+                store::granted(waiter.attempt(&second, LONG).await?);
+                waiter.release(&second).await?;
+            }
+            Ok(())
+        };
+        run(async { tokio::time::timeout(LONG / 2, turns).await.expect("no call came") });
     }
 }
 
