@@ -25,12 +25,17 @@ const LARGEST: u64 = 1 << 20;
 
 /// Whether `key` is a parameter that this module reads.
 pub(crate) fn is_parameter(key: &str) -> bool {
-    [ROOTS, CERTIFICATE, KEY, PASSWORD].iter().any(|keys| keys.contains(&key))
+    is_for_tls(key) || PASSWORD.contains(&key)
+}
+
+/// Whether `key` is a parameter for a certificate or its key.
+pub(crate) fn is_for_tls(key: &str) -> bool {
+    [ROOTS, CERTIFICATE, KEY].iter().any(|keys| keys.contains(&key))
 }
 
 /// Whether `url` has a parameter for certificates, even one that names no file.
 pub(crate) fn names_certificates(url: &Url) -> bool {
-    [ROOTS, CERTIFICATE, KEY].iter().any(|keys| url.parameter(keys).is_some())
+    url.parameters.iter().any(|(key, _)| is_for_tls(key))
 }
 
 /// Certificates for TLS, in PEM format.

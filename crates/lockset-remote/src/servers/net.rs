@@ -98,15 +98,14 @@ impl<C> Default for Idle<C> {
 
 impl<C: Connection> Idle<C> {
     /// Takes the most recently used session that still works, if it was used less than `age` ago.
-    /// Closes any broken or older sessions that the search passes.
+    /// Closes all older sessions, and any broken ones that the search passes.
     pub(crate) fn take(&self, age: Duration) -> Option<C> {
-        let mut useless = Vec::new();
         let mut sessions = self.sessions.lock();
+        let old = sessions.partition_point(|(_, since)| since.elapsed() >= age);
+        let mut useless: Vec<_> = sessions.drain(..old).collect();
         let found = loop {
             match sessions.pop() {
-                Some((session, since)) if session.works() && since.elapsed() < age => {
-                    break Some(session);
-                }
+                Some((session, _)) if session.works() => break Some(session),
                 Some(other) => useless.push(other),
                 None => break None,
             }

@@ -48,8 +48,11 @@ impl Tls {
         if (opts.ssl_opts().is_some() || names_certificates) && !cfg!(feature = "mysql-tls") {
             return Err(built_without("mysql-tls"));
         }
-        let is_root = |key: &str| credentials::is_parameter(key) && !key.starts_with("password");
-        if url.parameters.iter().any(|(key, value)| is_root(key) && value == "system") {
+        if url
+            .parameters
+            .iter()
+            .any(|(key, value)| credentials::is_for_tls(key) && value == "system")
+        {
             return Err(refuse(
                 "the client for MySQL cannot find the system's root certificates; name their file, \
                  or trust the public authorities with only ?ssl-mode=VERIFY_IDENTITY",

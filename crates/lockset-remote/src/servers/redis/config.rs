@@ -12,7 +12,7 @@ use super::sentinel::Sentinels;
 use crate::secrets::Secrets;
 #[cfg(feature = "redis-tls")]
 use crate::servers::credentials::Certificates;
-use crate::servers::credentials::{self, login, password_in};
+use crate::servers::credentials::{is_for_tls, login, password_in};
 use crate::servers::net::KEEPALIVE;
 #[cfg(feature = "redis-tls")]
 use crate::servers::tls;
@@ -318,7 +318,6 @@ fn read(url: &str) -> Result<Url, Error> {
         return Err(refuse("for TLS, the URL of a Redis server begins with rediss://"));
     }
     parameters::check(&url)?;
-    let is_for_tls = |key: &str| credentials::is_parameter(key) && !key.starts_with("password");
     if let Some((key, _)) = url.parameters.iter().find(|(key, _)| is_for_tls(key) && !is_tls(&url))
     {
         return Err(refuse(&format!("`{key}` needs TLS: begin the URL with rediss://")));

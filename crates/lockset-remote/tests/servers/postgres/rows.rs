@@ -8,6 +8,7 @@ use std::{io, mem, thread};
 
 use lockset_api::{Deadline, ErrorKind, Name, block_on};
 use lockset_remote::backend::Page;
+use lockset_remote::in_memory::InMemory;
 use lockset_remote::postgres::Postgres;
 use lockset_remote::{Attempt, LeaseStore, Locks, Mode, RemoteLease, Request, SlotState};
 use testbed::Direction::Requests;
@@ -95,6 +96,37 @@ mod pooled {
     use super::*;
 
     queue::tests!(apart::<PooledRows>(), |url: &String| locks(url));
+}
+
+/// Makes random requests and releases, both in rows and in memory. After each of them, all requests
+/// attempt again in their order, and the same ones must hold their locks.
+#[test]
+fn random_requests_fare_as_in_memory() {
+    let rows = Postgres::new(&apart::<Rows>()).unwrap();
+    let model = InMemory::new();
+    let mut random = fastrand::Rng::with_seed(35);
+    let mut requests = Vec::<Request>::new();
+    run(async {
+        for step in 0..300 {
+            if random.usize(..8) < requests.len() {
+                let request = requests.remove(random.usize(..requests.len()));
+                assert_eq!(rows.release(&request).await?, model.release(&request).await?, "{step}");
+            } else {
+                let mut names = ["a", "b", "c"].map(|name| Name::new(name).unwrap());
+                random.shuffle(&mut names);
+                let permits = Mode::Permits { n: random.u32(1..=3), of: 3 };
+                let mode = random.choice([Mode::Exclusive, Mode::Shared, permits]).unwrap();
+                let count = random.choice([1, 1, 2, 3]).unwrap();
+                requests.push(Request::of(names[..count].into(), mode, HOUR).unwrap());
+            }
+            for request in &requests {
+                let holds = |attempt| matches!(attempt, Attempt::Granted(_));
+                let expected = holds(model.attempt(request, HOUR).await?);
+                assert_eq!(holds(rows.attempt(request, HOUR).await?), expected, "{step}");
+            }
+        }
+        Ok(())
+    });
 }
 
 #[test]
