@@ -186,8 +186,9 @@ impl Locks {
 
     /// Returns the semaphore of this name, which has `permits` permits.
     ///
-    /// A semaphore and a lock of the same name exclude each other, so use each name either for a
-    /// semaphore or for a lock. All users should give the same number of permits. Each request is
+    /// A semaphore and an exclusive lock of the same name exclude each other, and each reader takes
+    /// up a permit without waiting for one. So use each name either for a semaphore or for a lock.
+    /// All users should give the same number of permits. Each request is
     /// checked only against the number that its own user gave.
     ///
     /// # Errors

@@ -38,7 +38,7 @@ pub(crate) struct Run {
     /// Hold the lock alone; this is the default
     #[arg(short = 'x', short_alias = 'e', long)]
     exclusive: bool,
-    /// Let up to N commands hold the lock at once (in SQLite, Redis, etcd and ZooKeeper)
+    /// Let up to N commands hold the lock at once (SQLite, Redis, etcd, ZooKeeper, leases=rows)
     #[arg(long, value_name = "N", conflicts_with_all = ["shared", "exclusive"])]
     permits: Option<u32>,
     #[command(flatten)]

@@ -225,7 +225,8 @@
 //! | `lockset.slots` | each slot, as for leases in sessions |
 //!
 //! The first connection creates the tables, and functions whose names begin with `lockset.lease_`. A
-//! user that does not own them needs `USAGE` on the schema, and `SELECT`, `INSERT`, `UPDATE` and
+//! user that does not own them needs `USAGE` on the schema, `EXECUTE` on the functions, and
+//! `SELECT`, `INSERT`, `UPDATE` and
 //! `DELETE` on the tables. Stores remove the rows of crashed processes along with some of their
 //! releases. Autovacuum has to run, as for any table that changes often.
 //!
@@ -237,7 +238,7 @@
 //!
 //! **Connections.** A store opens up to eight, as it needs them, and fewer if the server allows fewer
 //! than 16. `connection_limit` sets another limit. While the store has waiters and no pooler is in
-//! between, one of these connections listens.
+//! between, one of these connections listens. A pool in session mode needs a session for each of them.
 //!
 //! **Failovers.** Each grant and renewal is committed durably, even if `synchronous_commit` is `off`.
 //! So a lease survives a restart, and a failover as far as its row was replicated. With a synchronous
@@ -495,15 +496,18 @@ impl Postgres {
     }
 
     fn advise(&self, error: StoreError) -> StoreError {
-        let Some(Forbidden(why)) = error.source().and_then(|cause| cause.downcast_ref()) else {
+        let Some(why) = error.source().and_then(|cause| cause.downcast_ref::<Forbidden>()) else {
             return error;
         };
         let Settings { config, tables, leases, .. } = &self.settings;
         let quoted = |user: &str| format!("\"{}\"", user.replace('"', "\"\""));
         let user = config.get_user().map_or_else(|| "the user".to_owned(), quoted);
-        let grants = match leases {
-            Leases::Sessions => sessions::grants(tables, &user),
-            Leases::Rows => rows::grants(tables, &user),
+        let grants = match (why, leases) {
+            (Forbidden::Slots(_), _) => {
+                format!("GRANT SELECT, INSERT, DELETE ON {tables}slots TO {user}")
+            }
+            (Forbidden::Leases(_), Leases::Sessions) => sessions::grants(tables, &user),
+            (Forbidden::Leases(_), Leases::Rows) => rows::grants(tables, &user),
         };
         let schema = tables.schema();
         StoreError::refused(format!("{why} GRANT USAGE ON SCHEMA {schema} TO {user}; {grants}"))

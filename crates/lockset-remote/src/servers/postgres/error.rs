@@ -76,11 +76,15 @@ impl StdError for ReadOnly {}
 
 /// The user lacks a permission. The store appends the statements that grant it.
 #[derive(Debug)]
-pub(super) struct Forbidden(pub(super) String);
+pub(super) enum Forbidden {
+    Leases(String),
+    Slots(String),
+}
 
 impl fmt::Display for Forbidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        let (Self::Leases(why) | Self::Slots(why)) = self;
+        f.write_str(why)
     }
 }
 
@@ -135,7 +139,7 @@ fn is_end_of_session(state: &SqlState) -> bool {
 fn refused(error: Error) -> StoreError {
     let advice = match error.code().map(SqlState::code) {
         Some("42501") if is_about_tables(&error) => {
-            return StoreError::refused(Forbidden(format!(
+            return StoreError::refused(Forbidden::Leases(format!(
                 "{}; the user needs:",
                 described(&error)
             )));

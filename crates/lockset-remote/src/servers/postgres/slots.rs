@@ -5,7 +5,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
 
-use super::error::{described, failed};
+use super::error::{Forbidden, described, failed};
 use super::tables::Tables;
 use super::transport::send;
 use crate::mutex::Mutex;
@@ -116,15 +116,17 @@ impl<'a> Call<'a> {
     }
 
     fn explain(&self, error: Error) -> StoreError {
+        if described(&error).contains("transaction blocks not allowed") {
+            return StoreError::refused(
+                "a pool in statement mode cannot record slots; use a pool in transaction mode",
+            );
+        }
         if error.code() != Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
             return failed(error);
         }
-        StoreError::refused(format!(
-            "{}; the database's owner has to run: {}; GRANT SELECT, INSERT, DELETE ON {}slots TO \
-             the user",
-            described(&error),
-            self.tables.qualify(SLOTS),
-            self.tables,
-        ))
+        let said = described(&error);
+        let create = self.tables.qualify(SLOTS);
+        let why = format!("{said}; the database's owner has to run: {create};");
+        StoreError::refused(Forbidden::Slots(why))
     }
 }

@@ -426,6 +426,7 @@ fn tables_follow_locks_in_use() {
 fn missing_permissions_are_named() {
     let rows = Rows::own();
     rows.server.query("CREATE ROLE worker LOGIN").unwrap();
+    rows.server.query("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC").unwrap();
     let url = rows.url().replace("postgres@", "worker@");
     let said = refused(job(&url, LONG).lock(), ErrorKind::Denied, "lockset.leases");
     let (_, grants) = said.split_once("has to run: ").expect(&said);
@@ -434,6 +435,18 @@ fn missing_permissions_are_named() {
     rows.server.query(grants).unwrap();
     let (held, waiting) = held_and_waiting(&url, &job(&url, LONG));
     drain(held, [waiting]);
+
+    let said = refused(locks(&url).record_slot("job", 1), ErrorKind::Denied, "lockset.slots");
+    rows.server.query(said.split_once("has to run: ").expect(&said).1).unwrap();
+    assert_eq!(locks(&url).record_slot("job", 1).unwrap(), SlotState::New);
+}
+
+#[test]
+fn pool_in_statement_mode_has_locks_but_no_slots() {
+    let pooler = PgBouncer::start(&Rows::shared().server, "statement").unwrap();
+    let locks = locks(&Rows::url_at(&[pooler.addr()]));
+    release(locks.mutex(&unique()).unwrap().lock().unwrap());
+    refused(locks.record_slot("job", 1), ErrorKind::Denied, "transaction mode");
 }
 
 #[test]

@@ -26,11 +26,16 @@ impl Route {
     }
 }
 
-/// Returns the statement that lets `user` use the tables.
+const SCHEMA: &str = include_str!("schema.sql");
+
+/// Returns the statements that let `user` use the tables and the functions.
 pub(in crate::servers::postgres) fn grants(tables: &Tables, user: &str) -> String {
+    let definitions = SCHEMA.split("REPLACE FUNCTION ").skip(1);
+    let functions: Vec<_> = definitions.filter_map(|rest| rest.split('(').next()).collect();
+    let functions = tables.qualify(&functions.join(", "));
     format!(
         "GRANT SELECT, INSERT, UPDATE, DELETE ON {tables}leases, {tables}lease_fences, \
-         {tables}lease_voids TO {user}"
+         {tables}lease_voids TO {user}; GRANT EXECUTE ON FUNCTION {functions} TO {user}"
     )
 }
 
@@ -45,7 +50,7 @@ pub(super) async fn prepare(primary: &Primary, tables: &Tables) -> Result<Route,
         true => String::new(),
         false => format!("CREATE SCHEMA IF NOT EXISTS {};", tables.schema()),
     };
-    let objects = tables.qualify(include_str!("schema.sql")).replace("{stem}", &tables.stem());
+    let objects = tables.qualify(SCHEMA).replace("{stem}", &tables.stem());
     let create = format!("{}{ONE_AT_A_TIME}; {schema}\n{objects}", found.route.access());
     let Err(error) = client.batch_execute(&create).await else { return Ok(found.route) };
     // Another user may have been faster, and owns the functions now.
@@ -60,7 +65,7 @@ pub(super) async fn prepare(primary: &Primary, tables: &Tables) -> Result<Route,
         described(&error),
     );
     Err(match failed(error) {
-        refusal if refusal.is_refusal() => StoreError::refused(Forbidden(why)),
+        refusal if refusal.is_refusal() => StoreError::refused(Forbidden::Leases(why)),
         other => other,
     })
 }

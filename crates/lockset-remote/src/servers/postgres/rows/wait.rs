@@ -153,7 +153,8 @@ async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
     let (connection, _) = server.connection(Need::Urgent).await?;
     if connection.route.is_direct {
         let limit = longest_silence(Duration::MAX);
-        connection.ask(&format!("LISTEN {channel}"), limit).await?;
+        // The server must not end the session between two polls.
+        connection.ask(&format!("SET idle_session_timeout = 0; LISTEN {channel}"), limit).await?;
         let mut idle = Duration::ZERO;
         while idle < LINGER {
             // The first poll finds the calls that came before `LISTEN`.

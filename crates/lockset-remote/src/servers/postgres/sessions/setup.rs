@@ -138,7 +138,7 @@ async fn create_tables(
             statements.split_whitespace().collect::<Vec<_>>().join(" "),
         );
         match failed(error) {
-            refusal if refusal.is_refusal() => StoreError::refused(Forbidden(why)),
+            refusal if refusal.is_refusal() => StoreError::refused(Forbidden::Leases(why)),
             other => other,
         }
     })
