@@ -3,6 +3,7 @@
 use core::ops::Bound;
 use core::{fmt, mem};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -50,8 +51,9 @@ use crate::{Mode, Request, RequestId};
 #[derive(Clone, Default)]
 pub struct InMemory {
     state: Arc<Mutex<State>>,
-    /// The store whose refusals this one copies.
-    model: Option<Arc<dyn LeaseStore>>,
+    /// The store whose refusals this one copies. Only its `check` is called, which changes nothing, so
+    /// a panic cannot leave it half changed.
+    model: Option<Arc<AssertUnwindSafe<Arc<dyn LeaseStore>>>>,
 }
 
 impl InMemory {
@@ -66,7 +68,7 @@ impl InMemory {
     /// sent to `store`. [`Locks::in_memory_like`](crate::Locks::in_memory_like) is the usual way.
     #[must_use]
     pub fn like(self, store: Arc<dyn LeaseStore>) -> Self {
-        Self { model: Some(store), ..self }
+        Self { model: Some(Arc::new(AssertUnwindSafe(store))), ..self }
     }
 
     /// Runs `step` atomically, after removing what has expired.
