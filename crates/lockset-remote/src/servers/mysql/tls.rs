@@ -109,7 +109,7 @@ impl Tls {
 /// Connects to the server of `opts`.
 ///
 /// With `VERIFY_CA`, the name in the server's certificate must not matter. The client accepts a wrong
-/// name only if the error of rustls contains `NotValidForName`, which it no longer does. But that
+/// name only if the error of rustls contains `NotValidForName`, which it does not. But that
 /// error quotes the expected name, so a second try expects that very word. The certificate's
 /// signature is checked before its name.
 pub(super) async fn connect(opts: Opts) -> Result<Conn, mysql_async::Error> {
