@@ -38,6 +38,7 @@
 mod compare;
 mod lock;
 mod run;
+mod state;
 mod status;
 
 use std::io::{self, Write};

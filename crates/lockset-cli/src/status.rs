@@ -12,7 +12,8 @@ use lockset_cli::error::{BUSY, printable, tell};
 use lockset_cli::windows::has_ended;
 use serde_json::json;
 
-use crate::lock::{self, AnyLock, State, User, roughly};
+use crate::lock::{self, AnyLock};
+use crate::state::{State, User, roughly};
 
 #[derive(clap::Args)]
 pub(crate) struct Status {

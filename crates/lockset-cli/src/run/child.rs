@@ -27,23 +27,25 @@ use nix::sys::signal::{kill, killpg, raise};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use rustix::process::{WaitOptions, waitpid};
 
-use super::Ending;
 use super::guard::{Guard, Mark};
-use super::options::{Job, OnLost};
 use super::signals::{STOPPING, Signals, is_ignored, terminal_in_foreground};
+use super::supervise::Ending;
+use super::timing::{OnLost, Timing};
 
 /// Runs the command to its end. If the job ignores the loss of its lease, calls `on_ignored_loss`
 /// instead of stopping the command.
 pub(super) fn run(
     command: Command,
-    job: &Job,
+    timing: &Timing,
     lease: Option<&RemoteLease>,
     signals: &Signals,
+    on_start: impl FnOnce(),
     on_ignored_loss: impl Fn(Loss),
 ) -> io::Result<Ending> {
-    let guarded = lease.filter(|_| job.on_lost != OnLost::Ignore);
-    let mut guard = guarded.map(|lease| Guard::start(lease, job)).transpose()?;
+    let guarded = lease.filter(|_| timing.on_lost != OnLost::Ignore);
+    let mut guard = guarded.map(|lease| Guard::start(lease, timing)).transpose()?;
     let mut child = Child::start(command, guard.as_ref(), signals)?;
+    on_start();
     let (mut lost, mut loss) = (lease.map(Lease::lost), None);
     let status = loop {
         // The check for a lost lease comes first, so that a stopped command does not continue
@@ -51,7 +53,7 @@ pub(super) fn run(
         if let Some(End::Lost(why)) = lost.as_mut().and_then(|lost| signals.poll(Pin::new(lost))) {
             (lost, loss) = (None, Some(why));
             match &guard {
-                Some(guard) => child.terminate(job.grace().min(guard.time_left())),
+                Some(guard) => child.terminate(timing.grace().min(guard.time_left())),
                 None => on_ignored_loss(why),
             }
         }
@@ -59,13 +61,13 @@ pub(super) fn run(
             break status;
         }
         let report = guard.as_mut().map(Guard::report);
-        child.handle(signals.next(child.kill_at.into_iter().chain(report).min()), job);
+        child.handle(signals.next(child.kill_at.into_iter().chain(report).min()), timing);
     };
     // If the command was cut short, its children may still be at work. They have to end before the
     // lease expires. A lock file needs no such care, because the children have inherited the file's
     // descriptor, which keeps the file locked.
     if let Some(guard) = guard.as_mut().filter(|_| loss.is_some() || status.signal().is_some()) {
-        child.end_group(guard, job);
+        child.end_group(guard, timing);
     }
     child.take_terminal();
     if child.had_terminal && status.signal() == Some(SIGINT as i32) {
@@ -180,7 +182,7 @@ impl<'s> Child<'s> {
     }
 
     /// Handles a signal that the wrapper has received.
-    fn handle(&mut self, signal: Signal, job: &Job) {
+    fn handle(&mut self, signal: Signal, timing: &Timing) {
         match signal {
             SIGCHLD => {}
             // Another process of the wrapper's group needs the terminal, such as a pager.
@@ -203,7 +205,7 @@ impl<'s> Child<'s> {
                 if [SIGINT, SIGQUIT, SIGTERM].contains(&signal) && !is_ignored(signal) {
                     (self.is_ending, self.was_asked_to_end) = (true, true);
                 }
-                if let (SIGTERM, Some(time)) = (signal, job.kill_after) {
+                if let (SIGTERM, Some(time)) = (signal, timing.kill_after) {
                     self.kill_within(time);
                 }
             }
@@ -228,14 +230,14 @@ impl<'s> Child<'s> {
     }
 
     /// Ends the processes that the command has left behind.
-    fn end_group(&mut self, guard: &mut Guard, job: &Job) {
-        self.terminate(job.grace().min(guard.time_left()));
+    fn end_group(&mut self, guard: &mut Guard, timing: &Timing) {
+        self.terminate(timing.grace().min(guard.time_left()));
         self.strays().into_iter().for_each(|pid| _ = kill(pid, SIGTERM));
         while (killpg(self.pid, None).is_ok() || !self.strays().is_empty())
             && self.kill_at > Some(Instant::now())
         {
             guard.report();
-            self.handle(self.signals.next(Some(Instant::now() + PAUSE)), job);
+            self.handle(self.signals.next(Some(Instant::now() + PAUSE)), timing);
         }
         self.kill_all();
     }

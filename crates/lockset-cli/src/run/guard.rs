@@ -25,7 +25,7 @@ use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgid, getsid};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::options::Job;
+use super::timing::Timing;
 
 /// The main function of the guard process.
 pub(crate) fn main() -> u8 {
@@ -92,7 +92,7 @@ impl Mark {
 /// The wrapper's side of a guard. Dropping it ends the guard, and leaves the command alone.
 pub(super) struct Guard<'a> {
     lease: &'a RemoteLease,
-    job: &'a Job,
+    timing: &'a Timing,
     process: Child,
     pipe: PipeWriter,
     /// The latest deadline, on the machine's monotonic clock.
@@ -101,7 +101,7 @@ pub(super) struct Guard<'a> {
 
 impl<'a> Guard<'a> {
     /// Starts the guard. Fails with `TimedOut` if the lease is lost already.
-    pub(super) fn start(lease: &'a RemoteLease, job: &'a Job) -> io::Result<Self> {
+    pub(super) fn start(lease: &'a RemoteLease, timing: &'a Timing) -> io::Result<Self> {
         // On Linux, this path works even if an upgrade has replaced the program.
         let own =
             if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { env::current_exe()? };
@@ -113,7 +113,7 @@ impl<'a> Guard<'a> {
         command.stdin(stdin).stdout(Stdio::null()).stderr(Stdio::null());
         let cannot = |error| io::Error::other(format!("cannot start its guard: {error}"));
         let process = command.spawn().map_err(cannot)?;
-        let mut guard = Self { lease, job, process, pipe, deadline: Duration::ZERO };
+        let mut guard = Self { lease, timing, process, pipe, deadline: Duration::ZERO };
         if guard.extend().is_none() {
             return Err(io::ErrorKind::TimedOut.into());
         }
@@ -145,7 +145,7 @@ impl<'a> Guard<'a> {
         // the old deadline passes. The time between the renewal and that deadline is at least half
         // of the *reserve*. The reserve is the time from when the wrapper sends KILL until the
         // lease ends.
-        Instant::now() + self.job.reserve() / 3
+        Instant::now() + self.timing.reserve() / 3
     }
 
     /// Returns the time until the guard kills the command.
@@ -158,7 +158,7 @@ impl<'a> Guard<'a> {
         // The clock is read first, so that a pause between the two calls makes the deadline
         // earlier, not later.
         let (now, remaining) = (clock(), self.lease.remaining());
-        let after_loss = self.job.grace() + self.job.reserve() / 2;
+        let after_loss = self.timing.grace() + self.timing.reserve() / 2;
         (!remaining.is_zero()).then(|| self.deadline = now + remaining + after_loss)
     }
 

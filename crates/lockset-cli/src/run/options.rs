@@ -1,19 +1,18 @@
-//! The options of the subcommands `run`, `once` and `lead`, and the values derived from these
-//! options: the times of a lease, and the slots of a schedule.
+//! The options that the subcommands `run`, `once` and `lead` share.
 
 use std::ffi::OsString;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, io};
 
-use clap::{Args, ValueEnum};
-use jiff::civil::{DateTime, Time, date};
-use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
+use clap::Args;
+use jiff::{Span, SpanRelativeTo};
 use lockset::{Deadline, Error};
 use lockset_cli::error::BUSY;
 
-use super::{Share, program};
+use super::acquire::Share;
+use super::program;
+use super::timing::Timing;
 use crate::lock::{self, refuse};
 
 #[derive(Args)]
@@ -65,42 +64,11 @@ impl Run {
     }
 }
 
-#[derive(Args)]
-#[command(override_usage = "lockset once --every TIME [OPTIONS] LOCK [--] COMMAND [ARG]...")]
-// Runs of a job exclude each other, and only one of them at a time may record a slot.
-#[command(mut_arg("shared", refused), mut_arg("permits", refused), mut_arg("exclusive", |x| x.hide(true)))]
-pub(crate) struct Once {
-    #[command(flatten)]
-    pub(super) schedule: Schedule,
-    #[command(flatten)]
-    pub(super) run: Run,
-}
-
-fn refused(option: clap::Arg) -> clap::Arg {
-    option.hide(true).conflicts_with("every")
-}
-
-#[derive(Args)]
-#[command(override_usage = "lockset lead [OPTIONS] LOCK [--] COMMAND [ARG]...")]
-pub(crate) struct Lead {
-    #[command(flatten)]
-    pub(super) job: Job,
-}
-
 // A lock, a command, and the options that all three subcommands have.
 #[derive(Args)]
 pub(super) struct Job {
-    /// How long a lease lasts unless it is renewed. If this machine dies, others wait that long
-    /// [default: 10, or four times --kill-after if that is more]
-    #[arg(long, value_name = "SECONDS", value_parser = duration)]
-    ttl: Option<Duration>,
-    /// What to do with the command if the lease is lost
-    #[arg(long, value_enum, value_name = "ACTION", default_value = "term")]
-    pub(super) on_lost: OnLost,
-    /// Send KILL if the command has not ended this long after a TERM. After the loss of a lease,
-    /// the time is at most a quarter of the TTL [default: that quarter after a loss, otherwise never]
-    #[arg(short = 'k', long, value_name = "SECONDS", value_parser = duration)]
-    pub(super) kill_after: Option<Duration>,
+    #[command(flatten)]
+    pub(super) timing: Timing,
     /// A text for `lockset status`, of at most 200 characters. It is written into a lock file,
     /// which must have no other content
     #[arg(long, value_name = "TEXT")]
@@ -126,21 +94,6 @@ pub(super) struct Job {
     command: Vec<OsString>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum OnLost {
-    /// Send TERM to the command's process group, and KILL before the lease ends
-    Term,
-    /// Send KILL at once
-    Kill,
-    /// Let the command go on, although another one may get the lock
-    Ignore,
-}
-
-/// A lease's time is divided as follows. The lease is renewed after a third of the TTL. If the
-/// renewals fail, the lease counts as lost when its remaining time has shrunk to the
-/// [`margin`](Self::margin). The command then gets TERM. KILL follows after the
-/// [`grace`](Self::grace) period. The time that remains of the lease after KILL is the
-/// [`reserve`](Self::reserve).
 impl Job {
     pub(super) fn check(&self) -> Result<(), Error> {
         if self.note.as_ref().is_some_and(|note| note.chars().count() > 200) {
@@ -180,69 +133,10 @@ impl Job {
         command.args(&self.command[1..]);
         command
     }
-
-    pub(super) fn ttl(&self) -> Duration {
-        const DEFAULT: Duration = Duration::from_secs(10);
-        const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
-        self.ttl
-            .unwrap_or_else(|| (self.kill_after.unwrap_or_default() * 4).clamp(DEFAULT, LONGEST))
-    }
-
-    /// Returns the time from TERM to KILL for a command under a lease.
-    pub(super) fn grace(&self) -> Duration {
-        let most = if self.on_lost == OnLost::Kill { Duration::ZERO } else { self.ttl() / 4 };
-        self.kill_after.map_or(most, |wanted| wanted.min(most))
-    }
-
-    /// Returns the time from KILL to the end of the lease. This time allows for delays on a busy
-    /// machine.
-    pub(super) fn reserve(&self) -> Duration {
-        self.ttl() / 12
-    }
-
-    pub(super) fn margin(&self) -> Duration {
-        if self.on_lost == OnLost::Ignore { Duration::ZERO } else { self.grace() + self.reserve() }
-    }
-}
-
-#[derive(Args)]
-pub(super) struct Schedule {
-    /// The length of a slot, such as 15m, 6h, 1d or 1w. A week begins on Monday
-    #[arg(long, value_name = "TIME", value_parser = length)]
-    every: Duration,
-    /// A time of day at which a slot begins
-    #[arg(long, value_name = "HH:MM", default_value = "00:00", value_parser = time_of_day)]
-    at: Time,
-    /// The time zone of the slots, such as Europe/Berlin. All machines must give the same
-    #[arg(long, value_name = "ZONE", default_value = "UTC", value_parser = zone)]
-    zone: TimeZone,
-}
-
-impl Schedule {
-    /// Returns the number of the slot that contains `now`, and the local time at which it began.
-    ///
-    /// Slots follow local wall-clock time, as cron does. So a daily job has one slot for each date,
-    /// even if its time of day is skipped or repeated when the clocks change. The number of a slot
-    /// is its start in seconds since 1970, so slot numbers rise even if the schedule is changed.
-    pub(super) fn slot_at(&self, now: Timestamp) -> Result<(u64, String), Error> {
-        let (offset, every) = (self.zone.to_offset(now), self.every.as_secs().cast_signed());
-        let first_monday = date(1970, 1, 5).to_datetime(self.at);
-        let local = offset.to_datetime(now);
-        let passed = local.duration_since(first_monday).as_secs();
-        let start: DateTime =
-            first_monday + SignedDuration::from_secs(passed - passed.rem_euclid(every));
-        // When the clocks go back, an hour occurs twice, and a job with short slots has to run both
-        // times. So the number of a short slot is based on UTC.
-        let shift = if every <= 3600 { offset.seconds().into() } else { 0 };
-        let number = start.duration_since(date(1970, 1, 1).into()).as_secs() - shift;
-        let number =
-            number.try_into().map_err(|_| refuse("slots count from 1970; check the clock"))?;
-        Ok((number, start.to_string()))
-    }
 }
 
 /// Parses a number of seconds, or a time with units.
-fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
     const YEAR: Duration = Duration::from_secs(366 * 24 * 60 * 60);
     let with_units = || {
         let span = text.trim().parse::<Span>().ok()?;
@@ -254,63 +148,9 @@ fn duration(text: &str) -> Result<Duration, String> {
     parsed.filter(|time| *time <= YEAR).ok_or_else(|| form.into())
 }
 
-fn length(text: &str) -> Result<Duration, String> {
-    let is_whole = |time: &Duration| time.as_secs() > 0 && time.subsec_nanos() == 0;
-    Some(duration(text)?).filter(is_whole).ok_or_else(|| "a slot lasts for whole seconds".into())
-}
-
-fn time_of_day(text: &str) -> Result<Time, String> {
-    let parse = |form| Time::strptime(form, text.trim());
-    parse("%H:%M").or_else(|_| parse("%H:%M:%S")).map_err(|_| "write a time such as 01:30".into())
-}
-
-fn zone(name: &str) -> Result<TimeZone, String> {
-    if name == "UTC" {
-        return Ok(TimeZone::UTC);
-    }
-    let advice =
-        "this system has no such zone: write a name such as Europe/Berlin, or install tzdata";
-    TimeZone::get(name.trim()).map_err(|_| advice.into())
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
-
-    fn schedule(every: &str, at: &str) -> Schedule {
-        // The rules of Europe/Berlin.
-        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        Schedule { every: length(every).unwrap(), at: time_of_day(at).unwrap(), zone }
-    }
-
-    fn start(schedule: &Schedule, now: &str) -> String {
-        schedule.slot_at(now.parse().unwrap()).unwrap().1
-    }
-
-    #[test]
-    fn slot_begins_at_the_local_time() {
-        let nightly = schedule("1d", "1:30");
-        assert_eq!(start(&nightly, "2027-01-10T01:29:59+01"), "2027-01-09T01:30:00");
-        assert_eq!(start(&nightly, "2027-01-10T01:30:00+01"), "2027-01-10T01:30:00");
-        assert_eq!(start(&nightly, "2027-07-10T01:30:00+02"), "2027-07-10T01:30:00");
-        assert_eq!(start(&schedule("1w", "06:00"), "2027-01-10T12:00+01"), "2027-01-04T06:00:00");
-        // The clocks skip 02:30, so cron starts the job at 03:00.
-        assert_eq!(start(&schedule("1d", "02:30"), "2027-03-28T03:00+02"), "2027-03-28T02:30:00");
-    }
-
-    #[test]
-    fn no_slot_of_a_year_is_skipped_or_repeated() {
-        let first: Timestamp = "2027-01-01T02:30+01".parse().unwrap();
-        for (every, count) in [("1d", 365), ("6h", 365 * 4), ("1h", 365 * 24), ("15m", 365 * 96)] {
-            let schedule = schedule(every, "02:30");
-            let times =
-                (0..365 * 96).map(|quarter| first + SignedDuration::from_mins(quarter * 15));
-            let slots: BTreeSet<_> = times.map(|now| schedule.slot_at(now).unwrap().0).collect();
-            assert_eq!(slots.len(), count, "{every}");
-        }
-    }
 
     #[test]
     fn durations_are_read_or_refused() {

@@ -3,217 +3,24 @@
     cases.py LOCKSET SERVER [NAME...]    the cases, or those whose names contain a NAME
     cases.py LOCKSET SERVER --count N    N increments by 8 processes, some of which are killed
     cases.py LOCKSET file --overhead     the time of a whole run, beside flock(1)
-
-SERVER is `file`, `sqlite`, or the URL of a server without a lock's name. For `file`, the cases that
-are marked `like_flock` also run with flock(1), and have to pass there, too.
 """
 
 import json
 import os
-import pty
 import random
 import re
-import select
 import shlex
 import socket
-import sqlite3
 import statistics
-import sys
-import tempfile
-import threading
 import time
-import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from signal import Signals, SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR2
-from subprocess import DEVNULL, PIPE, Popen, run
+from subprocess import DEVNULL, PIPE, Popen
 
-LOCKSET, SERVER, *WORDS = sys.argv[1:]
-LOCKSET = os.path.abspath(LOCKSET)
-KIND = SERVER.split(":")[0]
-BUSY, LOST = 75, 79
-# Only a real failure takes this many seconds, even on a busy machine.
-PATIENCE = 60
-# Short enough to wait for its end, and long enough to be renewed in time on a busy machine.
-TTL = ["--ttl", "9"]
-# So long that a case fails if it has to wait for the lease's end. The ZooKeeper of the tests allows
-# sessions of two minutes at most, and a session lasts a third longer than its lease.
-LONG_TTL = ["--ttl", "85" if KIND == "zk" else "3600"]
-
-# Commands. Each prints one or two process ids when it is ready.
-HOLD = ["sh", "-c", "echo $$; read line; exit 0"]
-STUBBORN = ["sh", "-c", "trap '' TERM; sleep 600 & echo $$ $!; wait"]
-# This one then prints each signal and its sender, and ends at the second USR2.
-LISTEN = [sys.executable, "-uISc", """
-import os, signal as s
-all, left = {s.SIGHUP, s.SIGINT, s.SIGQUIT, s.SIGTERM, s.SIGUSR1, s.SIGUSR2, s.SIGWINCH}, 2
-s.pthread_sigmask(s.SIG_BLOCK, all)
-print(os.getpid())
-while left:
-    got = s.sigwaitinfo(all)
-    print(s.Signals(got.si_signo).name, got.si_pid)
-    left -= got.si_signo == s.SIGUSR2
-"""]
-
-CASES = []
-
-
-def case(where=True, like_flock=False):
-    def add(function):
-        tools = [[LOCKSET, "run"]] + [["flock", "-E", str(BUSY)]] * (like_flock and KIND == "file")
-        CASES.extend((function, tool) for tool in tools if where)
-    return add
-
-
-def eventually(what, happened):
-    end = time.monotonic() + PATIENCE
-    while not happened():
-        assert time.monotonic() < end, f"did not happen: {what}"
-        time.sleep(0.02)
-
-
-def equal(got, wanted):
-    assert got == wanted, f"{got!r} instead of {wanted!r}"
-
-
-def state(pid):
-    """Returns the letter of a process's state: T if it is stopped, Z if it has ended."""
-    with suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_text().rsplit(") ")[1][0].replace("X", "Z")
-    return "Z"
-
-
-def have_ended(pids):
-    return all(state(pid) == "Z" for pid in pids)
-
-
-def line(process):
-    assert select.select([process.stdout], [], [], PATIENCE)[0], "the command prints nothing"
-    return process.stdout.readline().decode().split()
-
-
-class Bench:
-    """A lock and a folder for one case. It kills the processes that the case leaves behind."""
-
-    def __init__(self, tool):
-        self.temporary = tempfile.TemporaryDirectory()
-        self.dir, self.tool, self.pids = Path(self.temporary.name), tool, []
-        places = {"file": f"{self.dir}/lock", "sqlite": f"sqlite:{self.dir}/locks.db#job"}
-        self.lock = places.get(KIND, f"{SERVER}#{self.dir.name}")
-
-    def close(self):
-        for pid in self.pids:
-            if not have_ended([pid]):
-                with suppress(OSError):
-                    os.kill(pid, SIGKILL)
-        self.temporary.cleanup()
-
-    def words(self, options, command):
-        return [*self.tool, *options, self.lock, *command]
-
-    def run(self, options, command, **more):
-        return self.call(self.words(options, command), **more)
-
-    def call(self, words, **more):
-        more = {"input": b"", "cwd": self.dir, "start_new_session": True, **more}
-        return run(words, capture_output=True, timeout=PATIENCE, **more)
-
-    def verb(self, *words):
-        return self.call([LOCKSET, words[0], self.lock, *words[1:]])
-
-    def start(self, words, **more):
-        more = {"stdin": PIPE, "stdout": PIPE, "stderr": PIPE, "start_new_session": True, **more}
-        process = Popen(words, bufsize=0, cwd=self.dir, **more)
-        self.pids.append(process.pid)
-        return process
-
-    def hold(self, options=(), command=HOLD, **more):
-        """Starts a wrapper, and waits until its command has printed its process ids."""
-        return self.ready(self.start(self.words(options, command), **more))
-
-    def ready(self, wrapper):
-        wrapper.pids = [int(pid) for pid in line(wrapper)]
-        assert wrapper.pids, wrapper.stderr.read()
-        self.pids += wrapper.pids
-        return wrapper
-
-    def status(self):
-        return json.loads(self.verb("status", "--json").stdout)
-
-    def until_waiting(self, count):
-        eventually(f"{count} wait", lambda: len(self.status()["waiters"]) == count)
-
-    def is_free(self):
-        code = self.run(["-n"], ["true"]).returncode
-        assert code in (0, BUSY), code
-        return code == 0
-
-    def successor(self, pids):
-        """Starts a waiter whose command fails if one of these processes still runs."""
-        files = " ".join(f"/proc/{pid}/status" for pid in pids)
-        check = ["sh", "-c", f"! grep -s '^State:.[^ZX]' {files} | grep ."]
-        waiter = self.start(self.words([], check))
-        self.until_waiting(1)
-        return waiter
-
-    def behind_a_wire(self):
-        """Returns this lock's URL for one client, and a function that cuts this client off."""
-        if KIND == "sqlite":
-            def cut():
-                # A transaction of another program blocks the renewals, and all other clients.
-                self.blocker = sqlite3.connect(self.dir / "locks.db", isolation_level=None)
-                self.blocker.execute("BEGIN IMMEDIATE")
-            return self.lock, cut
-        is_cut = threading.Event()
-
-        def forward(source, sink):
-            with suppress(OSError):
-                while data := source.recv(65536):
-                    if not is_cut.is_set():
-                        sink.sendall(data)
-
-        def serve(listener, port):
-            while True:
-                ends = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-                # The sockets stay open, so that neither side notices the cut.
-                self.sockets += ends
-                for pair in ends, ends[::-1]:
-                    threading.Thread(target=forward, args=pair, daemon=True).start()
-
-        def wire(address):
-            listener = socket.create_server(("127.0.0.1", 0))
-            threading.Thread(target=serve, args=(listener, int(address[1])), daemon=True).start()
-            return f"127.0.0.1:{listener.getsockname()[1]}"
-
-        self.sockets = []
-        return re.sub(r"127\.0\.0\.1:(\d+)", wire, self.lock), is_cut.set
-
-
-def end(wrapper):
-    """Lets a command end that waits for its stdin. Returns the wrapper's exit code."""
-    wrapper.stdin.close()
-    return wrapper.wait(PATIENCE)
-
-
-class Terminal:
-    """An interactive shell on a terminal of its own."""
-
-    def __init__(self, bench):
-        self.master, slave = pty.openpty()
-        self.seen, env = "", {**os.environ, "PS1": "ready> ", "TERM": "dumb", "HISTFILE": ""}
-        shell = "setsid -c env --default-signal bash --norc --noediting -bi".split()
-        bench.start(shell, stdin=slave, stdout=slave, stderr=slave, start_new_session=False, env=env)
-        os.close(slave)
-        self.type("stty -echo\n", "ready> [^>]*ready> ")
-
-    def type(self, keys, answer):
-        os.write(self.master, keys.encode())
-        while not (found := re.search(answer, self.seen)):
-            assert select.select([self.master], [], [], PATIENCE)[0], f"no {answer}: {self.seen!r}"
-            self.seen += os.read(self.master, 4096).decode()
-        self.seen = self.seen[found.end():]
-        return found
+from bench import BUSY, HOLD, KIND, LISTEN, LOCKSET, LONG_TTL, LOST, PATIENCE, STUBBORN, TTL, WORDS
+from bench import Terminal, case, end, equal, eventually, have_ended, line, main, state
 
 
 @case(like_flock=True)
@@ -664,25 +471,6 @@ def overhead(b):
         print(f"{name}: {statistics.median(all) * 1000:.2f} ms, {ratio:.2f} of flock's")
 
 
-def passes(function, tool):
-    bench = Bench(tool)
-    try:
-        function(bench)
-        return True
-    except Exception:
-        print(f"FAILED {function.__name__} with {Path(tool[0]).name}\n{traceback.format_exc()}")
-        return False
-    finally:
-        bench.close()
-
-
 if WORDS[:1] == ["--count"]:
-    CASES = [(lambda b: count(b, int(WORDS[1])), [LOCKSET, "run"])]
-elif WORDS == ["--overhead"]:
-    CASES = [(overhead, [LOCKSET, "run"])]
-elif WORDS:
-    CASES = [one for one in CASES if any(word in one[0].__name__ for word in WORDS)]
-with ThreadPoolExecutor(6) as pool:
-    results = list(pool.map(lambda one: passes(*one), CASES))
-print(f"{KIND}: {results.count(True)} cases hold, {results.count(False)} do not")
-sys.exit(not results or not all(results))
+    main(lambda b: count(b, int(WORDS[1])))
+main(overhead if WORDS == ["--overhead"] else None)

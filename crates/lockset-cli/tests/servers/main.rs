@@ -11,6 +11,9 @@ use std::process::Command;
 use common::{figure, lockset, part, tour};
 use testbed::{Chromium, Etcd, MariaDb, Postgres, Redis, ZooKeeper};
 
+/// The scripts whose cases run with each kind of lock.
+const SCRIPTS: &[&str] = &["cases.py"];
+
 /// Defines the tests of `lockset run` and the related subcommands for each kind of lock. `$start`
 /// returns the servers and their URL.
 macro_rules! kinds {
@@ -22,14 +25,16 @@ macro_rules! kinds {
             $(#[$slow])?
             fn cases_hold() {
                 let (_servers, url) = $start;
-                script(&url, &[]);
+                for name in SCRIPTS {
+                    script(name, &url, &[]);
+                }
             }
 
             #[test]
             #[ignore = "slow: cargo xtask prove"]
             fn count_is_exact_despite_kills() {
                 let (_servers, url) = $start;
-                script(&url, &["--count", &env::var("LOCKSET_RUNS").unwrap_or("100".into())]);
+                script("cases.py", &url, &["--count", &env::var("LOCKSET_RUNS").unwrap_or("100".into())]);
             }
         }
     )+ };
@@ -64,10 +69,12 @@ fn quorum(servers: &[Redis; 3]) -> String {
     url
 }
 
-/// Runs `cases.py`. That script documents its arguments.
-fn script(server: &str, more: &[&str]) {
+/// Runs a script of this folder. `bench.py` documents the arguments.
+fn script(name: &str, server: &str, more: &[&str]) {
     let mut python = Command::new("python3");
-    python.args(["tests/servers/cases.py", env!("CARGO_BIN_EXE_lockset"), server]).args(more);
+    python
+        .args(["-B", &format!("tests/servers/{name}"), env!("CARGO_BIN_EXE_lockset"), server])
+        .args(more);
     let done = python.output().expect("python3 is in PATH");
     print!("{}", String::from_utf8_lossy(&done.stdout));
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));

@@ -14,9 +14,9 @@ use lockset::{End, Lease, Loss, RemoteLease};
 use lockset_cli::windows::Group;
 use windows_sys::Win32::Foundation::STATUS_CONTROL_C_EXIT;
 
-use super::Ending;
-use super::options::{Job, OnLost};
 use super::signals::Signals;
+use super::supervise::Ending;
+use super::timing::{OnLost, Timing};
 
 /// How often the wrapper checks its lease. Timers stand still while the machine sleeps, but the lease
 /// runs out. So after a sleep, no timer reports the loss in time.
@@ -26,16 +26,18 @@ const CHECK: Duration = Duration::from_millis(100);
 /// instead of killing the command.
 pub(super) fn run(
     mut command: Command,
-    job: &Job,
+    timing: &Timing,
     lease: Option<&RemoteLease>,
     signals: &Signals,
+    on_start: impl FnOnce(),
     on_ignored_loss: impl Fn(Loss),
 ) -> io::Result<Ending> {
-    let is_guarded = job.on_lost != OnLost::Ignore;
+    let is_guarded = timing.on_lost != OnLost::Ignore;
     if is_guarded && lease.is_some_and(|lease| lease.remaining().is_zero()) {
         return Err(io::ErrorKind::TimedOut.into());
     }
     let (group, mut child) = Group::start(&mut command)?;
+    on_start();
     let ((sender, ended), waker) = (mpsc::channel(), signals.waker.clone());
     thread::Builder::new().spawn(move || {
         drop(sender.send(child.wait()));

@@ -1,0 +1,183 @@
+//! Runs the command while the wrapper holds the lock, and then releases the lock.
+
+use std::io;
+use std::process::{Command, ExitStatus};
+use std::time::Instant;
+
+use lockset::{Error, Loss, Released};
+#[cfg(unix)]
+use lockset::{ErrorKind, FileGuard};
+use lockset_cli::error::{CANNOT_RUN, LOST, NOT_FOUND};
+use serde_json::json;
+
+use super::acquire::Held;
+use super::timing::OnLost;
+use super::{Wrapper, child, print};
+use crate::state::{roughly, seconds};
+
+/// Learns how a command under a lock fares.
+pub(super) trait Observer {
+    /// Returns a further variable for the command's environment.
+    fn variable(&self) -> Option<(&str, &str)> {
+        None
+    }
+
+    /// Is called as soon as the command has started. It must not block.
+    fn started(&self) {}
+
+    /// Is called when the whole job has ended, before the lock is released. There is no outcome if
+    /// the wrapper could not start the command, or could not wait for it.
+    fn ended(&self, _outcome: Option<Outcome>) {}
+}
+
+impl Observer for () {}
+
+/// How a command has ended.
+pub(super) struct Ending {
+    pub(super) status: ExitStatus,
+    /// Why the lease was lost, if that happened before the command ended.
+    pub(super) loss: Option<Loss>,
+    /// Whether the wrapper has received a signal that asks it to end.
+    pub(super) was_asked_to_end: bool,
+}
+
+/// What the end of a command means for the wrapper.
+pub(super) enum Outcome {
+    Code(u32),
+    /// The lease was lost. The wrapper may also have received a signal that asks it to end.
+    Lost {
+        was_asked_to_end: bool,
+    },
+}
+
+impl Outcome {
+    pub(super) const fn code(&self) -> u32 {
+        match self {
+            Self::Code(code) => *code,
+            Self::Lost { .. } => LOST as u32,
+        }
+    }
+}
+
+impl Wrapper<'_> {
+    /// Runs the command to its end, and then releases the lock.
+    pub(super) fn supervise(&self, held: Held, observer: &dyn Observer) -> Result<Outcome, Error> {
+        let mut command = self.job.command();
+        command.env("LOCKSET_LOCK", self.lock.label()).envs(observer.variable());
+        let lease = if let Held::Lease(lease) = &held { Some(lease) } else { None };
+        #[cfg(unix)]
+        let inherited = match &held {
+            Held::File(guard) if !self.job.close => Some(inheritable(guard)?),
+            _ => None,
+        };
+        let fence = lease.map(|lease| lease.fence().value());
+        pass_fence(&mut command, fence);
+        let text = fence.map_or("acquired".into(), |fence| format!("acquired, with fence {fence}"));
+        self.note("acquired", &text, json!({ "fence": fence }));
+
+        let began = Instant::now();
+        let on_ignored_loss = |loss| {
+            let text = format!("the lease is lost, but the command goes on: {loss}");
+            let (line, job) = (self.line("lost", &text, json!({})), self.job.json);
+            // The line is printed on another thread. A full pipe would block this thread, which has
+            // to forward signals to the command.
+            drop(std::thread::Builder::new().spawn(move || print(&line, job)));
+        };
+        let ending = child::run(
+            command,
+            &self.job.timing,
+            lease,
+            &self.signals,
+            || observer.started(),
+            on_ignored_loss,
+        );
+        #[cfg(unix)]
+        drop(inherited);
+        observer.ended(ending.as_ref().ok().map(|ending| match ending.loss {
+            Some(_) if self.job.timing.on_lost != OnLost::Ignore => {
+                Outcome::Lost { was_asked_to_end: ending.was_asked_to_end }
+            }
+            _ => Outcome::Code(child::code_and_signal(ending.status, &self.signals).0),
+        }));
+        let Ending { status, loss, was_asked_to_end } = match ending {
+            Ok(ending) => ending,
+            Err(error) if error.kind() == io::ErrorKind::TimedOut && lease.is_some() => {
+                self.warn("lost", "the lease was lost before the command began", json!({}));
+                return Ok(Outcome::Lost { was_asked_to_end: false });
+            }
+            Err(error) => {
+                self.release(held);
+                return Ok(Outcome::Code(self.cannot_run(&error)));
+            }
+        };
+        // A lost lease is dropped without waiting for its release, because its server may not
+        // answer.
+        let loss = if loss.is_some() { loss } else { self.release(held) };
+        if let Some(loss) = loss.filter(|_| self.job.timing.on_lost != OnLost::Ignore) {
+            let why = match loss {
+                Loss::Expired => "it could not be renewed in time".into(),
+                loss => loss.to_string(),
+            };
+            let text = format!("the lease was lost, so the command may not have finished: {why}");
+            self.warn("lost", &text, json!({}));
+            return Ok(Outcome::Lost { was_asked_to_end });
+        }
+        let (code, signal) = child::code_and_signal(status, &self.signals);
+        let ran = seconds(began.elapsed());
+        let text = format!("released after {}; the exit code is {code}", roughly(ran));
+        self.note("ended", &text, json!({ "code": code, "signal": signal, "seconds": ran }));
+        Ok(Outcome::Code(code))
+    }
+
+    /// Reports that the command cannot be started, and returns the exit code.
+    pub(super) fn cannot_run(&self, error: &io::Error) -> u32 {
+        self.warn("error", &format!("cannot run {:?}: {error}", self.job.program()), json!({}));
+        if error.kind() == io::ErrorKind::NotFound { NOT_FOUND.into() } else { CANNOT_RUN.into() }
+    }
+
+    /// Releases the lock. If the lease had been lost, returns the reason.
+    pub(super) fn release(&self, held: Held) -> Option<Loss> {
+        match held {
+            // If a child of the command outlives the command, the child keeps the lock, as with
+            // flock(1). Dropping the guard would unlock the file for that child, too. So the
+            // wrapper leaks the guard, and the kernel closes the wrapper's descriptor when the
+            // wrapper ends. On Windows, no child has the lock.
+            Held::File(guard) if cfg!(unix) => std::mem::forget(guard),
+            Held::File(guard) => drop(guard),
+            Held::Lease(lease) => match lease.release() {
+                Ok(Released::AlreadyLost(loss)) => return Some(loss),
+                Ok(_) => {}
+                Err(error) => {
+                    self.warn(
+                        "error",
+                        &format!("taken until the lease expires: {error}"),
+                        json!({}),
+                    );
+                }
+            },
+        }
+        None
+    }
+}
+
+/// Sets the fence in the command's environment. If there is no fence, removes the variable: an
+/// outer wrapper may have set it to the fence of another lock.
+fn pass_fence(command: &mut Command, fence: Option<u64>) {
+    match fence {
+        Some(fence) => command.env("LOCKSET_FENCE", fence.to_string()),
+        None => command.env_remove("LOCKSET_FENCE"),
+    };
+}
+
+/// Returns an inheritable descriptor of the locked file. Through this descriptor, the command keeps
+/// the lock if the wrapper is killed.
+#[cfg(unix)]
+fn inheritable(guard: &FileGuard) -> Result<std::os::fd::OwnedFd, Error> {
+    use rustix::io::{FdFlags, fcntl_setfd};
+
+    let descriptor = guard.descriptor()?;
+    fcntl_setfd(&descriptor, FdFlags::empty()).map_err(|error| {
+        Error::new(ErrorKind::Other, "cannot pass the lock to the command").with_source(error)
+    })?;
+    Ok(descriptor)
+}
