@@ -20,6 +20,7 @@ mod request;
 #[allow(dead_code, reason = "only servers with a login need it")]
 mod secrets;
 mod servers;
+mod slots;
 #[cfg(any(feature = "sqlx-mysql", feature = "sqlx-postgres"))]
 pub mod sqlx;
 mod store;
@@ -50,6 +51,7 @@ pub use servers::redlock;
 pub use servers::sqlite;
 #[cfg(feature = "zookeeper")]
 pub use servers::zookeeper;
+pub use slots::{SlotNotes, Slots};
 pub use store::{LeaseStore, Party, SlotState, Status, Withdrawn};
 // Programs may still use these paths. `lockset::remote` hides them.
 #[doc(no_inline)]
@@ -78,7 +80,9 @@ pub mod backend {
         SlotVote, StoreError, Wake,
     };
     #[doc(no_inline)]
-    pub use crate::{LeaseStore, Listed, Party, RequestId, SlotState, Status, Withdrawn};
+    pub use crate::{
+        LeaseStore, Listed, Party, RequestId, SlotNotes, SlotState, Slots, Status, Withdrawn,
+    };
 }
 
 mod mutex {

@@ -16,7 +16,7 @@ use crate::lease::{RemoteLease, Ticket};
 use crate::list::Listing;
 use crate::lock::{Claim, RemoteLock, RemoteRwLock, RemoteSemaphore};
 use crate::store::{LeaseStore, Renewed, SlotState, Status, Withdrawn};
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 
 /// The locks of one server, by name. Their guards are leases.
 ///
@@ -424,6 +424,71 @@ impl Locks {
         let engine = self.engine.here()?;
         let name = Name::new(name)?;
         self.engine.on_driver(async move { engine.record_slot(&name, slot).await }).await
+    }
+
+    /// Returns the recorded slots of this name, and the notes on them. The caller need not hold
+    /// the lock.
+    ///
+    /// ```
+    /// use lockset::remote::SlotNotes;
+    ///
+    /// let locks = lockset::Locks::in_memory();
+    /// locks.record_slot("nightly", 7)?;
+    /// locks.note_slots("nightly", &SlotNotes::new("7 has begun", &[])?)?;
+    /// locks.note_slots("nightly", &SlotNotes::new("7 has failed", &["7 has begun"])?)?;
+    ///
+    /// let slots = locks.slots("nightly")?;
+    /// assert!(slots.recorded.contains(&7));
+    /// assert_eq!(Vec::from_iter(slots.notes), ["7 has failed"]);
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Self::inspect).
+    pub fn slots(&self, name: &str) -> Result<Slots, Error> {
+        self.engine.driver.block_on(self.slots_async(name))
+    }
+
+    /// Like [`slots`](Self::slots), for async code.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Self::inspect).
+    pub async fn slots_async(&self, name: &str) -> Result<Slots, Error> {
+        let engine = self.engine.here()?;
+        let name = Name::new(name)?;
+        let read =
+            async move { engine.ask(&name, "read the slots", engine.store.slots(&name)).await };
+        self.engine.on_driver(read).await
+    }
+
+    /// Changes the notes on the slots of this name. The server keeps a note until a later call
+    /// removes it. [`slots`](Self::slots) has an example.
+    ///
+    /// The command `lockset once` notes its runs here, and leaves other notes alone.
+    ///
+    /// # Errors
+    ///
+    /// As [`revoke`](Self::revoke). After an error, the change may have been made in part. It is
+    /// safe to repeat the call. In a quorum, a removed note may come back.
+    pub fn note_slots(&self, name: &str, notes: &SlotNotes) -> Result<(), Error> {
+        self.engine.driver.block_on(self.note_slots_async(name, notes))
+    }
+
+    /// Like [`note_slots`](Self::note_slots), for async code.
+    ///
+    /// # Errors
+    ///
+    /// As [`note_slots`](Self::note_slots).
+    pub async fn note_slots_async(&self, name: &str, notes: &SlotNotes) -> Result<(), Error> {
+        let engine = self.engine.here()?;
+        let name = Name::new(name)?;
+        let notes = notes.clone();
+        let change = async move {
+            engine.ask(&name, "note the slot", engine.store.note_slots(&name, &notes)).await
+        };
+        self.engine.on_driver(change).await
     }
 }
 

@@ -12,7 +12,7 @@ use lockset_api::{Error, ErrorKind, Fence, Name};
 use tokio::time::sleep;
 
 use crate::list::{Cursor, Page};
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 
 pub use crate::engine::renewal::LossNotice;
 
@@ -221,6 +221,20 @@ pub trait LeaseStore: Send + Sync + 'static {
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         let _ = (name, slot);
         Box::pin(async { Err(StoreError::refused("it keeps no record of slots")) })
+    }
+
+    /// Returns the recorded slots of this name, and the notes on them. The answer includes every
+    /// change that was confirmed before the call. The call changes nothing on the server.
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        let _ = name;
+        Box::pin(async { Err(StoreError::refused("it does not show its slots")) })
+    }
+
+    /// Adds a note on the slots of this name, and then removes others. The store keeps a note until
+    /// it is removed, and as safely as a slot.
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        let _ = (name, notes);
+        Box::pin(async { Err(StoreError::refused("it keeps no notes on slots")) })
     }
 
     /// In a quorum: records a slot like [`record_slot`](Self::record_slot), and says how far the

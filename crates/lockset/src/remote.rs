@@ -33,6 +33,6 @@ pub use lockset_remote::*;
 #[doc(inline)]
 pub use lockset_remote::{
     Acquire, LeaseStore, Listed, Listing, Locks, Observer, Party, RemoteLease, RemoteLock,
-    RemoteRwLock, RemoteSemaphore, Renewal, RequestId, SlotState, Status, Ticket, Withdrawn,
-    backend, fenced, in_memory, transaction,
+    RemoteRwLock, RemoteSemaphore, Renewal, RequestId, SlotNotes, SlotState, Slots, Status, Ticket,
+    Withdrawn, backend, fenced, in_memory, transaction,
 };

@@ -17,7 +17,7 @@ use crate::mutex::Mutex;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Party, Passed, Renewed, SlotState, Status, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 
 /// A store without a server. [`Locks::in_memory`](crate::Locks::in_memory) is the usual way to use
 /// it. Name this type to wrap it in a store of your own, for example to inject faults.
@@ -171,10 +171,21 @@ impl LeaseStore for InMemory {
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(async move {
             let mut state = self.state.lock();
-            let slots = state.slots.entry(name.clone()).or_default();
+            let slots = &mut state.slots.entry(name.clone()).or_default().recorded;
             let is_added = slots.insert(slot);
             let forgotten = if slots.len() > SlotState::KEPT { slots.pop_first() } else { None };
             Ok(SlotState::new_if(is_added && forgotten != Some(slot)))
+        })
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        Box::pin(async move { Ok(self.state.lock().slots.get(name).cloned().unwrap_or_default()) })
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        Box::pin(async move {
+            notes.apply(&mut self.state.lock().slots.entry(name.clone()).or_default().notes);
+            Ok(())
         })
     }
 }
@@ -206,7 +217,7 @@ struct State {
     locks: BTreeMap<Name, Record>,
     /// When the entries expire, the earliest first.
     ends: BTreeSet<(Instant, RequestId)>,
-    slots: HashMap<Name, BTreeSet<u64>>,
+    slots: HashMap<Name, Slots>,
     /// The number of requests that have arrived.
     arrivals: u64,
     /// The latest fence of any name.

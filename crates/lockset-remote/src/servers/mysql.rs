@@ -23,7 +23,8 @@
 //! A job's [slots](crate::Locks::record_slot) (the periods in which the job may run once) are rows
 //! of the table `lockset_slot`, which is created when the first slot is recorded. The user needs
 //! `SELECT`, `INSERT` and `DELETE` on that table. Each slot has a second row, whose name begins with
-//! the byte 1. By that row, a call whose answer was lost recognises its own record.
+//! the byte 1. By that row, a call whose answer was lost recognises its own record. Each
+//! [note on the slots](crate::Locks::note_slots) is a row whose name begins with the byte 2.
 //!
 //! Each request has its own session. Each of the following steps is one exchange with the server,
 //! which sends several statements as one text:
@@ -207,7 +208,7 @@ use crate::secrets::Secrets;
 use crate::servers::line::Lines;
 use crate::servers::{credentials, prefix};
 use crate::store::{Attempt, LeaseStore, Op, Renewed, SlotState, Status, Wake, Withdrawn};
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::Config;
 use connection::Server;
 use requests::Requests;
@@ -410,6 +411,14 @@ impl LeaseStore for Mysql {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(slots::record(self, name, slot))
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        Box::pin(slots::read(self, name))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        Box::pin(slots::note(self, name, notes))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

@@ -32,7 +32,8 @@
 //! | the fence | the row of `lockset.granted` with that key, which also records the latest holder and the time |
 //! | the value from which fences continue after a crash, and the TTL | the row of `lockset.reserved` with that key |
 //! | a bound on the fences of forgotten locks, and the latest promotion | four rows of `lockset.reserved` with the lowest keys |
-//! | the [slots](crate::Locks::record_slot) of a job | rows of `lockset.slots`; the table is created when the first slot is recorded |
+//! | the [slots](crate::Locks::record_slot) of a job | rows of `lockset.slots`; the table is created for its first row |
+//! | the [notes](crate::Locks::note_slots) on them | rows of the same table, whose names begin with the byte 2 |
 //! | holders and waiters | `pg_locks`, and the sessions' `application_name` |
 //! | the TTL | the session's `idle_session_timeout` |
 //!
@@ -335,7 +336,7 @@ use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Passed, Renewed, SlotState, Status, StoreError, Wake,
     Withdrawn,
 };
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::{Leases, Settings};
 use error::Forbidden;
 use rows::RowLeases;
@@ -577,6 +578,14 @@ impl LeaseStore for Postgres {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         self.advised(self.leases.record_slot(name, slot))
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        self.advised(self.leases.slots(name))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        self.advised(self.leases.note_slots(name, notes))
     }
 }
 

@@ -28,7 +28,8 @@
 //! | `lockset:{NAME}:slots:SLOT` | lets a repeated call recognise its own record of a slot |
 //!
 //! The [slots](crate::Locks::record_slot) of a scheduled job (its time slots, not cluster slots)
-//! are in the sorted set `lockset:{NAME}:slots`, which does not expire.
+//! are in the sorted set `lockset:{NAME}:slots`, and the [notes](crate::Locks::note_slots) on them
+//! are in `lockset:{NAME}:slots:notes`. These two do not expire.
 //!
 //! All times are the server's, in milliseconds. An expired holder no longer has the lock, even if
 //! its entry still exists.
@@ -283,7 +284,7 @@ use crate::store::{
     Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Passed, Raised, Renewed, SlotState,
     SlotVote, Status, Wake, Withdrawn,
 };
-use crate::{Mode, Request};
+use crate::{Mode, Request, SlotNotes, Slots};
 use acquire::{Manner, Scripts};
 use config::{Config, Servers};
 use connection::Connections;
@@ -618,6 +619,14 @@ impl LeaseStore for Redis {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(slots::record(self, name, slot))
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        Box::pin(slots::read(self, name))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        Box::pin(slots::note(self, name, notes))
     }
 
     fn vote_on_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotVote> {

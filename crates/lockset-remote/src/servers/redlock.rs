@@ -45,7 +45,7 @@ use crate::list::{Cursor, Page};
 use crate::store::{
     Attempt, LeaseStore, Op, Party, Passed, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use ballot::{Ballot, Bid, Outlook};
 use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
 
@@ -411,6 +411,14 @@ impl LeaseStore for Redlock {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(slots::record(&self.quorum, name, slot))
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        Box::pin(slots::read(&self.quorum, name))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        Box::pin(slots::note(&self.quorum, name, notes))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

@@ -7,6 +7,7 @@
 //! | `lockset_share` | each lock that has several readers or holders of permits, with their total weight |
 //! | `lockset_waiter` | each waiter for a lock, with its `place` in the queue |
 //! | `lockset_slot` | each [recorded slot](crate::Locks::record_slot); this table is created when the first slot is recorded |
+//! | `lockset_slot_note` | each [note on slots](crate::Locks::note_slots); this table is created for the first note |
 //! | `lockset_schema` | the database, with the version of these tables, the id of the machine's latest start, the `base`, and the greatest `forgotten` fence |
 //!
 //! Each grant of a lock has a *fence*, a number that is greater than the fences of all earlier
@@ -207,7 +208,7 @@ use crate::list::{Cursor, Page};
 use crate::store::{
     Attempt, Direct, LeaseStore, Op, Passed, Raised, Renewed, SlotState, Status, Wake, Withdrawn,
 };
-use crate::{Mode, Request};
+use crate::{Mode, Request, SlotNotes, Slots};
 use acquire::{Claim, Ledger};
 use connection::Database;
 use error::{DatabaseError, Problem};
@@ -380,6 +381,17 @@ impl LeaseStore for Sqlite {
         Box::pin(self.worker.ask(move |shared, reply| {
             slots::record(shared, until, &name, slot.cast_signed(), reply);
         }))
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        let name = name.as_str().to_owned();
+        Box::pin(self.worker.run(move |shared| shared.database().read(|it| it.slots(&name))))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        let name = name.as_str().to_owned();
+        let notes = notes.clone();
+        self.write(LONGEST * 9 / 10, move |ledger| ledger.note_slots(&name, &notes))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

@@ -10,6 +10,7 @@
 //! | `CHROOT/lockset/NAME` | a container: the queue of one lock |
 //! | `CHROOT/lockset/NAME/ID.WEIGHT-LIMIT.SEQUENCE` | an ephemeral sequential node: one request |
 //! | `CHROOT/lockset-slots/NAME/SLOT` | a persistent node: a [recorded slot](crate::Locks::record_slot) |
+//! | `CHROOT/lockset-slots/NAME%notes/NOTE` | a persistent node: a [note on the slots](crate::Locks::note_slots), percent-encoded |
 //!
 //! - CHROOT is the path in the store's URL. It may be empty.
 //! - NAME is the lock's name. Each `/` and `%`, a leading dot, and all bytes other than printable
@@ -189,7 +190,7 @@ use crate::secrets::Secrets;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use acquire::Requests;
 use config::Ensemble;
 use connection::Transport;
@@ -307,6 +308,13 @@ impl fmt::Debug for ZooKeeper {
     }
 }
 
+impl ZooKeeper {
+    /// Returns the node that has the slots of this name.
+    fn job(&self, name: &Name) -> String {
+        format!("{}-slots/{}", self.root, encoded(name))
+    }
+}
+
 impl LeaseStore for ZooKeeper {
     fn label(&self) -> &str {
         &self.sessions.ensemble.label
@@ -354,10 +362,15 @@ impl LeaseStore for ZooKeeper {
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        self.advised(async move {
-            let job = format!("{}-slots/{}", self.root, encoded(name));
-            slots::record(self, &job, slot).await
-        })
+        self.advised(async move { slots::record(self, &self.job(name), slot).await })
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        self.advised(async move { slots::read(self, &self.job(name)).await })
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        self.advised(async move { slots::note(self, &self.job(name), notes).await })
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

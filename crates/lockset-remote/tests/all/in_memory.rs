@@ -24,6 +24,11 @@ queue::tests!(Locks::in_memory(), Locks::clone);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[test]
+fn notes_on_slots_are_a_set() {
+    store::notes_on_slots_are_a_set(&Locks::in_memory(), "job");
+}
+
+#[test]
 fn slots_are_recorded_once() {
     store::slots_are_recorded_once(&Locks::in_memory(), "job");
 }

@@ -33,6 +33,12 @@ use child::Child;
 store::tests!(open());
 
 #[test]
+fn notes_on_slots_are_a_set() {
+    let file = File::new();
+    store::notes_on_slots_are_a_set(&file.locks(), "job");
+}
+
+#[test]
 #[ignore = "slow: cargo xtask prove"]
 fn slots_are_recorded_once() {
     let file = File::new();

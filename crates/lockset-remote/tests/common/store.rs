@@ -7,7 +7,8 @@ use std::time::Duration;
 use lockset_api::{Fence, Name};
 use lockset_remote::backend::Passed;
 use lockset_remote::{
-    Attempt, LeaseStore, Locks, Mode, Op, Raised, Renewed, Request, SlotState, Withdrawn,
+    Attempt, LeaseStore, Locks, Mode, Op, Raised, Renewed, Request, SlotNotes, SlotState, Slots,
+    Withdrawn,
 };
 use tokio::runtime::{Builder, Runtime};
 
@@ -175,6 +176,39 @@ fn until_expired(runtime: &Runtime, store: &dyn LeaseStore, request: &Request) {
 
 /// A TTL so short that a test can wait for the lease to expire.
 pub(crate) const BRIEF: Duration = Duration::from_millis(30);
+
+/// Notes stay text, belong to one name, and are no slots.
+pub(crate) fn notes_on_slots_are_a_set(locks: &Locks, name: &str) {
+    let note = |added: &str, removed: &[&str]| {
+        locks.note_slots(name, &SlotNotes::new(added, removed).unwrap()).unwrap();
+    };
+    assert_eq!(locks.slots(name).unwrap(), Slots::default());
+    let printable: String = (' '..='~').collect();
+    let longest = "~".repeat(400);
+    let notes =
+        [&printable, &longest, ".", "..", "a", "A", "a ", "%61", "'; --\\", "lockset.slots", "7"];
+    for text in notes {
+        note(text, &[]);
+        note(text, &["missing", "missing", text]);
+    }
+    assert_eq!(locks.slots(name).unwrap(), Slots::new([], notes.map(String::from)));
+    for other in [format!("{name}/notes"), format!("{name}%notes"), format!("{name}:slots")] {
+        assert_eq!(locks.slots(&other).unwrap(), Slots::default(), "{other}");
+    }
+    for slot in [0, 7] {
+        assert_eq!(locks.record_slot(name, slot).unwrap(), SlotState::New);
+    }
+    note("last", &notes);
+    assert_eq!(locks.slots(name).unwrap(), Slots::new([0, 7], ["last".into()]));
+
+    for text in ["", "\n", "\u{e4}", &"a".repeat(401)] {
+        assert!(SlotNotes::new(text, &[]).is_err(), "{text:?}");
+        assert!(SlotNotes::new("a", &[text]).is_err(), "{text:?}");
+    }
+    assert!(SlotNotes::new("a", &["b"; SlotNotes::MOST_REMOVED + 1]).is_err());
+    let many: Vec<_> = (0..SlotNotes::MOST_REMOVED).map(|number| number.to_string()).collect();
+    note("last", &many.iter().map(String::as_str).collect::<Vec<_>>());
+}
 
 /// A slot is a numbered period in which a job may run once. There are two bugs to avoid. With the
 /// first bug, a machine whose clock is far ahead would block all later slots. With the second bug,

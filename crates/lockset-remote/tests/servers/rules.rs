@@ -38,6 +38,7 @@ macro_rules! rules {
             ended_program_holds_nothing
             forked_child_can_use_opened_locks
             forked_child_leaves_parents_lease
+            notes_on_slots_are_a_set
             #[ignore = "slow: cargo xtask prove"]
             slots_are_recorded_once
         }
@@ -235,6 +236,10 @@ fn cancelled_request_holds_nothing<S: Server>() {
         release(next.unwrap_or_else(|| panic!("{name} was left locked")));
     }
     release(other);
+}
+
+fn notes_on_slots_are_a_set<S: Server>() {
+    store::notes_on_slots_are_a_set(&locks(&S::shared_url()), &unique());
 }
 
 fn slots_are_recorded_once<S: Server>() {

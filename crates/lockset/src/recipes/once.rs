@@ -312,6 +312,24 @@ impl SlotFile {
     pub fn open(path: impl AsRef<Path>) -> Result<Self, Error> {
         FencedFile::open(path).map(Self)
     }
+
+    /// Returns the stored slots, from the lowest to the highest.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`FencedFile::read`], and [`Config`](ErrorKind::Config) if the file is not a record
+    /// of slots.
+    pub fn recorded(&self) -> Result<Vec<Slot>, Error> {
+        let bytes = self.0.read()?.map(|content| content.bytes).unwrap_or_default();
+        Ok(self.parse(&bytes)?.0.into_iter().map(Slot).collect())
+    }
+
+    fn parse(&self, bytes: &[u8]) -> Result<Slots, Error> {
+        Slots::parse(bytes).map_err(|line| {
+            let why = format!("the file is not a record of slots: {line:?} is not a number");
+            Error::new(ErrorKind::Config, why).with_lock(self.0.path().display())
+        })
+    }
 }
 
 impl SlotRecord for SlotFile {
@@ -322,10 +340,7 @@ impl SlotRecord for SlotFile {
     fn record(&self, slot: Slot, fence: Fence) -> Result<Recorded, Error> {
         let mut recorded = Recorded::Before;
         self.0.update(fence, |old| {
-            let mut slots = Slots::parse(old.unwrap_or_default()).map_err(|line| {
-                let why = format!("the file is not a record of slots: {line:?} is not a number");
-                Error::new(ErrorKind::Config, why).with_lock(self.0.path().display())
-            })?;
+            let mut slots = self.parse(old.unwrap_or_default())?;
             if slots.add(slot.number()) {
                 recorded = Recorded::Now;
             }

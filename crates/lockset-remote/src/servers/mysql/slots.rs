@@ -4,18 +4,21 @@
 //! *receipt*, a second row whose name contains a random id of the call. If the statements are
 //! repeated, they find that receipt. A column for the id would break earlier versions, which insert
 //! exactly two values, and would need the right to alter the table.
+//!
+//! A note is a row of the same table, so a user who may record slots may also write notes. The row's
+//! name is the byte 2, a hash of the job's name, and the note.
 
 use std::time::Duration;
 
 use lockset_api::Name;
 
 use super::Mysql;
-use super::session::{Text, first_number};
+use super::session::{Text, first_number, number, text};
 use super::sql::hex;
 use super::tables::Tables;
-use crate::RequestId;
 use crate::servers::pool::Need;
 use crate::store::{SlotState, StoreError};
+use crate::{RequestId, SlotNotes, Slots};
 
 /// Returns the statement that creates the table of slots.
 pub(super) fn create(Tables { slots, .. }: &Tables) -> String {
@@ -36,6 +39,49 @@ pub(super) async fn record(store: &Mysql, name: &Name, slot: u64) -> Result<Slot
         answer => answer,
     };
     Ok(SlotState::new_if(first_number(&rows?, 0) == Some(1)))
+}
+
+pub(super) async fn read(store: &Mysql, name: &Name) -> Result<Slots, StoreError> {
+    let table = &store.server.tables().slots;
+    let ask = async |sql| store.server.ask(Need::Ordinary, &Text::read(sql), Duration::MAX).await;
+    // A statement that names a missing table would create it.
+    let exists = format!(
+        "SELECT 1 FROM information_schema.tables \
+         WHERE table_schema = DATABASE() AND table_name = '{table}'"
+    );
+    if ask(exists).await?.is_empty() {
+        return Ok(Slots::default());
+    }
+    let start = note_row(name, "");
+    let end = note_row(name, "\x7F");
+    let name = hex(name.as_str().as_bytes());
+    let both = format!(
+        "SELECT slot, NULL FROM {table} WHERE name = {name} UNION ALL \
+         SELECT NULL, SUBSTRING(name, LENGTH({start}) + 1) FROM {table} \
+         WHERE name > {start} AND name < {end}"
+    );
+    let rows = ask(both).await?;
+    let recorded = rows.iter().filter_map(|row| number(row, 0));
+    Ok(Slots::new(recorded, rows.iter().filter_map(|row| text(row, 1))))
+}
+
+pub(super) async fn note(store: &Mysql, name: &Name, notes: &SlotNotes) -> Result<(), StoreError> {
+    let table = &store.server.tables().slots;
+    let added = note_row(name, notes.added());
+    let mut statements =
+        vec![format!("INSERT IGNORE INTO {table} (name, slot) VALUES ({added}, 0)")];
+    let removed: Vec<_> = notes.removed().map(|note| note_row(name, note)).collect();
+    if !removed.is_empty() {
+        statements.push(format!("DELETE FROM {table} WHERE name IN ({})", removed.join(", ")));
+    }
+    let text = Text::write(statements.join("; "));
+    store.server.ask(Need::Ordinary, &text, Duration::MAX).await.map(drop)
+}
+
+/// Returns the name of a note's row, as SQL.
+fn note_row(name: &Name, note: &str) -> String {
+    let name = hex(name.as_str().as_bytes());
+    format!("CAST(CONCAT(X'02', SHA2({name}, 256), {}) AS BINARY)", hex(note.as_bytes()))
 }
 
 /// Returns SQL that removes the slots below the kept ones, and then adds `slot`. In that order, a

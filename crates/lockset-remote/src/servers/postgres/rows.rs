@@ -18,9 +18,11 @@ use std::time::Duration;
 use lockset_api::{Error, Name};
 
 use super::config::Settings;
+use super::slots::Statement;
+use super::tables::literal;
 use crate::list::{Cursor, Page};
 use crate::store::{Attempt, LeaseStore, Op, Passed, Renewed, SlotState, Status, Wake, Withdrawn};
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use acquire::Doubts;
 use connection::Server;
 use order::Order;
@@ -93,14 +95,15 @@ impl LeaseStore for RowLeases {
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(self.server.record_slot(name, slot))
     }
-}
 
-/// Returns `text` as a string constant. Its meaning does not depend on any setting of the server.
-///
-/// The statements have their values in their text, because only a message without parameters can
-/// have several statements, and so choose the isolation level of its own transaction.
-fn literal(text: &str) -> String {
-    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        Box::pin(self.server.run(Statement::read(&self.server.tables, name)))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        let statement = Statement::note(&self.server.tables, name, notes);
+        Box::pin(async move { self.server.run(statement).await.map(drop) })
+    }
 }
 
 fn array(values: impl Iterator<Item = String>) -> String {

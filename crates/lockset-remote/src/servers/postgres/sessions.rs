@@ -17,7 +17,7 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind, Name};
 
 use super::config::Settings;
-use super::slots::Call;
+use super::slots::{Call, Statement};
 use super::tables::Keys;
 use crate::list::{Cursor, Page};
 use crate::servers::line::Lines;
@@ -25,7 +25,7 @@ use crate::servers::pool::Need;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use connection::{Server, Session};
 use requests::Requests;
 
@@ -51,6 +51,16 @@ impl SessionLeases {
 
     fn key(&self, name: &Name) -> Result<i64, StoreError> {
         self.keys.of(&self.server.tables, name).map_err(StoreError::refused)
+    }
+
+    async fn run(&self, statement: Statement<'_>) -> Result<Slots, StoreError> {
+        let statement = &statement;
+        let exchange = |session: Arc<Session>| async move {
+            let slots = statement.run(&session.client, "").await?;
+            self.server.keep(session);
+            Ok(slots)
+        };
+        self.in_session(Need::Ordinary, Duration::MAX, exchange).await
     }
 }
 
@@ -115,6 +125,15 @@ impl LeaseStore for SessionLeases {
             };
             call.until_known(|| self.in_session(Need::Ordinary, Duration::MAX, exchange)).await
         })
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        Box::pin(self.run(Statement::read(&self.server.tables, name)))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        let statement = Statement::note(&self.server.tables, name, notes);
+        Box::pin(async move { self.run(statement).await.map(drop) })
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

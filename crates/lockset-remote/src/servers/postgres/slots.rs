@@ -1,18 +1,27 @@
-//! Records the slots in which jobs have run.
+//! Records the slots in which jobs have run, and the notes on them.
+//!
+//! A note is a row of the table of slots, so a user who may record slots may also write notes. The
+//! row's name is the byte 2, a hash of the job's name, `b0` and the note. In every collation, these
+//! names sort between the same beginning with `b` and with `c`, so the primary key finds them.
 
 use lockset_api::Name;
+use sha2::{Digest, Sha256};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
 use super::error::{Forbidden, described, failed};
-use super::tables::Tables;
+use super::tables::{Tables, literal};
 use super::transport::send;
 use crate::mutex::Mutex;
 use crate::store::{SlotState, StoreError};
+use crate::{SlotNotes, Slots};
 
 const SLOTS: &str =
     "CREATE TABLE IF NOT EXISTS lockset.slots (name text, slot bigint, PRIMARY KEY (name, slot))";
+
+const DURABLY: &str = "SELECT set_config('synchronous_commit', 'on', true) \
+    WHERE current_setting('synchronous_commit') = 'off'";
 
 /// How often a call is made if its outcome stays unknown.
 const TRIES: u32 = 3;
@@ -59,7 +68,7 @@ impl<'a> Call<'a> {
     /// `access` is a statement that each transaction begins with, or is empty. After an error, the
     /// connection must not be used again.
     pub(super) async fn run(&self, client: &Client, access: &str) -> Result<SlotState, StoreError> {
-        self.record_or_create(client, access).await.map_err(|error| self.explain(error))
+        self.record_or_create(client, access).await.map_err(|error| explain(self.tables, error))
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -70,8 +79,7 @@ impl<'a> Call<'a> {
         match self.record(client, access).await {
             Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => {
                 client.batch_execute("ROLLBACK").await?;
-                let create = self.tables.qualify(SLOTS);
-                client.batch_execute(&format!("{access}{ONE_AT_A_TIME}; {create}")).await?;
+                create(self.tables, client, access).await?;
                 self.record(client, access).await
             }
             done => done,
@@ -84,8 +92,7 @@ impl<'a> Call<'a> {
         let begin = format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED; {access}
             SET LOCAL idle_in_transaction_session_timeout = '3s';
-            SELECT set_config('synchronous_commit', 'on', true)
-            WHERE current_setting('synchronous_commit') = 'off'"
+            {DURABLY}"
         );
         const ADD: &str =
             "INSERT INTO lockset.slots VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING xmin::text";
@@ -114,19 +121,92 @@ impl<'a> Call<'a> {
         client.batch_execute("COMMIT").await?;
         Ok(SlotState::new_if(kept.is_some_and(|id| self.ours.lock().contains(&id))))
     }
+}
 
-    fn explain(&self, error: Error) -> StoreError {
-        if described(&error).contains("transaction blocks not allowed") {
-            return StoreError::refused(
-                "a pool in statement mode cannot record slots; use a pool in transaction mode",
-            );
-        }
-        if error.code() != Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
-            return failed(error);
-        }
-        let said = described(&error);
-        let create = self.tables.qualify(SLOTS);
-        let why = format!("{said}; the database's owner has to run: {create};");
-        StoreError::refused(Forbidden::Slots(why))
+/// Reads the slots of a job, or changes the notes on them. It is safe to run twice.
+pub(super) struct Statement<'a> {
+    tables: &'a Tables,
+    sql: String,
+    writes: bool,
+}
+
+impl<'a> Statement<'a> {
+    pub(super) fn read(tables: &'a Tables, name: &Name) -> Self {
+        let table = tables.qualify("lockset.slots");
+        let hash = hash_of(name);
+        let name = literal(name.as_str());
+        let skipped = hash.len() + "b0".len();
+        let sql = format!(
+            "SELECT slot, NULL AS note FROM {table} WHERE name = {name} UNION ALL \
+             SELECT NULL, substr(name, {skipped} + 1) FROM {table} \
+             WHERE name > '{hash}b' AND name < '{hash}c' AND starts_with(name, '{hash}b0')"
+        );
+        Self { tables, sql, writes: false }
     }
+
+    pub(super) fn note(tables: &'a Tables, name: &Name, notes: &SlotNotes) -> Self {
+        let table = tables.qualify("lockset.slots");
+        let hash = hash_of(name);
+        let row = |note| literal(&format!("{hash}b0{note}"));
+        let added = row(notes.added());
+        let removed = notes.removed().map(row).collect::<Vec<_>>().join(", ");
+        let sql = format!(
+            "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {DURABLY}; \
+             INSERT INTO {table} VALUES ({added}, 0) ON CONFLICT DO NOTHING; \
+             DELETE FROM {table} WHERE name = ANY (ARRAY[{removed}]::text[])"
+        );
+        Self { tables, sql, writes: true }
+    }
+
+    /// `access` is as for [`Call::run`]. Only a statement that reads returns any slots.
+    pub(super) async fn run(&self, client: &Client, access: &str) -> Result<Slots, StoreError> {
+        self.run_or_create(client, access).await.map_err(|error| explain(self.tables, error))
+    }
+
+    async fn run_or_create(&self, client: &Client, access: &str) -> Result<Slots, Error> {
+        let sql = format!("{access}{}", self.sql);
+        let answer = match client.simple_query(&sql).await {
+            Err(error) if error.code() != Some(&SqlState::UNDEFINED_TABLE) => return Err(error),
+            Err(_) if self.writes => {
+                create(self.tables, client, access).await?;
+                client.simple_query(&sql).await?
+            }
+            answer => answer.unwrap_or_default(),
+        };
+        let column = |name: &'static str| {
+            answer.iter().filter_map(move |message| match message {
+                SimpleQueryMessage::Row(row) => row.try_get(name).ok()?,
+                _ => None,
+            })
+        };
+        let recorded = column("slot").filter_map(|slot| slot.parse().ok());
+        Ok(Slots::new(recorded, column("note").map(String::from)))
+    }
+}
+
+/// Returns what the rows of a job's notes begin with.
+fn hash_of(name: &Name) -> String {
+    let digest: [u8; 32] = Sha256::digest(name.as_str()).into();
+    let half = digest.first_chunk().copied().unwrap_or_default();
+    format!("\x02{:032x}", u128::from_be_bytes(half))
+}
+
+async fn create(tables: &Tables, client: &Client, access: &str) -> Result<(), Error> {
+    let create = tables.qualify(SLOTS);
+    client.batch_execute(&format!("{access}{ONE_AT_A_TIME}; {create}")).await
+}
+
+fn explain(tables: &Tables, error: Error) -> StoreError {
+    if described(&error).contains("transaction blocks not allowed") {
+        return StoreError::refused(
+            "a pool in statement mode cannot record slots; use a pool in transaction mode",
+        );
+    }
+    if error.code() != Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
+        return failed(error);
+    }
+    let said = described(&error);
+    let create = tables.qualify(SLOTS);
+    let why = format!("{said}; the database's owner has to run: {create};");
+    StoreError::refused(Forbidden::Slots(why))
 }

@@ -85,6 +85,14 @@ impl Tables {
     }
 }
 
+/// Returns `text` as a string constant. Its meaning does not depend on any setting of the server.
+///
+/// Some statements have their values in their text, because only a message without parameters can
+/// have several statements, and so choose the isolation level of its own transaction.
+pub(super) fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
 impl fmt::Display for Tables {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.schema(), self.stem())

@@ -209,6 +209,8 @@ pub(super) struct Scripts {
     pub(super) recall: Script,
     pub(super) enroll: Script,
     pub(super) slot: Script,
+    pub(super) slot_notes: Script,
+    pub(super) members: Script,
     pass: Script,
 }
 
@@ -231,6 +233,8 @@ impl Scripts {
         let recall = of_member(include_str!("scripts/recall.lua"));
         let enroll = of_member(include_str!("scripts/enroll.lua"));
         let slot = of_member(include_str!("scripts/slot.lua"));
+        let slot_notes = script(&[include_str!("scripts/slot_notes.lua")]);
+        let members = script(&["return redis.call('ZRANGE', KEYS[1], 0, -1)"]);
         if of.are_plain {
             let key = include_str!("scripts/plain/key.lua");
             let status = include_str!("scripts/plain/status.lua");
@@ -247,6 +251,8 @@ impl Scripts {
                 recall,
                 enroll,
                 slot,
+                slot_notes,
+                members,
             };
         }
         let status = include_str!("scripts/status.lua");
@@ -269,6 +275,8 @@ impl Scripts {
             recall,
             enroll,
             slot,
+            slot_notes,
+            members,
         }
     }
 }

@@ -132,6 +132,11 @@ impl Keys {
         self.hash(name) + ":slots"
     }
 
+    /// Returns the key of the notes on a job's time slots.
+    pub(super) fn slot_notes(&self, name: &Name) -> String {
+        self.time_slots(name) + ":notes"
+    }
+
     /// Returns the cluster slot of a lock's keys.
     pub(super) fn slot(&self, name: &Name) -> u16 {
         slot_of(&self.holders(name))

@@ -7,8 +7,8 @@ use lockset_api::Name;
 use super::Redis;
 use super::acquire::{Call, Manner};
 use super::hash_slots::slot_of;
-use crate::RequestId;
 use crate::store::{SlotState, SlotVote, StoreError};
+use crate::{RequestId, SlotNotes, Slots};
 
 pub(super) async fn record(redis: &Redis, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
     let vote = add(redis, name, slot, None).await?;
@@ -17,6 +17,40 @@ pub(super) async fn record(redis: &Redis, name: &Name, slot: u64) -> Result<Slot
 
 pub(super) async fn vote(redis: &Redis, name: &Name, slot: u64) -> Result<SlotVote, StoreError> {
     add(redis, name, slot, Some("quorum")).await
+}
+
+pub(super) async fn read(redis: &Redis, name: &Name) -> Result<Slots, StoreError> {
+    // A call with both keys would fail while a cluster migrates them, if one of them is missing.
+    // The slots come first. Then the answer has each note that was written before a slot in it.
+    let recorded = members(redis, &redis.keys().time_slots(name)).await?;
+    let notes = members(redis, &redis.keys().slot_notes(name)).await?;
+    Ok(Slots::new(recorded.iter().filter_map(|slot| slot.parse().ok()), notes))
+}
+
+pub(super) async fn note(redis: &Redis, name: &Name, notes: &SlotNotes) -> Result<(), StoreError> {
+    let key = redis.keys().slot_notes(name);
+    let removed: Vec<_> = notes.removed().collect();
+    let answer = redis.connections.run(
+        || slot_of(&key),
+        Manner::Plain,
+        |_| {
+            let mut call = Call::of_keys(redis, &redis.scripts.slot_notes, &[&key]);
+            call.arg(notes.added()).arg(&removed);
+            call
+        },
+    );
+    let _: u8 = answer.await?.value;
+    Ok(())
+}
+
+async fn members(redis: &Redis, key: &str) -> Result<Vec<String>, StoreError> {
+    let script = &redis.scripts.members;
+    let answer = redis.connections.run(
+        || slot_of(key),
+        Manner::Plain,
+        |_| Call::of_keys(redis, script, &[key]),
+    );
+    Ok(answer.await?.value)
 }
 
 async fn add(

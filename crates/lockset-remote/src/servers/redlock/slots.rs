@@ -6,15 +6,17 @@
 //! has forgotten nothing since the slot was recorded. Calls that come at the same time still have
 //! a winner, because their records are younger than any restart.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::Name;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::quorum::{Quorum, Round, Verdict, rejoining};
 use crate::clock::{limited, now};
-use crate::store::{SlotState, SlotVote, StoreError};
+use crate::store::{LeaseStore, Op, SlotState, SlotVote, StoreError};
+use crate::{SlotNotes, Slots};
 
 /// How long the nodes have for all exchanges of one call. So the records of one call are at most
 /// this far apart in time.
@@ -26,6 +28,10 @@ const USUAL_TTL: Duration = Duration::from_secs(10);
 
 /// If the nodes become members within this time, the call waits for them.
 const SOON: Duration = Duration::from_millis(100);
+
+/// Once a majority has answered about notes, each further node has this long. A majority is enough
+/// unless one of its nodes has lost its data.
+const STRAGGLING: Duration = Duration::from_millis(500);
 
 pub(super) async fn record(
     quorum: &Arc<Quorum>,
@@ -51,6 +57,61 @@ pub(super) async fn record(
         }
     }
     tally.verdict(quorum)
+}
+
+/// Returns the notes of all nodes, and the slots that a majority has. If fewer nodes have a slot,
+/// only [`record`] can tell whether it counts.
+pub(super) async fn read(quorum: &Quorum, name: &Name) -> Result<Slots, StoreError> {
+    let answers = ask_all(quorum, |store| {
+        let name = name.clone();
+        Box::pin(async move { store.slots(&name).await })
+    });
+    let answers = answers.await?;
+    let mut counts = BTreeMap::new();
+    for slot in answers.iter().flat_map(|answer| &answer.recorded) {
+        *counts.entry(*slot).or_insert(0) += 1;
+    }
+    counts.retain(|_, count| *count >= quorum.majority());
+    Ok(Slots::new(counts.into_keys(), answers.into_iter().flat_map(|answer| answer.notes)))
+}
+
+pub(super) async fn note(
+    quorum: &Quorum,
+    name: &Name,
+    notes: &SlotNotes,
+) -> Result<(), StoreError> {
+    let answers = ask_all(quorum, |store| {
+        let name = name.clone();
+        let notes = notes.clone();
+        Box::pin(async move { store.note_slots(&name, &notes).await })
+    });
+    answers.await.map(drop)
+}
+
+/// Returns the answers of a majority, and of the nodes that are not much slower.
+async fn ask_all<T: Send + 'static>(
+    quorum: &Quorum,
+    ask: impl Fn(Arc<dyn LeaseStore>) -> Op<'static, T>,
+) -> Result<Vec<T>, StoreError> {
+    let until = now() + PATIENCE;
+    let mut round = Round::new();
+    for (number, node) in quorum.nodes.iter().enumerate() {
+        round.push(number, Box::pin(limited(until, ask(Arc::clone(&node.store)))));
+    }
+    let mut answers = Vec::new();
+    let mut errors = Vec::new();
+    while answers.len() < quorum.majority() {
+        match round.next().await {
+            Some((_, Ok(answer))) => answers.push(answer),
+            Some((_, Err(error))) => errors.push(error),
+            None => return Err(quorum.fault(errors)),
+        }
+    }
+    while let Ok(Some((_, answer))) = timeout(STRAGGLING, round.next()).await {
+        answers.extend(answer.ok());
+    }
+    round.finish_in_background();
+    Ok(answers)
 }
 
 /// Checks that a majority of the nodes are members, and enrolls nodes if that is needed.

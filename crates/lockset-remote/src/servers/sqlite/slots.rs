@@ -3,12 +3,14 @@
 use std::time::Instant;
 
 use rusqlite::params;
+use rusqlite::types::FromSql;
 
 use super::acquire::Ledger;
 use super::reserve::Outlives;
 use super::worker::{Reply, Shared};
 use super::{LONGEST, unless_given_up};
 use crate::store::SlotState;
+use crate::{SlotNotes, Slots};
 
 /// Records a slot. If the caller has given up, it does not run the job, so the slot stays free.
 pub(super) fn record(
@@ -58,6 +60,46 @@ impl Ledger<'_> {
             self.execute(ADD, params![name, least - 1])?;
         }
         Ok(())
+    }
+
+    pub(super) fn slots(&self, name: &str) -> rusqlite::Result<Slots> {
+        let recorded = self.column("lockset_slot", "slot", name)?;
+        let notes = self.column("lockset_slot_note", "note", name)?;
+        Ok(Slots::new(recorded.into_iter().map(i64::cast_unsigned), notes))
+    }
+
+    pub(super) fn note_slots(&mut self, name: &str, notes: &SlotNotes) -> rusqlite::Result<()> {
+        self.must_outlive = Outlives::PowerCut;
+        self.execute(
+            "CREATE TABLE IF NOT EXISTS lockset_slot_note (
+                 name TEXT NOT NULL, note TEXT NOT NULL, PRIMARY KEY (name, note)
+             ) WITHOUT ROWID",
+            [],
+        )?;
+        self.execute(
+            "INSERT OR IGNORE INTO lockset_slot_note VALUES (?1, ?2)",
+            [name, notes.added()],
+        )?;
+        for note in notes.removed() {
+            self.execute(
+                "DELETE FROM lockset_slot_note WHERE name = ?1 AND note = ?2",
+                [name, note],
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Returns a column of the name's rows in a table that may not exist yet.
+    fn column<T: FromSql>(
+        &self,
+        table: &str,
+        column: &str,
+        name: &str,
+    ) -> rusqlite::Result<Vec<T>> {
+        if self.value::<i64>("SELECT 1 FROM sqlite_master WHERE name = ?1", [table])?.is_none() {
+            return Ok(Vec::new());
+        }
+        self.values(&format!("SELECT {column} FROM {table} WHERE name = ?1"), [name])
     }
 
     /// Returns the least slot, if the name has as many slots as are kept.

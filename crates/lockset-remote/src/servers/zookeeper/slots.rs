@@ -1,14 +1,18 @@
 //! Records slots. A slot is the number of one run of a scheduled job.
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use zookeeper_client::{CreateMode, Error};
 
 use super::ZooKeeper;
 use super::connection::{Session, failed};
-use crate::RequestId;
 use crate::store::{SlotState, StoreError};
+use crate::{RequestId, SlotNotes, Slots};
 
 /// The most old slots that one call removes. This keeps the transaction small.
 const MOST_REMOVED: usize = 100;
+
+/// The characters of a note that its node's name has to encode.
+const ENCODED: &AsciiSet = &CONTROLS.add(b'/').add(b'%').add(b'.');
 
 /// Records a slot, by adding a node below the node `job`. If there are too many slots, removes the
 /// lowest ones.
@@ -40,6 +44,55 @@ pub(super) async fn record(
             }
         }
     }
+}
+
+pub(super) async fn read(store: &ZooKeeper, job: &str) -> Result<Slots, StoreError> {
+    let session = store.sessions.any().await?;
+    let client = &session.client;
+    let children = |path: String| async move {
+        match client.list_children(&path).await {
+            Err(Error::NoNode) => Ok(Vec::new()),
+            children => children,
+        }
+    };
+    let read = || async {
+        // A follower may lag behind its leader.
+        client.sync("/").await?;
+        Ok((children(job.into()).await?, children(notes_of(job)).await?))
+    };
+    let (recorded, notes) = session.retried(read).await.map_err(failed)?;
+    Ok(Slots::new(
+        recorded.iter().filter_map(|slot| slot.parse().ok()),
+        notes.iter().map(|note| percent_decode_str(note).decode_utf8_lossy().into()),
+    ))
+}
+
+pub(super) async fn note(
+    store: &ZooKeeper,
+    job: &str,
+    notes: &SlotNotes,
+) -> Result<(), StoreError> {
+    let session = store.sessions.any().await?;
+    let client = &session.client;
+    let options = CreateMode::Persistent.with_acls(session.acls);
+    let path = |note| format!("{}/{}", notes_of(job), utf8_percent_encode(note, ENCODED));
+    let change = || async {
+        client.mkdir(&path(notes.added()), &options).await?;
+        for note in notes.removed() {
+            match client.delete(&path(note), None).await {
+                Ok(()) | Err(Error::NoNode) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    };
+    session.retried(change).await.map_err(failed)
+}
+
+/// Returns the node that has the notes. It is no job's node, because a `%` in an encoded name
+/// stands before two hexadecimal digits.
+fn notes_of(job: &str) -> String {
+    format!("{job}%notes")
 }
 
 async fn add(session: &Session, job: &str, slot: &str, call: &str) -> Result<SlotState, Error> {

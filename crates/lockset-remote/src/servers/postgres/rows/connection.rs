@@ -12,6 +12,7 @@ use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 use super::renew::Renewals;
 use super::setup::{Route, prepare};
 use super::wait::Waiters;
+use crate::Slots;
 use crate::servers::net::{self, Tries, longest_silence};
 use crate::servers::pool::{Found, Need, Permit, Pool, Pooled};
 use crate::servers::postgres::config::Settings;
@@ -127,24 +128,51 @@ impl Server {
         name: &Name,
         slot: u64,
     ) -> Result<SlotState, StoreError> {
-        self.start().await?;
-        let call = slots::Call::new(&self.tables, name, slot);
-        let exchange = || async {
-            loop {
-                let (connection, is_new) = self.connection(Need::Ordinary).await?;
-                let limit = if is_new { Duration::MAX } else { longest_silence(Duration::MAX) };
-                let recorded = call.run(&connection.client, connection.route.access());
-                match timeout(limit, recorded).await.map_err(StoreError::interrupted).flatten() {
-                    Ok(state) => {
-                        self.pool.keep(connection);
-                        return Ok(state);
-                    }
-                    Err(error) if !is_new && spoils_connection(&error) => self.pool.clear(),
-                    Err(error) => return Err(error),
-                }
-            }
+        let call = &slots::Call::new(&self.tables, name, slot);
+        let record = |connection: Connection| async move {
+            let state = call.run(&connection.client, connection.route.access()).await?;
+            Ok((state, connection))
         };
-        call.until_known(exchange).await
+        call.until_known(|| self.on_connection(record)).await
+    }
+
+    pub(super) async fn run(
+        self: &Arc<Self>,
+        statement: slots::Statement<'_>,
+    ) -> Result<Slots, StoreError> {
+        let statement = &statement;
+        let run = |connection: Connection| async move {
+            let slots = statement.run(&connection.client, connection.route.access()).await?;
+            Ok((slots, connection))
+        };
+        self.on_connection(run).await
+    }
+
+    /// Lends a connection to `exchange`, and another one if an idle connection turns out useless.
+    async fn on_connection<T, F>(
+        self: &Arc<Self>,
+        exchange: impl Fn(Connection) -> F,
+    ) -> Result<T, StoreError>
+    where
+        F: Future<Output = Result<(T, Connection), StoreError>>,
+    {
+        self.start().await?;
+        loop {
+            let (connection, is_new) = self.connection(Need::Ordinary).await?;
+            let limit = if is_new { Duration::MAX } else { longest_silence(Duration::MAX) };
+            match timeout(limit, exchange(connection))
+                .await
+                .map_err(StoreError::interrupted)
+                .flatten()
+            {
+                Ok((answer, connection)) => {
+                    self.pool.keep(connection);
+                    return Ok(answer);
+                }
+                Err(error) if !is_new && spoils_connection(&error) => self.pool.clear(),
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Returns a connection, and whether it is new.
