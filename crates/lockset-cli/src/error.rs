@@ -14,6 +14,8 @@ const UNAVAILABLE: u8 = 69;
 /// The lock is busy.
 pub const BUSY: u8 = 75;
 const DENIED: u8 = 77;
+/// `once` has left its job out, and a person has to look into that.
+pub const LEFT_OUT: u8 = 78;
 /// The lease was lost. This is the first code after those of `sysexits.h`.
 pub const LOST: u8 = 79;
 /// The command cannot be run. This code and the next have the same meaning as in a shell.

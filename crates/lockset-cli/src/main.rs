@@ -36,6 +36,7 @@
 #![deny(unsafe_code)]
 
 mod compare;
+mod history;
 mod lock;
 mod run;
 mod state;
@@ -106,11 +107,7 @@ enum Command {
     #[command(after_help = EXIT_CODES)]
     Run(run::Run),
     /// Run a scheduled job once in each time slot, however many machines start it
-    #[command(
-        after_help = "If the job has already run in this slot, it is skipped, and the exit code is 0. \
-                            Otherwise the exit code is as for `lockset run`. LOCKSET_SLOT is the \
-                            local time at which the slot began."
-    )]
+    #[command(after_help = run::ONCE_HELP)]
     Once(run::Once),
     /// Run a service on one machine of many, and on another one when that machine fails
     #[command(

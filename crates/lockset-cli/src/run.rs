@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 
 use crate::lock::AnyLock;
 pub(crate) use lead::{Lead, lead};
-pub(crate) use once::{Once, once};
+pub(crate) use once::{HELP as ONCE_HELP, Once, once};
 use options::Job;
 pub(crate) use options::Run;
 use signals::Signals;
@@ -77,6 +77,17 @@ impl<'j> Wrapper<'j> {
         }
         fields.to_string()
     }
+}
+
+/// Runs `work`. Drops it and returns `None` if `event` happens first.
+async fn unless<T>(event: impl Future, work: impl Future<Output = T>) -> Option<T> {
+    let mut event = std::pin::pin!(event);
+    let mut work = std::pin::pin!(work);
+    std::future::poll_fn(|context| match work.as_mut().poll(context) {
+        std::task::Poll::Pending => event.as_mut().poll(context).map(|_| None),
+        done => done.map(Some),
+    })
+    .await
 }
 
 /// Reports an error, and returns its exit code.

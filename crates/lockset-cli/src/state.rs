@@ -191,14 +191,14 @@ fn machine() -> String {
 }
 
 #[cfg(windows)]
-fn host() -> String {
+pub(crate) fn host() -> String {
     use winapi_util::sysinfo::{ComputerNameKind, get_computer_name};
     let name = get_computer_name(ComputerNameKind::PhysicalDnsHostname);
     name.map_or_else(|_| "?".into(), |name| name.to_string_lossy().into_owned())
 }
 
 #[cfg(unix)]
-fn host() -> String {
+pub(crate) fn host() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 

@@ -41,25 +41,26 @@ impl Wrapper<'_> {
         match waited.map_err(|error| fail(self.job, &self.signals, &error))? {
             Waited::Granted(held) => Ok(held),
             Waited::Interrupted(signal) => Err(self.signals.code_of(signal)),
-            Waited::Busy => {
-                let waited = seconds(began.elapsed());
-                let state = match self.lock.state() {
-                    // The wait may have timed out only because the server does not answer.
-                    Err(error) if !options.is_try() && self.is_outage(&error) => {
-                        return Err(fail(self.job, &self.signals, &error));
-                    }
-                    state => state.ok().filter(|state| !state.holders.is_empty()),
-                };
-                let mut text =
-                    state.as_ref().map_or("held by another process".into(), State::to_string);
-                if !options.is_try() {
-                    text += &format!("; gave up after {}", roughly(waited));
-                }
-                let report = if options.skip_ok { Self::note } else { Self::warn };
-                report(self, "busy", &text, json!({ "waited": waited, "status": state }));
-                Err(options.busy_code())
-            }
+            Waited::Busy => Err(self.busy(options, began, options.skip_ok)),
         }
+    }
+
+    pub(super) fn busy(&self, options: &Run, began: Instant, is_quiet: bool) -> u8 {
+        let waited = seconds(began.elapsed());
+        let state = match self.lock.state() {
+            // The wait may have timed out only because the server does not answer.
+            Err(error) if !options.is_try() && self.is_outage(&error) => {
+                return fail(self.job, &self.signals, &error);
+            }
+            state => state.ok().filter(|state| !state.holders.is_empty()),
+        };
+        let mut text = state.as_ref().map_or("held by another process".into(), State::to_string);
+        if !options.is_try() {
+            text += &format!("; gave up after {}", roughly(waited));
+        }
+        let report = if is_quiet { Self::note } else { Self::warn };
+        report(self, "busy", &text, json!({ "waited": waited, "status": state }));
+        options.busy_code()
     }
 
     /// Returns whether the error means that the lock's server does not answer at the moment.
@@ -69,20 +70,29 @@ impl Wrapper<'_> {
     }
 
     pub(super) fn wait(&self, share: Share, deadline: Deadline) -> Result<Waited, Error> {
+        self.wait_unless(share, deadline, std::future::pending())
+    }
+
+    pub(super) fn wait_unless(
+        &self,
+        share: Share,
+        deadline: Deadline,
+        needless: impl Future<Output = ()>,
+    ) -> Result<Waited, Error> {
         if self.job.is_verbose()
             && !deadline.has_passed()
             && let Some(state) = self.lock.state().ok().filter(|state| !state.holders.is_empty())
         {
             self.note("waiting", &format!("waiting; {state}"), json!({ "status": state }));
         }
-        let granted = self.signals.run(async {
+        let granted = self.signals.run(super::unless(needless, async {
             Ok::<_, Error>(match &self.lock {
                 AnyLock::File(lock) => self.lock_file(lock, share, deadline).await?.map(Held::File),
                 AnyLock::Lease(lock) => self.lease(lock, share, deadline).await?.map(Held::Lease),
             })
-        });
+        }));
         match granted {
-            Ok(granted) => Ok(granted?.map_or(Waited::Busy, Waited::Granted)),
+            Ok(granted) => Ok(granted.transpose()?.flatten().map_or(Waited::Busy, Waited::Granted)),
             Err(signal) => Ok(Waited::Interrupted(signal)),
         }
     }

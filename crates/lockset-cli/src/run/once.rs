@@ -1,77 +1,354 @@
 //! `lockset once` runs a scheduled job once in each time slot, however many machines start it.
+//!
+//! A call finds its slot ([`schedule`]), and decides from the lock's [history](crate::history)
+//! whether it has to run it ([`verdict`]). If so, it waits for the lock, decides again, and runs the
+//! command ([`turn`]). It leaves in silence only if its own job has begun the slot.
 
 mod schedule;
+mod turn;
+mod verdict;
+
+use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use jiff::Timestamp;
-use lockset::recipes::{Recorded, Slot, SlotFile, SlotRecord, SlotStore};
-use lockset::{Error, Fence};
+use lockset::{Error, Term, block_on};
+use lockset_cli::error::LEFT_OUT;
 use serde_json::json;
 
-use super::supervise::Observer;
-use super::{Run, Wrapper};
-use crate::lock::AnyLock;
-use schedule::Schedule;
+use super::acquire::{Held, Share, Waited};
+use super::signals::Signal;
+use super::{Wrapper, options, unless};
+use crate::history::History;
+use crate::history::note::{Job, Note, Run, Skip, Stage, abridged};
+use crate::history::store::{Store, persist};
+use crate::lock::refuse;
+use crate::state::{host, roughly};
+use schedule::{Schedule, Slot};
+use turn::{PATIENCE, Turn};
+use verdict::{Others, Settled, Verdict, Wish};
+
+/// The text at the end of `lockset once --help`.
+pub(crate) const HELP: &str = "\
+A call that comes up to 45 seconds before a slot waits for that slot. LOCKSET_SLOT is the local time
+at which the slot began. `lockset status` shows the latest slots.
+
+If this job has begun this slot, the call prints nothing and exits with 0. If it leaves the job out
+for another reason, it says why, even with --skip-ok. The exit code is as for `lockset run`, or:
+   78  the call does not fit the schedule, or it is unknown whether the job has begun";
+
+/// The most jobs of one lock. Each call reads the notes of all of them.
+const MOST_JOBS: usize = 100;
+
+/// How long a call waits for the history before it joins the queue of the lock anyway.
+const FIRST_LOOK: Duration = Duration::from_secs(1);
+
+/// A waiting call reads the history again after this pause. Each further pause is twice as long.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// A holder that has just got the lock has this long to note that it has begun the slot.
+const SETTLING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(override_usage = "lockset once --every TIME [OPTIONS] LOCK [--] COMMAND [ARG]...")]
-// Runs of a job exclude each other, and only one of them at a time may record a slot.
+// Runs of a job exclude each other, and only one of them at a time may claim a slot.
 #[command(mut_arg("shared", refused), mut_arg("permits", refused), mut_arg("exclusive", |x| x.hide(true)))]
+#[command(mut_arg("skip_ok", |option| option.help("If the lock is busy, exit with 0")))]
 pub(crate) struct Once {
     #[command(flatten)]
     schedule: Schedule,
+    /// A name for the job, if several jobs with the same --every share the lock, or if the command
+    /// differs between machines
+    #[arg(long = "job", value_name = "NAME", value_parser = job_name)]
+    name: Option<String>,
+    /// If the command has failed in this slot, run it again, unless it was repeated N times already.
+    /// Each repetition needs a call of its own
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1000))]
+    retry: u32,
     #[command(flatten)]
-    pub(super) run: Run,
+    run: options::Run,
+}
+
+pub(crate) fn once(options: &Once) -> u32 {
+    Wrapper::with(&options.run.job, |wrapper| {
+        options.schedule.check()?;
+        // A machine that lacks the program says so, even if another one runs the job.
+        if let Err(error) = wrapper.job.find_program() {
+            return Ok(wrapper.cannot_run(&error));
+        }
+        let done = Call::new(wrapper, options).and_then(|call| call.run());
+        done.or_else(|stop| match stop {
+            Stop::Error(error) => Err(error),
+            Stop::Signal(signal) => Ok(wrapper.signals.code_of(signal).into()),
+        })
+    })
+}
+
+/// Why a call ends early.
+enum Stop {
+    Error(Error),
+    Signal(Signal),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Error(error)
+    }
+}
+
+impl From<Signal> for Stop {
+    fn from(signal: Signal) -> Self {
+        Self::Signal(signal)
+    }
+}
+
+/// One call of `lockset once`.
+struct Call<'w> {
+    wrapper: &'w Wrapper<'w>,
+    options: &'w Once,
+    store: Store,
+    /// The time of the call. It determines the slot, however long the wait for the lock takes.
+    time: Timestamp,
+    slot: Slot,
+    wish: Wish,
+}
+
+impl<'w> Call<'w> {
+    /// Finds the slot, and waits until it has begun.
+    fn new(wrapper: &'w Wrapper<'w>, options: &'w Once) -> Result<Self, Stop> {
+        let now = Timestamp::now();
+        let time = options.schedule.meant_time(now)?;
+        let slot = options.schedule.slot_at(time)?;
+        // The wall clock may be set forward or back meanwhile.
+        let latest = Instant::now() + time.duration_since(now).unsigned_abs();
+        while Timestamp::now() < time && Instant::now() < latest {
+            wrapper.signals.pause(SHORTEST_PAUSE)?;
+        }
+        let job = Job { name: options.name.clone(), every: options.schedule.every };
+        let wish = Wish { job, slot: slot.number, retries: options.retry };
+        Ok(Self { wrapper, options, store: Store::of(&wrapper.lock), time, slot, wish })
+    }
+
+    /// Runs the slot or leaves it out, and returns the exit code.
+    fn run(&self) -> Result<u32, Stop> {
+        let began = Instant::now();
+        let deadline = self.options.run.deadline();
+        // If the history cannot be read, the wait for the lock deals with the server.
+        if let Some(history) = self.look(FIRST_LOOK)?
+            && let Verdict::Settled(why) = self.wish.verdict(&history, Others::MayBeAtWork)
+        {
+            return Ok(self.leave(&history, &why));
+        }
+        match self.wrapper.wait_unless(Share::Whole, deadline, self.until_settled())? {
+            Waited::Granted(held) => self.with_lock(held),
+            Waited::Busy => self.without_lock(began),
+            Waited::Interrupted(signal) => Err(signal.into()),
+        }
+    }
+
+    fn with_lock(&self, held: Held) -> Result<u32, Stop> {
+        let history = persist(PATIENCE, || block_on(self.store.read()))?;
+        let attempt = match self.wish.verdict(&history, Others::HaveEnded) {
+            Verdict::Due(attempt) => attempt,
+            Verdict::Settled(why) => {
+                self.wrapper.release(held);
+                return Ok(self.leave(&history, &why));
+            }
+            Verdict::Claimed | Verdict::Running(_) => unreachable!("all other runs have ended"),
+        };
+        let jobs = history.jobs();
+        if jobs.len() >= MOST_JOBS && !jobs.contains(&self.wish.job) {
+            let why =
+                format!("a lock has at most {MOST_JOBS} jobs; keep --job the same in each slot");
+            return Err(refuse(why).into());
+        }
+        let Some(turn) = Turn::claim(&self.store, &history, self.claim(attempt))? else {
+            self.wrapper.release(held);
+            return Ok(self.leave(&history, &self.wish.foreign(&history)));
+        };
+        // A signal that has arrived during the claim would end the command before its first step.
+        if let Err(signal) = self.wrapper.signals.pause(Duration::from_millis(1)) {
+            turn.finish(Stage::Unstarted);
+            return Err(signal.into());
+        }
+        let outcome = self.wrapper.supervise(held, &turn);
+        if let Some(error) = turn.failure.take() {
+            let text = format!("other calls cannot see how this run has ended: {error}");
+            self.wrapper.warn("error", &text, json!({}));
+        }
+        Ok(outcome?.code())
+    }
+
+    /// Reports that the lock is busy, unless its holder has begun this call's slot.
+    fn without_lock(&self, began: Instant) -> Result<u32, Stop> {
+        let until = Instant::now() + self.settling_time();
+        while let Some(history) = self.look(SETTLING)? {
+            match self.wish.verdict(&history, Others::MayBeAtWork) {
+                Verdict::Settled(why) => return Ok(self.leave(&history, &why)),
+                Verdict::Running(run) => return Ok(self.leave(&history, &Settled::Begun(run))),
+                _ if Instant::now() >= until => break,
+                _ => self.wrapper.signals.pause(SHORTEST_PAUSE)?,
+            }
+        }
+        Ok(self.wrapper.busy(&self.options.run, began, false).into())
+    }
+
+    /// Returns how long the holder may still need to begin the slot. A caller with `--skip-ok` waits
+    /// that long, because it would otherwise complain whenever several machines start at once.
+    fn settling_time(&self) -> Duration {
+        if !self.options.run.skip_ok {
+            return Duration::ZERO;
+        }
+        let state = self.wrapper.lock.state().unwrap_or_default();
+        let held = state.holders.first().and_then(|holder| holder.seconds).unwrap_or_default();
+        SETTLING.saturating_sub(Duration::from_secs_f64(held))
+    }
+
+    /// Returns the history, if it can be read in time.
+    fn look(&self, patience: Duration) -> Result<Option<History>, Signal> {
+        let read = self.wrapper.signals.run(unless(sleep(patience), self.store.read()))?;
+        Ok(read.and_then(Result::ok))
+    }
+
+    /// Returns when the call has no more reason to wait for the lock.
+    async fn until_settled(&self) {
+        let mut pause = SHORTEST_PAUSE;
+        loop {
+            sleep(pause).await;
+            if let Ok(history) = self.store.read().await
+                && let Verdict::Settled(_) = self.wish.verdict(&history, Others::MayBeAtWork)
+            {
+                return;
+            }
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+
+    /// Reports why the job is left out, and returns the exit code.
+    fn leave(&self, history: &History, why: &Settled) -> u32 {
+        let start = self.slot.start;
+        let fields = json!({ "slot": start.to_string() });
+        let refusal = match why {
+            Settled::Doubtful(run) => Some(format!(
+                "{} on {} has claimed the slot of {start}, but it is unknown whether its command \
+                 has started; to run it anyway, add --retry 1",
+                run.pid, run.host
+            )),
+            Settled::Forgotten => {
+                Some(format!("the slot of {start} is older than the history; check the clock"))
+            }
+            Settled::Begun(_) | Settled::Foreign | Settled::Ambiguous => self.misfit(history),
+        };
+        if let Some(text) = refusal {
+            self.wrapper.warn("error", &format!("the job has not run: {text}"), fields);
+            return LEFT_OUT.into();
+        }
+        self.note_skip(history);
+        let doubt = match why {
+            Settled::Begun(run) if run.digest != self.digest() => Some(format!(
+                "{} on {} has run it with another command or --zone; give each job its own \
+                 --job NAME, the same on all machines",
+                run.program, run.host
+            )),
+            Settled::Ambiguous => {
+                Some("an older version of lockset has run it, perhaps for another job".into())
+            }
+            _ => None,
+        };
+        if let Some(doubt) = doubt {
+            self.wrapper.warn(
+                "skipped",
+                &format!("skipped the slot of {start}, because {doubt}"),
+                fields,
+            );
+        } else {
+            let text = format!("skipped, because the job has already run in the slot of {start}");
+            self.wrapper.note("skipped", &text, fields);
+        }
+        0
+    }
+
+    /// Explains why the call seems meant for the next slot, if it does and that slot has not begun.
+    fn misfit(&self, history: &History) -> Option<String> {
+        let pause = self.time.as_second() - history.last_call(&self.wish.job, self.wish.slot)?;
+        let next = self.wish.slot + self.slot.length.cast_unsigned();
+        let is_next_begun =
+            history.runs_in(&self.wish.job, next).any(|run| run.stage.has_started());
+        (pause >= self.slot.suspicious_pause() && !is_next_begun).then(|| {
+            format!(
+                "this call comes {} after the last one, but still in the slot of {}, which is \
+                 taken; make --at and --zone match the scheduler, and check the clock",
+                roughly(pause as f64),
+                self.slot.start
+            )
+        })
+    }
+
+    /// Notes this call, so that the next one knows that the job is called often. A few such notes
+    /// in a slot are enough.
+    fn note_skip(&self, history: &History) {
+        let skipped = self.time.as_second();
+        let last = history.last_call(&self.wish.job, self.wish.slot);
+        if last.is_none_or(|last| skipped - last > self.slot.length / 4) {
+            let note =
+                Note::Skip(Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped });
+            // Without the note, a later call complains.
+            drop(self.store.note(&note.to_text(), &history.outdated_by(&note)));
+        }
+    }
+
+    fn claim(&self, attempt: u32) -> Run {
+        Run {
+            job: self.wish.job.clone(),
+            slot: self.wish.slot,
+            start: self.slot.start.to_string(),
+            attempt,
+            id: RandomState::new().hash_one(()) as u32,
+            stage: Stage::Claimed,
+            called: self.time.as_second(),
+            began: Timestamp::now().as_second(),
+            ended: None,
+            host: abridged(&host(), 40),
+            pid: std::process::id(),
+            program: abridged(&file_name(&self.wrapper.job.program()), 24),
+            digest: self.digest(),
+        }
+    }
+
+    /// Returns a hash that differs between two jobs that the user has not told apart.
+    fn digest(&self) -> u32 {
+        let mut words = vec![self.slot.instant.to_string()];
+        if self.options.name.is_none() {
+            let command = self.wrapper.job.words();
+            // Machines may have the program in different folders.
+            words.extend(command.first().map(|program| file_name(program)));
+            words.extend(command.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
+        }
+        // FNV-1a. The hash of std may change between versions.
+        let mix = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        words.join("\0").bytes().fold(0x811c_9dc5, mix)
+    }
+}
+
+async fn sleep(time: Duration) {
+    Term::until(Instant::now() + time).lost().await;
+}
+
+fn file_name(program: &std::ffi::OsStr) -> String {
+    Path::new(program).file_name().unwrap_or(program).to_string_lossy().into_owned()
 }
 
 fn refused(option: clap::Arg) -> clap::Arg {
     option.hide(true).conflicts_with("every")
 }
 
-pub(crate) fn once(options: &Once) -> u32 {
-    Wrapper::with(&options.run.job, |wrapper| {
-        // A slot is a period in which the job runs only once. If the job's program is not installed
-        // on this machine, the wrapper must leave the slot to other machines.
-        if let Err(error) = wrapper.job.find_program() {
-            return Ok(wrapper.cannot_run(&error));
-        }
-        // The time at which `lockset once` was called determines the slot, however long the wait
-        // for the lock takes.
-        let (number, start) = options.schedule.slot_at(Timestamp::now())?;
-        let held = match wrapper.acquire(&options.run) {
-            Ok(held) => held,
-            Err(code) => return Ok(code.into()),
-        };
-        if wrapper.record(number)? == Recorded::Now {
-            return Ok(wrapper.supervise(held, &Start(&start))?.code());
-        }
-        wrapper.release(held);
-        let text = format!("skipped, because the job has already run in the slot of {start}");
-        wrapper.note("skipped", &text, json!({ "slot": start }));
-        Ok(0)
-    })
-}
-
-struct Start<'s>(&'s str);
-
-impl Observer for Start<'_> {
-    fn variable(&self) -> Option<(&str, &str)> {
-        Some(("LOCKSET_SLOT", self.0))
+fn job_name(text: &str) -> Result<String, String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/".contains(c);
+    if (1..=Job::LONGEST_NAME).contains(&text.len()) && text.chars().all(is_plain) {
+        return Ok(text.into());
     }
-}
-
-impl Wrapper<'_> {
-    /// Records that the job runs in `slot`. The record is kept on the lock's server, or in a file
-    /// beside the lock file.
-    fn record(&self, slot: u64) -> Result<Recorded, Error> {
-        // Neither record needs a fence (fencing token). A file lock cannot be lost, and a server
-        // does not check the fence.
-        let (slot, fence) = (Slot::new(slot), Fence::new(0));
-        match &self.lock {
-            AnyLock::Lease(lock) => SlotStore::of(lock).record(slot, fence),
-            AnyLock::File(lock) => {
-                SlotFile::open(lock.path().with_added_extension("slots"))?.record(slot, fence)
-            }
-        }
-    }
+    Err(format!("write 1 to {} of these: A to Z, a to z, digits and . _ - /", Job::LONGEST_NAME))
 }

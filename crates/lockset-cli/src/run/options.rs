@@ -120,6 +120,13 @@ impl Job {
         self.command.first().cloned().unwrap_or_else(program::shell)
     }
 
+    /// Returns the program and its arguments. For a script, the machine's shell is left out.
+    pub(super) fn words(&self) -> Vec<OsString> {
+        self.script
+            .as_ref()
+            .map_or_else(|| self.command.clone(), |script| vec!["-c".into(), script.clone()])
+    }
+
     /// Checks that the program exists and may be run, without running it.
     pub(super) fn find_program(&self) -> io::Result<()> {
         program::find(&self.program())

@@ -1,0 +1,186 @@
+//! The notes of `lockset once`. Each is one object of JSON, with times in seconds since 1970.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+const DAY: u64 = 24 * 60 * 60;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Note {
+    Run(Run),
+    Skip(Skip),
+}
+
+impl Note {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok()
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+/// One call's attempt to run a slot.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Run {
+    #[serde(flatten)]
+    pub(crate) job: Job,
+    pub(crate) slot: u64,
+    /// The local time at which the slot began.
+    pub(crate) start: String,
+    /// 1 for the first command that starts in the slot, and 2 for its first repetition.
+    pub(crate) attempt: u32,
+    /// A random number that all notes of this run share.
+    pub(crate) id: u32,
+    pub(crate) stage: Stage,
+    pub(crate) called: i64,
+    pub(crate) began: i64,
+    pub(crate) ended: Option<i64>,
+    pub(crate) host: String,
+    /// The wrapper's process.
+    pub(crate) pid: u32,
+    pub(crate) program: String,
+    /// A hash of the zone, and of the command if the job has no name. The arguments themselves may
+    /// contain a password.
+    pub(crate) digest: u32,
+}
+
+impl Run {
+    /// Returns whether this note says all that the other one does.
+    pub(super) fn replaces(&self, other: &Self) -> bool {
+        if self.job != other.job || self.slot != other.slot {
+            return false;
+        }
+        if self.id == other.id {
+            return self.stage.rank() > other.stage.rank();
+        }
+        match other.stage {
+            Stage::Unrecorded | Stage::Unstarted if self.stage == other.stage => {
+                (self.called, self.id) > (other.called, other.id)
+            }
+            Stage::Unrecorded | Stage::Unstarted => {
+                self.stage.has_started() && self.attempt >= other.attempt
+            }
+            _ => self.stage.has_started() && self.attempt > other.attempt,
+        }
+    }
+}
+
+/// How far a run has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Stage {
+    /// The wrapper is about to start the command.
+    Claimed,
+    /// The wrapper has given up, and does not know that it has added the slot to the record.
+    Unrecorded,
+    /// The slot is in the record, but the wrapper has not started the command, and never will.
+    Unstarted,
+    Started,
+    Exited(u32),
+    /// The wrapper has lost its lease, and has stopped the command.
+    Lost,
+}
+
+impl Stage {
+    pub(crate) const fn has_started(self) -> bool {
+        matches!(self, Self::Started | Self::Exited(_) | Self::Lost)
+    }
+
+    pub(crate) const fn is_given_up(self) -> bool {
+        matches!(self, Self::Unrecorded | Self::Unstarted)
+    }
+
+    /// Each note of a run has a higher rank than the one before.
+    pub(super) const fn rank(self) -> u8 {
+        match self {
+            Self::Claimed => 0,
+            Self::Started => 1,
+            Self::Unrecorded | Self::Unstarted | Self::Exited(_) | Self::Lost => 2,
+        }
+    }
+}
+
+/// A call that has found its slot taken. It shows that the job is called several times in a slot.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Skip {
+    #[serde(flatten)]
+    pub(crate) job: Job,
+    pub(crate) slot: u64,
+    pub(crate) skipped: i64,
+}
+
+impl Skip {
+    pub(super) fn is_replaced_in(&self, slot: u64) -> bool {
+        self.slot == slot || self.job.every.has_ended(self.slot, slot)
+    }
+}
+
+/// Tells the jobs of one lock apart. The command is no part of it, because it may differ between
+/// machines.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Job {
+    #[serde(rename = "job")]
+    pub(crate) name: Option<String>,
+    pub(crate) every: Period,
+}
+
+impl Job {
+    pub(crate) const LONGEST_NAME: usize = 40;
+}
+
+/// The length of a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Period {
+    Seconds(u32),
+    Months(u8),
+}
+
+impl Period {
+    /// Returns the most seconds that a slot has.
+    pub(crate) fn longest(self) -> u64 {
+        match self {
+            Self::Seconds(seconds) => seconds.into(),
+            Self::Months(months) => u64::from(months) * 31 * DAY,
+        }
+    }
+
+    /// Returns whether a slot of this length has certainly ended when the slot `now` begins.
+    ///
+    /// The numbers of slots above an hour count local time, and those of shorter slots count UTC.
+    /// So the numbers of two jobs can be a day apart. For a short slot, that only makes its notes
+    /// seem older than they are, and the latest ones are kept in any case.
+    pub(super) fn has_ended(self, slot: u64, now: u64) -> bool {
+        slot.saturating_add(self.longest()) <= now
+    }
+
+    /// Returns whether one schedule with this period can have both slots.
+    pub(crate) fn could_have_both(self, one: u64, other: u64) -> bool {
+        let step = if let Self::Seconds(seconds) = self { seconds.into() } else { DAY };
+        one.abs_diff(other).is_multiple_of(step)
+    }
+}
+
+impl fmt::Display for Period {
+    /// Writes the period as `--every` takes it.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = match self {
+            Self::Months(months) => return write!(f, "{months}mo"),
+            Self::Seconds(seconds) => u64::from(*seconds),
+        };
+        let units = [(7 * DAY, "w"), (DAY, "d"), (3600, "h"), (60, "m")];
+        let whole = units.into_iter().find(|(length, _)| seconds.is_multiple_of(*length));
+        let (length, unit) = whole.unwrap_or((1, "s"));
+        write!(f, "{}{unit}", seconds / length)
+    }
+}
+
+/// Returns the start of a text, in characters that each take one byte in a note.
+pub(crate) fn abridged(text: &str, length: usize) -> String {
+    let plain = |c: char| if c.is_ascii_graphic() && !"\"\\".contains(c) { c } else { '?' };
+    text.chars().take(length).map(plain).collect()
+}

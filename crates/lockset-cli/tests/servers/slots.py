@@ -1,0 +1,236 @@
+"""Tries `lockset once` on one kind of lock. `bench.py` has the arguments."""
+
+import json
+import os
+import sqlite3
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from bench import BUSY, HOLD, KIND, LOCKSET, PATIENCE, TTL
+from bench import case, end, equal, eventually, have_ended, main
+
+LEFT_OUT = 78
+ECHO = ["sh", "-c", "echo $LOCKSET_SLOT"]
+NIGHTLY = ["--every", "1d", "--at", "01:30", "--zone", "Europe/Berlin"]
+FAKETIME = str(next(Path("/usr/lib").glob("**/faketime/libfaketimeMT.so.1"), "libfaketime is missing"))
+assert os.path.exists(FAKETIME), FAKETIME
+
+
+def clock(time, speed=1):
+    """Returns the environment of a machine in Berlin whose wall clock shows this time."""
+    fake = {"FAKETIME": f"@{time} x{speed}", "DONT_FAKE_MONOTONIC": "1", "TZ": "Europe/Berlin"}
+    return {**os.environ, **fake, "LD_PRELOAD": FAKETIME}
+
+
+def words(b, options, command=ECHO):
+    return [LOCKSET, "once", *options, b.lock, *command]
+
+
+def once(b, time, options=NIGHTLY, command=ECHO):
+    """Returns the exit code, what the command has printed, and the wrapper's messages."""
+    done = b.call(words(b, options, command), env=clock(time))
+    return done.returncode, done.stdout.decode().strip(), done.stderr.decode()
+
+
+def running(b, time, options=NIGHTLY):
+    return b.ready(b.start(words(b, [*TTL, *options], HOLD), env=clock(time)))
+
+
+def ran(slot):
+    return 0, slot, ""
+
+
+SILENT = ran("")
+
+
+def said(result, code, text):
+    equal(result[:2], (code, ""))
+    assert text in result[2], result
+
+
+def slots(b, *fields):
+    return [tuple(slot[field] for field in fields) for slot in b.status()["slots"]]
+
+
+@case()
+def early_call_waits_for_its_slot(b):
+    equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
+    equal(once(b, "2027-01-11 01:29:58"), ran("2027-01-11T01:30:00"))
+    equal(once(b, "2027-01-11 01:30:01"), SILENT)
+    assert slots(b, "began")[0][0] >= "2027-01-11T00:30:00Z"
+
+
+@case()
+def call_that_misses_its_slot_says_so(b):
+    equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
+    for _ in range(2):
+        said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "--at and --zone")
+    equal(once(b, "2027-01-11 01:30:01"), ran("2027-01-11T01:30:00"))
+    equal(once(b, "2027-01-11 01:25:00"), SILENT)
+
+
+@case()
+def summer_time_in_another_zone_is_no_silent_loss(b):
+    equal(once(b, "2027-03-28 01:30:00", ["--every", "1d"]), ran("2027-03-28T00:00:00"))
+    said(once(b, "2027-03-29 01:30:00", ["--every", "1d"]), LEFT_OUT, "--zone")
+
+
+@case()
+def frequent_calls_are_silent(b):
+    equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
+    for time in "10 05:30", "10 09:30", "10 13:30", "10 21:30", "11 01:20":
+        equal(once(b, f"2027-01-{time}:00"), SILENT)
+
+
+@case()
+def each_job_of_a_lock_has_its_slots(b):
+    jobs = [["--every", every] for every in ("1h", "1d", "1w", "1mo")]
+    jobs += [["--every", "1d", "--job", name] for name in ("report", "x" * 40)]
+    # This month begins on a Monday.
+    for wanted in ran("2027-02-01T00:00:00"), SILENT:
+        for job in jobs:
+            equal(once(b, "2027-02-01 01:00:05", job), wanted)
+
+
+@case()
+def frequent_job_does_not_crowd_out_a_rare_one(b):
+    midnight = datetime(2027, 1, 10, 1)
+    equal(once(b, midnight - timedelta(days=1), ["--every", "1w"]), ran("2027-01-04T00:00:00"))
+    for minute in range(-1, 14):
+        time = midnight + timedelta(minutes=minute)
+        equal(once(b, time, ["--every", "1m"])[0], 0)
+    equal(once(b, time, ["--every", "1d"]), ran("2027-01-10T00:00:00"))
+    equal(once(b, time, ["--every", "1w"]), SILENT)
+    said(once(b, midnight, ["--every", "1m"]), LEFT_OUT, "check the clock")
+    equal(slots(b, "every").count(("1m",)), 11)
+    assert b"(every 1w): succeeded" in b.verb("status").stdout
+
+
+@case()
+def second_job_without_a_name_is_skipped_aloud(b):
+    equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
+    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["echo", "other"]), 0, "--job NAME")
+    said(once(b, "2027-01-10 12:00:00", NIGHTLY[:4]), 0, "--zone")
+    equal(once(b, "2027-01-10 01:30:02", NIGHTLY, ["/bin/sh", *ECHO[1:]]), SILENT)
+    named = [*NIGHTLY, "--job", "report"]
+    equal(once(b, "2027-01-10 01:30:03", named, ["echo", "web-1"]), ran("web-1"))
+    equal(once(b, "2027-01-10 01:30:03", named, ["echo", "web-2"]), SILENT)
+
+
+@case()
+def command_that_cannot_start_leaves_the_slot(b):
+    (b.dir / "broken").write_text("#!/no/such/shell\n")
+    (b.dir / "broken").chmod(0o755)
+    for _ in range(2):
+        assert once(b, "2027-01-10 01:30:01", NIGHTLY, ["./broken"])[0] in (126, 127)
+    equal(slots(b, "result", "command"), [("not_started", "broken")])
+    equal(once(b, "2027-01-10 01:30:02"), ran("2027-01-10T01:30:00"))
+    equal(slots(b, "result", "attempt"), [("succeeded", 1)])
+
+
+@case()
+def calls_leave_while_their_slot_runs(b):
+    blocker = b.hold()
+    fleet = [b.start(words(b, [*TTL, *NIGHTLY], HOLD), env=clock("2027-01-10 01:30:00")) for _ in range(3)]
+    b.until_waiting(3)
+    end(blocker)
+    eventually("two have left", lambda: sum(one.poll() is not None for one in fleet) == 2)
+    for options in [], ["-n"], ["-n", "--skip-ok"], ["-n", "--retry", "1"]:
+        equal(once(b, "2027-01-10 01:40:00", [*NIGHTLY, *options], HOLD), SILENT)
+    equal(slots(b, "result"), [("running",)])
+    equal([(end(one), one.stderr.read()) for one in fleet], [(0, b"")] * 3)
+
+
+@case()
+def run_of_another_slot_is_no_silent_excuse(b):
+    running(b, "2027-01-10 01:30:00")
+    said(once(b, "2027-01-11 01:30:00", [*NIGHTLY, "-n"]), BUSY, "held by")
+    said(once(b, "2027-01-11 01:30:00", [*NIGHTLY, "-n", "--skip-ok"]), 0, "held by")
+
+
+@case()
+def failed_slot_is_repeated_on_request(b):
+    fail = ["sh", "-c", "echo ran; exit $(cat code)"]
+    attempt = lambda *options: once(b, "2027-01-10 02:00:00", [*NIGHTLY, *options], fail)
+    (b.dir / "code").write_text("3")
+    equal([attempt(), attempt()], [(3, "ran", ""), SILENT])
+    equal([attempt("--retry", "1"), attempt("--retry", "1")], [(3, "ran", ""), SILENT])
+    equal(slots(b, "result", "code", "attempt"), [("failed", 3, 2)])
+    assert b"failed with exit code 3" in b.verb("status").stdout
+    (b.dir / "code").write_text("0")
+    equal([attempt("--retry", "9"), attempt("--retry", "9")], [ran("ran"), SILENT])
+
+
+@case()
+def waiter_repeats_the_slot_of_a_machine_that_has_died(b):
+    first = running(b, "2027-01-10 01:30:00")
+    # This call leaves as soon as the start is noted.
+    equal(once(b, "2027-01-10 01:30:01", NIGHTLY, HOLD), SILENT)
+    second = b.start(words(b, [*NIGHTLY, "--retry", "1"], HOLD), env=clock("2027-01-10 01:30:01"))
+    b.until_waiting(1)
+    first.kill()
+    first.wait(PATIENCE)
+    first.stdin.close()
+    eventually("the job has ended", lambda: have_ended(first.pids))
+    b.ready(second)
+    equal(end(second), 0)
+    equal(slots(b, "result", "attempt", "pid"), [("succeeded", 2, second.pid)])
+
+
+@case(KIND != "file")
+def status_shows_a_lost_lease_and_a_dead_wrapper(b):
+    wrapper = running(b, "2027-01-10 01:30:00")
+    b.verb("unlock", "--force")
+    wrapper.wait(PATIENCE)
+    wrapper = running(b, "2027-01-11 01:30:00")
+    wrapper.kill()
+    wrapper.wait(PATIENCE)
+    eventually("the lock is free", lambda: b.verb("unlock").returncode == 0)
+    equal(slots(b, "slot", "result"), [("2027-01-11T01:30:00", "unknown"), ("2027-01-10T01:30:00", "lost")])
+
+
+@case()
+def longest_names_fit_into_a_note(b):
+    program = b.dir / ("\"ä\\\x1b" * 40)
+    program.symlink_to("/bin/sh")
+    options = ["--every", "31622399", "--job", "x" * 40]
+    equal(once(b, "2027-01-10 01:30:00", options, [str(program), "-c", "exit 255"]), (255, "", ""))
+    equal(slots(b, "command"), [("?" * 24,)])
+
+
+def without_notes(b):
+    """Leaves what Lockset 0.1.1 would have stored, or what a caller does that vanishes."""
+    if KIND == "file":
+        (b.dir / "lock.runs").unlink()
+    else:
+        with sqlite3.connect(b.dir / "locks.db") as database:
+            database.execute("DROP TABLE lockset_slot_note")
+
+
+@case(KIND in ("file", "sqlite"))
+def record_without_notes_counts(b):
+    for day in "09", "10":
+        equal(once(b, f"2027-01-{day} 01:30:00")[0], 0)
+    without_notes(b)
+    equal(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "--retry", "1"]), SILENT)
+    equal(slots(b, "slot", "result")[0], ("2027-01-10T01:30:00", "unknown"))
+    said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "--at and --zone")
+    for hour in "00", "01":
+        equal(once(b, f"2027-01-12 {hour}:00:00", ["--every", "1h"])[0], 0)
+    without_notes(b)
+    said(once(b, "2027-01-12 01:00:05", ["--every", "1d"]), 0, "perhaps for another job")
+
+
+@case(KIND == "file")
+def claim_without_a_start_is_reported(b):
+    equal(once(b, "2027-01-10 01:30:00")[0], 0)
+    runs = b.dir / "lock.runs"
+    head, note = runs.read_text().splitlines()
+    runs.write_text(f"{head}\r\n\r\n a note of somebody else\n{json.dumps({**json.loads(note), 'stage': 'claimed'})}\n")
+    said(once(b, "2027-01-10 01:30:05"), LEFT_OUT, "--retry 1")
+    equal(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "--retry", "1"]), ran("2027-01-10T01:30:00"))
+    assert "a note of somebody else" in runs.read_text()
+
+
+if __name__ == "__main__":
+    main()
