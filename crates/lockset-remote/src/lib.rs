@@ -36,7 +36,7 @@ pub use list::{Listed, Listing};
 pub use lock::{RemoteLock, RemoteRwLock, RemoteSemaphore};
 pub use locks::{Locks, Observer};
 pub use request::RequestId;
-#[cfg(feature = "etcd")]
+#[cfg(feature = "etcd-store")]
 pub use servers::etcd;
 pub use servers::in_memory;
 #[cfg(feature = "mysql")]

@@ -102,7 +102,7 @@ impl RequestId {
     }
 }
 
-#[cfg(feature = "etcd")]
+#[cfg(feature = "etcd-store")]
 impl RequestId {
     /// Returns an id for the key that another program has created at this revision of etcd.
     pub(crate) fn of_revision(revision: i64) -> Self {

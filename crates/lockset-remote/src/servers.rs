@@ -3,7 +3,7 @@
 //! A backend implements [`LeaseStore`](crate::LeaseStore), and does not import the engine. The
 //! crate's root re-exports each backend.
 
-#[cfg(feature = "etcd")]
+#[cfg(feature = "etcd-store")]
 pub mod etcd;
 pub mod in_memory;
 #[cfg(feature = "mysql")]
@@ -20,7 +20,7 @@ pub mod sqlite;
 pub mod zookeeper;
 
 #[cfg(any(
-    feature = "etcd",
+    feature = "etcd-store",
     feature = "mysql",
     feature = "postgres",
     feature = "redis",
@@ -30,10 +30,10 @@ pub mod zookeeper;
 mod credentials;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod line;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
 mod login;
 #[cfg(any(
-    feature = "etcd",
+    feature = "etcd-store",
     feature = "mysql",
     feature = "postgres",
     feature = "redis",
@@ -44,15 +44,15 @@ mod net;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod pool;
-#[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
+#[cfg(any(feature = "etcd-store", feature = "mysql", feature = "postgres", feature = "redis"))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod prefix;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
 mod room;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
 mod session_ttls;
 #[cfg(any(
-    feature = "etcd-tls",
+    feature = "etcd-store-tls",
     feature = "mysql-tls",
     feature = "postgres-tls",
     feature = "redis-tls",

@@ -87,10 +87,11 @@
 //! | `sqlite` (default) | leases in a file; needs a C compiler |
 //! | `redis` | leases in Redis or Valkey, also behind sentinels or in a cluster |
 //! | `postgres`, `mysql` | leases, and locks in a transaction of tokio-postgres or mysql_async |
-//! | `etcd` | leases in etcd; needs `protoc` |
+//! | `etcd-store` | leases in etcd |
+//! | `etcd`, `etcd-tls` | also `while_held` and the crate etcd-client, for your own data; needs `protoc` |
 //! | `zookeeper` | leases in ZooKeeper |
 //! | `redlock` | leases that a majority of several servers keeps |
-//! | `redis-tls`, `postgres-tls`, `mysql-tls`, `etcd-tls`, `zookeeper-tls` | that server, and TLS to it |
+//! | `redis-tls`, `postgres-tls`, `mysql-tls`, `etcd-store-tls`, `zookeeper-tls` | that server, and TLS to it |
 //! | `redis-connection-manager` | leases through your own `ConnectionManager` |
 //! | `sqlx-postgres`, `sqlx-mysql` | locks in a transaction of sqlx |
 //! | `serde` | `Serialize` and `Deserialize` for fences, names, tickets, slots, statuses, and the locks of threads |

@@ -20,7 +20,7 @@ use crate::opened::{Opened, no_fence};
 /// | `redis+sentinel://HOST,HOST/MASTER#NAME` | the lease NAME on the master that those sentinels report |
 /// | `postgres://HOST:PORT/DATABASE#NAME` | the lease NAME in that database (feature `postgres`) |
 /// | `mysql://HOST:PORT/DB#NAME` | the lease NAME in that database (feature `mysql`); the scheme may also be `mariadb:` |
-/// | `etcd://HOST:PORT,HOST:PORT#NAME` | the lease NAME in that etcd cluster (feature `etcd`) |
+/// | `etcd://HOST:PORT,HOST:PORT#NAME` | the lease NAME in that etcd cluster (feature `etcd-store`) |
 /// | `zk://HOST:PORT,HOST:PORT/CHROOT#NAME` | the lease NAME in that ZooKeeper ensemble (feature `zookeeper`) |
 /// | `redlock:URL,URL,URL#NAME` | the lease NAME on a quorum of those servers (feature `redlock`) |
 ///
@@ -45,7 +45,7 @@ use crate::opened::{Opened, no_fence};
 /// | `rediss://`, `rediss+cluster://`, `rediss+sentinel://` | `redis-tls` |
 /// | `postgres://HOST/DATABASE?sslmode=verify-full#NAME` | `postgres-tls` |
 /// | `mysql://HOST/DB?ssl-mode=VERIFY_IDENTITY#NAME` | `mysql-tls` |
-/// | `etcds://` | `etcd-tls` |
+/// | `etcds://` | `etcd-store-tls` |
 /// | `zks://` | `zookeeper-tls` |
 ///
 /// The servers of a quorum (`redlock:`) must be of one kind. List an odd number of servers, at
@@ -289,7 +289,7 @@ stores! {
     "redis" redis: Redis;
     "postgres" postgres: Postgres;
     "mysql" mysql: Mysql;
-    "etcd" etcd: Etcd;
+    "etcd-store" etcd: Etcd;
     "zookeeper" zookeeper: ZooKeeper;
 }
 
@@ -355,7 +355,7 @@ fn redlock(_: &str) -> Result<Store, Error> {
     feature = "redis",
     feature = "postgres",
     feature = "mysql",
-    feature = "etcd",
+    feature = "etcd-store",
     feature = "redlock",
     feature = "zookeeper"
 )))]

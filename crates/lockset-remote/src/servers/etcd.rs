@@ -24,6 +24,17 @@
 //! which belongs to no session and does not expire. Its value is a random id of the call that has
 //! recorded it, so that the call recognises its own record after a lost answer.
 //!
+//! # Features
+//!
+//! | feature | adds | the build needs |
+//! |---|---|---|
+//! | `etcd-store` | the store [`Etcd`] | only Rust |
+//! | `etcd-store-tls` | the store, and TLS for it | a C compiler |
+//! | `etcd` | the store, `while_held`, and the crate `etcd_client` for your own data | `protoc` |
+//! | `etcd-tls` | all of the above, and TLS for `etcd_client` | a C compiler and `protoc` |
+//!
+//! Debian has `protoc` and its include files in `protobuf-compiler` and `libprotobuf-dev`.
+//!
 //! # Beside other programs
 //!
 //! Any other key in a lock's queue counts as an exclusive request. So Lockset's lock `job` and
@@ -96,9 +107,9 @@
 //! later) the options `--bump-revision N --mark-compacted`, where N is greater than the number of
 //! changes since the backup.
 //!
-//! [`while_held`] puts the fence into a transaction of yours. etcd then checks that the lock is
-//! still held and writes the data, both in one step. So no pause of the process can come between
-//! the check and the write.
+//! `while_held` (feature `etcd`) puts the fence into a transaction of yours. etcd then checks that
+//! the lock is still held and writes the data, both in one step. So no pause of the process can come
+//! between the check and the write.
 //!
 //! # Waiting
 //!
@@ -160,12 +171,14 @@
 //! [above](#etcd-needs-compaction).
 
 mod acquire;
+mod client;
 mod config;
 mod connection;
 mod error;
 mod keys;
 mod list;
 mod loss;
+mod messages;
 mod queue;
 mod requests;
 mod session;
@@ -179,7 +192,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::{Compare, CompareOp};
 use lockset_api::{Error, ErrorKind, Name};
 
 use crate::list::{Cursor, Page};
@@ -188,12 +200,12 @@ use crate::servers::prefix;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
 };
-use crate::{Mode, RemoteLease, Request, RequestId};
+use crate::{Mode, Request, RequestId};
 use config::Config;
 use connection::Cluster;
-use keys::Keys;
 use requests::Inner;
 
+#[cfg(feature = "etcd")]
 pub use etcd_client;
 
 /// A store that keeps leases in etcd, on one server or a cluster.
@@ -207,8 +219,8 @@ impl Etcd {
     ///
     /// The URL is `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT`, where only one host is required. In
     /// user and password, special characters are percent-encoded, such as `%40` for `@`. With
-    /// `etcds`, the connection uses TLS (feature `etcd-tls`). The client trusts the system's root
-    /// certificates, unless `with_root_certificates` sets others. The endpoints of `etcdctl` are
+    /// `etcds`, the connection uses TLS (feature `etcd-store-tls`). The client trusts the system's
+    /// root certificates, unless `with_root_certificates` sets others. The endpoints of `etcdctl` are
     /// also accepted, after `etcd+`: `etcd+https://HOST:PORT,https://HOST:PORT`.
     ///
     /// | parameter | the same as |
@@ -282,7 +294,7 @@ impl Etcd {
     ///
     /// As [`new`](Self::new); also [`ErrorKind::Config`] if the URL does not use TLS, or if `roots`
     /// does not contain valid certificates.
-    #[cfg(feature = "etcd-tls")]
+    #[cfg(feature = "etcd-store-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
         config.certificates.roots = Some(roots.to_owned());
@@ -296,7 +308,7 @@ impl Etcd {
     ///
     /// As [`new`](Self::new); also [`ErrorKind::Config`] if the URL does not use TLS, or if the
     /// arguments are not a certificate and its key.
-    #[cfg(feature = "etcd-tls")]
+    #[cfg(feature = "etcd-store-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         use crate::servers::credentials::Identity;
 
@@ -342,11 +354,12 @@ impl Etcd {
 /// # Ok(())
 /// # }
 /// ```
+#[cfg(feature = "etcd")]
 #[must_use]
-pub fn while_held(lease: &RemoteLease) -> Compare {
+pub fn while_held(lease: &crate::RemoteLease) -> etcd_client::Compare {
     let created = lease.fence().value().cast_signed();
-    let key = Keys { prefix: lease.key_prefix() }.request(lease.request());
-    Compare::create_revision(key, CompareOp::Equal, created)
+    let key = keys::Keys { prefix: lease.key_prefix() }.request(lease.request());
+    etcd_client::Compare::create_revision(key, etcd_client::CompareOp::Equal, created)
 }
 
 impl fmt::Debug for Etcd {

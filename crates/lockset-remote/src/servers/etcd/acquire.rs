@@ -16,16 +16,16 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use etcd_client::{
-    Compare, CompareOp, GetOptions, KeyValue, PutOptions, Txn, TxnOp, TxnOpResponse, TxnResponse,
-};
 use lockset_api::Fence;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
-use super::connection::{Answer, revision, term};
-use super::error::{after_write, ends_in_not_now, failed};
+use super::connection::Answer;
+use super::error::{after_write, ends_in_not_now};
 use super::keys::Keys;
+use super::messages::{
+    Compare, Delete, OpResponse, Put, Range, Txn, TxnOp, TxnResponse, revision, term,
+};
 use super::queue::{Queue, nearest};
 use super::requests::{Claim, Inner, MOST_ATTEMPTS, recall};
 use super::session::Session;
@@ -100,12 +100,12 @@ async fn attempt_in(
         let taken = store.cluster.run_within(request.ttl, |link| {
             let txn = transaction(store.keys(), request, &claim, session, recalls, allowed);
             session.with_keep_alive(Arc::clone(&link), async move {
-                let answer = link.client.kv_client().txn(txn).await.map_err(failed)?;
+                let answer = link.client.txn(txn).await?;
                 let mut taken = taken(store.keys(), request, recalls, &answer)?;
                 if let Taken::There(_, queue) | Taken::NotThere(_, queue) = &mut taken {
                     queue.settle(&link).await.map_err(after_write)?;
                 }
-                Ok((taken, term(answer.header())))
+                Ok((taken, term(answer.header)))
             })
         });
         let taken = taken.await.inspect_err(|error| {
@@ -176,21 +176,15 @@ fn transaction(
 ) -> Txn {
     let queue = keys.queue(&request.names[0]);
     let count = keys.recalls(session.id);
-    let mut when = vec![Compare::version(count.as_str(), CompareOp::Equal, recalls)];
+    let mut when = vec![Compare::has_version(&count, recalls)];
     if let Allowed::Since(revision) = allowed {
-        // This condition is also true if the queue is empty.
-        let newest = Compare::create_revision(queue.as_str(), CompareOp::Less, revision + 1);
-        when.push(newest.with_prefix());
+        when.push(Compare::all_created_before(&queue, revision + 1));
     }
-    let put = TxnOp::put(
-        claim.key.as_str(),
-        note(request, claim),
-        Some(PutOptions::new().with_lease(session.id)),
-    );
-    let own = TxnOp::get(claim.key.as_str(), Some(GetOptions::new().with_keys_only()));
-    let read = TxnOp::get(queue, Some(nearest(request.mode)));
-    let recalled = TxnOp::get(count, None);
-    Txn::new().when(when).and_then([put, own.clone(), read.clone()]).or_else([recalled, own, read])
+    let put = Put::new(&claim.key, note(request, claim)).in_session(session.id);
+    let own = TxnOp::from(Range::key(&claim.key).keys_only());
+    let read = TxnOp::from(nearest(&queue, request.mode));
+    let recalled = Range::key(count);
+    Txn::when(when, [put.into(), own.clone(), read.clone()]).or_else([recalled.into(), own, read])
 }
 
 /// Returns the value of a key, for display: the holder, the note, and the time of the first
@@ -207,21 +201,22 @@ fn taken(
     recalls: i64,
     answer: &TxnResponse,
 ) -> Result<Taken, StoreError> {
-    let parts = answer.op_responses();
-    let [first, TxnOpResponse::Get(own), TxnOpResponse::Get(read)] = &parts[..] else {
+    let [first, OpResponse { range: Some(own), .. }, OpResponse { range: Some(read), .. }] =
+        &answer.responses[..]
+    else {
         return Err(StoreError::refused("etcd sent an unexpected answer"));
     };
-    if let TxnOpResponse::Get(count) = first {
-        let recalled = count.kvs().first().map_or(0, KeyValue::version);
+    if let Some(count) = &first.range {
+        let recalled = count.kvs.first().map_or(0, |kv| kv.version);
         if recalled != recalls {
             return Ok(Taken::Recalled(recalled));
         }
     }
-    let own = own.kvs().first().map(KeyValue::create_revision);
+    let own = own.kvs.first().map(|kv| kv.create_revision);
     let queue = Queue::new(keys, request, own, read);
     Ok(match own {
         Some(revision) => Taken::There(revision, queue),
-        None => Taken::NotThere(revision(answer.header()), queue),
+        None => Taken::NotThere(revision(answer.header), queue),
     })
 }
 
@@ -244,12 +239,10 @@ pub(super) async fn renew(store: &Arc<Inner>, request: &Request) -> Result<Renew
     let session = &claim.session;
     let key = claim.key.as_str();
     let kept = store.cluster.run(|link| {
-        let mut client = link.client.kv_client();
-        session.with_keep_alive(link, async move {
-            let keys_only = GetOptions::new().with_keys_only();
-            let read = client.get(key, Some(keys_only)).await.map_err(failed)?;
-            let own = read.kvs().first().filter(|kv| kv.create_revision() == revision);
-            Ok((own.map(KeyValue::lease), term(read.header())))
+        session.with_keep_alive(Arc::clone(&link), async move {
+            let read = link.client.range(Range::key(key).keys_only()).await?;
+            let own = read.kvs.first().filter(|kv| kv.create_revision == revision);
+            Ok((own.map(|kv| kv.lease), term(read.header)))
         })
     });
     match kept.await {
@@ -289,19 +282,16 @@ async fn take_over_in(
     let claim = store.claim(request, session)?;
     let key = claim.key.as_str();
     let taken = store.cluster.run(|link| {
-        let mut client = link.client.kv_client();
-        session.with_keep_alive(link, async move {
+        session.with_keep_alive(Arc::clone(&link), async move {
             loop {
-                let keys_only = GetOptions::new().with_keys_only();
-                let read = client.get(key, Some(keys_only)).await.map_err(failed)?;
-                let Some(kv) = read.kvs().first() else { return Ok((None, term(read.header()))) };
+                let read = link.client.range(Range::key(key).keys_only()).await?;
+                let Some(kv) = read.kvs.first() else { return Ok((None, term(read.header))) };
                 // The lease may be passed on again. A late copy must not take its key back.
-                let unchanged = Compare::mod_revision(key, CompareOp::Equal, kv.mod_revision());
-                let ours = PutOptions::new().with_lease(session.id).with_ignore_value();
-                let txn = Txn::new().when([unchanged]).and_then([TxnOp::put(key, "", Some(ours))]);
-                let answer = client.txn(txn).await.map_err(failed)?;
-                if answer.succeeded() {
-                    return Ok((Some(kv.create_revision()), term(answer.header())));
+                let unchanged = Compare::modified_at(key, kv.mod_revision);
+                let ours = Put::same_value(key).in_session(session.id);
+                let answer = link.client.txn(Txn::when([unchanged], [ours.into()])).await?;
+                if answer.succeeded {
+                    return Ok((Some(kv.create_revision), term(answer.header)));
                 }
             }
         })
@@ -333,15 +323,11 @@ async fn remove(store: &Inner, request: &Request) -> Result<Answer<bool>, StoreE
     let claim = store.requests.of(request.id);
     let txn = removal(store.keys(), request, claim.as_ref());
     let removed = store.cluster.run(|link| {
-        let mut client = link.client.kv_client();
         let txn = txn.clone();
         Box::pin(async move {
-            let answer = client.txn(txn).await.map_err(failed)?;
-            let deleted = answer.op_responses().into_iter().find_map(|part| match part {
-                TxnOpResponse::Delete(delete) => Some(delete.deleted()),
-                _ => None,
-            });
-            Ok(deleted.unwrap_or(0) > 0)
+            let answer = link.client.txn(txn).await?;
+            let delete = answer.responses.into_iter().find_map(|part| part.delete);
+            Ok(delete.is_some_and(|delete| delete.deleted > 0))
         })
     });
     let removed = match removed.await {
@@ -365,16 +351,14 @@ async fn remove(store: &Inner, request: &Request) -> Result<Answer<bool>, StoreE
 /// attempt may still take effect. In the last case, it also recalls the session's attempts.
 fn removal(keys: Keys<'_>, request: &Request, claim: Option<&Claim>) -> Txn {
     let key = keys.request(request);
-    let delete = TxnOp::delete(key.as_str(), None);
+    let delete = TxnOp::from(Delete::key(&key));
     match claim {
-        Some(claim) if claim.session.lost.is_set() => Txn::new().and_then([delete]),
-        Some(claim) if claim.in_doubt => {
-            Txn::new().and_then([recall(keys, &claim.session), delete])
-        }
+        Some(claim) if claim.session.lost.is_set() => Txn::always([delete]),
+        Some(claim) if claim.in_doubt => Txn::always([recall(keys, &claim.session), delete]),
         Some(Claim { revision: Some(revision), .. }) => {
-            let known = Compare::create_revision(key, CompareOp::Equal, *revision);
-            Txn::new().when([known]).and_then([delete])
+            let known = Compare::created_at(key, *revision);
+            Txn::when([known], [delete])
         }
-        _ => Txn::new().and_then([delete]),
+        _ => Txn::always([delete]),
     }
 }

@@ -65,8 +65,8 @@ pub(super) fn parse(url: &str) -> Result<Config, Error> {
         _ => return Err(refuse("it does not begin with etcd://")),
     };
     let names_certificates = credentials::names_certificates(&url);
-    if (is_tls || names_certificates) && !cfg!(feature = "etcd-tls") {
-        return Err(built_without("etcd-tls"));
+    if (is_tls || names_certificates) && !cfg!(feature = "etcd-store-tls") {
+        return Err(built_without("etcd-store-tls"));
     }
     if names_certificates && !is_tls {
         return Err(needs_tls());
@@ -121,10 +121,10 @@ fn endpoint(config: &Config, host: &str) -> Result<Endpoint, Error> {
     secured(endpoint, config)
 }
 
-#[cfg(feature = "etcd-tls")]
+#[cfg(feature = "etcd-store-tls")]
 fn secured(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Error> {
     use crate::servers::tls;
-    use etcd_client::{Certificate, Identity, TlsOptions};
+    use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
     if !config.is_tls {
         return Ok(endpoint);
@@ -133,9 +133,9 @@ fn secured(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Error> {
     let mut options = match &config.certificates.roots {
         Some(roots) => {
             tls::roots(roots)?;
-            TlsOptions::new().ca_certificate(Certificate::from_pem(roots))
+            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(roots))
         }
-        None => TlsOptions::new().with_native_roots(),
+        None => ClientTlsConfig::new().with_native_roots(),
     };
     if let Some(identity) = &config.certificates.identity {
         tls::identity(identity)?;
@@ -147,8 +147,8 @@ fn secured(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Error> {
     })
 }
 
-/// Without the feature `etcd-tls`, there is nothing to do: [`parse`] refuses URLs that ask for TLS.
-#[cfg(not(feature = "etcd-tls"))]
+/// Without TLS built in, there is nothing to do: [`parse`] refuses URLs that ask for it.
+#[cfg(not(feature = "etcd-store-tls"))]
 fn secured(endpoint: Endpoint, _: &Config) -> Result<Endpoint, Error> {
     Ok(endpoint)
 }

@@ -2,7 +2,7 @@
 //!
 //! If the connection breaks or the server is silent, the next server is used. If there is only one
 //! server, the store reconnects to it, because a router may have forgotten the old connection. The
-//! load balancing of `etcd_client` is not used, because it would continue to send requests to a
+//! load balancing of tonic is not used, because it would continue to send requests to a
 //! server that has stopped. In a cluster of three, that server would get every third request.
 
 use core::error::Error as _;
@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use etcd_client::{Channel, Client, ConnectOptions, ResponseHeader};
 use lockset_api::ErrorKind;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
+use super::client::{Client, is_answered};
 use super::config::Config;
 use super::error::{
     advised, after_write, has_no_leader, is_about_connection, login_failed, not_connected,
@@ -229,18 +229,11 @@ impl Cluster {
             endpoint.connect().await.map_err(|error| not_connected(error, &self.config))?;
         // Relaxed: the flag guards no other data, and a stale value costs one round trip.
         if self.config.is_tls && !self.is_accepted.load(Ordering::Relaxed) {
-            self.confirm_tls(Channel::Tonic(channel.clone())).await?;
+            self.confirm_tls(&channel).await?;
             // Relaxed: as above.
             self.is_accepted.store(true, Ordering::Relaxed);
         }
-        // A server without a leader then refuses requests at once, and ends its streams. Otherwise
-        // a server that is cut off would keep its waiters, and tell them nothing.
-        let mut options = ConnectOptions::new().with_require_leader(true);
-        if let Some((user, password)) = login {
-            options = options.with_user(user, password).with_auto_token_refresh(true);
-        }
-        let client = Client::from_channel(Channel::Tonic(channel), Some(options)).await;
-        let client = client.map_err(login_failed)?;
+        let client = Client::new(channel, login).await.map_err(login_failed)?;
         let watches = Watches::default();
         Ok(Link { client, broken: Flag::default(), watches, silence: Silence::new() })
     }
@@ -250,13 +243,10 @@ impl Cluster {
     /// With TLS 1.3, the handshake succeeds for the client even if the server wants another client
     /// certificate. The server then closes the connection, and the first request fails or hangs.
     /// If that request were an attempt, its outcome would count as unknown.
-    async fn confirm_tls(&self, channel: Channel) -> Result<(), StoreError> {
-        let ask = async { Client::from_channel(channel, None).await?.status().await };
-        match timeout(ASK_ANOTHER, ask).await {
-            Ok(Ok(_)) => Ok(()),
-            // A status without a cause comes from the server.
-            Ok(Err(etcd_client::Error::GRpcStatus(status))) if status.source().is_none() => Ok(()),
-            Ok(Err(_)) | Err(_) => {
+    async fn confirm_tls(&self, channel: &Channel) -> Result<(), StoreError> {
+        match timeout(ASK_ANOTHER, is_answered(channel)).await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => {
                 Err(turned_away("there is no answer after the TLS handshake", &self.config))
             }
         }
@@ -314,14 +304,4 @@ impl Flag {
         // `self` keeps the sender alive, so the wait ends only when the flag is set.
         drop(self.0.subscribe().wait_for(|set| *set).await);
     }
-}
-
-/// Returns the Raft term of the leader that gave an answer. The term rises with each election.
-pub(super) fn term(header: Option<&ResponseHeader>) -> u64 {
-    header.map_or(0, ResponseHeader::raft_term)
-}
-
-/// Returns the store's revision at the time of an answer.
-pub(super) fn revision(header: Option<&ResponseHeader>) -> i64 {
-    header.map_or(0, ResponseHeader::revision)
 }

@@ -5,34 +5,45 @@
 use core::error::Error as _;
 use core::fmt;
 
-use etcd_client::Error;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::config::Config;
 use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
-pub(super) fn failed(error: Error) -> StoreError {
-    match &error {
-        Error::GRpcStatus(status) if status.message().contains(FULL) => StoreError::not_now(Full),
-        Error::GRpcStatus(status) if is_for_now(status.message()) => StoreError::not_now(error),
-        Error::GRpcStatus(status) => match status.code() {
-            // The server returns these codes before it does anything.
-            Code::InvalidArgument
-            | Code::NotFound
-            | Code::AlreadyExists
-            | Code::PermissionDenied
-            | Code::Unauthenticated
-            | Code::FailedPrecondition
-            | Code::ResourceExhausted
-            | Code::OutOfRange
-            | Code::Unimplemented => StoreError::refused(error),
-            _ => StoreError::interrupted(error),
-        },
-        Error::LeaseKeepAliveError(why) if why.contains(NOT_FOUND) => StoreError::refused(error),
-        _ => StoreError::interrupted(error),
+pub(super) fn failed(status: Status) -> StoreError {
+    if status.message().contains(FULL) {
+        return StoreError::not_now(Full);
+    }
+    if is_for_now(status.message()) {
+        return StoreError::not_now(Failed(status));
+    }
+    match status.code() {
+        // The server returns these codes before it does anything.
+        Code::InvalidArgument
+        | Code::NotFound
+        | Code::AlreadyExists
+        | Code::PermissionDenied
+        | Code::Unauthenticated
+        | Code::FailedPrecondition
+        | Code::ResourceExhausted
+        | Code::OutOfRange
+        | Code::Unimplemented => StoreError::refused(Failed(status)),
+        _ => StoreError::interrupted(Failed(status)),
     }
 }
+
+/// The status of a failed call. Its text includes the causes, so it has no source.
+#[derive(Debug)]
+struct Failed(Status);
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "grpc request error: {}", self.0)
+    }
+}
+
+impl core::error::Error for Failed {}
 
 /// Whether the server has done nothing, and may accept the same request later, on another
 /// connection, or after a new login.
@@ -106,20 +117,31 @@ pub(super) fn is_about_connection(error: &StoreError) -> bool {
     !error.is_refusal() && !is_full
 }
 
-/// Part of the error message for a lease that has ended. Both the server and `etcd_client` use it.
-pub(super) const NOT_FOUND: &str = "lease not found";
+/// Part of the server's error message for a lease that has ended.
+const NOT_FOUND: &str = "lease not found";
+
+/// The refusal of a keep-alive whose session has ended.
+#[derive(Debug)]
+pub(super) struct SessionGone;
+
+impl fmt::Display for SessionGone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "lease keep alive error: {NOT_FOUND}")
+    }
+}
+
+impl core::error::Error for SessionGone {}
 
 /// Converts the error of a login. If the server rejects the login, the result is a refusal, because
 /// the server has been reached.
-pub(super) fn login_failed(error: Error) -> StoreError {
-    let error = failed(error);
+pub(super) fn login_failed(error: StoreError) -> StoreError {
     if error.may_have_acted() { StoreError::unreachable(error) } else { error }
 }
 
 /// Adds the keys that a store needs to a refusal for lack of a permission.
 pub(super) fn advised(error: StoreError, config: &Config) -> StoreError {
     let denial = server_error(&error).filter(|status| status.code() == Code::PermissionDenied);
-    let Some(said) = denial.map(tonic::Status::message) else { return error };
+    let Some(said) = denial.map(Status::message) else { return error };
     let root = config.keys().root();
     StoreError::refused(format!(
         "{said}; the user must be allowed to read and write the keys that begin with {root:?}: \
@@ -151,31 +173,23 @@ pub(super) fn turned_away(why: &str, config: &Config) -> StoreError {
 
 /// Whether the exchange failed because its session has ended.
 pub(super) fn is_session_gone(error: &StoreError) -> bool {
-    match error.source().and_then(|source| source.downcast_ref()) {
-        Some(Error::GRpcStatus(status)) => {
-            status.code() == Code::NotFound && status.message().contains(NOT_FOUND)
-        }
-        Some(Error::LeaseKeepAliveError(why)) => why.contains(NOT_FOUND),
-        _ => false,
-    }
+    let is_not_found =
+        |status: &Status| status.code() == Code::NotFound && status.message().contains(NOT_FOUND);
+    server_error(error).is_some_and(is_not_found)
+        || error.source().is_some_and(|source| source.is::<SessionGone>())
 }
 
-fn server_error(error: &StoreError) -> Option<&tonic::Status> {
-    match error.source()?.downcast_ref()? {
-        Error::GRpcStatus(status) => Some(status),
-        _ => None,
-    }
+fn server_error(error: &StoreError) -> Option<&Status> {
+    error.source()?.downcast_ref().map(|Failed(status)| status)
 }
 
 #[cfg(test)]
 mod tests {
-    use tonic::Status;
-
     use super::*;
 
     #[test]
     fn refusals_for_now_have_various_codes() {
-        let sorted = |code, message| failed(Error::GRpcStatus(Status::new(code, message)));
+        let sorted = |code, message| failed(Status::new(code, message));
         // etcd uses the first code since version 3.6. Earlier versions use the second.
         for code in [Code::FailedPrecondition, Code::Unavailable] {
             assert!(sorted(code, "etcdserver: rpc not supported for learner").is_not_now());

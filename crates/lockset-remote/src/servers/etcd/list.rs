@@ -4,12 +4,11 @@
 //! keys. If each page asked for all remaining keys, a listing would take quadratic time. So a page
 //! asks only for the keys that begin as those of the previous page did: see [`Span`].
 
-use etcd_client::{GetOptions, KeyValue};
-
 use super::connection::Link;
 use super::keys::Keys;
+use super::messages::{KeyValue, Range, after};
 use super::requests::Inner;
-use super::status::{Sessions, read, status};
+use super::status::{Sessions, status};
 use crate::list::{Cursor, Listed, Page};
 use crate::store::StoreError;
 
@@ -27,27 +26,26 @@ pub(super) async fn list(
 
 async fn page(link: &Link, keys: Keys<'_>, span: &Span) -> Result<Page, StoreError> {
     let root = keys.locks("").len();
-    let limit = i64::try_from(Page::SIZE).unwrap_or(i64::MAX);
-    let range = GetOptions::new().with_range(span.end()).with_limit(limit);
-    let mut answer = read(link, &span.from, range).await?;
-    let mut kvs = answer.take_kvs();
+    let range = Range::between(&span.from, span.end()).limit(Page::SIZE);
+    let answer = link.client.large_range(range).await?;
+    let mut kvs = answer.kvs;
     let next = match (kvs.first(), kvs.last()) {
-        (Some(first), Some(last)) if answer.more() => {
-            let last = queue_of(last.key(), root).to_vec();
-            let next = span.after_full_page(queue_of(first.key(), root), &last);
+        (Some(first), Some(last)) if answer.more => {
+            let last = queue_of(&last.key, root).to_vec();
+            let next = span.after_full_page(queue_of(&first.key, root), &last);
             // The limit may have cut the last queue.
-            kvs.retain(|kv| queue_of(kv.key(), root) != last);
-            let rest = GetOptions::new().with_range(next.from.clone());
-            kvs.extend(read(link, &last, rest).await?.take_kvs());
+            kvs.retain(|kv| queue_of(&kv.key, root) != last);
+            let rest = Range::between(&last, &next.from);
+            kvs.extend(link.client.large_range(rest).await?.kvs);
             Some(next)
         }
         _ => span.after_last_page(kvs.len()),
     };
     let sessions = Sessions::of(link, &kvs).await?;
     let is_same_queue =
-        |one: &KeyValue, other: &KeyValue| queue_of(one.key(), root) == queue_of(other.key(), root);
+        |one: &KeyValue, other: &KeyValue| queue_of(&one.key, root) == queue_of(&other.key, root);
     let locks = kvs.chunk_by_mut(is_same_queue).filter_map(|kvs| {
-        let name = keys.lock_of(queue_of(kvs[0].key(), root))?;
+        let name = keys.lock_of(queue_of(&kvs[0].key, root))?;
         let status = status(&keys.queue(&name), kvs, &sessions);
         Some(Listed::new(name, status))
     });
@@ -111,18 +109,6 @@ impl Span {
         }
         Some(Self { from, stem, shortest: self.shortest, step })
     }
-}
-
-/// Returns the least key that is greater than all keys with this beginning.
-fn after(stem: &[u8]) -> Vec<u8> {
-    let mut key = stem.to_vec();
-    while let Some(last) = key.pop() {
-        if let Some(next) = last.checked_add(1) {
-            key.push(next);
-            break;
-        }
-    }
-    key
 }
 
 #[cfg(test)]

@@ -5,11 +5,9 @@
 //!
 //! Another program's key in the queue counts as an exclusive request.
 
-use etcd_client::{GetOptions, GetResponse, KeyValue, SortOrder, SortTarget};
-
 use super::connection::Link;
-use super::error::failed;
 use super::keys::{Keys, parse_key};
+use super::messages::{KeyValue, Range, RangeResponse};
 use crate::servers::room::{Share, blocking, leave_room};
 use crate::store::StoreError;
 use crate::{Mode, Request};
@@ -44,13 +42,13 @@ pub(super) struct Earlier {
 }
 
 impl Queue {
-    /// Creates the list from the answer to a read with the options [`nearest`]. `own` is the
+    /// Creates the list from the answer to the read [`nearest`]. `own` is the
     /// revision at which the request has joined the queue, if it has.
     pub(super) fn new(
         keys: Keys<'_>,
         request: &Request,
         own: Option<i64>,
-        read: &GetResponse,
+        read: &RangeResponse,
     ) -> Self {
         let prefix = keys.queue(&request.names[0]);
         let mut queue =
@@ -72,8 +70,8 @@ impl Queue {
     pub(super) async fn settle(&mut self, link: &Link) -> Result<(), StoreError> {
         while let Some(before) = self.unknown_before.filter(|_| !self.is_blocked()) {
             let is_short = self.earlier.len() + 1 < page(self.mode);
-            let options = if is_short { nearest(self.mode) } else { all() };
-            self.read_before(link, before, options).await?;
+            let range = if is_short { nearest(&self.prefix, self.mode) } else { all(&self.prefix) };
+            self.read_before(link, before, range).await?;
         }
         Ok(())
     }
@@ -89,14 +87,14 @@ impl Queue {
             let before = if may_have_twin { created + 1 } else { created };
             // A read may have passed the key, so do not skip the keys that are unknown since then.
             let before = before.max(self.unknown_before.unwrap_or(0));
-            self.read_before(link, before, nearest(self.mode)).await?;
+            self.read_before(link, before, nearest(&self.prefix, self.mode)).await?;
         }
         self.settle(link).await
     }
 
     /// Reads all keys that were created before the revision `own`.
     pub(super) async fn complete(&mut self, link: &Link, own: i64) -> Result<(), StoreError> {
-        self.read_before(link, own, all()).await
+        self.read_before(link, own, all(&self.prefix)).await
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) {
@@ -115,44 +113,41 @@ impl Queue {
         &mut self,
         link: &Link,
         before: i64,
-        options: GetOptions,
+        range: Range,
     ) -> Result<(), StoreError> {
-        // The first key of a store has the revision 2, so this is never 0, which means no limit.
-        let options = options.with_max_create_revision(before - 1);
-        let read = link.client.kv_client().get(self.prefix.as_str(), Some(options)).await;
-        self.replace_before(before, &read.map_err(failed)?);
+        let read = link.client.range(range.created_before(before)).await?;
+        self.replace_before(before, &read);
         Ok(())
     }
 
     /// Replaces the entries that are older than the revision `before` with those of a read.
-    fn replace_before(&mut self, before: i64, read: &GetResponse) {
-        let older = read.kvs().iter().rev().filter(|kv| kv.create_revision() < before);
+    fn replace_before(&mut self, before: i64, read: &RangeResponse) {
+        let older = read.kvs.iter().rev().filter(|kv| kv.create_revision < before);
         let mut earlier: Vec<_> = older.map(|kv| self.entry(kv)).collect();
         let oldest = earlier.first().map_or(before, |oldest| oldest.created);
-        self.unknown_before = read.more().then_some(oldest);
+        self.unknown_before = read.more.then_some(oldest);
         earlier.extend(self.earlier.drain(..).filter(|nearer| nearer.created >= before));
         self.earlier = earlier;
     }
 
     fn entry(&self, kv: &KeyValue) -> Earlier {
-        let mode = parse_key(kv.key(), &self.prefix).map(|(_, mode)| mode);
+        let mode = parse_key(&kv.key, &self.prefix).map(|(_, mode)| mode);
         Earlier {
-            key: kv.key().to_vec(),
-            created: kv.create_revision(),
+            key: kv.key.clone(),
+            created: kv.create_revision,
             share: mode.unwrap_or(Mode::Exclusive).into(),
             is_foreign: mode.is_none(),
         }
     }
 }
 
-/// Returns the options that read the newest keys of a queue, newest first.
-pub(super) fn nearest(mode: Mode) -> GetOptions {
-    all().with_limit(i64::try_from(page(mode)).unwrap_or(i64::MAX))
+/// Returns the read of the newest keys of a queue, newest first.
+pub(super) fn nearest(queue: &str, mode: Mode) -> Range {
+    all(queue).limit(page(mode))
 }
 
-fn all() -> GetOptions {
-    let keys = GetOptions::new().with_prefix().with_keys_only();
-    keys.with_sort(SortTarget::Create, SortOrder::Descend)
+fn all(queue: &str) -> Range {
+    Range::prefix(queue).keys_only().newest_first()
 }
 
 /// Returns how many keys a request reads at once: its own key, the keys that block it, and one more.

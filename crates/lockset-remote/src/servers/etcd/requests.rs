@@ -5,14 +5,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use etcd_client::{Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{sleep, sleep_until, timeout};
 
-use super::connection::{Cluster, Flag, Link, term};
-use super::error::failed;
+use super::connection::{Cluster, Flag, Link};
 use super::keys::Keys;
 use super::loss;
+use super::messages::{Compare, Delete, Put, Range, Txn, TxnOp, term};
 use super::queue::Queue;
 use super::session::Session;
 use crate::clock::now;
@@ -167,11 +166,9 @@ impl Inner {
     async fn keep_alive(&self, session: &Arc<Session>) -> Result<(), StoreError> {
         let recalls = &self.keys().recalls(session.id);
         let kept = self.cluster.run(|link| {
-            let mut client = link.client.kv_client();
-            session.with_keep_alive(link, async move {
-                let options = GetOptions::new().with_count_only();
-                let answer = client.get(recalls.as_str(), Some(options)).await.map_err(failed)?;
-                Ok(((), term(answer.header())))
+            session.with_keep_alive(Arc::clone(&link), async move {
+                let answer = link.client.range(Range::key(recalls).count_only()).await?;
+                Ok(((), term(answer.header)))
             })
         });
         match kept.await {
@@ -190,20 +187,19 @@ impl Inner {
         let key = claim.key.as_str();
         let removed = self.cluster.run(|link| {
             Box::pin(async move {
-                let mut client = link.client.kv_client();
+                let client = &link.client;
                 if claim.in_doubt {
-                    let recall = Txn::new().and_then([recall(self.keys(), &claim.session)]);
-                    client.txn(recall).await.map_err(failed)?;
+                    let recall = Txn::always([recall(self.keys(), &claim.session)]);
+                    client.txn(recall).await?;
                 }
-                let keys_only = GetOptions::new().with_keys_only();
-                let read = client.get(key, Some(keys_only)).await.map_err(failed)?;
-                let Some(own) = read.kvs().iter().find(|kv| kv.lease() == claim.session.id) else {
+                let read = client.range(Range::key(key).keys_only()).await?;
+                let Some(own) = read.kvs.iter().find(|kv| kv.lease == claim.session.id) else {
                     return Ok(());
                 };
                 // The request may queue again. A late copy must not delete its new key.
-                let unchanged = Compare::mod_revision(key, CompareOp::Equal, own.mod_revision());
-                let txn = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
-                client.txn(txn).await.map(drop).map_err(failed)
+                let unchanged = Compare::modified_at(key, own.mod_revision);
+                let txn = Txn::when([unchanged], [Delete::key(key).into()]);
+                client.txn(txn).await.map(drop)
             })
         });
         match removed.await {
@@ -222,8 +218,7 @@ impl Inner {
 /// Returns the operation that *recalls* (cancels) a session's unanswered attempts. If the server
 /// handles this operation before an attempt that was sent earlier, the attempt has no effect.
 pub(super) fn recall(keys: Keys<'_>, session: &Session) -> TxnOp {
-    let of_session = PutOptions::new().with_lease(session.id);
-    TxnOp::put(keys.recalls(session.id), "", Some(of_session))
+    Put::new(keys.recalls(session.id), "").in_session(session.id).into()
 }
 
 /// The requests that may have a key on the server, by their ids. A request is added before its key

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use etcd_client::{Error, LeaseKeepAliveStream, LeaseKeeper};
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::connection::{Flag, Link, term};
-use super::error::{NOT_FOUND, after_write, failed, is_session_gone};
+use super::client::Duplex;
+use super::connection::{Flag, Link};
+use super::error::{SessionGone, after_write, failed, is_session_gone};
+use super::messages::{Id, LeaseResponse, term};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::session_ttls::whole_seconds;
@@ -60,8 +61,35 @@ struct KeepAlive {
 /// A stream of keep-alives and their answers, in the same order.
 struct Stream {
     link: Arc<Link>,
-    requests: LeaseKeeper,
-    answers: LeaseKeepAliveStream,
+    duplex: Duplex<Id, LeaseResponse>,
+}
+
+impl Stream {
+    /// Opens a stream, and waits for the answer to the keep-alive that opens it.
+    async fn open(link: &Arc<Link>, id: i64) -> Result<Self, StoreError> {
+        let mut stream = Self { link: Arc::clone(link), duplex: link.client.keep_alive(id).await? };
+        stream.answer().await?;
+        Ok(stream)
+    }
+
+    /// Sends a keep-alive, and returns the Raft term of the leader that has answered it.
+    async fn keep_alive(&mut self, id: i64) -> Result<u64, StoreError> {
+        self.duplex.requests.send(Id { id }).await.map_err(|_| Self::ended())?;
+        Ok(term(self.answer().await?.header))
+    }
+
+    async fn answer(&mut self) -> Result<LeaseResponse, StoreError> {
+        let answer = self.duplex.answers.message().await.map_err(failed)?;
+        let answer = answer.ok_or_else(Self::ended)?;
+        if answer.ttl <= 0 {
+            return Err(StoreError::refused(SessionGone));
+        }
+        Ok(answer)
+    }
+
+    fn ended() -> StoreError {
+        StoreError::interrupted("etcd ended the keep-alives")
+    }
 }
 
 impl Session {
@@ -69,9 +97,9 @@ impl Session {
         let asked = now();
         // etcd counts in whole seconds.
         let seconds = i64::try_from(whole_seconds(ttl)).map_err(StoreError::refused)?;
-        let granted = link.client.lease_client().grant(seconds, None).await.map_err(failed)?;
-        if granted.ttl() < seconds {
-            let why = format!("it refused a TTL of {seconds} s, and offered {} s", granted.ttl());
+        let granted = link.client.grant(seconds).await?;
+        if granted.ttl < seconds {
+            let why = format!("it refused a TTL of {seconds} s, and offered {} s", granted.ttl);
             return Err(StoreError::refused(why));
         }
         // The creation of the session counts as a valid keep-alive under any leader, because a
@@ -79,12 +107,12 @@ impl Session {
         let kept = KeepAlive { asked, term: u64::MAX };
         let state = Mutex::new(State { kept, proven: asked, recalls: 0 });
         let stream = AsyncMutex::default();
-        Ok(Self { id: granted.id(), ttl, lost: Flag::default(), state, stream })
+        Ok(Self { id: granted.id, ttl, lost: Flag::default(), state, stream })
     }
 
     /// Ends a session that was given up, which deletes all its keys.
     pub(super) async fn end(&self, link: &Link) -> Result<(), StoreError> {
-        match link.client.lease_client().revoke(self.id).await.map_err(failed) {
+        match link.client.revoke(self.id).await {
             Err(error) if !is_session_gone(&error) => Err(error),
             _ => Ok(()),
         }
@@ -183,20 +211,10 @@ impl Session {
         let open = stream.take().filter(|stream| Arc::ptr_eq(&stream.link, link));
         let mut open = match open {
             Some(open) => open,
-            None => {
-                let (requests, answers) =
-                    link.client.lease_client().keep_alive(self.id).await.map_err(failed)?;
-                Stream { link: Arc::clone(link), requests, answers }
-            }
+            None => Stream::open(link, self.id).await?,
         };
         let sent = now();
-        open.requests.keep_alive().await.map_err(failed)?;
-        let answer = open.answers.message().await.map_err(failed)?;
-        let answer = answer.ok_or_else(|| StoreError::interrupted("etcd ended the keep-alives"))?;
-        if answer.ttl() <= 0 {
-            return Err(failed(Error::LeaseKeepAliveError(NOT_FOUND.into())));
-        }
-        let kept = KeepAlive { asked: sent, term: term(answer.header()) };
+        let kept = KeepAlive { asked: sent, term: open.keep_alive(self.id).await? };
         *stream = Some(open);
         self.state.lock().kept = kept;
         Ok(kept)

@@ -1,12 +1,9 @@
 //! Records slots. A slot is the number of one run of a scheduled job.
 
-use etcd_client::{
-    Compare, CompareOp, DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse,
-};
 use lockset_api::Name;
 
 use super::connection::Link;
-use super::error::failed;
+use super::messages::{Compare, Delete, OpResponse, Put, Range, Txn, TxnOp};
 use super::requests::Inner;
 use crate::RequestId;
 use crate::store::{SlotState, StoreError};
@@ -25,10 +22,8 @@ pub(super) async fn record(store: &Inner, name: &Name, slot: u64) -> Result<Slot
 }
 
 async fn add(link: &Link, prefix: &str, key: &str, call: &str) -> Result<SlotState, StoreError> {
-    let mut client = link.client.kv_client();
-    let keys_only = GetOptions::new().with_prefix().with_keys_only();
-    let recorded = client.get(prefix, Some(keys_only)).await.map_err(failed)?;
-    let mut keys: Vec<_> = recorded.kvs().iter().map(KeyValue::key).collect();
+    let recorded = link.client.range(Range::prefix(prefix).keys_only()).await?;
+    let mut keys: Vec<_> = recorded.kvs.iter().map(|kv| kv.key.as_slice()).collect();
     if let Err(at) = keys.binary_search(&key.as_bytes()) {
         keys.insert(at, key.as_bytes());
     }
@@ -36,21 +31,23 @@ async fn add(link: &Link, prefix: &str, key: &str, call: &str) -> Result<SlotSta
     if key.as_bytes() < least {
         return Ok(SlotState::Old);
     }
-    let mut add = vec![TxnOp::put(key, call, None)];
+    let mut add = vec![TxnOp::from(Put::new(key, call))];
     if keys.len() > SlotState::KEPT {
-        add.push(TxnOp::delete(prefix, Some(DeleteOptions::new().with_range(least))));
+        add.push(Delete::between(prefix, least).into());
     }
     // Since the read, other calls may have recorded this slot, and removed it as too old. So count
     // the slots from this one on. A colon is the character after the digits.
-    let from_here = GetOptions::new().with_range(format!("{prefix}:")).with_count_only();
-    let reads = vec![TxnOp::get(key, None), TxnOp::get(key, Some(from_here))];
-    let is_missing = Compare::version(key, CompareOp::Equal, 0);
-    let txn = Txn::new().when([is_missing]).and_then([add, reads.clone()].concat()).or_else(reads);
-    let answers = client.txn(txn).await.map_err(failed)?.op_responses();
-    let [.., TxnOpResponse::Get(record), TxnOpResponse::Get(from_here)] = &answers[..] else {
+    let from_here = Range::between(key, format!("{prefix}:")).count_only();
+    let reads = vec![Range::key(key).into(), from_here.into()];
+    let is_missing = Compare::has_version(key, 0);
+    let txn = Txn::when([is_missing], [add, reads.clone()].concat()).or_else(reads);
+    let answers = link.client.txn(txn).await?.responses;
+    let [.., OpResponse { range: Some(record), .. }, OpResponse { range: Some(from_here), .. }] =
+        &answers[..]
+    else {
         return Err(StoreError::refused("etcd sent an unexpected answer"));
     };
-    let is_ours = record.kvs().iter().any(|kv| kv.value() == call.as_bytes());
-    let is_kept = usize::try_from(from_here.count()).is_ok_and(|count| count <= SlotState::KEPT);
+    let is_ours = record.kvs.iter().any(|kv| kv.value == call.as_bytes());
+    let is_kept = usize::try_from(from_here.count).is_ok_and(|count| count <= SlotState::KEPT);
     Ok(SlotState::new_if(is_ours && is_kept))
 }

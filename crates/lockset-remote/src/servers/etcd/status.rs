@@ -3,16 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use etcd_client::{
-    Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, Txn, TxnOp,
-};
 use lockset_api::Name;
 use tokio::task::JoinSet;
 
 use super::acquire::fence;
 use super::connection::Link;
-use super::error::failed;
 use super::keys::parse_key;
+use super::messages::{Compare, Delete, KeyValue, Range, Txn};
 use super::requests::Inner;
 use crate::servers::net::withdrawn;
 use crate::servers::room::Room;
@@ -23,8 +20,7 @@ pub(super) async fn inspect(store: &Inner, name: &Name) -> Result<Status, StoreE
     let queue = &store.keys().queue(name);
     let answer = store.cluster.run(|link| {
         Box::pin(async move {
-            let all = GetOptions::new().with_prefix();
-            let mut kvs = read(&link, queue.as_bytes(), all).await?.take_kvs();
+            let mut kvs = link.client.large_range(Range::prefix(queue)).await?.kvs;
             let sessions = Sessions::of(&link, &kvs).await?;
             Ok(status(queue, &mut kvs, &sessions))
         })
@@ -44,10 +40,8 @@ pub(super) async fn revoke(
             if let Some(created) = holder.revision() {
                 return delete_foreign(&link, queue, created).await;
             }
-            let all = DeleteOptions::new().with_prefix();
-            let mut keys = link.client.kv_client();
-            let deleted = keys.delete(format!("{queue}{holder}/"), Some(all)).await;
-            Ok(deleted.map_err(failed)?.deleted() > 0)
+            let all = Delete::prefix(format!("{queue}{holder}/"));
+            Ok(link.client.delete(all).await?.deleted > 0)
         })
     });
     let deleted = deleted.await?;
@@ -56,7 +50,7 @@ pub(super) async fn revoke(
 
 /// Returns the status of the lock whose queue has the keys `kvs`.
 pub(super) fn status(queue: &str, kvs: &mut [KeyValue], sessions: &Sessions) -> Status {
-    kvs.sort_by_key(KeyValue::create_revision);
+    kvs.sort_by_key(|kv| kv.create_revision);
     let mut status = Status::default();
     let mut room = Room::default();
     let mut is_held = true;
@@ -64,7 +58,7 @@ pub(super) fn status(queue: &str, kvs: &mut [KeyValue], sessions: &Sessions) -> 
         let (mode, party) = party(queue, kv, sessions.remaining(kv));
         is_held &= room.has_room_for(mode.into());
         if is_held {
-            status.fence = Some(fence(kv.create_revision()));
+            status.fence = Some(fence(kv.create_revision));
             status.holders.push(party);
         } else {
             status.waiters.push(party);
@@ -73,33 +67,23 @@ pub(super) fn status(queue: &str, kvs: &mut [KeyValue], sessions: &Sessions) -> 
     status
 }
 
-/// Reads keys with their values. Those of other programs may exceed the client's usual size limit.
-pub(super) async fn read(
-    link: &Link,
-    key: &[u8],
-    options: GetOptions,
-) -> Result<GetResponse, StoreError> {
-    let mut keys = link.client.kv_client().max_decoding_message_size(usize::MAX);
-    keys.get(key, Some(options)).await.map_err(failed)
-}
-
 /// The remaining time of some sessions, by their ids.
 pub(super) struct Sessions(HashMap<i64, Duration>);
 
 impl Sessions {
     /// Asks for the sessions of these keys, all at once.
     pub(super) async fn of(link: &Link, kvs: &[KeyValue]) -> Result<Self, StoreError> {
-        let ids: HashSet<_> = kvs.iter().map(KeyValue::lease).filter(|&id| id != 0).collect();
+        let ids: HashSet<_> = kvs.iter().map(|kv| kv.lease).filter(|&id| id != 0).collect();
         let mut asked = JoinSet::new();
         for id in ids {
-            let mut sessions = link.client.lease_client();
-            asked.spawn(async move { (id, sessions.time_to_live(id, None).await) });
+            let client = link.client.clone();
+            asked.spawn(async move { (id, client.time_to_live(id).await) });
         }
         let mut remaining = HashMap::new();
         while let Some(answer) = asked.join_next().await {
             let (id, answer) = answer.map_err(StoreError::interrupted)?;
             // The TTL is negative if the session has ended since the keys were read.
-            let seconds = u64::try_from(answer.map_err(failed)?.ttl()).unwrap_or(0);
+            let seconds = u64::try_from(answer?.ttl).unwrap_or(0);
             remaining.insert(id, Duration::from_secs(seconds));
         }
         Ok(Self(remaining))
@@ -107,19 +91,19 @@ impl Sessions {
 
     /// Another program's key may have no session, and then never expires.
     fn remaining(&self, kv: &KeyValue) -> Duration {
-        self.0.get(&kv.lease()).copied().unwrap_or(Duration::MAX)
+        self.0.get(&kv.lease).copied().unwrap_or(Duration::MAX)
     }
 }
 
 /// Describes the request that has this key.
 fn party(queue: &str, kv: &KeyValue, remaining: Duration) -> (Mode, Party) {
-    let Some((id, mode)) = parse_key(kv.key(), queue) else {
-        let id = RequestId::of_revision(kv.create_revision());
-        let holder = format!("another program (key {:?})", String::from_utf8_lossy(kv.key()));
+    let Some((id, mode)) = parse_key(&kv.key, queue) else {
+        let id = RequestId::of_revision(kv.create_revision);
+        let holder = format!("another program (key {:?})", String::from_utf8_lossy(&kv.key));
         let mode = Mode::Exclusive;
         return (mode, Party::new(id, holder, mode.weight(), Duration::ZERO, remaining));
     };
-    let (holder, note, since) = notes(kv.value());
+    let (holder, note, since) = notes(&kv.value);
     (mode, Party::new(id, holder, mode.weight(), since, remaining).with_note(note))
 }
 
@@ -137,13 +121,12 @@ fn notes(value: &[u8]) -> (String, Option<String>, Duration) {
 
 /// Deletes the key that another program has created at this revision. Returns whether it existed.
 async fn delete_foreign(link: &Link, queue: &str, created: i64) -> Result<bool, StoreError> {
-    let all = GetOptions::new().with_prefix().with_keys_only();
-    let all = read(link, queue.as_bytes(), all).await?;
+    let all = link.client.large_range(Range::prefix(queue).keys_only()).await?;
     let is_meant =
-        |kv: &&KeyValue| kv.create_revision() == created && parse_key(kv.key(), queue).is_none();
-    let Some(key) = all.kvs().iter().find(is_meant).map(KeyValue::key) else { return Ok(false) };
+        |kv: &&KeyValue| kv.create_revision == created && parse_key(&kv.key, queue).is_none();
+    let Some(key) = all.kvs.iter().find(is_meant).map(|kv| &kv.key) else { return Ok(false) };
     // The program may create the same key again. A late copy must not delete that key.
-    let is_same = Compare::create_revision(key, CompareOp::Equal, created);
-    let txn = Txn::new().when([is_same]).and_then([TxnOp::delete(key, None)]);
-    Ok(link.client.kv_client().txn(txn).await.map_err(failed)?.succeeded())
+    let is_same = Compare::created_at(key, created);
+    let txn = Txn::when([is_same], [Delete::key(key).into()]);
+    Ok(link.client.txn(txn).await?.succeeded)
 }

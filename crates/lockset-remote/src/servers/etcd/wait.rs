@@ -10,12 +10,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use etcd_client::WatchOptions;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::acquire;
 use super::connection::Link;
 use super::error::is_about_connection;
+use super::messages::WatchRequest;
 use super::queue::{Earlier, Queue};
 use super::requests::Inner;
 use super::watch::{Watch, until_deleted};
@@ -96,12 +96,13 @@ async fn until_turn(link: &Arc<Link>, own: i64, mut queue: Queue) -> Result<(), 
 
 /// Like [`until_turn`], with one watch for all keys of the queue.
 async fn watch_all(link: &Link, own: i64, mut queue: Queue) -> Result<(), StoreError> {
-    let mut watch = Watch::start(link, queue.prefix.as_bytes(), WatchOptions::new().with_prefix());
+    let mut watch =
+        Watch::start(link, WatchRequest::deletions_with_prefix(queue.prefix.as_bytes()));
     watch.started().await?;
     queue.complete(link, own).await?;
     while !queue.is_its_turn() {
-        for kv in watch.deletions().await?.events().iter().filter_map(|event| event.kv()) {
-            queue.remove(kv.key());
+        for kv in watch.deletions().await?.events.into_iter().filter_map(|event| event.kv) {
+            queue.remove(&kv.key);
         }
     }
     Ok(())

@@ -7,13 +7,13 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use etcd_client::{GetOptions, WatchClient, WatchFilterType, WatchOptions, WatchResponse};
 use tokio::sync::mpsc::{
     UnboundedReceiver, UnboundedSender, WeakUnboundedSender, unbounded_channel,
 };
 
-use super::connection::{Link, revision};
-use super::error::failed;
+use super::client::{Client, Duplex};
+use super::connection::Link;
+use super::messages::{Range, WatchRequest, WatchResponse, revision};
 use crate::mutex::Mutex;
 use crate::store::StoreError;
 
@@ -23,7 +23,7 @@ const MOST_SPENT: usize = 32;
 
 /// Waits until the key that was created at the revision `created` no longer exists.
 pub(super) async fn until_deleted(link: &Link, key: &[u8], created: i64) -> Result<(), StoreError> {
-    let mut watch = Watch::start(link, key, WatchOptions::new());
+    let mut watch = Watch::start(link, WatchRequest::deletion_of(key));
     let Some(seen) = last_seen(link, key, created).await? else { return Ok(()) };
     if seen < watch.started().await? && last_seen(link, key, created).await?.is_none() {
         return Ok(());
@@ -33,10 +33,9 @@ pub(super) async fn until_deleted(link: &Link, key: &[u8], created: i64) -> Resu
 
 /// Returns the store's current revision if the key exists.
 async fn last_seen(link: &Link, key: &[u8], created: i64) -> Result<Option<i64>, StoreError> {
-    let keys_only = GetOptions::new().with_keys_only();
-    let read = link.client.kv_client().get(key, Some(keys_only)).await.map_err(failed)?;
-    let exists = read.kvs().iter().any(|kv| kv.create_revision() == created);
-    Ok(exists.then(|| revision(read.header())))
+    let read = link.client.range(Range::key(key).keys_only()).await?;
+    let exists = read.kvs.iter().any(|kv| kv.create_revision == created);
+    Ok(exists.then(|| revision(read.header)))
 }
 
 /// A watch for deletions. It ends when this value is dropped.
@@ -46,26 +45,25 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Asks for a watch on `key`, or on the range that `options` describes.
-    pub(super) fn start(link: &Link, key: &[u8], options: WatchOptions) -> Self {
-        let options = options.with_filters([WatchFilterType::NoPut]);
+    /// Asks the server for a watch, without waiting for its answer.
+    pub(super) fn start(link: &Link, request: WatchRequest) -> Self {
         let (watcher, news) = unbounded_channel();
         let orders = link.watches.orders(link);
         // If the stream has just failed, `news` reports that.
-        drop(orders.send(Order::Start(key.to_owned(), options, watcher)));
+        drop(orders.send(Order::Start(request, watcher)));
         Self { news, orders }
     }
 
     /// Waits until the watch has started, and returns the revision after which it reports.
     pub(super) async fn started(&mut self) -> Result<i64, StoreError> {
-        Ok(revision(self.message().await?.header()))
+        Ok(revision(self.message().await?.header))
     }
 
     /// Waits for deletions. The result has at least one event.
     pub(super) async fn deletions(&mut self) -> Result<WatchResponse, StoreError> {
         loop {
             let message = self.message().await?;
-            if !message.events().is_empty() {
+            if !message.events.is_empty() {
                 return Ok(message);
             }
         }
@@ -95,31 +93,31 @@ impl Watches {
         running.filter(|orders| !orders.is_closed()).unwrap_or_else(|| {
             let (orders, received) = unbounded_channel();
             *latest = Some(orders.downgrade());
-            tokio::spawn(serve(link.client.watch_client(), received));
+            tokio::spawn(serve(link.client.clone(), received));
             orders
         })
     }
 }
 
 enum Order {
-    Start(Vec<u8>, WatchOptions, Watcher),
+    Start(WatchRequest, Watcher),
     End,
 }
 
 type Watcher = UnboundedSender<WatchResponse>;
 
 /// Serves one stream until no watch is left. Any failure ends all watches of the stream.
-async fn serve(mut client: WatchClient, mut orders: UnboundedReceiver<Order>) -> Option<()> {
-    let Order::Start(key, options, first) = orders.recv().await? else { return None };
-    let (mut requests, mut messages) = client.watch(key, Some(options)).await.ok()?.split();
+async fn serve(client: Client, mut orders: UnboundedReceiver<Order>) -> Option<()> {
+    let Order::Start(request, first) = orders.recv().await? else { return None };
+    let Duplex { requests, mut answers } = client.watch(request).await.ok()?;
     let watchers = Mutex::new(Watchers { starting: [first].into(), started: HashMap::new() });
     let send = async {
         let mut spent = 0;
         loop {
             match orders.recv().await? {
-                Order::Start(key, options, watcher) => {
+                Order::Start(request, watcher) => {
                     watchers.lock().starting.push_back(watcher);
-                    requests.watch(key, Some(options)).await.ok()?;
+                    requests.send(request).await.ok()?;
                 }
                 Order::End => spent += 1,
             }
@@ -127,14 +125,14 @@ async fn serve(mut client: WatchClient, mut orders: UnboundedReceiver<Order>) ->
                 spent = 0;
                 let ids = watchers.lock().remove_spent();
                 for id in ids {
-                    requests.cancel(id).await.ok()?;
+                    requests.send(WatchRequest::cancel(id)).await.ok()?;
                 }
             }
         }
     };
     let receive = async {
         loop {
-            let message = messages.message().await.ok()??;
+            let message = answers.message().await.ok()??;
             watchers.lock().deliver(message)?;
         }
     };
@@ -160,12 +158,12 @@ impl Watchers {
     /// access is denied. So a cancellation does not count as a refusal. If the user really lacks a
     /// permission, the server refuses the next attempt.
     fn deliver(&mut self, message: WatchResponse) -> Option<()> {
-        let id = message.watch_id();
-        if message.canceled() {
-            let was_requested = !message.created() && !self.started.contains_key(&id);
+        let id = message.watch_id;
+        if message.canceled {
+            let was_requested = !message.created && !self.started.contains_key(&id);
             return was_requested.then_some(());
         }
-        if message.created() {
+        if message.created {
             self.started.insert(id, self.starting.pop_front()?);
         }
         if let Some(watcher) = self.started.get(&id) {
