@@ -4,6 +4,9 @@
 mod bad_input;
 mod common;
 mod counter;
+// Not on Windows: it reads the header of an ELF file.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod hardening;
 mod tour;
 mod windows;
 
