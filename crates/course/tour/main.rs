@@ -42,9 +42,6 @@ fn run_the_command() -> ExitCode {
     if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }
-    if Command::new("protoc").arg("--version").output().is_err() {
-        cargo.args(["--no-default-features", "--features", "without-etcd"]);
-    }
     cargo.arg("--").args(env::args_os().skip(1));
     #[cfg(unix)]
     let error = std::os::unix::process::CommandExt::exec(&mut cargo);

@@ -349,7 +349,8 @@ const FIGURE: &str = "mutex/Mutex, uncontended: rate";
 /// Measures a clean build of `lockset` with each feature alone: its crates, and its processor time.
 fn build_costs() -> Result<String> {
     let mut table = String::from("| feature | crates | seconds |\n|---|---|---|\n");
-    let others = ["redis-tls", "sqlx-postgres", "sqlx-mysql", "serde", "tracing", "metrics"];
+    let others =
+        ["etcd", "redis-tls", "sqlx-postgres", "sqlx-mysql", "serde", "tracing", "metrics"];
     for feature in [""].into_iter().chain(CLIENTS.iter().map(|client| client.0)).chain(others) {
         let name = if feature.is_empty() { "none".into() } else { format!("`{feature}`") };
         let seconds = processor_time_of_a_build(feature)?;
@@ -363,7 +364,7 @@ fn build_costs() -> Result<String> {
 const CLIENTS: &[(&str, &str)] = &[
     ("sqlite", "rusqlite"),
     ("redis", "redis"),
-    ("etcd", "etcd-client"),
+    ("etcd-store", "tonic"),
     ("zookeeper", "zookeeper-client"),
     ("postgres", "tokio-postgres"),
     ("mysql", "mysql_async"),

@@ -5,13 +5,14 @@ use std::process::ExitCode;
 
 use crate::process::{cargo, run as run_command, target_dir};
 use crate::report::{Report, Tally};
-use crate::{Result, examples, models, mutants, orderings, packages, prove, tidy};
+use crate::{Result, examples, install, models, mutants, orderings, packages, prove, tidy};
 
 pub(crate) fn run() -> Result<ExitCode> {
     packages::ensure(packages::FOR_BUILDS)?;
     let report = Report::default();
     report.stage("format", || Tally::of_command(&mut cargo(&["fmt", "--all", "--check"])));
     report.stage("house rules", tidy::run);
+    report.stage("command needs no build tool", install::needs_no_tool);
     report.stage("table of orderings", orderings::page_is_complete);
     report.stage("mutants apply", mutants::all_apply);
     report.stage("lints", lints);

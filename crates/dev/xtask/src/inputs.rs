@@ -35,7 +35,7 @@ pub(crate) const RE_EXPORTED: &[&str] = &[
 /// The folder of a package that only the proofs which plant bugs read.
 const MUTANTS: &str = "mutants";
 
-/// The folder of the backends, and those backends that a feature of the same name enables.
+/// The folder of the backends, and those backends that need a feature. Its name begins with theirs.
 pub(crate) const SERVERS: &str = "crates/lockset-remote/src/servers";
 const BACKENDS: &[&str] = &["etcd", "mysql", "postgres", "redis", "redlock", "sqlite", "zookeeper"];
 
@@ -100,7 +100,8 @@ impl Inputs {
         }
         let remote = members.iter().filter(|member| member.name == "lockset-remote");
         let features: Vec<_> = remote.flat_map(|member| member.features.split(',')).collect();
-        for backend in BACKENDS.iter().filter(|backend| !features.contains(backend)) {
+        let is_built = |backend: &str| features.iter().any(|feature| feature.starts_with(backend));
+        for backend in BACKENDS.iter().filter(|backend| !is_built(backend)) {
             let module = Path::new(SERVERS).join(backend);
             inputs.except.extend([module.with_extension("rs"), module]);
         }

@@ -4,9 +4,11 @@
 mod asan;
 mod bench;
 mod check;
+mod dist;
 mod examples;
 mod features;
 mod inputs;
+mod install;
 mod models;
 mod mutants;
 mod orderings;
@@ -64,6 +66,8 @@ enum Verb {
     Platforms,
     /// Compares every lock with its rivals.
     Bench(bench::Bench),
+    /// Packs the command, its manual and its completions into an archive in `target/dist`.
+    Dist,
 }
 
 fn main() -> ExitCode {
@@ -104,6 +108,7 @@ fn run(verb: &Verb) -> Result<ExitCode> {
         Verb::Prove(args) => prove::run(args),
         Verb::Platforms => Ok(alone("platforms", || platforms::prove(platforms::ALL))),
         Verb::Bench(args) => bench::run(args),
+        Verb::Dist => dist::run(),
     }
 }
 

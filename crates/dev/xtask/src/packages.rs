@@ -11,7 +11,7 @@ use crate::process::{is_installed, run};
 #[derive(Clone, Copy)]
 pub(crate) struct Requirement(&'static str, Needed);
 
-/// The packages that a full build needs, including the build of every server's client.
+/// What a build with all features needs, because the library's feature `etcd` builds etcd-client.
 pub(crate) const FOR_BUILDS: &[Requirement] = &[
     Requirement("protobuf-compiler", Needed::Program("protoc")),
     Requirement("libprotobuf-dev", Needed::File("/usr/include/google/protobuf/descriptor.proto")),
@@ -20,6 +20,12 @@ pub(crate) const FOR_BUILDS: &[Requirement] = &[
 /// The only server that `cargo xtask bench --quick` needs.
 pub(crate) const REDIS: &[Requirement] =
     &[Requirement("redis-server", Needed::Program("redis-server"))];
+
+/// What the check of an installed command needs: etcd, and certificates for it.
+pub(crate) const FOR_INSTALLS: &[Requirement] = &[
+    Requirement("etcd-server", Needed::Program("etcd")),
+    Requirement("openssl", Needed::Program("openssl")),
+];
 
 /// A server of each kind that can keep leases.
 pub(crate) const SERVERS: &[Requirement] = &[

@@ -38,7 +38,7 @@ pub(crate) const TESTED: &[&str] = &[
 
 /// All features except `zookeeper-tls`, which compiles a large C library.
 pub(crate) const ALL: &str = "lockset-cli/default,lockset/metrics,lockset/serde,lockset/tracing,\
-    lockset/redis-connection-manager,lockset/sqlx-mysql,lockset/sqlx-postgres";
+    lockset/etcd-tls,lockset/redis-connection-manager,lockset/sqlx-mysql,lockset/sqlx-postgres";
 
 /// The features whose libraries the tests need anyway. The others would add minutes.
 pub(crate) const CHEAP: &str =

@@ -145,6 +145,15 @@ pub(crate) fn target_dir() -> Result<PathBuf> {
     Ok(dir.canonicalize()?)
 }
 
+/// Creates a directory, or removes all that is in it. Returns its path.
+pub(crate) fn empty_dir(dir: PathBuf) -> Result<PathBuf> {
+    if dir.exists() {
+        fs::remove_dir_all(&dir)?;
+    }
+    fs::create_dir_all(&dir)?;
+    Ok(dir)
+}
+
 fn as_typed(command: &Command) -> String {
     let settings = command.get_envs().filter_map(|(name, value)| {
         Some(format!("{}='{}'", name.to_string_lossy(), value?.to_string_lossy()))

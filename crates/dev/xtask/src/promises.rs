@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::process::{cargo, output_of, run as run_command, say, target_dir};
+use crate::process::{cargo, empty_dir, output_of, run as run_command, say, target_dir};
 use crate::programs::Program;
 use crate::report::Tally;
 use crate::tools::ensure_tool;
@@ -177,11 +177,7 @@ pub(crate) fn packages() -> Result<Tally> {
     let mut package = cargo(&["package", "--allow-dirty", "--no-verify", "--quiet"]);
     run_command(package.args(PUBLISHED.iter().flat_map(|package| ["--package", package])))?;
 
-    let home = target.join("user");
-    if home.exists() {
-        fs::remove_dir_all(&home)?;
-    }
-    fs::create_dir_all(&home)?;
+    let home = empty_dir(target.join("user"))?;
     for file in fs::read_dir(packages)? {
         unpack(&file?.path(), &home)?;
     }

@@ -13,8 +13,8 @@ use crate::programs::Selection;
 use crate::promises::{LIBRARIES, PUBLISHED};
 use crate::report::{Report, Tally};
 use crate::{
-    Result, asan, bench, features, mutants, orderings, platforms, promises, survivors, test, tools,
-    tsan,
+    Result, asan, bench, features, install, mutants, orderings, platforms, promises, survivors,
+    test, tools, tsan,
 };
 
 #[derive(Args)]
@@ -122,7 +122,8 @@ enum Part {
     Upgrade,
     /// Every public item, compared with the latest release.
     Semver,
-    /// The packages, and a user's program that depends on them.
+    /// The packages, and a user's program that depends on them. Also `cargo install` of the command
+    /// without `protoc`, and the archive of `cargo xtask dist`; optimized only with `--deep`.
     Packages,
     /// Each feature, built alone.
     Features,
@@ -184,7 +185,8 @@ impl Part {
             Self::Promises | Self::Upgrade => Inputs::new(&["compat", "lockset-cli"], &[]),
             Self::Semver => Inputs::new(LIBRARIES, &[]),
             Self::Packages => {
-                Inputs::new(PUBLISHED, &[promises::USER, "LICENSE-APACHE", "LICENSE-MIT"])
+                let files = [promises::USER, "LICENSE-APACHE", "LICENSE-MIT"];
+                Inputs::new(&published_and(&["testbed"]), &files)
             }
             Self::Features => Inputs::new(&published_and(&[bench::PACKAGE]), &[".clippy.toml"]),
             Self::Dependencies => Inputs::new(&[], &["deny.toml", "*Cargo.toml"]),
@@ -201,12 +203,15 @@ impl Part {
 
     /// Returns the Debian packages that the part needs.
     fn requirements(self) -> &'static [&'static [Requirement]] {
-        use packages::{BROWSER, FOR_BUILDS, FOR_PROMISES, FOR_TESTS, REDIS, SERVERS};
+        use packages::{
+            BROWSER, FOR_BUILDS, FOR_INSTALLS, FOR_PROMISES, FOR_TESTS, REDIS, SERVERS,
+        };
         match self {
             Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER],
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
             Self::Semver | Self::Features => &[FOR_BUILDS],
+            Self::Packages => &[FOR_INSTALLS],
             Self::Benches => &[REDIS],
             Self::Book => &[BROWSER],
             _ => &[],
@@ -228,7 +233,11 @@ impl Part {
             Self::Promises => promises::run(),
             Self::Upgrade => promises::upgrade(),
             Self::Semver => promises::semver(),
-            Self::Packages => promises::packages(),
+            Self::Packages => {
+                let mut tally = promises::packages()?;
+                tally += install::prove(if args.deep { "release" } else { "dev" })?;
+                Ok(tally)
+            }
             Self::Features => features::each_alone(&[PUBLISHED, &[bench::PACKAGE]].concat()),
             Self::Dependencies => tools::dependencies(),
             Self::Workflows => tools::workflows(),

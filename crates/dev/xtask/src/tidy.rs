@@ -100,7 +100,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("simulation", &["lockset-api", "lockset-remote"]),
     ("testbed", &[]),
     ("tour", &["lockset-cli"]),
-    ("xtask", &[]),
+    ("xtask", &["testbed"]),
 ];
 
 /// The crates with locks between threads. They must not depend on any crate in [`HEAVY`].
