@@ -23,6 +23,7 @@
 //! Each [recorded slot](crate::Locks::record_slot) of a job has the key `lockset/slot/NAME/SLOT`,
 //! which belongs to no session and does not expire. Its value is a random id of the call that has
 //! recorded it, so that the call recognises its own record after a lost answer.
+//! Each [note on the slots](crate::Locks::note_slots) has the key `lockset/slot/NAME%notes/NOTE`.
 //!
 //! # Features
 //!
@@ -200,7 +201,7 @@ use crate::servers::prefix;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::Config;
 use connection::Cluster;
 use requests::Inner;
@@ -424,6 +425,14 @@ impl LeaseStore for Etcd {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(slots::record(&self.inner, name, slot))
+    }
+
+    fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
+        Box::pin(slots::read(&self.inner, name))
+    }
+
+    fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        Box::pin(slots::note(&self.inner, name, notes))
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {

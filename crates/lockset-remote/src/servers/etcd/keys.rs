@@ -34,6 +34,11 @@ impl Keys<'_> {
         self.with_name("lockset/slot/", name.as_str()) + "/"
     }
 
+    /// Returns the beginning of the keys of the notes on this job's slots. No escaped name has `%n`.
+    pub(super) fn slot_notes(self, name: &Name) -> String {
+        self.with_name("lockset/slot/", name.as_str()) + "%notes/"
+    }
+
     pub(super) fn request(self, request: &Request) -> String {
         let mut key = self.queue(&request.names[0]);
         // Writing to a string cannot fail.

@@ -3,10 +3,10 @@
 use lockset_api::Name;
 
 use super::connection::Link;
-use super::messages::{Compare, Delete, OpResponse, Put, Range, Txn, TxnOp};
+use super::messages::{Compare, Delete, OpResponse, Put, Range, RangeResponse, Txn, TxnOp};
 use super::requests::Inner;
-use crate::RequestId;
 use crate::store::{SlotState, StoreError};
+use crate::{RequestId, SlotNotes, Slots};
 
 /// Records a slot. If too many slots are recorded for `name`, removes the lowest ones.
 ///
@@ -19,6 +19,37 @@ pub(super) async fn record(store: &Inner, name: &Name, slot: u64) -> Result<Slot
     let recorded =
         store.cluster.run(|link| Box::pin(async move { add(&link, prefix, key, call).await }));
     Ok(recorded.await?.value)
+}
+
+pub(super) async fn read(store: &Inner, name: &Name) -> Result<Slots, StoreError> {
+    let prefixes = &[store.keys().slots(name), store.keys().slot_notes(name)];
+    let reads = || prefixes.each_ref().map(|prefix| Range::prefix(prefix).keys_only().into());
+    let answer = store
+        .cluster
+        .run(|link| Box::pin(async move { link.client.txn(Txn::always(reads())).await }));
+    let answers = answer.await?.value.responses;
+    let [OpResponse { range: Some(recorded), .. }, OpResponse { range: Some(notes), .. }] =
+        &answers[..]
+    else {
+        return Err(StoreError::refused("etcd sent an unexpected answer"));
+    };
+    let recorded = ends_of_keys(recorded, &prefixes[0]).filter_map(|slot| slot.parse().ok());
+    Ok(Slots::new(recorded, ends_of_keys(notes, &prefixes[1]).map(String::from)))
+}
+
+pub(super) async fn note(store: &Inner, name: &Name, notes: &SlotNotes) -> Result<(), StoreError> {
+    let prefix = store.keys().slot_notes(name);
+    let mut steps = vec![TxnOp::from(Put::new([&prefix, notes.added()].concat(), ""))];
+    steps.extend(notes.removed().map(|note| Delete::key([&prefix, note].concat()).into()));
+    let steps = &steps;
+    let answer = store
+        .cluster
+        .run(|link| Box::pin(async move { link.client.txn(Txn::always(steps.clone())).await }));
+    answer.await.map(drop)
+}
+
+fn ends_of_keys<'a>(found: &'a RangeResponse, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+    found.kvs.iter().filter_map(move |kv| str::from_utf8(&kv.key).ok()?.strip_prefix(prefix))
 }
 
 async fn add(link: &Link, prefix: &str, key: &str, call: &str) -> Result<SlotState, StoreError> {
