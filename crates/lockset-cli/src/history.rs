@@ -112,6 +112,7 @@ impl History {
             (Note::Run(_), Note::Skip(_)) => false,
             (Note::Run(old), Note::Run(new)) => {
                 self.runs.iter().chain([new]).any(|later| later.replaces(old))
+                    || new.repeats(old)
                     || !is_kept(old, &slots[&old.job], new.slot)
             }
         };

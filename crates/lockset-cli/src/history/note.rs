@@ -57,15 +57,17 @@ impl Run {
         if self.id == other.id {
             return self.stage.rank() > other.stage.rank();
         }
-        match other.stage {
-            Stage::Unrecorded | Stage::Unstarted if self.stage == other.stage => {
-                (self.called, self.id) > (other.called, other.id)
-            }
-            Stage::Unrecorded | Stage::Unstarted => {
-                self.stage.has_started() && self.attempt >= other.attempt
-            }
-            _ => self.stage.has_started() && self.attempt > other.attempt,
-        }
+        let is_later = self.attempt > other.attempt
+            || self.attempt == other.attempt && other.stage.is_given_up();
+        is_later && self.stage.has_started()
+    }
+
+    /// Returns whether both runs have given up the same slot in the same way.
+    pub(super) fn repeats(&self, other: &Self) -> bool {
+        self.stage.is_given_up()
+            && self.stage == other.stage
+            && self.job == other.job
+            && self.slot == other.slot
     }
 }
 

@@ -152,7 +152,7 @@ class Bench:
         self.until_waiting(1)
         return waiter
 
-    def behind_a_wire(self):
+    def behind_a_wire(self, before_sending=lambda data: None):
         """Returns this lock's URL for one client, and a function that cuts this client off."""
         if KIND == "sqlite":
             def cut():
@@ -165,6 +165,7 @@ class Bench:
         def forward(source, sink):
             with suppress(OSError):
                 while data := source.recv(65536):
+                    before_sending(data)
                     if not is_cut.is_set():
                         sink.sendall(data)
 

@@ -56,6 +56,19 @@ kinds! {
     mariadb: with_url(MariaDb::start().unwrap(), MariaDb::url);
 }
 
+#[test]
+fn nights_around_a_change_of_clocks_run_once_or_fail_aloud() {
+    let redis = Redis::start().unwrap();
+    script("nights.py", &redis.url(), &["2027-03-26", "5"]);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn a_thousand_nights_run_once_or_fail_aloud() {
+    let redis = Redis::start().unwrap();
+    script("nights.py", &redis.url(), &["2027-03-01", "250"]);
+}
+
 fn with_url<S>(servers: S, url: fn(&S) -> String) -> (S, String) {
     let url = url(&servers);
     (servers, url)

@@ -3,10 +3,12 @@
 import json
 import os
 import sqlite3
+import threading
 from datetime import datetime, timedelta
 from pathlib import Path
+from subprocess import run
 
-from bench import BUSY, HOLD, KIND, LOCKSET, PATIENCE, TTL
+from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, PATIENCE, SERVER, TTL
 from bench import case, end, equal, eventually, have_ended, main
 
 LEFT_OUT = 78
@@ -189,6 +191,27 @@ def status_shows_a_lost_lease_and_a_dead_wrapper(b):
     equal(slots(b, "slot", "result"), [("2027-01-11T01:30:00", "unknown"), ("2027-01-10T01:30:00", "lost")])
 
 
+@case(KIND == "redis")
+def claim_that_arrives_after_another_run_is_given_up(b):
+    is_held_up, may_pass = threading.Event(), threading.Event()
+
+    def hold_up(data):
+        if b"claimed" in data:
+            is_held_up.set()
+            may_pass.wait()
+
+    url, _ = b.behind_a_wire(hold_up)
+    late = b.start([LOCKSET, "once", *LONG_TTL, *NIGHTLY, url, *ECHO], env=clock("2027-01-10 01:30:00"))
+    assert is_held_up.wait(PATIENCE)
+    # The server loses the lease, and its holder does not know that yet.
+    run(["redis-cli", "-u", SERVER, "del", "lockset:{%s}" % b.dir.name], check=True, capture_output=True)
+    equal(once(b, "2027-01-10 01:30:00"), ran("2027-01-10T01:30:00"))
+    may_pass.set()
+    assert end(late) != 0
+    equal(late.stdout.read(), b"")
+    assert b"another call has claimed the slot" in late.stderr.read()
+
+
 @case()
 def longest_names_fit_into_a_note(b):
     program = b.dir / ("\"ä\\\x1b" * 40)
@@ -199,7 +222,7 @@ def longest_names_fit_into_a_note(b):
 
 
 def without_notes(b):
-    """Leaves what Lockset 0.1.1 would have stored, or what a caller does that vanishes."""
+    """Leaves only what Lockset 0.1.1 would have stored."""
     if KIND == "file":
         (b.dir / "lock.runs").unlink()
     else:
