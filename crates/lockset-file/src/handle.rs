@@ -41,6 +41,10 @@ impl Handle {
                           out `remove_on_release`";
             return Err(Error::new(ErrorKind::Unsupported, detail).with_lock(path.display()));
         }
+        if options.removes && options.accepts_any {
+            let detail = "only a regular file can be removed on release; leave out `any_file`";
+            return Err(Error::new(ErrorKind::Config, detail).with_lock(path.display()));
+        }
         if let Some(mode) = options.mode.filter(|&mode| mode > 0o777) {
             let detail = format!(
                 "{mode} is not a file's mode; write it as an octal number, such as `0o666`"
@@ -93,7 +97,7 @@ impl Handle {
         if !sys::DISTINGUISHES_FILES {
             return Ok(Place::Kept);
         }
-        match sys::identity_at(&self.path) {
+        match sys::identity_at(&self.path, self.options.opening().accepts) {
             Ok(found) if found.as_ref() == Some(&inode.identity) => Ok(Place::Kept),
             Ok(_) => Ok(Place::Lost),
             // Many services drop their privileges after opening their files, and then cannot look
@@ -157,7 +161,7 @@ pub(crate) enum Place {
 
 /// Opens the file at `path`, unless the options refuse its file system.
 fn admitted(options: &Options, path: &Path, extent: Extent) -> Result<Arc<Inode>, Error> {
-    let inode = inode::open(path, options.mode, extent)?;
+    let inode = inode::open(path, options.opening(), extent)?;
     admit(&inode.files, path, options.network)?;
     Ok(inode)
 }

@@ -14,13 +14,13 @@ use lockset_api::Error;
 
 use crate::state::{Deferred, Helper, State};
 use crate::sync::{AtomicBool, AtomicU64, Condvar, Mutex, MutexGuard, kernel, spawn};
-use crate::sys::{self, Answer, Extent, Identity, Mode, PerProcess, Process, explain};
+use crate::sys::{self, Answer, Extent, Identity, Mode, Opening, PerProcess, Process, explain};
 use crate::waiter::{Fate, Waiter};
 
-/// Opens the file at this path. If there is none, creates it with the permissions `mode`. If this
-/// process already has an [`Inode`] for the same part of the same file, returns that `Inode`.
-pub(crate) fn open(path: &Path, mode: Option<u32>, extent: Extent) -> Result<Arc<Inode>, Error> {
-    let (file, for_helper) = sys::open_twice(path, mode)?;
+/// Opens the file at this path. If there is none, creates it. If this process
+/// already has an [`Inode`] for the same part of the same file, returns that `Inode`.
+pub(crate) fn open(path: &Path, opening: Opening, extent: Extent) -> Result<Arc<Inode>, Error> {
+    let (file, for_helper) = sys::open_twice(path, opening)?;
     let identity = sys::identity(&file, path).map_err(|error| explain(path, "identify", error))?;
     let key = (identity, extent);
     let mut inodes = table();

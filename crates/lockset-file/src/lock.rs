@@ -84,7 +84,8 @@ impl Options {
     /// # Errors
     ///
     /// `Unsupported` for an option that the system does not support; `Config` for a
-    /// [`mode`](Self::mode) above `0o777`; otherwise as for [`FileLock::open`].
+    /// [`mode`](Self::mode) above `0o777`, and for options that exclude each other; otherwise as for
+    /// [`FileLock::open`].
     pub fn open(self, path: impl Into<PathBuf>) -> Result<FileLock, Error> {
         Ok(FileLock::of(Handle::open(self, &path.into(), Extent::Whole)?))
     }
@@ -102,7 +103,7 @@ impl FileLock {
     /// - `Denied` if this process may not read the file, or may not create it. An existing file can
     ///   be locked without permission to write it.
     /// - `InvalidName` for a directory, a symbolic link, a pipe or a device, and for a name that
-    ///   the file system does not accept.
+    ///   the file system does not accept: see [`Options::any_file`].
     /// - `Unsupported` on a network file system: see [`Options::network`].
     /// - `Unavailable` if the file cannot be opened for another reason.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, Error> {

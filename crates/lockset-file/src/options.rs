@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::network::NetworkFs;
 use crate::state::Limits;
+use crate::sys::{Accepts, Opening};
 
 /// Options for opening a [`FileLock`](crate::FileLock). [`FileLock::open`](crate::FileLock::open)
 /// uses the defaults.
@@ -29,6 +30,7 @@ pub struct Options {
     pub(crate) network: NetworkFs,
     pub(crate) removes: bool,
     pub(crate) mode: Option<u32>,
+    pub(crate) accepts_any: bool,
     note: Option<String>,
 }
 
@@ -92,6 +94,36 @@ impl Options {
         self
     }
 
+    /// Accepts every path that flock(1) accepts: also a directory, a device or a symbolic link.
+    ///
+    /// The file is opened only for reading, so a script that is locked can still be started. A
+    /// [`record`](Self::record) and a [network file system](Self::network) need more, so with those
+    /// options a regular file is opened for writing, too. All locks of a process on one file share
+    /// the descriptor of the first.
+    ///
+    /// In a directory that all users can write, another user may have placed a symbolic link. The
+    /// lock then opens or creates the link's target, unless the system forbids that, as Linux does
+    /// with `fs.protected_symlinks`.
+    ///
+    /// This cannot be combined with [`remove_on_release`](Self::remove_on_release). On systems other
+    /// than Unix, it has no effect.
+    ///
+    /// ```
+    /// use lockset::file::Options;
+    ///
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let spool = dir.path();
+    /// # if cfg!(unix) {
+    /// let guard = Options::new().any_file().open(spool)?.lock()?;
+    /// assert!(guard.path().is_dir());
+    /// # }
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    pub const fn any_file(mut self) -> Self {
+        self.accepts_any = true;
+        self
+    }
+
     /// Removes the file when it is unlocked and no thread or task of this process waits for it.
     ///
     /// **Every program that locks this file must use this option**, or make the check that this
@@ -131,5 +163,16 @@ impl Options {
 
     pub(crate) fn note(&self) -> Option<&str> {
         self.note.as_deref()
+    }
+
+    pub(crate) fn opening(&self) -> Opening {
+        let accepts = if !self.accepts_any || !cfg!(unix) {
+            Accepts::RegularFile
+        } else if self.note.is_some() || self.network != NetworkFs::Refuse {
+            Accepts::AnyForWriting
+        } else {
+            Accepts::AnyForReading
+        };
+        Opening { accepts, mode: self.mode }
     }
 }

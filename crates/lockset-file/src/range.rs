@@ -88,7 +88,7 @@ impl RangeLock {
         }
         let path =
             path::absolute(&path).map_err(|error| explain(&path, "resolve the path of", error))?;
-        sys::open(&path, None)?;
+        sys::open(&path, sys::Opening::default())?;
         Ok(Self { path })
     }
 

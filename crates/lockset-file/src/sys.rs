@@ -58,6 +58,25 @@ pub enum Mode {
     Shared,
 }
 
+/// How a lock file is opened.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Opening {
+    pub(crate) accepts: Accepts,
+    /// The permissions of a new file.
+    pub(crate) mode: Option<u32>,
+}
+
+/// What the path of a lock may lead to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Accepts {
+    #[default]
+    RegularFile,
+    /// Any kind of file, also through a symbolic link.
+    AnyForReading,
+    /// The same, but a regular file is also opened for writing, if that is permitted.
+    AnyForWriting,
+}
+
 /// The kernel's answer to a request that does not wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
@@ -91,21 +110,21 @@ pub(crate) fn unlock(file: &File, extent: Extent) -> io::Result<()> {
     }
 }
 
-/// Opens the file without changing its content, and creates it with the permissions `mode` if
-/// necessary.
+/// Opens the file without changing its content, and creates it if necessary.
 ///
-/// A symbolic link at the end of the path is not followed, because in a shared directory
-/// another user may have placed the link. As always with std, programs that this process starts do
-/// not inherit the descriptor.
+/// By default, a symbolic link at the end of the path is not followed, because in a shared
+/// directory another user may have placed the link. As always with std, programs that this process
+/// starts do not inherit the descriptor.
 ///
 /// The first attempt opens the file without the flag that creates a missing one. In a shared
 /// directory such as `/tmp`, Linux can refuse that flag for an existing file of another user
 /// (`fs.protected_regular`). If the file is missing, the second attempt creates it. If another
 /// process creates or removes the file in between, both attempts are repeated.
-pub(crate) fn open(path: &Path, mode: Option<u32>) -> Result<File, Error> {
+pub(crate) fn open(path: &Path, opening: Opening) -> Result<File, Error> {
+    let Opening { accepts, mode } = opening;
     let mut refusals = 0;
     loop {
-        match open_existing(path) {
+        match open_existing(path, accepts) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // Another process may have just created the file, and not have set its permissions yet.
             // So retry a few times.
@@ -119,18 +138,27 @@ pub(crate) fn open(path: &Path, mode: Option<u32>) -> Result<File, Error> {
                 thread::sleep(Duration::from_millis(1));
                 continue;
             }
-            opened => return opened.map_err(|error| refuse(path, "open", error)),
+            opened => return opened.map_err(|error| refuse(path, accepts, "open", error)),
         }
-        match naming::create(path, mode) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            created => return created.map_err(|error| refuse(path, "create", error)),
-        }
+        let created = match naming::create(path, mode) {
+            #[cfg(unix)]
+            Err(_) if accepts != Accepts::RegularFile && path.is_symlink() => {
+                unix::create_target(path, mode)
+            }
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => continue,
+            created => created,
+        };
+        return created.map_err(|error| refuse(path, accepts, "create", error));
     }
 }
 
-fn open_existing(path: &Path) -> io::Result<File> {
+fn open_existing(path: &Path, accepts: Accepts) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    naming::restrict(&mut options);
+    match accepts {
+        Accepts::RegularFile => naming::restrict(&mut options),
+        Accepts::AnyForWriting if path.is_file() => return open_as_permitted(&mut options, path),
+        Accepts::AnyForWriting | Accepts::AnyForReading => return naming::open_for_reading(path),
+    }
     let file = open_as_permitted(&mut options, path)?;
     if file.metadata()?.is_file() {
         Ok(file)
@@ -161,13 +189,20 @@ fn is_denied(error: &io::Error) -> bool {
 
 /// Opens the same file again. The kernel treats the two descriptors as different lock owners.
 pub(crate) fn open_again(file: &File, path: &Path) -> io::Result<File> {
+    let open = |path: &Path| {
+        if naming::is_only_for_reading(file) {
+            naming::open_for_reading(path)
+        } else {
+            open_as_permitted(&mut OpenOptions::new(), path)
+        }
+    };
     // On Linux, this works even if the file was removed or renamed.
     if let Some(link) = naming::link_to(file)
-        && let Ok(again) = open_as_permitted(&mut OpenOptions::new(), &link)
+        && let Ok(again) = open(&link)
     {
         return Ok(again);
     }
-    let again = open_as_permitted(&mut OpenOptions::new(), path)?;
+    let again = open(path)?;
     if identity(&again, path)? == identity(file, path)? {
         Ok(again)
     } else {
@@ -180,21 +215,26 @@ pub(crate) fn open_again(file: &File, path: &Path) -> io::Result<File> {
 /// Linux can open a removed file again, and Windows does not let an open lock file be removed. So
 /// there, the helper opens its descriptor when it first needs it. On other systems, that would fail
 /// if a holder has removed the file meanwhile.
-pub(crate) fn open_twice(path: &Path, mode: Option<u32>) -> Result<(File, Option<File>), Error> {
+pub(crate) fn open_twice(path: &Path, opening: Opening) -> Result<(File, Option<File>), Error> {
     /// A try fails only if the file is removed within microseconds after it was opened.
     const TRIES: usize = if cfg!(any(target_os = "linux", windows)) { 0 } else { 100 };
-    let mut file = open(path, mode)?;
+    let mut file = open(path, opening)?;
     for () in iter::repeat_n((), TRIES) {
         match open_again(&file, path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => file = open(path, mode)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => file = open(path, opening)?,
             again => return Ok((file, again.ok())),
         }
     }
     Ok((file, None))
 }
 
-pub(crate) fn identity_at(path: &Path) -> io::Result<Option<Identity>> {
-    match naming::identity_at(path) {
+pub(crate) fn identity_at(path: &Path, accepts: Accepts) -> io::Result<Option<Identity>> {
+    let found = match accepts {
+        #[cfg(unix)]
+        Accepts::AnyForReading | Accepts::AnyForWriting => unix::identity_of_target(path),
+        _ => naming::identity_at(path),
+    };
+    match found {
         Ok(identity) => Ok(Some(identity)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -213,13 +253,14 @@ pub(crate) fn explain(path: &Path, doing: &str, error: io::Error) -> Error {
 
 /// Like [`explain`], for a file that cannot be opened or created. Adds advice, because the system's
 /// own error does not tell the user what to do.
-fn refuse(path: &Path, doing: &str, error: io::Error) -> Error {
+fn refuse(path: &Path, accepts: Accepts, doing: &str, error: io::Error) -> Error {
     let is_denied = is_denied(&error);
     let is_directory = error.kind() == io::ErrorKind::IsADirectory || path.is_dir();
     // Windows reports a directory as a lack of permission.
     let error =
         if cfg!(windows) && is_directory { io::ErrorKind::IsADirectory.into() } else { error };
     let why = match path.symlink_metadata().map(|found| found.file_type()) {
+        Ok(found) if accepts != Accepts::RegularFile && !found.is_file() => "",
         _ if is_directory => "it is a directory, not a file",
         Ok(found) if found.is_symlink() => {
             "it is a symbolic link, which another user may have placed; use the path of the file \

@@ -107,8 +107,8 @@
 //!
 //! # How it works
 //!
-//! This crate adds only [`open`], [`open_server`] and the recipes. It re-exports the traits of
-//! `lockset-api`, and has the crates `lockset-mutex`, `lockset-semaphore`, `lockset-file`,
+//! This crate adds only the functions for URLs, such as [`open`], and the recipes. It re-exports the
+//! traits of `lockset-api`, and has the crates `lockset-mutex`, `lockset-semaphore`, `lockset-file`,
 //! `lockset-remote` and `lockset-checked` as modules. Each of them can be used alone.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -171,7 +171,7 @@ pub use lockset_semaphore::tasks::{self, Mutex as AsyncMutex, RwLock as AsyncRwL
 pub use lockset_semaphore::{
     self as semaphore, AcquireError, Keyed, KeyedGuard, Permit, Semaphore,
 };
-pub use open::{open, open_server};
+pub use open::{open, open_server, path_of};
 pub use opened::{Opened, OpenedGuard};
 pub use raw::{RawCondvar, RawFairMutex, RawMutex};
 

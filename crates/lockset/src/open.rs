@@ -1,6 +1,6 @@
 //! Opens a lock that is chosen at run time, by its URL.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use lockset_api::{Error, ErrorKind};
@@ -117,6 +117,24 @@ pub fn open_server(url: &str) -> Result<Locks, Error> {
     match scheme(url)?.kind {
         Kind::Server(connect) => connect(url).map(Locks::from),
         Kind::File => Err(no_fence()),
+    }
+}
+
+/// Returns the path that a `file:` URL names, so that the caller can open the lock with
+/// [`Options`](lockset_file::Options) of its own.
+///
+/// # Errors
+///
+/// [`ErrorKind::Config`] for a URL of another form.
+///
+/// ```
+/// assert_eq!(lockset::path_of("file:my%20job.lock")?, std::path::Path::new("my job.lock"));
+/// # Ok::<(), lockset::Error>(())
+/// ```
+pub fn path_of(url: &str) -> Result<PathBuf, Error> {
+    match scheme(url)?.kind {
+        Kind::File => file(url).map(PathBuf::from),
+        Kind::Server(_) => Err(refuse("not the URL of a lock file: write file:PATH")),
     }
 }
 

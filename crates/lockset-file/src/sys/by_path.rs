@@ -47,6 +47,16 @@ pub(crate) fn create(path: &Path, _mode: Option<u32>) -> io::Result<File> {
     options.read(true).write(true).create_new(true).open(path)
 }
 
+pub(crate) fn open_for_reading(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
+/// Returns false, because these systems cannot tell. A second descriptor then gets all the access
+/// that is permitted.
+pub(crate) const fn is_only_for_reading(_file: &File) -> bool {
+    false
+}
+
 pub(crate) const fn link_to(_file: &File) -> Option<PathBuf> {
     None
 }

@@ -11,7 +11,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, OFlags, flock};
+use rustix::fs::{FlockOperation, OFlags, fcntl_getfl, flock};
 use rustix::io::{Errno, retry_on_intr};
 
 use super::{Answer, Mode};
@@ -60,6 +60,23 @@ pub(super) fn identity_at(path: &Path) -> io::Result<Identity> {
     fs::symlink_metadata(path).map(|found| Identity { device: found.dev(), inode: found.ino() })
 }
 
+/// Like [`identity_at`], but follows a symbolic link.
+pub(super) fn identity_of_target(path: &Path) -> io::Result<Identity> {
+    fs::metadata(path).map(|found| Identity { device: found.dev(), inode: found.ino() })
+}
+
+/// Opens any kind of file. It does not wait for the other end of a pipe or of a serial line, and a
+/// terminal does not become the terminal of this process.
+pub(super) fn open_for_reading(path: &Path) -> io::Result<File> {
+    // With `NONBLOCK`, opening a regular file would fail while a file server has a lease on it.
+    let flags = if path.is_file() { OFlags::NOCTTY } else { OFlags::NOCTTY | OFlags::NONBLOCK };
+    OpenOptions::new().read(true).custom_flags(flags.bits().cast_signed()).open(path)
+}
+
+pub(super) fn is_only_for_reading(file: &File) -> bool {
+    fcntl_getfl(file).is_ok_and(|flags| !flags.intersects(OFlags::WRONLY | OFlags::RDWR))
+}
+
 /// Makes opening fail for a symbolic link.
 pub(super) fn restrict(options: &mut OpenOptions) {
     // `custom_flags` takes a signed C int, but rustix's flags are unsigned.
@@ -69,8 +86,17 @@ pub(super) fn restrict(options: &mut OpenOptions) {
 /// Creates the file. It gets the permissions `mode`, or the default permissions if `mode` is
 /// `None`.
 pub(super) fn create(path: &Path, mode: Option<u32>) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create_new(true);
+    create_with(OpenOptions::new().create_new(true), path, mode)
+}
+
+/// Like [`create`], for the missing target of a symbolic link. The kernel follows the link, so that
+/// its rules for links in shared directories apply.
+pub(super) fn create_target(link: &Path, mode: Option<u32>) -> io::Result<File> {
+    create_with(OpenOptions::new().create(true), link, mode)
+}
+
+fn create_with(options: &mut OpenOptions, path: &Path, mode: Option<u32>) -> io::Result<File> {
+    options.read(true).write(true);
     let Some(mode) = mode else { return options.open(path) };
     let file = options.mode(mode).open(path)?;
     // Set the permissions again, because the umask may have removed some. An error is ignored: the

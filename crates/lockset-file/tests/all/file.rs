@@ -35,6 +35,23 @@ fn a_relative_path_becomes_absolute_at_opening() {
     fs::remove_file(here.join(name)).unwrap();
 }
 
+// Not on Windows: `any_file` has no effect there.
+#[cfg(unix)]
+#[test]
+fn any_file_locks_directories_and_the_targets_of_links() {
+    let (dir, target) = lock_file();
+    let link = dir.path().join("link");
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    for (path, locked) in [(&*link, &*target), (dir.path(), dir.path())] {
+        let guard = Options::new().any_file().open(path).unwrap().read().unwrap();
+        let upgraded = guard.try_upgrade().unwrap();
+        assert!(matches!(upgraded, Upgrade::Upgraded(_)), "{path:?}");
+        assert!(fs::File::open(locked).unwrap().try_lock_shared().is_err(), "{path:?}");
+    }
+    let both = Options::new().any_file().remove_on_release().open(&target);
+    assert_eq!(both.unwrap_err().kind(), ErrorKind::Config);
+}
+
 #[test]
 fn unsuitable_files_are_refused() {
     let dir = tempfile::tempdir().unwrap();
