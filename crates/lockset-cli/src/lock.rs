@@ -1,11 +1,16 @@
 //! Parses the command-line argument LOCK, and opens the lock that it names.
 
-use std::env;
+mod slips;
+
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Once;
+use std::{env, fs};
 
+use lockset::file::{NetworkFs, Options};
 use lockset::remote::url;
-use lockset::{Error, ErrorKind, FileLock, Opened, RemoteLock};
+use lockset::{Error, ErrorKind, FileLock, RemoteLock};
+use lockset_cli::error::tell;
 
 /// The help for the argument LOCK.
 pub(crate) const HELP: &str = "The path of a lock file, or the URL of a lock, such as \
@@ -13,6 +18,7 @@ pub(crate) const HELP: &str = "The path of a lock file, or the URL of a lock, su
     from the environment, so that the list of processes does not show its password";
 
 /// An open lock of any kind.
+#[derive(Clone)]
 pub(crate) enum AnyLock {
     File(FileLock),
     Lease(RemoteLock),
@@ -20,19 +26,21 @@ pub(crate) enum AnyLock {
 
 impl AnyLock {
     /// Opens the lock that the argument names. Creates a lock file if there is none.
-    pub(crate) fn open(argument: &OsStr) -> Result<Self, Error> {
+    pub(crate) fn open(argument: &OsStr, options: Options) -> Result<Self, Error> {
         match Place::of(argument)? {
-            Place::Path(path) => FileLock::open(path).map(Self::File),
-            Place::Url(url) => match lockset::open(&url)? {
-                Opened::File(lock) => Ok(Self::File(lock)),
-                other => other.into_lease_lock().map(Self::Lease),
-            },
+            Place::Path(path) => open_file(&path, options).map(Self::File),
+            Place::Url(url) if url::scheme(&url)? == "file" => {
+                open_file(&lockset::path_of(&url)?, options).map(Self::File)
+            }
+            Place::Url(url) => lockset::open(&url)?.into_lease_lock().map(Self::Lease),
         }
     }
 
     /// Like [`open`](Self::open), but creates no lock file and no SQLite database. Returns `None`
-    /// if the file is missing.
+    /// if the file is missing. A file on a network file system is opened with a warning.
     pub(crate) fn open_existing(argument: &OsStr) -> Result<Option<Self>, Error> {
+        static WARNING: Once = Once::new();
+
         let path = match Place::of(argument)? {
             Place::Path(path) => Some(path),
             Place::Url(url) => file_of(&url)?,
@@ -40,7 +48,16 @@ impl AnyLock {
         if path.is_some_and(|path| matches!(path.try_exists(), Ok(false))) {
             return Ok(None);
         }
-        Self::open(argument).map(Some)
+        match Self::open(argument, Options::new()) {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                let lock = Self::open(argument, Options::new().network(NetworkFs::Allow))?;
+                WARNING.call_once(|| {
+                    tell("the file is on a network file system: other machines may hold it unseen");
+                });
+                Ok(Some(lock))
+            }
+            opened => opened.map(Some),
+        }
     }
 
     /// Returns the lock's path or URL, without secrets.
@@ -49,6 +66,26 @@ impl AnyLock {
             Self::File(lock) => lock.path().display().to_string(),
             Self::Lease(lock) => format!("{}#{}", lock.locks().label(), lock.name()),
         }
+    }
+}
+
+/// Opens any file that flock(1) can lock. A symbolic link gives the lock of its target, under the
+/// target's name.
+pub(crate) fn open_file(path: &Path, options: Options) -> Result<FileLock, Error> {
+    let open = |path: &Path| options.clone().any_file().open(path);
+    // The kernel follows the link first, because it may refuse a link of another user.
+    let lock = open(path).map_err(|error| {
+        let allowing = || Options::new().any_file().network(NetworkFs::Allow).open(path);
+        if error.kind() != ErrorKind::Unsupported || allowing().is_err() {
+            return error;
+        }
+        let why = "the file is on a network file system, where a lock may not exclude other \
+                   machines; use a local disk or a server, or add --network-fs";
+        Error::new(ErrorKind::Unsupported, why).with_lock(path.display())
+    })?;
+    match path.is_symlink().then(|| fs::canonicalize(path)) {
+        Some(Ok(target)) => open(&target),
+        _ => Ok(lock),
     }
 }
 
@@ -66,18 +103,20 @@ impl Place {
         if !variable.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             return Err(refuse("after `env:` comes the name of a variable, without a `$`"));
         }
-        match env::var(variable) {
-            Ok(value) if !value.trim().is_empty() => {
-                Self::of_text(&(value.trim().to_owned() + name))
-            }
-            _ => Err(refuse(format!("the environment variable {variable:?} is not set"))),
+        let value = env::var(variable).unwrap_or_default();
+        let value = value.trim();
+        if value.is_empty() {
+            return Err(refuse(format!("the environment variable {variable:?} is not set")));
         }
+        slips::check_variable(variable, value, name).map_err(refuse)?;
+        Self::of_text(&format!("{value}{name}"))
     }
 
     /// A mistyped URL must not become the name of a file. That file would be a different lock, and
     /// its name could show a password. So a text that contains `:`, `#` or `=` counts as a path
     /// only if it begins with `/` or `.`.
     fn of_text(text: &str) -> Result<Self, Error> {
+        slips::check(text).map_err(refuse)?;
         if text.trim().is_empty() {
             Err(refuse("LOCK is empty: give the path of a file, or a URL"))
         } else if text.ends_with(['\r', '\n']) && !text.contains(':') {
@@ -86,12 +125,10 @@ impl Place {
             Err(refuse("LOCK has no server before its `#`: is a variable not set?"))
         } else if text.bytes().all(|byte| byte.is_ascii_digit()) {
             Err(refuse(
-                "LOCK is a number, but descriptors are not supported; for a file, write ./NAME",
+                "LOCK is a number: only `run` without a command locks a descriptor; for a file, \
+                 write ./NAME",
             ))
-        } else if text.starts_with(['/', '.'])
-            || is_windows_path(text)
-            || !text.contains([':', '#', '='])
-        {
+        } else if is_path(text) {
             Ok(Self::Path(text.into()))
         } else if text.contains(':') {
             Ok(Self::Url(text.into()))
@@ -99,6 +136,10 @@ impl Place {
             Err(refuse("LOCK is no URL; if it is a file with `#` or `=` in its name, write ./NAME"))
         }
     }
+}
+
+fn is_path(text: &str) -> bool {
+    text.starts_with(['/', '.']) || is_windows_path(text) || !text.contains([':', '#', '='])
 }
 
 /// Returns whether this is Windows, and the text begins with a drive, a share or a backslash.

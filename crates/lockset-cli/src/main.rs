@@ -104,7 +104,7 @@ struct Cli {
 enum Command {
     /// Run a command while holding a lock
     #[command(after_help = EXIT_CODES)]
-    Run(run::Run),
+    Run(run::Call),
     /// Run a scheduled job once in each time slot, however many machines start it
     #[command(
         after_help = "If the job has already run in this slot, it is skipped, and the exit code is 0. \

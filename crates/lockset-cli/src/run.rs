@@ -8,11 +8,15 @@ mod acquire;
 #[cfg_attr(windows, path = "run/windows/child.rs")]
 mod child;
 #[cfg(unix)]
+mod flock;
+#[cfg(unix)]
 pub(crate) mod guard;
 mod lead;
+mod nesting;
 mod once;
 mod options;
 mod program;
+mod server;
 #[cfg_attr(windows, path = "run/windows/signals.rs")]
 mod signals;
 mod supervise;
@@ -24,17 +28,38 @@ use lockset::Error;
 use lockset_cli::error::{code_of, tell};
 use serde_json::{Value, json};
 
-use crate::lock::AnyLock;
+use crate::lock::{AnyLock, refuse};
 pub(crate) use lead::{Lead, lead};
 pub(crate) use once::{Once, once};
-use options::Job;
-pub(crate) use options::Run;
+pub(crate) use options::Call;
+use options::{Job, Run};
 use signals::Signals;
 
-pub(crate) fn run(options: &Run) -> u32 {
-    Wrapper::with(&options.job, |wrapper| match wrapper.acquire(options) {
-        Ok(held) => Ok(wrapper.supervise(held, &())?.code()),
-        Err(code) => Ok(code.into()),
+pub(crate) fn run(call: &Call) -> u32 {
+    let options = &call.run;
+    let job = &options.job;
+    if !job.has_command() {
+        #[cfg(unix)]
+        if let Some(number) = job.lock.to_str().and_then(|text| text.parse().ok()) {
+            return flock::descriptor(call, number).into();
+        }
+        let why = match (call.unlock, cfg!(unix)) {
+            (true, true) => "-u takes the number of a descriptor; for a lock, use `lockset unlock`",
+            (true, false) => "-u needs a descriptor of Unix; use `lockset unlock`",
+            (false, _) => "COMMAND is missing: it comes after LOCK",
+        };
+        return fail(job, &Signals::block(), &refuse(why)).into();
+    }
+    Wrapper::with(job, |wrapper| {
+        if call.no_fork && !(cfg!(unix) && matches!(wrapper.lock, AnyLock::File(_))) {
+            return Err(refuse("-F needs a lock file on Unix: other locks end with the wrapper"));
+        }
+        match wrapper.acquire(options) {
+            #[cfg(unix)]
+            Ok(acquire::Held::File(guard)) if call.no_fork => wrapper.become_command(&guard),
+            Ok(held) => Ok(wrapper.supervise(held, &())?.code()),
+            Err(code) => Ok(code.into()),
+        }
     })
 }
 
@@ -50,7 +75,7 @@ impl<'j> Wrapper<'j> {
         // Signals are blocked first, because opening a lock may start threads, which must not
         // receive signals.
         let signals = Signals::block();
-        let opened = job.check().and_then(|()| AnyLock::open(&job.lock));
+        let opened = job.check().and_then(|()| AnyLock::open(&job.lock, job.file_options()));
         let done = opened.and_then(|lock| verb(&Self { job, lock, signals: signals.clone() }));
         done.unwrap_or_else(|error| fail(job, &signals, &error).into())
     }
@@ -67,21 +92,30 @@ impl<'j> Wrapper<'j> {
         self.signals.unblocked(|| print(&self.line(event, text, fields), self.job.json));
     }
 
-    fn line(&self, event: &str, text: &str, mut fields: Value) -> String {
-        let label = self.lock.label();
-        if !self.job.json {
-            return format!("{label}: {text}");
-        }
-        for (key, value) in [("event", event), ("lock", &label), ("message", text)] {
-            fields[key] = value.into();
-        }
-        fields.to_string()
+    fn line(&self, event: &str, text: &str, fields: Value) -> String {
+        line(self.job, &self.lock.label(), event, text, fields)
     }
+}
+
+/// Formats an event of the lock with this label.
+fn line(job: &Job, label: &str, event: &str, text: &str, mut fields: Value) -> String {
+    if !job.json {
+        return format!("{label}: {text}");
+    }
+    for (key, value) in [("event", event), ("lock", label), ("message", text)] {
+        fields[key] = value.into();
+    }
+    fields.to_string()
 }
 
 /// Reports an error, and returns its exit code.
 fn fail(job: &Job, signals: &Signals, error: &Error) -> u8 {
-    let text = error.to_string();
+    fail_with_advice(job, signals, error, "")
+}
+
+/// Like [`fail`], and appends `advice` to the error's text.
+fn fail_with_advice(job: &Job, signals: &Signals, error: &Error, advice: &str) -> u8 {
+    let text = format!("{error}{advice}");
     let line =
         if job.json { json!({ "event": "error", "message": text }).to_string() } else { text };
     signals.unblocked(|| print(&line, job.json));

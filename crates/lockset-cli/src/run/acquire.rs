@@ -6,10 +6,11 @@ use std::path::Path;
 use std::time::Instant;
 
 use lockset::{Deadline, Error, ErrorKind, FileGuard, FileLock, RemoteLease, RemoteLock};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::server::{SILENCE, within};
 use super::signals::Signal;
-use super::{Run, Wrapper, fail};
+use super::{Run, Wrapper};
 use crate::lock::{AnyLock, refuse};
 use crate::state::{State, holder, roughly, seconds};
 
@@ -37,29 +38,29 @@ impl Wrapper<'_> {
     /// Acquires the lock. If that fails, reports the reason, and returns the exit code.
     pub(super) fn acquire(&self, options: &Run) -> Result<Held, u8> {
         let began = Instant::now();
-        let waited = self.wait(options.share(), options.deadline());
-        match waited.map_err(|error| fail(self.job, &self.signals, &error))? {
-            Waited::Granted(held) => Ok(held),
-            Waited::Interrupted(signal) => Err(self.signals.code_of(signal)),
-            Waited::Busy => {
-                let waited = seconds(began.elapsed());
-                let state = match self.lock.state() {
-                    // The wait may have timed out only because the server does not answer.
-                    Err(error) if !options.is_try() && self.is_outage(&error) => {
-                        return Err(fail(self.job, &self.signals, &error));
-                    }
-                    state => state.ok().filter(|state| !state.holders.is_empty()),
-                };
-                let mut text =
-                    state.as_ref().map_or("held by another process".into(), State::to_string);
-                if !options.is_try() {
-                    text += &format!("; gave up after {}", roughly(waited));
+        let deadline = options.deadline();
+        self.reach(options, deadline)?;
+        match self.wait(options.share(), deadline) {
+            Ok(Waited::Granted(held)) => Ok(held),
+            Ok(Waited::Interrupted(signal)) => Err(self.signals.code_of(signal)),
+            Ok(Waited::Busy) => Err(self.report_busy(options, began)),
+            Err(error) => Err(self.report_failure(options, &error)),
+        }
+    }
+
+    /// Reports that the lock is busy after a wait that started at `began`. Returns the exit code.
+    pub(super) fn report_busy(&self, options: &Run, began: Instant) -> u8 {
+        if options.reports_busy() {
+            let waited = seconds(began.elapsed());
+            match self.signals.run(within(SILENCE, self.look())) {
+                Ok(state) => {
+                    let (text, fields) = busy(options, state.and_then(Result::ok), waited);
+                    self.warn("busy", &text, fields);
                 }
-                let report = if options.skip_ok { Self::note } else { Self::warn };
-                report(self, "busy", &text, json!({ "waited": waited, "status": state }));
-                Err(options.busy_code())
+                Err(signal) => return self.signals.code_of(signal),
             }
         }
+        options.busy_code()
     }
 
     /// Returns whether the error means that the lock's server does not answer at the moment.
@@ -68,23 +69,46 @@ impl Wrapper<'_> {
             && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown)
     }
 
+    /// Waits for the lock. Fails if the wait can never end because of an enclosing wrapper, and if
+    /// the deadline has passed only because the server does not answer.
     pub(super) fn wait(&self, share: Share, deadline: Deadline) -> Result<Waited, Error> {
-        if self.job.is_verbose()
-            && !deadline.has_passed()
-            && let Some(state) = self.lock.state().ok().filter(|state| !state.holders.is_empty())
-        {
-            self.note("waiting", &format!("waiting; {state}"), json!({ "status": state }));
-        }
         let granted = self.signals.run(async {
-            Ok::<_, Error>(match &self.lock {
-                AnyLock::File(lock) => self.lock_file(lock, share, deadline).await?.map(Held::File),
-                AnyLock::Lease(lock) => self.lease(lock, share, deadline).await?.map(Held::Lease),
-            })
+            if deadline.has_passed() {
+                return self.request(share, deadline).await;
+            }
+            let request = async {
+                if self.job.is_verbose() {
+                    self.announce(deadline).await;
+                }
+                self.request(share, deadline).await
+            };
+            tokio::select! {
+                biased;
+                granted = self.unless_silent(deadline, request) => granted,
+                error = self.waits_for_itself(share) => Err(error),
+            }
         });
         match granted {
             Ok(granted) => Ok(granted?.map_or(Waited::Busy, Waited::Granted)),
             Err(signal) => Ok(Waited::Interrupted(signal)),
         }
+    }
+
+    /// Reports the holders of the lock, if it has any. Leaves half of the time to the request.
+    async fn announce(&self, deadline: Deadline) {
+        let limit = deadline.remaining().map_or(SILENCE, |left| SILENCE.min(left / 2));
+        if let Some(Ok(state)) = within(limit, self.look()).await
+            && !state.holders.is_empty()
+        {
+            self.note("waiting", &format!("waiting; {state}"), json!({ "status": state }));
+        }
+    }
+
+    async fn request(&self, share: Share, deadline: Deadline) -> Result<Option<Held>, Error> {
+        Ok(match &self.lock {
+            AnyLock::File(lock) => self.lock_file(lock, share, deadline).await?.map(Held::File),
+            AnyLock::Lease(lock) => self.lease(lock, share, deadline).await?.map(Held::Lease),
+        })
     }
 
     async fn lock_file(
@@ -95,9 +119,8 @@ impl Wrapper<'_> {
     ) -> Result<Option<FileGuard>, Error> {
         match (share, &self.job.note) {
             (Share::Whole, None) => lock.lock_until_async(deadline).await,
-            (Share::Whole, Some(note)) => {
+            (Share::Whole, Some(_)) => {
                 has_room_for_a_note(lock.path())?;
-                let lock = lockset::file::Options::new().record(note).open(lock.path())?;
                 lock.lock_until_async(deadline).await
             }
             (Share::Shared, _) => lock.read_until_async(deadline).await,
@@ -135,10 +158,24 @@ impl Wrapper<'_> {
     }
 }
 
+/// Returns the text and the fields of the event `busy`, after a wait of `waited` seconds.
+pub(super) fn busy(options: &Run, state: Option<State>, waited: f64) -> (String, Value) {
+    let state = state.filter(|state| !state.holders.is_empty());
+    let mut text = state.as_ref().map_or("held by another process".into(), State::to_string);
+    if !options.is_try() {
+        text += &format!("; gave up after {}", roughly(waited));
+    }
+    (text, json!({ "waited": waited, "status": state }))
+}
+
 /// Fails if the lock file contains data, because `--note` would overwrite that data. An earlier
 /// note does not count as data.
 fn has_room_for_a_note(path: &Path) -> Result<(), Error> {
     const RECORD: &[u8] = b"lockset-file ";
+    if !path.is_file() {
+        let why = "--note needs a regular file, into which it is written";
+        return Err(refuse(why).with_lock(path.display()));
+    }
     let mut start = Vec::new();
     let read = fs::File::open(path)
         .and_then(|file| file.take(RECORD.len() as u64).read_to_end(&mut start));

@@ -6,7 +6,9 @@ use std::time::Duration;
 use std::{env, io};
 
 use clap::Args;
+use clap::builder::Resettable;
 use jiff::{Span, SpanRelativeTo};
+use lockset::file::{self, NetworkFs};
 use lockset::{Deadline, Error};
 use lockset_cli::error::BUSY;
 
@@ -15,9 +17,27 @@ use super::program;
 use super::timing::Timing;
 use crate::lock::{self, refuse};
 
+// The options of `lockset run`.
 #[derive(Args)]
 #[command(override_usage = "lockset run [OPTIONS] LOCK [--] COMMAND [ARG]...\n       \
-                            lockset run [OPTIONS] LOCK -c SCRIPT")]
+                            lockset run [OPTIONS] LOCK -c SCRIPT\n       \
+                            lockset run [OPTIONS] DESCRIPTOR")]
+// As in flock(1), an option may be repeated, and a descriptor needs no command.
+#[command(args_override_self = true)]
+#[command(mut_arg("command", |command| command.required_unless_present(Resettable::Reset)))]
+pub(crate) struct Call {
+    #[command(flatten)]
+    pub(super) run: Run,
+    /// Replace this process with the command, which then holds the lock file (Unix)
+    #[arg(short = 'F', long, conflicts_with_all = ["close", "note", "kill_after"])]
+    pub(super) no_fork: bool,
+    /// Release the lock of DESCRIPTOR, the number of a file that the shell has opened (Unix)
+    #[arg(short = 'u', long, conflicts_with_all = ["command", "script"])]
+    pub(super) unlock: bool,
+}
+
+// The options that `run` and `once` have.
+#[derive(Args)]
 pub(crate) struct Run {
     /// Do not wait if the lock is busy
     #[arg(short = 'n', long, visible_alias = "nb", alias = "nonblocking")]
@@ -25,6 +45,9 @@ pub(crate) struct Run {
     /// Wait for at most this time, such as 30, 0.5, 500ms or 2m [default: without a limit]
     #[arg(short = 'w', long, visible_alias = "timeout", value_name = "SECONDS", value_parser = duration)]
     wait: Option<Duration>,
+    /// If the server is not there yet, wait for it, within the time of -w [default: exit with 69]
+    #[arg(long)]
+    pub(super) wait_for_server: bool,
     /// The exit code if the lock is busy
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = BUSY)]
     conflict_exit_code: u8,
@@ -59,6 +82,16 @@ impl Run {
         wait.map_or(Deadline::NEVER, Deadline::after)
     }
 
+    /// Returns the end of the wait for a server, given the end of the wait for the lock. `-n` is only
+    /// about a busy lock, so it does not shorten the wait for a server.
+    pub(super) fn server_deadline(&self, deadline: Deadline) -> Deadline {
+        if self.nonblock { self.wait.map_or(Deadline::NEVER, Deadline::after) } else { deadline }
+    }
+
+    pub(super) const fn reports_busy(&self) -> bool {
+        !self.skip_ok || self.job.is_verbose()
+    }
+
     pub(super) const fn busy_code(&self) -> u8 {
         if self.skip_ok { 0 } else { self.conflict_exit_code }
     }
@@ -77,6 +110,10 @@ pub(super) struct Job {
     /// keep the lock
     #[arg(short = 'o', long)]
     pub(super) close: bool,
+    /// Accept a lock file on a network file system. Whether it excludes other machines depends on the
+    /// mount
+    #[arg(long)]
+    network_fs: bool,
     /// Report each step on stderr
     #[arg(short = 'v', long)]
     verbose: bool,
@@ -110,6 +147,20 @@ impl Job {
             return Err(refuse("the command is a URL; write LOCK first, and then the command"));
         }
         Ok(())
+    }
+
+    pub(super) const fn has_command(&self) -> bool {
+        self.script.is_some() || !self.command.is_empty()
+    }
+
+    /// Returns the options with which a lock file is opened.
+    pub(super) fn file_options(&self) -> file::Options {
+        let network = if self.network_fs { NetworkFs::Allow } else { NetworkFs::Refuse };
+        let options = file::Options::new().network(network);
+        match &self.note {
+            Some(note) => options.record(note),
+            None => options,
+        }
     }
 
     pub(super) const fn is_verbose(&self) -> bool {

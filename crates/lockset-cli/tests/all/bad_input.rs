@@ -259,6 +259,12 @@ fn bad_arguments_of_run_are_refused() {
         ("run localhost:6379#job true", 64, "known forms"),
         ("run #job true", 64, "no server"),
         ("run 9 true", 64, "descriptor"),
+        ("run 99", 64, "is not open"),
+        ("run -u a.lock", 64, "lockset unlock"),
+        ("run -u 9 true", 64, "cannot be used with"),
+        ("run -F sqlite:a.db#job true", 64, "needs a lock file"),
+        ("run -F -o a.lock true", 64, "cannot be used with"),
+        ("run --note hello . true", 64, "regular file"),
         ("run -- nice true", 64, "LOCK is missing"),
         ("once --every 1d a.lock no-such-program", 127, "not in PATH"),
         ("run host=db,password=hush true", 64, "no URL"),
@@ -267,6 +273,7 @@ fn bad_arguments_of_run_are_refused() {
         ("run env:redis://:hush@cache true", 64, "name of a variable"),
         ("run missing/a.lock true", 69, "missing"),
         (&down, 69, "refused"),
+        (&down, 69, "add --wait-for-server"),
         ("run env:SERVER#job true", 69, &address),
         ("status env:SERVER#job", 69, &address),
         ("once a.lock true", 64, "--every"),
@@ -289,4 +296,73 @@ fn bad_arguments_of_run_are_refused() {
     }
     assert_eq!(fs::read_to_string(dir.path().join("data")).unwrap(), "precious");
     assert!(!dir.path().join("a.lock.slots").exists(), "a refused command should use no slot");
+}
+
+#[test]
+fn slip_is_not_a_local_lock() {
+    let dir = tempfile::tempdir().unwrap();
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&secret, "redis://:hush@127.0.0.1:1\n").unwrap();
+    let call = |words: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_lockset"));
+        command.args(words).current_dir(dir.path()).env("URL_FILE", secret.path());
+        command.env("lock_url", "redis://:hush@127.0.0.1:1#job").env("NESTED", "${OTHER}");
+        command.env("QUOTED", "\"redis://:hush@127.0.0.1:1\"").env("HOST", "cache");
+        command.output().unwrap()
+    };
+    for (lock, told) in [
+        ("$LOCK_URL", "write env:LOCK_URL;"),
+        ("${LOCK_URL}", "write env:LOCK_URL;"),
+        ("$(LOCK_URL)", "write env:LOCK_URL;"),
+        ("%LOCK_URL%", "write env:LOCK_URL;"),
+        ("{{ lock_url }}", "write env:lock_url;"),
+        ("$SERVER#job", "write env:SERVER#NAME"),
+        ("SERVER#job", "write env:SERVER#NAME"),
+        ("NOT_SET", "write env:NOT_SET;"),
+        ("lock_url", "write env:lock_url;"),
+        ("${{ secrets.LOCK }}", "expanded"),
+        ("${LOCK:-job.lock}", "expanded"),
+        ("job-$USER.lock", "expanded"),
+        ("/nonexistent/%DB_NAME%.lock", "expanded"),
+        ("file:$LOCK", "expanded"),
+        ("sqlite:${DB}#job", "expanded"),
+        ("redis://:hush@$HOST:1#job", "expanded"),
+        ("redlock:redis://{{a}},redis://:hush@127.0.0.1:1#job", "expanded"),
+        ("~/job.lock", "whole path"),
+        ("sqlite:~/locks.db#job", "whole path"),
+        ("'redis://:hush@127.0.0.1:1#job'", "quotes"),
+        ("\"job.lock\"", "quotes"),
+        ("env:QUOTED#job", "quotes"),
+        ("env:NESTED", "write env:OTHER"),
+        ("env:URL_FILE#job", "URL of a server"),
+        ("env:HOST#job", "URL of a server"),
+        ("env:URL_FILE", "contains a URL"),
+        ("cache:6379", "known forms"),
+        ("redis//cache", "redis://HOST#NAME"),
+        ("//cache:6379#job", "redis://HOST#NAME"),
+        ("127.0.0.1", "redis://HOST#NAME"),
+        ("null", "missing value"),
+    ] {
+        for words in [&["run", lock, "true"][..], &["status", lock], &["unlock", lock]] {
+            let done = call(words);
+            let stderr = String::from_utf8(done.stderr).unwrap();
+            assert_eq!(done.status.code(), Some(64), "{words:?}: {stderr}");
+            assert!(stderr.contains(told), "{words:?}: {stderr}");
+            assert!(!stderr.contains("hush"), "{words:?}: {stderr}");
+        }
+    }
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "a refused lock should leave no file");
+
+    fs::create_dir(dir.path().join("locks")).unwrap();
+    let absolute = format!("/.{}/$X", dir.path().display());
+    let ordinary = ["job.lock", "mylock", "Job", "JOB.lock", "env.lock", "locks//a", "50%", "a$"];
+    let spelled_out = ["./$X", "./LOCK", "./~", "file:./$X", "file:caf%C3%A9", &absolute];
+    for lock in ordinary.into_iter().chain(spelled_out) {
+        let done = call(&["run", lock, "true"]);
+        assert!(done.status.success(), "{lock}: {}", String::from_utf8_lossy(&done.stderr));
+    }
+    // A password may contain anything, so this URL gets as far as its server.
+    let (_port, address) = closed_port();
+    let url = format!("redis://:a$b@{address}#job");
+    assert_eq!(call(&["run", &url, "true"]).status.code(), Some(69));
 }

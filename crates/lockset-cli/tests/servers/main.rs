@@ -12,7 +12,7 @@ use common::{figure, lockset, part, tour};
 use testbed::{Chromium, Etcd, MariaDb, Postgres, Redis, ZooKeeper};
 
 /// The scripts whose cases run with each kind of lock.
-const SCRIPTS: &[&str] = &["cases.py"];
+const SCRIPTS: &[&str] = &["cases.py", "recipes.py", "waits.py"];
 
 /// Defines the tests of `lockset run` and the related subcommands for each kind of lock. `$start`
 /// returns the servers and their URL.
@@ -78,6 +78,24 @@ fn script(name: &str, server: &str, more: &[&str]) {
     let done = python.output().expect("python3 is in PATH");
     print!("{}", String::from_utf8_lossy(&done.stdout));
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+}
+
+#[test]
+fn files_work_as_with_flock() {
+    script("files.py", "file", &[]);
+}
+
+#[test]
+fn recipe_with_a_fence_works() {
+    let redis = Redis::start().unwrap();
+    let postgres = Postgres::start().unwrap();
+    script("recipes.py", &redis.url(), &["--database", &postgres.url()]);
+}
+
+#[test]
+fn recipe_with_a_standby_works() {
+    let etcd = Etcd::start().unwrap();
+    script("recipes.py", &etcd.url(), &["standby"]);
 }
 
 #[test]

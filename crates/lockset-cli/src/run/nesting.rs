@@ -1,0 +1,156 @@
+//! Notices that a wrapper waits for a lock that an enclosing wrapper holds. That wrapper releases
+//! the lock only when its command has ended, and the command usually waits for this process.
+//!
+//! The lock's actual holders are compared with the ancestors of this process. So the spelling of the
+//! lock, the locks in between and a cleared environment make no difference. Only Linux lists the
+//! ancestors. Elsewhere, and across containers, the inherited fence identifies the innermost lease.
+
+use std::future::pending;
+use std::iter::successors;
+#[cfg(unix)]
+use std::path::Path;
+use std::time::Duration;
+use std::{env, fs, process};
+
+use lockset::Error;
+use serde_json::json;
+
+use super::Wrapper;
+use super::acquire::Share;
+use super::server::pause;
+use crate::lock::refuse;
+use crate::state::{State, User};
+
+/// The time before each check. A command may start its successor and then end, and this time lets
+/// it do so. Shorter waits need no check.
+const GRACE: Duration = Duration::from_secs(2);
+
+impl Wrapper<'_> {
+    /// Resolves only if this process would wait for ever. Warns if it may do so.
+    pub(super) async fn waits_for_itself(&self, share: Share) -> Error {
+        let mut has_warned = false;
+        loop {
+            pause(GRACE).await;
+            #[cfg(unix)]
+            if let crate::lock::AnyLock::File(lock) = &self.lock
+                && let Err(error) = check_descriptors(lock.path(), share)
+            {
+                return error;
+            }
+            let wrappers = enclosing_wrappers();
+            if wrappers.is_empty() && env::var_os("LOCKSET_FENCE").is_none() {
+                return pending().await;
+            }
+            let Ok(state) = self.look().await else { continue };
+            let is_own = |holder: &&User| match holder.pid {
+                Some(pid) if holder.is_here && cfg!(target_os = "linux") => wrappers.contains(&pid),
+                _ => self.has_inherited(&state),
+            };
+            let own: Vec<_> = state.holders.iter().filter(is_own).collect();
+            let Some(wrapper) = own.first() else { continue };
+            // A reader or a permit may get in when other holders leave. Without a waiter in the
+            // queue, such a request is only slow.
+            let is_stuck = matches!(share, Share::Whole)
+                || own.len() == state.holders.len() && !state.waiters.is_empty();
+            if is_stuck && !wrapper.pid.is_some_and(is_in_the_background_of) {
+                let why = format!(
+                    "this command would wait for its own wrapper, {wrapper}, which holds the lock \
+                     until the command ends; take the lock in only one of the two places"
+                );
+                return refuse(why).with_lock(self.lock.label());
+            }
+            if !std::mem::replace(&mut has_warned, true) {
+                let text = format!(
+                    "waiting, although its own wrapper, {wrapper}, is a holder; if the wrapper's \
+                     command waits for this process, neither may end"
+                );
+                self.warn("waiting", &text, json!({ "status": state }));
+            }
+        }
+    }
+
+    /// Returns whether the environment has the fence of the lock's only holder.
+    fn has_inherited(&self, state: &State) -> bool {
+        let fence = env::var("LOCKSET_FENCE").ok().and_then(|fence| fence.parse().ok());
+        env::var("LOCKSET_LOCK").is_ok_and(|lock| lock == self.lock.label())
+            && state.holders.len() == 1
+            && fence.is_some()
+            && fence == state.fence
+    }
+}
+
+/// Fails if this process has inherited a descriptor whose lock on the file excludes `share`. That
+/// lock lasts for as long as this process waits, even if the wrapper that took it has ended.
+#[cfg(unix)]
+pub(super) fn check_descriptors(path: &Path, share: Share) -> Result<(), Error> {
+    let Ok(path) = fs::canonicalize(path) else { return Ok(()) };
+    for entry in fs::read_dir("/proc/self/fdinfo").into_iter().flatten().flatten() {
+        let number = entry.file_name().to_string_lossy().into_owned();
+        let info = fs::read_to_string(entry.path()).unwrap_or_default();
+        let excludes = info.lines().any(|line| {
+            line.starts_with("lock:")
+                && line.contains(" FLOCK ")
+                && (line.contains(" WRITE ") || matches!(share, Share::Whole))
+        });
+        if excludes
+            && is_inherited(&info)
+            && is_same_file(format!("/proc/self/fd/{number}").as_ref(), &path)
+        {
+            let why = format!(
+                "this command would wait for its own wrapper or shell, whose lock it has inherited \
+                 as descriptor {number}; take the lock in only one of the two places, or give the \
+                 outer call -o if this one runs in the background"
+            );
+            return Err(refuse(why).with_lock(path.display()));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the descriptor with this `fdinfo` survives `exec`. The descriptors that this
+/// process opens do not, such as that of a grant which it is just receiving.
+#[cfg(unix)]
+fn is_inherited(info: &str) -> bool {
+    let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+    let flags = flags.and_then(|flags| i32::from_str_radix(flags.trim(), 8).ok());
+    flags.is_some_and(|flags| flags & nix::libc::O_CLOEXEC == 0)
+}
+
+#[cfg(unix)]
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt;
+
+    let identity = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    identity(one).is_some_and(|one| Some(one) == identity(other))
+}
+
+/// Returns the ancestors of this process that hold their lock until their command ends. Any other
+/// program may release its lock while its child waits.
+fn enclosing_wrappers() -> Vec<u32> {
+    let parent = |pid: &u32| field(*pid, "PPid")?.parse().ok();
+    let own_name = field(process::id(), "Name");
+    let is_wrapper = |pid: &u32| {
+        let name = field(*pid, "Name");
+        name.is_some() && name == own_name || matches!(name.as_deref(), Some("lockset" | "flock"))
+    };
+    successors(Some(process::id()), parent).skip(1).filter(is_wrapper).collect()
+}
+
+/// Returns whether a script under the wrapper has started this process with `&`, and so may end
+/// before it. A shell makes such a command ignore INT and QUIT.
+fn is_in_the_background_of(wrapper: u32) -> bool {
+    const INT_AND_QUIT: u64 = 0b110;
+    let ignores = |pid| {
+        let ignored = u64::from_str_radix(&field(pid, "SigIgn")?, 16).ok()?;
+        Some(ignored & INT_AND_QUIT == INT_AND_QUIT)
+    };
+    ignores(process::id()) == Some(true) && ignores(wrapper) == Some(false)
+}
+
+/// Returns a field of a process's status, on Linux.
+fn field(pid: u32, name: &str) -> Option<String> {
+    let status = fs::read(format!("/proc/{pid}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    Some(value.trim().to_owned())
+}

@@ -1,0 +1,168 @@
+"""Tries waits that may never end: for an enclosing wrapper, and for a server that is not there.
+
+`bench.py` documents the arguments.
+"""
+
+import json
+import re
+import shlex
+import socket
+import threading
+import time
+from contextlib import suppress
+from signal import SIGTERM
+
+from bench import BUSY, KIND, LOCKSET, PATIENCE, case, end, equal, line, main
+
+HAS_SERVER = KIND not in ("file", "sqlite")
+HAS_READERS = KIND not in ("redlock", "mysql")
+HAS_PERMITS = KIND in ("sqlite", "redis", "etcd", "zk")
+ADDRESS = r"127\.0\.0\.1:(\d+)"
+
+
+def respelled(b):
+    return b.lock.replace("127.0.0.1", "localhost") if HAS_SERVER else b.lock.replace("/lock", "/./lock")
+
+
+def is_refused(process):
+    equal(process.wait(PATIENCE), 64)
+    told = process.stderr.read()
+    assert b"its own wrapper" in told, told
+
+
+@case()
+def own_wrapper_is_recognized_at_any_depth(b):
+    between = [LOCKSET, "run", f"sqlite:{b.dir}/other.db#job", "env", "-i"]
+    is_refused(b.start(b.words(["-o"], [*between, LOCKSET, "run", "-w", "1h", respelled(b), "true"])))
+    assert b.is_free()
+
+
+@case()
+def own_wrapper_is_recognized_by_once(b):
+    is_refused(b.start([LOCKSET, "lead", b.lock, LOCKSET, "once", "--every", "1d", b.lock, "true"]))
+
+
+@case()
+def own_wrapper_is_recognized_by_lead(b):
+    is_refused(b.start(b.words([], [LOCKSET, "lead", b.lock, "true"])))
+
+
+@case(HAS_READERS)
+def writer_inside_a_reader_is_refused(b):
+    b.hold(["-s"])
+    is_refused(b.start(b.words(["-s"], b.words([], ["true"]))))
+
+
+@case(HAS_READERS)
+def reader_inside_a_reader_runs_unless_a_writer_is_queued(b):
+    inner = shlex.join(b.words(["-s"], ["true"]))
+    outer = b.hold(["-s"], ["sh", "-c", f"{inner} && echo $$; read x; {inner}"])
+    writer = b.start(b.words([], ["true"]))
+    b.until_waiting(1)
+    outer.stdin.close()
+    if KIND == "file":
+        equal(outer.wait(PATIENCE), 0)
+    else:
+        is_refused(outer)
+    equal(end(writer), 0)
+
+
+@case(HAS_PERMITS)
+def permits_nest_while_one_is_free(b):
+    one = b.words(["--permits", "2"], [])
+    equal(b.call([*one, *one, "true"]).returncode, 0)
+    is_refused(b.start([*one, *one, *one, "true"]))
+
+
+@case()
+def try_inside_is_only_busy(b):
+    equal(b.run([], b.words(["-n"], ["true"])).returncode, BUSY)
+    done = b.run([], b.words(["-n", "--skip-ok"], ["echo", "ran"]))
+    equal((done.returncode, done.stdout, done.stderr), (0, b"", b""))
+
+
+@case()
+def child_in_the_background_follows_its_wrapper(b):
+    script = f"{shlex.join(b.words([], ['echo', 'ran']))} & echo $!; read x; exit 0"
+    outer = b.ready(b.start(["env", "--default-signal", *b.words(["-o"], ["sh", "-c", script])]))
+    assert b"its own wrapper" in outer.stderr.readline()
+    equal(end(outer), 0)
+    equal(line(outer), ["ran"])
+
+
+@case()
+def other_holder_of_an_equal_name_is_awaited(b):
+    holder = b.hold()
+    same_name = f"sqlite:{b.dir}/other.db#{b.lock.rpartition('#')[2].replace('/', '')}"
+    done = b.call([LOCKSET, "run", same_name, *b.words(["-w", "3"], ["true"])])
+    equal(done.returncode, BUSY)
+    assert b"wrapper" not in done.stderr, done
+    equal(end(holder), 0)
+
+
+def behind_closed_ports(b):
+    """Returns the lock's URL at ports that refuse connections, and their sockets and servers."""
+    ports = []
+
+    def port(address):
+        closed = socket.socket()
+        closed.bind(("127.0.0.1", 0))
+        ports.append((closed, int(address[1])))
+        return f"127.0.0.1:{closed.getsockname()[1]}"
+
+    return re.sub(ADDRESS, port, b.lock), ports
+
+
+def connect(listener, port):
+    def forward(source, sink):
+        with suppress(OSError):
+            while data := source.recv(65536):
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_WR)
+
+    while True:
+        ends = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
+        for pair in ends, ends[::-1]:
+            threading.Thread(target=forward, args=pair, daemon=True).start()
+
+
+@case(HAS_SERVER)
+def late_server_is_awaited_on_request(b):
+    url, ports = behind_closed_ports(b)
+    done = b.call([LOCKSET, "run", "-w", "1", url, "true"])
+    equal(done.returncode, 69)
+    assert b"add --wait-for-server" in done.stderr, done
+    equal(b.call([LOCKSET, "run", "-w", "0.5", "--wait-for-server", "--skip-ok", url, "true"]).returncode, 69)
+    verbs = ["run", "-w", "1h"], ["once", "--every", "1d"], ["run", "-n", "-E", "0"]
+    waiters = [b.start([LOCKSET, *verb, "--wait-for-server", "--json", url, "true"]) for verb in verbs]
+    for waiter in waiters:
+        equal(json.loads(waiter.stderr.readline())["event"], "retrying")
+    for listener, port in ports:
+        listener.listen()
+        threading.Thread(target=connect, args=(listener, port), daemon=True).start()
+    equal([end(waiter) for waiter in waiters], [0, 0, 0])
+
+
+@case(KIND in ("redis", "mysql", "postgres"))
+def wrong_login_is_not_awaited(b):
+    url = re.sub(r"//([^@]*@)?", "//stranger:wrong@", b.lock)
+    equal(b.call([LOCKSET, "run", "--wait-for-server", url, "true"]).returncode, 77)
+
+
+@case(HAS_SERVER)
+def silent_server_holds_up_no_deadline_and_no_signal(b):
+    url, ports = behind_closed_ports(b)
+    for listener, _ in ports:
+        listener.listen()
+    waiter = b.start([LOCKSET, "run", "-v", url, "true"])
+    connection = ports[0][0].accept()
+    waiter.terminate()
+    began = time.monotonic()
+    equal(waiter.wait(PATIENCE), 128 + SIGTERM)
+    equal(b.call([LOCKSET, "run", "-v", "-w", "1", url, "true"]).returncode, 69)
+    # An exchange times out after five seconds. Both calls together would take twice as long.
+    assert time.monotonic() - began < 8
+    connection[0].close()
+
+
+main()
