@@ -27,7 +27,7 @@ The command's environment has LOCKSET_LOCK, the lock without its password. Under
 has LOCKSET_FENCE, a number that rises with each grant.
 
 The exit code is that of the command, or 128+N if signal N has ended it, or one of these:
-   64  the arguments are wrong, or this kind of lock does not support them
+   64  the arguments are wrong or unsupported, or the call would wait for an enclosing call
    69  the server or the file is not available
    75  the lock is busy, and the command has not run
    77  the server or the file system has denied access

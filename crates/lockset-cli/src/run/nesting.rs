@@ -37,7 +37,7 @@ impl Wrapper<'_> {
             {
                 return error;
             }
-            let wrappers = enclosing_wrappers();
+            let wrappers: Vec<_> = ancestors().filter(|pid| is_wrapper(*pid)).collect();
             if wrappers.is_empty() && env::var_os("LOCKSET_FENCE").is_none() {
                 return pending().await;
             }
@@ -124,27 +124,36 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
     identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-/// Returns the ancestors of this process that hold their lock until their command ends. Any other
-/// program may release its lock while its child waits.
-fn enclosing_wrappers() -> Vec<u32> {
-    let parent = |pid: &u32| field(*pid, "PPid")?.parse().ok();
-    let own_name = field(process::id(), "Name");
-    let is_wrapper = |pid: &u32| {
-        let name = field(*pid, "Name");
-        name.is_some() && name == own_name || matches!(name.as_deref(), Some("lockset" | "flock"))
-    };
-    successors(Some(process::id()), parent).skip(1).filter(is_wrapper).collect()
+/// Returns the parent of this process, the parent's parent, and so on.
+fn ancestors() -> impl Iterator<Item = u32> {
+    successors(Some(process::id()), |pid| field(*pid, "PPid")?.parse().ok()).skip(1)
 }
 
-/// Returns whether a script under the wrapper has started this process with `&`, and so may end
-/// before it. A shell makes such a command ignore INT and QUIT.
+/// Returns whether the process holds its lock until its command ends. Any other program may release
+/// its lock while its child waits.
+fn is_wrapper(pid: u32) -> bool {
+    let name = field(pid, "Name");
+    matches!(name.as_deref(), Some("lockset" | "flock"))
+        || name.is_some() && name == field(process::id(), "Name")
+}
+
+/// Returns whether a script under the wrapper has started this process with `&`, and goes on with
+/// other work. That script may end before this process.
 fn is_in_the_background_of(wrapper: u32) -> bool {
+    // A shell makes a command with `&` ignore these signals, and all descendants inherit that.
     const INT_AND_QUIT: u64 = 0b110;
     let ignores = |pid| {
-        let ignored = u64::from_str_radix(&field(pid, "SigIgn")?, 16).ok()?;
-        Some(ignored & INT_AND_QUIT == INT_AND_QUIT)
+        let ignored = field(pid, "SigIgn").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
+        ignored.is_some_and(|ignored| ignored & INT_AND_QUIT == INT_AND_QUIT)
     };
-    ignores(process::id()) == Some(true) && ignores(wrapper) == Some(false)
+    let goes_on = |script: u32| {
+        let read = |name| fs::read_to_string(format!("/proc/{script}/task/{script}/{name}"));
+        let has_other_children = read("children").is_ok_and(|all| all.trim().contains(' '));
+        let waits = read("wchan").is_ok_and(|at| at == "do_wait" || at.contains("sigsuspend"));
+        has_other_children || !waits && !ignores(wrapper)
+    };
+    let mut scripts = ancestors().take_while(|pid| *pid != wrapper).filter(|pid| !is_wrapper(*pid));
+    ignores(process::id()) && scripts.any(goes_on)
 }
 
 /// Returns a field of a process's status, on Linux.

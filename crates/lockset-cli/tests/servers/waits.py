@@ -91,6 +91,12 @@ def child_in_the_background_follows_its_wrapper(b):
 
 
 @case()
+def child_in_the_background_is_refused_if_its_script_waits(b):
+    script = f"{shlex.join(b.words([], ['true']))} & wait $!"
+    is_refused(b.start(["env", "--default-signal", *b.words(["-o"], ["sh", "-c", script])]))
+
+
+@case()
 def other_holder_of_an_equal_name_is_awaited(b):
     holder = b.hold()
     same_name = f"sqlite:{b.dir}/other.db#{b.lock.rpartition('#')[2].replace('/', '')}"
