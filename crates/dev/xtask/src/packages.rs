@@ -38,10 +38,13 @@ pub(crate) const SERVERS: &[Requirement] = &[
 
 /// What the tests need besides [`SERVERS`].
 pub(crate) const FOR_TESTS: &[Requirement] = &[
+    Requirement("faketime", Needed::Program("faketime")),
     Requirement("openssl", Needed::Program("openssl")),
     Requirement("pgbouncer", Needed::Program("pgbouncer")),
     Requirement("python3-filelock", Needed::PythonModule("filelock")),
     Requirement("python3-redis", Needed::PythonModule("redis")),
+    Requirement("strace", Needed::Program("strace")),
+    Requirement("tzdata", Needed::File("/usr/share/zoneinfo/Europe/Berlin")),
 ];
 
 /// The browser that shows the book and the pages of the tour and of the comparison.

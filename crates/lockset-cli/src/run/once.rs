@@ -14,13 +14,14 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use jiff::Timestamp;
-use lockset::{Error, Term, block_on};
+use lockset::{Error, block_on};
 use lockset_cli::error::LEFT_OUT;
 use serde_json::json;
 
 use super::acquire::{Held, Share, Waited};
+use super::server::{pause, within};
 use super::signals::Signal;
-use super::{Wrapper, options, unless};
+use super::{Wrapper, options};
 use crate::history::History;
 use crate::history::note::{Job, Note, Run, Skip, Stage, abridged};
 use crate::history::store::{Store, persist};
@@ -136,16 +137,20 @@ impl<'w> Call<'w> {
     fn run(&self) -> Result<u32, Stop> {
         let began = Instant::now();
         let deadline = self.options.run.deadline();
+        if let Err(code) = self.wrapper.reach(&self.options.run, deadline) {
+            return Ok(code.into());
+        }
         // If the history cannot be read, the wait for the lock deals with the server.
         if let Some(history) = self.look(FIRST_LOOK)?
             && let Verdict::Settled(why) = self.wish.verdict(&history, Others::MayBeAtWork)
         {
             return Ok(self.leave(&history, &why));
         }
-        match self.wrapper.wait_unless(Share::Whole, deadline, self.until_settled())? {
-            Waited::Granted(held) => self.with_lock(held),
-            Waited::Busy => self.without_lock(began),
-            Waited::Interrupted(signal) => Err(signal.into()),
+        match self.wrapper.wait_unless(Share::Whole, deadline, self.until_settled()) {
+            Ok(Waited::Granted(held)) => self.with_lock(held),
+            Ok(Waited::Busy) => self.without_lock(began),
+            Ok(Waited::Interrupted(signal)) => Err(signal.into()),
+            Err(error) => Ok(self.wrapper.report_failure(&self.options.run, &error).into()),
         }
     }
 
@@ -184,7 +189,7 @@ impl<'w> Call<'w> {
 
     /// Reports that the lock is busy, unless its holder has begun this call's slot.
     fn without_lock(&self, began: Instant) -> Result<u32, Stop> {
-        let until = Instant::now() + self.settling_time();
+        let until = Instant::now() + self.settling_time()?;
         while let Some(history) = self.look(SETTLING)? {
             match self.wish.verdict(&history, Others::MayBeAtWork) {
                 Verdict::Settled(why) => return Ok(self.leave(&history, &why)),
@@ -193,37 +198,38 @@ impl<'w> Call<'w> {
                 _ => self.wrapper.signals.pause(SHORTEST_PAUSE)?,
             }
         }
-        Ok(self.wrapper.busy(&self.options.run, began, false).into())
+        Ok(self.wrapper.report_busy(&self.options.run, began).into())
     }
 
     /// Returns how long the holder may still need to begin the slot. A caller with `--skip-ok` waits
     /// that long, because it would otherwise complain whenever several machines start at once.
-    fn settling_time(&self) -> Duration {
+    fn settling_time(&self) -> Result<Duration, Signal> {
         if !self.options.run.skip_ok {
-            return Duration::ZERO;
+            return Ok(Duration::ZERO);
         }
-        let state = self.wrapper.lock.state().unwrap_or_default();
+        let state = self.wrapper.signals.run(within(FIRST_LOOK, self.wrapper.look()))?;
+        let state = state.and_then(Result::ok).unwrap_or_default();
         let held = state.holders.first().and_then(|holder| holder.seconds).unwrap_or_default();
-        SETTLING.saturating_sub(Duration::from_secs_f64(held))
+        Ok(SETTLING.saturating_sub(Duration::from_secs_f64(held)))
     }
 
     /// Returns the history, if it can be read in time.
     fn look(&self, patience: Duration) -> Result<Option<History>, Signal> {
-        let read = self.wrapper.signals.run(unless(sleep(patience), self.store.read()))?;
+        let read = self.wrapper.signals.run(within(patience, self.store.read()))?;
         Ok(read.and_then(Result::ok))
     }
 
     /// Returns when the call has no more reason to wait for the lock.
     async fn until_settled(&self) {
-        let mut pause = SHORTEST_PAUSE;
+        let mut time = SHORTEST_PAUSE;
         loop {
-            sleep(pause).await;
+            pause(time).await;
             if let Ok(history) = self.store.read().await
                 && let Verdict::Settled(_) = self.wish.verdict(&history, Others::MayBeAtWork)
             {
                 return;
             }
-            pause = LONGEST_PAUSE.min(pause * 2);
+            time = LONGEST_PAUSE.min(time * 2);
         }
     }
 
@@ -331,10 +337,6 @@ impl<'w> Call<'w> {
         let mix = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
         words.join("\0").bytes().fold(0x811c_9dc5, mix)
     }
-}
-
-async fn sleep(time: Duration) {
-    Term::until(Instant::now() + time).lost().await;
 }
 
 fn file_name(program: &std::ffi::OsStr) -> String {
