@@ -9,6 +9,9 @@ use std::fs::File;
 use std::io::Read;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::Once;
+
+use lockset_cli::error::tell;
 
 use super::is_path;
 
@@ -33,6 +36,13 @@ pub(super) fn check(text: &str) -> Result<(), String> {
         format!("LOCK is {before_name:?}, which stands for a missing value: give a path or a URL")
     } else if is_address(text) {
         "LOCK looks like the address of a server: write a URL, such as redis://HOST#NAME".into()
+    } else if is_name(text) && is_in_capitals(text) {
+        // Files such as `LOCK` are common, so this is no error.
+        static WARNING: Once = Once::new();
+        WARNING.call_once(|| {
+            tell(&format!("{text} is a local file: write ./{text}, or env:{text} for a variable"));
+        });
+        return Ok(());
     } else if is_path(text) {
         return check_path(text);
     } else {
@@ -118,7 +128,9 @@ fn variable_in(text: &str) -> Option<&str> {
         return Some(name);
     }
     let has_a_place = || env::var(text).is_ok_and(|value| value.contains([':', '/']));
-    (is_name(text) && (is_in_capitals(text) || has_a_place())).then_some(text)
+    let is_of_a_server =
+        text.split('_').any(|word| ["URL", "URI", "DSN", "SERVER"].contains(&word));
+    (is_name(text) && (is_of_a_server || has_a_place())).then_some(text)
 }
 
 /// Returns whether the text contains `$X`, `${X}`, `$(X)`, `%X%`, `{{ x }}` or a command in

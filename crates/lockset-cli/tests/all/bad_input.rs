@@ -318,7 +318,7 @@ fn slip_is_not_a_local_lock() {
         ("{{ lock_url }}", "write env:lock_url;"),
         ("$SERVER#job", "write env:SERVER#NAME"),
         ("SERVER#job", "write env:SERVER#NAME"),
-        ("NOT_SET", "write env:NOT_SET;"),
+        ("UNSET_URL", "write env:UNSET_URL;"),
         ("lock_url", "write env:lock_url;"),
         ("${{ secrets.LOCK }}", "expanded"),
         ("${LOCK:-job.lock}", "expanded"),
@@ -361,6 +361,9 @@ fn slip_is_not_a_local_lock() {
         let done = call(&["run", lock, "true"]);
         assert!(done.status.success(), "{lock}: {}", String::from_utf8_lossy(&done.stderr));
     }
+    let done = call(&["run", "LOCK", "true"]);
+    assert!(done.status.success());
+    assert!(String::from_utf8_lossy(&done.stderr).contains("write ./LOCK, or env:LOCK"));
     // A password may contain anything, so this URL gets as far as its server.
     let (_port, address) = closed_port();
     let url = format!("redis://:a$b@{address}#job");
