@@ -9,14 +9,26 @@ mod acquire;
 mod child;
 #[cfg(unix)]
 pub(crate) mod guard;
+#[cfg(unix)]
+mod job;
+#[cfg(unix)]
+mod launch;
 mod lead;
 mod once;
 mod options;
 mod program;
+#[cfg(target_os = "linux")]
+mod relay;
 #[cfg_attr(windows, path = "run/windows/signals.rs")]
 mod signals;
 mod supervise;
+#[cfg(unix)]
+mod terminal;
 mod timing;
+#[cfg(unix)]
+mod tree;
+#[cfg(unix)]
+mod witness;
 
 use std::io;
 

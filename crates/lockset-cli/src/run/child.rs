@@ -1,81 +1,78 @@
-//! Supervises the command that runs under a lock: forwards signals to it, shares the terminal with
-//! it, and stops it when the lease is lost.
+//! Supervises the command that runs under a lock: forwards signals to it, stops together with it,
+//! and decides when its [job](super::job) is over. This process is called the *wrapper*.
 //!
-//! The command leads a process group of its own. So the *wrapper*, which is this process, can stop
-//! the command together with the command's children. Also, a signal to the wrapper's whole group
-//! reaches the command only once, through the wrapper.
-//!
-//! Only one process group at a time may use a terminal. If no other process of the shell's job can
-//! use the terminal, the wrapper lends the terminal to the command at the start. Otherwise the
-//! wrapper waits until the command tries to use the terminal, and lends it then. When Ctrl-Z stops
-//! the command, the wrapper stops too, so that the shell sees a stopped job.
+//! A job is *cut short* if the wrapper gets TERM, if the lease is lost, or if a signal ends the
+//! command. The wrapper then ends all processes of the job, and waits for them. If the command ends
+//! by itself, the wrapper ends nothing. It waits for the processes that the command has left
+//! behind, except for daemons. A lock file needs less care, because those processes have inherited
+//! its descriptor, which keeps the file locked.
 
-use std::ffi::{CString, OsStr, OsString};
-use std::fs::File;
-use std::io::{self, IsTerminal};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::pin::Pin;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
-use std::{env, iter};
 
 use lockset::{End, Lease, Loss, RemoteLease};
-use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, PosixSpawnFlags, posix_spawnp};
 use nix::sys::signal::Signal::{self, *};
-use nix::sys::signal::{kill, killpg, raise};
-use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
-use rustix::process::{WaitOptions, waitpid};
+use nix::sys::signal::{SigSet, kill, killpg, raise};
+use nix::unistd::{Pid, getpgrp};
 
-use super::guard::{Guard, Mark};
-use super::signals::{STOPPING, Signals, is_ignored, terminal_in_foreground};
+use super::guard::Guard;
+use super::job::{Job, Reached, Scope};
+use super::launch::{Group, Launch};
+use super::options;
+use super::signals::{Origin, STOPPING, Signals, is_ignored, pending};
 use super::supervise::Ending;
-use super::timing::{OnLost, Timing};
+use super::terminal::{self, Loan};
+use super::timing::OnLost;
+use super::tree::Process;
 
-/// Runs the command to its end. If the job ignores the loss of its lease, calls `on_ignored_loss`
-/// instead of stopping the command.
+/// Runs the command's job to its end. Calls `warn` with the name and the text of each event that
+/// the user has to know of meanwhile.
 pub(super) fn run(
     command: Command,
-    timing: &Timing,
+    options: &options::Job,
     lease: Option<&RemoteLease>,
     signals: &Signals,
     on_start: impl FnOnce(),
-    on_ignored_loss: impl Fn(Loss),
+    warn: impl Fn(&str, &str),
 ) -> io::Result<Ending> {
-    let guarded = lease.filter(|_| timing.on_lost != OnLost::Ignore);
-    let mut guard = guarded.map(|lease| Guard::start(lease, timing)).transpose()?;
-    let mut child = Child::start(command, guard.as_ref(), signals)?;
+    let mut child = Child::start(command, options, lease, signals)?;
     on_start();
-    let (mut lost, mut loss) = (lease.map(Lease::lost), None);
+    let mut lost = lease.map(Lease::lost);
     let status = loop {
         // The check for a lost lease comes first, so that a stopped command does not continue
         // without its lease.
         if let Some(End::Lost(why)) = lost.as_mut().and_then(|lost| signals.poll(Pin::new(lost))) {
-            (lost, loss) = (None, Some(why));
-            match &guard {
-                Some(guard) => child.terminate(timing.grace().min(guard.time_left())),
-                None => on_ignored_loss(why),
-            }
+            lost = None;
+            child.lose(why, &warn);
         }
-        if let Some(status) = child.check()? {
-            break status;
+        child.job.update();
+        let mut next_check = None;
+        match child.job.status {
+            None => child.follow_stop(),
+            Some(status) => match child.wind_up(status, &warn) {
+                Some(pause) => next_check = Some(Instant::now() + pause),
+                None => break status,
+            },
         }
-        let report = guard.as_mut().map(Guard::report);
-        child.handle(signals.next(child.kill_at.into_iter().chain(report).min()), timing);
+        let next_deadline = child.job.guard.as_mut().and_then(Guard::postpone);
+        let wake_at = [next_check, next_deadline, child.job.kill_at].into_iter().flatten().min();
+        let (signal, origin) = if child.is_in_own_group {
+            signals.next(wake_at)
+        } else {
+            // The kernel stops the wrapper together with a command that lacks the terminal.
+            signals.next_except(SIGTTIN | SIGTTOU, wake_at)
+        };
+        child.handle(signal, origin);
     };
-    // If the command was cut short, its children may still be at work. They have to end before the
-    // lease expires. A lock file needs no such care, because the children have inherited the file's
-    // descriptor, which keeps the file locked.
-    if let Some(guard) = guard.as_mut().filter(|_| loss.is_some() || status.signal().is_some()) {
-        child.end_group(guard, timing);
-    }
-    child.take_terminal();
     if child.had_terminal && status.signal() == Some(SIGINT as i32) {
         // Ctrl-C has reached only the command's group. A script that runs the wrapper has to
         // receive SIGINT too.
         let _ = killpg(getpgrp(), SIGINT);
     }
-    Ok(Ending { status, loss, was_asked_to_end: child.was_asked_to_end })
+    Ok(Ending { status, loss: child.loss, was_asked_to_end: child.was_asked_to_end })
 }
 
 /// Returns the wrapper's exit code for a command that has ended, and the signal that has ended it.
@@ -88,90 +85,260 @@ pub(super) fn code_and_signal(status: ExitStatus, signals: &Signals) -> (u32, Op
     (code.into(), signal)
 }
 
-/// The pause between two checks whether a process group is empty. The wrapper has to poll, because
-/// no signal reports that a group has become empty.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The shortest and the longest pause between two searches for the rest of a job. The wrapper has
+/// to poll, because no signal reports that a process has become an orphan or a daemon.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// How long processes may outlive a command that has ended by itself before the wrapper says so.
+const QUIET_AFTER_AN_END: Duration = Duration::from_secs(1);
+/// The same for a job that is cut short. Most shutdowns are quicker, and need no comment.
+const QUIET_IN_A_SHUTDOWN: Duration = Duration::from_secs(10);
+/// If a command fails within this time after HUP, INT or QUIT, that signal counts as the cause.
+const REACTION: Duration = Duration::from_secs(1);
 
-struct Child<'s> {
-    /// The id of the command, and of its process group.
-    pid: Pid,
-    signals: &'s Signals,
-    /// An environment variable that identifies the command's children, even if they have left the
-    /// group. Only a command with a guard has a mark. The guard is a process that kills the command
-    /// if the wrapper fails.
-    mark: Option<Mark>,
-    /// When the group gets KILL.
-    kill_at: Option<Instant>,
-    /// Whether the group has been sent a signal that asks it to end.
-    is_ending: bool,
+struct Child<'a> {
+    job: Job<'a>,
+    options: &'a options::Job,
+    signals: &'a Signals,
+    has_lease: bool,
+    is_in_own_group: bool,
+    /// Signals that may have arrived before the command existed.
+    early: SigSet,
+    loss: Option<Loss>,
     was_asked_to_end: bool,
+    /// The latest HUP, INT or QUIT. Some commands end at these signals, and others go on.
+    interruption: Option<(Signal, Instant)>,
+    /// Whether TSTP has arrived, and the wrapper has yet to stop.
+    is_asked_to_stop: bool,
+    ended_at: Option<Instant>,
+    /// The processes that outlive the command, as the wrapper has reported them.
+    named: Option<Vec<Process>>,
     /// The terminal, while the command has it.
-    terminal: Option<File>,
+    loan: Option<Loan>,
     had_terminal: bool,
 }
 
-impl<'s> Child<'s> {
+impl<'a> Child<'a> {
     fn start(
-        mut command: Command,
-        guard: Option<&Guard>,
-        signals: &'s Signals,
+        command: Command,
+        options: &'a options::Job,
+        lease: Option<&'a RemoteLease>,
+        signals: &'a Signals,
     ) -> io::Result<Self> {
-        let mark = guard.map(Guard::mark);
-        command.envs(mark.iter().map(|Mark(name, value)| (name, value)));
-        // If the wrapper is the only process of a shell's job, no other process needs the terminal.
-        let is_alone = getpgrp() == Pid::this() && io::stdout().is_terminal();
-        let terminal = if is_alone { terminal_in_foreground() } else { None };
-        let is_plain = guard.is_none() && terminal.is_none();
-        let started = match is_plain.then(|| spawn(&command, signals)) {
-            Some(Ok(pid)) => Ok(pid),
-            // `fork_and_run` can also run a script without `#!`, and reports any other error.
-            _ => fork_and_run(command, guard, terminal.as_ref(), signals),
-        };
-        if let (Err(_), Some(terminal)) = (&started, &terminal) {
-            let _ = tcsetpgrp(terminal, getpgrp());
+        let group = terminal::choose_group();
+        let has_lease = lease.is_some();
+        // The command ends even if the wrapper and the guard are killed together.
+        let ends_with_parent = has_lease && options.timing.on_lost != OnLost::Ignore;
+        let launch = Launch { group, signals: signals.inherited, ends_with_parent };
+        signals.discard_reloads();
+        let job = Job::start(command, launch, lease, &options.timing);
+        let had_terminal = group == Group::Foreground;
+        if had_terminal && job.is_err() {
+            terminal::take_back();
         }
-        let (pid, had_terminal) = (started?, terminal.is_some());
-        let (kill_at, is_ending, was_asked_to_end) = Default::default();
+        let job = job?;
         Ok(Self {
-            pid,
+            loan: had_terminal.then(|| Loan::to(job.command)).flatten(),
+            job,
+            options,
             signals,
-            mark,
-            kill_at,
-            is_ending,
-            was_asked_to_end,
-            terminal,
+            has_lease,
+            is_in_own_group: group != Group::Shared,
+            early: pending(),
+            loss: None,
+            was_asked_to_end: false,
+            interruption: None,
+            is_asked_to_stop: false,
+            ended_at: None,
+            named: None,
             had_terminal,
         })
     }
 
-    /// Sends KILL if that is due, and handles a stop of the command. Returns the command's status if
-    /// it has ended.
-    fn check(&mut self) -> io::Result<Option<ExitStatus>> {
-        if self.kill_at.take_if(|at| *at <= Instant::now()).is_some() {
-            self.kill_all();
+    /// Handles the loss of the lease.
+    fn lose(&mut self, loss: Loss, warn: impl Fn(&str, &str)) {
+        self.loss = Some(loss);
+        if !self.must_end() {
+            return warn("lost", &format!("the lease is lost, but the command goes on: {loss}"));
         }
-        let pid = rustix::process::Pid::from_raw(self.pid.as_raw());
-        let Some((_, status)) = waitpid(pid, WaitOptions::NOHANG | WaitOptions::UNTRACED)? else {
-            return Ok(None);
-        };
-        let Some(stop) = status.stopping_signal() else {
-            return Ok(Some(ExitStatus::from_raw(status.as_raw())));
-        };
-        // After a plain SIGSTOP, as from a debugger, the wrapper goes on and keeps the lock.
-        if let Some(signal) = STOPPING.into_iter().find(|signal| *signal as i32 == stop) {
-            self.stopped_by(signal);
+        let time_left = self.job.guard.as_ref().map_or(Duration::MAX, Guard::time_left);
+        let grace = self.options.timing.grace().min(time_left);
+        if !grace.is_zero() {
+            self.job.terminate(Scope::All);
         }
-        Ok(None)
+        self.job.kill_within(grace);
     }
 
-    fn stopped_by(&mut self, signal: Signal) {
+    /// Returns whether the job has to end because its lease is lost.
+    fn must_end(&self) -> bool {
+        self.loss.is_some() && self.options.timing.on_lost != OnLost::Ignore
+    }
+
+    /// Sees to the processes that outlive the command. Returns the pause until the next call, or
+    /// `None` if the job is over.
+    fn wind_up(&mut self, status: ExitStatus, warn: impl Fn(&str, &str)) -> Option<Duration> {
+        self.loan = None;
+        let ended_at = *self.ended_at.get_or_insert_with(Instant::now);
+        let is_cut_short = self.was_asked_to_end
+            || self.must_end()
+            || (self.has_lease && self.is_due_to_a_signal(status, ended_at));
+        if !is_cut_short && (self.options.close || !self.has_lease) {
+            return None;
+        }
+        // A worker may run for days. A look at it is cheaper than a search of all processes.
+        if !is_cut_short
+            && self
+                .named
+                .as_ref()
+                .is_some_and(|named| named.iter().any(Process::is_still_in_session))
+        {
+            return Some(PAUSES.1);
+        }
+        let spares_daemons = !is_cut_short || (self.options.close && !self.must_end());
+        let scope = if spares_daemons { Scope::WithoutDaemons } else { Scope::All };
+        let leftovers = self.job.leftovers(scope)?;
+        if is_cut_short && !self.job.is_killed {
+            self.job.terminate(scope);
+            self.plan_kill();
+        }
+        let waited = ended_at.elapsed();
+        let quiet = if is_cut_short { QUIET_IN_A_SHUTDOWN } else { QUIET_AFTER_AN_END };
+        if waited >= quiet && self.named.is_none() {
+            let advice = match (is_cut_short, self.job.is_killed) {
+                (false, _) => "with -o, the lock is released when the command ends",
+                (true, false) => "--kill-after limits this wait",
+                (true, true) => "KILL has had no effect",
+            };
+            let names = names(&leftovers);
+            warn("lingering", &format!("the command has ended; waiting for {names}; {advice}"));
+            self.named = Some(leftovers);
+        }
+        Some((waited / 8).clamp(PAUSES.0, PAUSES.1))
+    }
+
+    /// Returns whether a signal has ended the command, directly or through a handler.
+    fn is_due_to_a_signal(&self, status: ExitStatus, ended_at: Instant) -> bool {
+        let Some(code) = status.code() else { return true };
+        match self.interruption {
+            // The wrapper does not see the Ctrl-C of a terminal that it has lent.
+            _ if self.had_terminal && code == 128 + SIGINT as i32 => true,
+            Some((signal, at)) if at <= ended_at => {
+                code == 128 + signal as i32 || (code != 0 && ended_at - at < REACTION)
+            }
+            _ => false,
+        }
+    }
+
+    fn plan_kill(&mut self) {
+        if let Some(time) = self.options.timing.kill_after {
+            self.job.kill_within(time);
+        }
+    }
+
+    /// Handles a signal that the wrapper has received.
+    fn handle(&mut self, signal: Signal, origin: Origin) {
+        match signal {
+            SIGCHLD => return,
+            // Another process of the wrapper's group needs the terminal, such as a pager.
+            SIGTTIN | SIGTTOU if self.loan.is_some() => {
+                self.loan = None;
+                let _ = killpg(getpgrp(), SIGCONT);
+            }
+            SIGTTIN | SIGTTOU => self.job.send(SIGTSTP),
+            SIGCONT => {
+                self.is_asked_to_stop = false;
+                if self.had_terminal && self.job.status.is_none() && terminal::is_alone() {
+                    self.lend_terminal();
+                }
+                self.job.send(SIGCONT);
+            }
+            // These signals are meant for the command alone, and would kill its children.
+            SIGUSR1 | SIGUSR2 | SIGALRM => {
+                let reached = self.reached_by(signal, origin);
+                self.job.forward_to_command(signal, reached);
+            }
+            _ => {
+                let reached = self.reached_by(signal, origin);
+                self.job.forward(signal, reached);
+            }
+        }
+        if signal == SIGTERM {
+            self.plan_kill();
+        }
+        if !is_ignored(signal) {
+            self.interpret(signal);
+        }
+    }
+
+    fn reached_by(&mut self, signal: Signal, origin: Origin) -> Reached {
+        let is_from_terminal = origin == Origin::Terminal;
+        // WINCH comes in bursts, and does no harm twice.
+        let is_witnessed = signal != SIGWINCH && self.job.has_reached_group(signal);
+        let is_early = self.early.contains(signal);
+        self.early.remove(signal);
+        if (is_from_terminal || is_witnessed) && !is_early {
+            Reached::WrappersGroup
+        } else {
+            Reached::Wrapper
+        }
+    }
+
+    /// Notes what a signal that has been forwarded means for the wrapper itself.
+    fn interpret(&mut self, signal: Signal) {
+        let has_ended = self.job.status.is_some();
+        match signal {
+            SIGTERM => self.was_asked_to_end = true,
+            // A shell's background jobs ignore INT, so they need TERM. After a loss, the command
+            // ends anyway, and so cannot show what INT means to it.
+            SIGINT if has_ended || self.must_end() => self.was_asked_to_end = true,
+            SIGHUP | SIGINT | SIGQUIT if !has_ended => {
+                self.interruption = Some((signal, Instant::now()));
+            }
+            SIGTSTP if has_ended => self.stop(signal, || raise(signal)),
+            SIGTSTP => self.is_asked_to_stop = true,
+            _ => {}
+        }
+    }
+
+    /// Stops the wrapper if the terminal has stopped the command, so that the shell sees a stopped
+    /// job. After a plain SIGSTOP, as from a debugger, the wrapper goes on and keeps the lock.
+    fn follow_stop(&mut self) {
+        let Some(number) = self.job.stop else { return };
+        let signal = match STOPPING.into_iter().find(|signal| *signal as i32 == number) {
+            Some(signal) => signal,
+            // Some programs handle TSTP, and then stop themselves with STOP.
+            None if self.is_asked_to_stop => SIGTSTP,
+            None => return,
+        };
+        self.job.stop = None;
+        self.is_asked_to_stop = false;
+        if self.is_in_own_group {
+            self.stopped_in_own_group(signal);
+        } else if signal == SIGTSTP {
+            let command = self.job.command;
+            self.stop(signal, || {
+                raise(signal)?;
+                // The shell may have continued the group already. CONT cancels the pending stop.
+                let is_stopped = Process::read(command).is_none_or(|command| command.is_stopped);
+                if is_stopped { Ok(()) } else { kill(Pid::this(), SIGCONT) }
+            });
+        }
+    }
+
+    fn stopped_in_own_group(&mut self, signal: Signal) {
         if signal != SIGTSTP && self.lend_terminal() {
-            return self.send(SIGCONT);
+            return self.job.send(SIGCONT);
         }
         // A signal from the terminal would have stopped the wrapper's whole group, too.
-        let is_from_terminal = signal != SIGTSTP || self.terminal.is_some();
-        self.take_terminal();
-        let send = || if is_from_terminal { killpg(getpgrp(), signal) } else { raise(signal) };
+        let is_from_terminal = signal != SIGTSTP || self.loan.is_some();
+        self.loan = None;
+        self.stop(
+            signal,
+            || if is_from_terminal { killpg(getpgrp(), signal) } else { raise(signal) },
+        );
+    }
+
+    /// Stops the wrapper by a signal that `send` sends. Returns when the wrapper continues.
+    fn stop(&self, signal: Signal, send: impl FnOnce() -> nix::Result<()>) {
         self.signals.obey(signal, send);
         if signal == SIGTSTP {
             // The kernel does not stop a process that no shell could continue. So the wrapper may
@@ -181,151 +348,28 @@ impl<'s> Child<'s> {
         }
     }
 
-    /// Handles a signal that the wrapper has received.
-    fn handle(&mut self, signal: Signal, timing: &Timing) {
-        match signal {
-            SIGCHLD => {}
-            // Another process of the wrapper's group needs the terminal, such as a pager.
-            SIGTTIN | SIGTTOU if self.terminal.is_some() => {
-                self.take_terminal();
-                let _ = killpg(getpgrp(), SIGCONT);
-            }
-            SIGTTIN | SIGTTOU => self.send(SIGTSTP),
-            SIGCONT => {
-                if self.had_terminal && getpgrp() == Pid::this() && io::stdout().is_terminal() {
-                    self.lend_terminal();
-                }
-                self.send(SIGCONT);
-            }
-            // These signals are meant for the command alone, and would kill its children.
-            SIGUSR1 | SIGUSR2 | SIGALRM => _ = kill(self.pid, signal),
-            _ => {
-                self.send(signal);
-                // Many services take HUP as a request to read their settings again.
-                if [SIGINT, SIGQUIT, SIGTERM].contains(&signal) && !is_ignored(signal) {
-                    (self.is_ending, self.was_asked_to_end) = (true, true);
-                }
-                if let (SIGTERM, Some(time)) = (signal, timing.kill_after) {
-                    self.kill_within(time);
-                }
-            }
-        }
-    }
-
-    /// Sends TERM to the group, unless the group has already been asked to end. KILL follows after
-    /// `grace`.
-    fn terminate(&mut self, grace: Duration) {
-        if !self.is_ending && !grace.is_zero() {
-            self.send(SIGTERM);
-            // A stopped process has to continue before it can handle TERM.
-            self.send(SIGCONT);
-        }
-        self.is_ending = true;
-        self.kill_within(grace);
-    }
-
-    fn kill_within(&mut self, time: Duration) {
-        let at = Instant::now() + time;
-        self.kill_at = Some(self.kill_at.map_or(at, |planned| planned.min(at)));
-    }
-
-    /// Ends the processes that the command has left behind.
-    fn end_group(&mut self, guard: &mut Guard, timing: &Timing) {
-        self.terminate(timing.grace().min(guard.time_left()));
-        self.strays().into_iter().for_each(|pid| _ = kill(pid, SIGTERM));
-        while (killpg(self.pid, None).is_ok() || !self.strays().is_empty())
-            && self.kill_at > Some(Instant::now())
-        {
-            guard.report();
-            self.handle(self.signals.next(Some(Instant::now() + PAUSE)), timing);
-        }
-        self.kill_all();
-    }
-
-    fn strays(&self) -> Vec<Pid> {
-        self.mark.as_ref().map_or_else(Vec::new, |mark| mark.strays(self.pid))
-    }
-
-    fn kill_all(&self) {
-        match &self.mark {
-            Some(mark) => mark.kill_all(self.pid),
-            None => self.send(SIGKILL),
-        }
-    }
-
-    /// Sends a signal to the command's group, which may be empty.
-    fn send(&self, signal: Signal) {
-        let _ = killpg(self.pid, signal);
-    }
-
     /// If the wrapper has the terminal, lends it to the command. Returns whether the command has
     /// the terminal afterwards.
     fn lend_terminal(&mut self) -> bool {
-        if let Some(terminal) = terminal_in_foreground()
-            && tcsetpgrp(&terminal, self.pid).is_ok()
-        {
-            (self.terminal, self.had_terminal) = (Some(terminal), true);
+        if !self.loan.as_ref().is_some_and(Loan::is_current) {
+            self.loan = None;
+            self.loan = Loan::to(self.job.command);
         }
-        self.terminal.as_ref().is_some_and(|terminal| tcgetpgrp(terminal) == Ok(self.pid))
-    }
-
-    fn take_terminal(&mut self) {
-        if let Some(terminal) = self.terminal.take()
-            && tcgetpgrp(&terminal) == Ok(self.pid)
-        {
-            let _ = tcsetpgrp(&terminal, getpgrp());
-        }
+        self.had_terminal |= self.loan.is_some();
+        self.loan.is_some()
     }
 }
 
-/// Starts a command that needs neither a guard nor the terminal. This is quicker than
-/// [`fork_and_run`], because the kernel need not copy the wrapper's memory.
-fn spawn(command: &Command, signals: &Signals) -> io::Result<Pid> {
-    let text = |text: &OsStr| CString::new(text.as_bytes());
-    let words = iter::once(command.get_program()).chain(command.get_args());
-    let words = words.map(text).collect::<Result<Vec<_>, _>>()?;
-    let kept = env::vars_os().filter(|(name, _)| command.get_envs().all(|(set, _)| set != name));
-    let set = command.get_envs().filter_map(|(name, value)| Some((name.into(), value?.into())));
-    let variable = |(name, value): (OsString, OsString)| text(&[name, value].join(OsStr::new("=")));
-    let variables = kept.chain(set).map(variable).collect::<Result<Vec<_>, _>>()?;
-    let mut settings = PosixSpawnAttr::init()?;
-    settings.set_sigmask(&signals.inherited)?;
-    // Rust programs ignore SIGPIPE, and the command must not inherit that setting.
-    settings.set_sigdefault(&SIGPIPE.into())?;
-    settings.set_flags(
-        PosixSpawnFlags::POSIX_SPAWN_SETPGROUP
-            | PosixSpawnFlags::POSIX_SPAWN_SETSIGMASK
-            | PosixSpawnFlags::POSIX_SPAWN_SETSIGDEF,
-    )?;
-    Ok(posix_spawnp(&words[0], &PosixSpawnFileActions::init()?, &settings, &words, &variables)?)
-}
-
-/// Starts a command. Before the command runs, the forked process sends its id to the guard, and
-/// takes the terminal.
-fn fork_and_run(
-    mut command: Command,
-    guard: Option<&Guard>,
-    terminal: Option<&File>,
-    signals: &Signals,
-) -> io::Result<Pid> {
-    let announce = guard.map(Guard::announcement).transpose()?;
-    let (terminal, inherited) = (terminal.map(File::try_clone).transpose()?, signals.inherited);
-    let prepare = move || {
-        if let Some(announce) = &announce {
-            // Asks the kernel to kill the command when the wrapper dies, even if the guard is
-            // killed too.
-            #[cfg(target_os = "linux")]
-            nix::sys::prctl::set_pdeathsig(SIGKILL)?;
-            announce()?;
-        }
-        if let Some(terminal) = &terminal {
-            tcsetpgrp(terminal, Pid::this())?;
-        }
-        Ok(inherited.thread_set_mask()?)
-    };
-    #[allow(unsafe_code, reason = "only the forked child can do this before the command runs")]
-    // SAFETY: `prepare` only makes system calls. It allocates nothing and locks nothing, so it does
-    // not need the threads that a forked child lacks.
-    let child = unsafe { command.process_group(0).pre_exec(prepare) }.spawn()?;
-    Ok(Pid::from_raw(child.id().cast_signed()))
+/// Names the first few of some processes.
+fn names(processes: &[Process]) -> String {
+    const MOST: usize = 3;
+    if processes.is_empty() {
+        return "the processes that it has left behind".into();
+    }
+    let name = |process: &Process| format!("{} ({})", process.pid, process.name);
+    let mut text = processes.iter().take(MOST).map(name).collect::<Vec<_>>().join(", ");
+    if processes.len() > MOST {
+        text += &format!(" and {} more", processes.len() - MOST);
+    }
+    text + ", which it has left behind"
 }

@@ -27,6 +27,7 @@ pub(crate) fn lead(options: &Lead) -> u32 {
                 "a leader has to stop when it loses the lock: leave out --on-lost ignore",
             ));
         }
+        wrapper.signals.stand_by();
         let mut failures = 0;
         loop {
             let interrupted = match wrapper.wait(Share::Whole, Deadline::NEVER) {

@@ -73,8 +73,8 @@ pub(super) struct Job {
     /// which must have no other content
     #[arg(long, value_name = "TEXT")]
     pub(super) note: Option<String>,
-    /// Do not let the command inherit a lock file, so that processes which it leaves behind do not
-    /// keep the lock
+    /// Release the lock when the command ends by itself, even if it leaves processes behind. The
+    /// command does not inherit a lock file
     #[arg(short = 'o', long)]
     pub(super) close: bool,
     /// Report each step on stderr

@@ -4,55 +4,100 @@
 //! a time. So no code runs in a signal handler. Other events, such as a grant or a deadline, send
 //! `SIGCHLD` to the process. The main thread then has only one thing to wait for.
 
-use std::fs::File;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
-use std::{mem, ptr};
+use std::{io, mem, ptr};
 
 use lockset::Term;
 use nix::libc;
 pub(super) use nix::sys::signal::Signal;
 use nix::sys::signal::Signal::*;
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, kill, raise, signal};
-use nix::unistd::{Pid, getpgrp, tcgetpgrp};
+use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
+
+use super::{terminal, tree};
 
 /// Signals that end a process unless it handles them.
 const ENDING: [Signal; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
+/// Signals that ask a service to read its settings again, or to reopen its logs.
+const RELOADING: [Signal; 3] = [SIGHUP, SIGUSR1, SIGUSR2];
 /// Signals that stop a process on behalf of its terminal.
 pub(super) const STOPPING: [Signal; 3] = [SIGTSTP, SIGTTIN, SIGTTOU];
 
 #[derive(Clone)]
 pub(super) struct Signals {
     blocked: SigSet,
-    /// The signals that were blocked when this process started. The command starts with the same
-    /// signal mask.
-    pub(super) inherited: SigSet,
+    pub(super) inherited: Inherited,
+    /// Whether this process had a terminal when it started.
+    had_terminal: bool,
     waker: Waker,
+}
+
+/// Who has sent a signal. Only Linux tells.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the origin is always unknown"))]
+pub(super) enum Origin {
+    /// The terminal has sent the signal to the whole process group.
+    Terminal,
+    Process(Pid),
+    Unknown,
 }
 
 impl Signals {
     /// Blocks the signals in this thread, and in all threads that it starts later.
     pub(super) fn block() -> Self {
         extern "C" fn nothing(_: libc::c_int) {}
-        // SAFETY: the handler does nothing, so it may run at any time. `interrupt_at_exit` only reads
-        // a flag and makes system calls, so it may run while the process ends.
-        #[allow(unsafe_code, reason = "these two calls have no safe form")]
+        let blocked: SigSet =
+            ENDING.into_iter().chain(STOPPING).chain([SIGCHLD, SIGCONT, SIGWINCH]).collect();
+        let mask = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK).unwrap_or(SigSet::empty());
+        // SAFETY: the handlers do nothing, or end the process by a call that is allowed at any time.
+        // `interrupt_at_exit` only reads a flag and makes system calls, so it may run while the
+        // process ends.
+        #[allow(unsafe_code, reason = "these calls have no safe form")]
         unsafe {
+            // macOS discards a signal that has no effect by default, even if it is blocked.
+            if !is_ignored(SIGWINCH) {
+                let _ = signal(SIGWINCH, SigHandler::Handler(nothing));
+            }
+            // The kernel applies no default action to the first process of a container.
+            if Pid::this().as_raw() == 1 {
+                for ending in ENDING.into_iter().filter(|ending| !is_ignored(*ending)) {
+                    let _ = signal(ending, SigHandler::Handler(exit_by));
+                }
+            }
             // The parent may have set `SIGCHLD` to be ignored. Without a handler, the kernel would
-            // then discard the exit code of the command.
+            // then discard the exit code of the command. As under flock(1), the command starts with
+            // the default action.
             let _ = signal(SIGCHLD, SigHandler::Handler(nothing));
             // Exit handlers run in reverse order of registration. A lease registers its handler
             // later, to withdraw its requests from the server. So that handler runs before
             // `interrupt_at_exit`.
             libc::atexit(interrupt_at_exit);
         }
-        let blocked: SigSet =
-            ENDING.into_iter().chain(STOPPING).chain([SIGCHLD, SIGCONT, SIGWINCH]).collect();
-        let inherited = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK).unwrap_or(SigSet::empty());
-        Self { blocked, inherited, waker: Arc::new(BySignal).into() }
+        let inherited = Inherited::new(&mask);
+        Self {
+            blocked,
+            inherited,
+            had_terminal: terminal::exists(),
+            waker: Arc::new(BySignal).into(),
+        }
+    }
+
+    /// Makes this process a standby. While it runs no command, it then ignores the signals that
+    /// ask a service to reload. A hang-up of its terminal still ends it.
+    pub(super) fn stand_by(&self) {
+        // Relaxed: the same thread reads the flag.
+        IS_STANDBY.store(true, Ordering::Relaxed);
+    }
+
+    /// Discards the requests to reload that a standby has not handled yet. They would kill a
+    /// command that has just started, and that reads the latest settings anyway.
+    pub(super) fn discard_reloads(&self) {
+        RELOADING.into_iter().filter(|signal| self.is_reload(*signal)).for_each(discard);
     }
 
     /// Polls a future. When the future is woken, [`next`](Self::next) returns.
@@ -64,12 +109,21 @@ impl Signals {
     }
 
     /// Waits for a signal. Returns `SIGCHLD` at `deadline`, or if a polled future is woken.
-    pub(super) fn next(&self, deadline: Option<Instant>) -> Signal {
-        let mut timer = deadline.map(|deadline| Term::until(deadline).lost());
-        if timer.as_mut().is_some_and(|timer| self.poll(Pin::new(timer)).is_some()) {
-            return SIGCHLD;
-        }
-        self.blocked.wait().unwrap_or(SIGCHLD)
+    pub(super) fn next(&self, deadline: Option<Instant>) -> (Signal, Origin) {
+        self.next_of(&self.blocked, deadline)
+    }
+
+    /// Like [`next`](Self::next), but the signals in `obeyed` have their usual effect meanwhile.
+    pub(super) fn next_except(
+        &self,
+        obeyed: SigSet,
+        deadline: Option<Instant>,
+    ) -> (Signal, Origin) {
+        let awaited = self.blocked.iter().filter(|signal| !obeyed.contains(*signal)).collect();
+        let _ = obeyed.thread_unblock();
+        let next = self.next_of(&awaited, deadline);
+        let _ = obeyed.thread_block();
+        next
     }
 
     /// Runs a future while no command is running. If a signal asks this process to end, drops the
@@ -80,7 +134,12 @@ impl Signals {
             if let Some(value) = self.poll(future.as_mut()) {
                 return Ok(value);
             }
-            match self.next(None) {
+            // The first process of a container adopts orphans, and so does a wrapper that has run a
+            // command before.
+            tree::reap(|_, _| {});
+            let (signal, origin) = self.next(None);
+            match signal {
+                signal if self.is_reload(signal) && origin != Origin::Terminal => {}
                 signal if ENDING.contains(&signal) && !is_ignored(signal) => return Err(signal),
                 signal if STOPPING.contains(&signal) => self.obey(signal, || raise(signal)),
                 _ => {}
@@ -103,7 +162,7 @@ impl Signals {
     /// Runs `work`, which may block for ever, such as a write to a full pipe. Meanwhile, a signal
     /// ends this process at once. So call this only while no command is running.
     pub(super) fn unblocked(&self, work: impl FnOnce()) {
-        let ending: SigSet = ENDING.into_iter().collect();
+        let ending: SigSet = ENDING.into_iter().filter(|one| !self.is_reload(*one)).collect();
         let _ = ending.thread_unblock();
         work();
         let _ = ending.thread_block();
@@ -115,13 +174,85 @@ impl Signals {
     /// `SIGINT`. So if this process is in the foreground of a terminal, it raises `SIGINT` when it
     /// exits.
     pub(super) fn code_of(&self, signal: Signal) -> u8 {
-        if signal == SIGINT && terminal_in_foreground().is_some() {
+        if signal == SIGINT && terminal::in_foreground().is_some() {
             // Relaxed: the same thread reads the flag.
             IS_INTERRUPTED.store(true, Ordering::Relaxed);
         }
         128 + signal as u8
     }
+
+    fn next_of(&self, awaited: &SigSet, deadline: Option<Instant>) -> (Signal, Origin) {
+        let mut timer = deadline.map(|deadline| Term::until(deadline).lost());
+        if timer.as_mut().is_some_and(|timer| self.poll(Pin::new(timer)).is_some()) {
+            return (SIGCHLD, Origin::Unknown);
+        }
+        receive(awaited).unwrap_or((SIGCHLD, Origin::Unknown))
+    }
+
+    /// Returns whether this process is a standby, and takes the signal as a request to reload.
+    fn is_reload(&self, signal: Signal) -> bool {
+        let is_hang_up = || signal == SIGHUP && self.had_terminal && !terminal::exists();
+        // Relaxed: the same thread has written the flag.
+        IS_STANDBY.load(Ordering::Relaxed) && RELOADING.contains(&signal) && !is_hang_up()
+    }
 }
+
+/// The signal settings with which this process was started, as far as it has changed them. The
+/// command starts with the same settings.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Inherited {
+    /// Bit N is set if signal N was blocked.
+    blocked: u128,
+    ignores_pipe: bool,
+}
+
+#[allow(unsafe_code, reason = "nix knows no real-time signals, and has no safe `signal`")]
+impl Inherited {
+    /// The numbers that a signal may have.
+    const NUMBERS: std::ops::RangeInclusive<i32> =
+        1..=if cfg!(target_os = "linux") { 64 } else { 31 };
+
+    fn new(mask: &SigSet) -> Self {
+        // SAFETY: the set is initialized, and the call checks the number.
+        let is_blocked = |number: &i32| unsafe { libc::sigismember(mask.as_ref(), *number) } == 1;
+        let blocked = Self::NUMBERS.filter(is_blocked).map(|number| 1 << number).sum();
+        // Relaxed: the flag was written before `main`.
+        Self { blocked, ignores_pipe: WAS_PIPE_IGNORED.load(Ordering::Relaxed) }
+    }
+
+    /// Applies the settings to a forked child. This allocates nothing and locks nothing.
+    pub(super) fn restore(&self) -> io::Result<()> {
+        let mut mask = *SigSet::empty().as_ref();
+        let action = if self.ignores_pipe { SigHandler::SigIgn } else { SigHandler::SigDfl };
+        // SAFETY: neither action runs a handler. The set is initialized, and stays so.
+        let mask = unsafe {
+            signal(SIGPIPE, action)?;
+            for number in Self::NUMBERS.filter(|number| self.blocked & (1 << number) != 0) {
+                libc::sigaddset(&raw mut mask, number);
+            }
+            SigSet::from_sigset_t_unchecked(mask)
+        };
+        Ok(mask.thread_set_mask()?)
+    }
+}
+
+static IS_STANDBY: AtomicBool = AtomicBool::new(false);
+static WAS_PIPE_IGNORED: AtomicBool = AtomicBool::new(false);
+
+/// Rust's runtime ignores SIGPIPE before it calls `main`. The loader calls this function earlier.
+// SAFETY: the section holds pointers to functions of this type. The function only makes a system
+// call and writes an atomic, so it does not need the runtime.
+#[allow(unsafe_code, reason = "no stable call tells how SIGPIPE was handled at the start")]
+#[cfg_attr(target_vendor = "apple", unsafe(link_section = "__DATA,__mod_init_func"))]
+#[cfg_attr(not(target_vendor = "apple"), unsafe(link_section = ".init_array"))]
+#[used]
+static BEFORE_MAIN: extern "C" fn() = {
+    extern "C" fn note_pipe() {
+        // Relaxed: no other thread exists yet.
+        WAS_PIPE_IGNORED.store(is_ignored(SIGPIPE), Ordering::Relaxed);
+    }
+    note_pipe
+};
 
 /// Whether the process has to end by `SIGINT`.
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
@@ -133,9 +264,59 @@ extern "C" fn interrupt_at_exit() {
     }
 }
 
-/// Returns the terminal of this process, if its process group is in the foreground there.
-pub(super) fn terminal_in_foreground() -> Option<File> {
-    File::open("/dev/tty").ok().filter(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
+/// Ends the process with the exit code that a shell reports for a signal.
+#[allow(unsafe_code, reason = "`process::exit` is not allowed in a signal handler")]
+extern "C" fn exit_by(signal: libc::c_int) {
+    // SAFETY: the call runs no code of this program.
+    unsafe { libc::_exit(128 + signal) }
+}
+
+/// Waits for one of some blocked signals. Returns `None` if the wait is interrupted.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "nix has no `sigwaitinfo`")]
+fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
+    // SAFETY: all zeros are a valid `siginfo_t`, and the call only writes into it. The id is a
+    // plain number, whichever variant of the union the kernel has written.
+    let (number, code, sender) = unsafe {
+        let mut info: libc::siginfo_t = mem::zeroed();
+        let number = libc::sigwaitinfo(awaited.as_ref(), &raw mut info);
+        (number, info.si_code, info.si_pid())
+    };
+    let signal = Signal::try_from(number).ok()?;
+    let origin = match code {
+        // A hang-up reaches only the leader of the session.
+        libc::SI_KERNEL if signal == SIGHUP && nix::unistd::getsid(None) == Ok(Pid::this()) => {
+            Origin::Unknown
+        }
+        libc::SI_KERNEL if signal != SIGALRM => Origin::Terminal,
+        libc::SI_USER => Origin::Process(Pid::from_raw(sender)),
+        _ => Origin::Unknown,
+    };
+    Some((signal, origin))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
+    awaited.wait().ok().map(|signal| (signal, Origin::Unknown))
+}
+
+/// Discards a blocked signal, if it is pending.
+pub(super) fn discard(signal: Signal) {
+    if pending().contains(signal) {
+        // This does not block, because only this thread receives signals.
+        receive(&signal.into());
+    }
+}
+
+/// Returns the blocked signals that have arrived, and have not been received yet.
+#[allow(unsafe_code, reason = "nix has no `sigpending`")]
+pub(super) fn pending() -> SigSet {
+    let mut set = *SigSet::empty().as_ref();
+    // SAFETY: the set is initialized, and the call only writes into it.
+    unsafe {
+        libc::sigpending(&raw mut set);
+        SigSet::from_sigset_t_unchecked(set)
+    }
 }
 
 /// Returns whether the parent has told this process to ignore the signal, as `nohup` does.

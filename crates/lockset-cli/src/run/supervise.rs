@@ -35,7 +35,7 @@ impl Observer for () {}
 /// How a command has ended.
 pub(super) struct Ending {
     pub(super) status: ExitStatus,
-    /// Why the lease was lost, if that happened before the command ended.
+    /// Why the lease was lost, if that happened before the job ended.
     pub(super) loss: Option<Loss>,
     /// Whether the wrapper has received a signal that asks it to end.
     pub(super) was_asked_to_end: bool,
@@ -76,21 +76,15 @@ impl Wrapper<'_> {
         self.note("acquired", &text, json!({ "fence": fence }));
 
         let began = Instant::now();
-        let on_ignored_loss = |loss| {
-            let text = format!("the lease is lost, but the command goes on: {loss}");
-            let (line, job) = (self.line("lost", &text, json!({})), self.job.json);
+        let warn = |event: &str, text: &str| {
+            let line = self.line(event, text, json!({}));
+            let is_json = self.job.json;
             // The line is printed on another thread. A full pipe would block this thread, which has
             // to forward signals to the command.
-            drop(std::thread::Builder::new().spawn(move || print(&line, job)));
+            drop(std::thread::Builder::new().spawn(move || print(&line, is_json)));
         };
-        let ending = child::run(
-            command,
-            &self.job.timing,
-            lease,
-            &self.signals,
-            || observer.started(),
-            on_ignored_loss,
-        );
+        let ending =
+            child::run(command, self.job, lease, &self.signals, || observer.started(), warn);
         #[cfg(unix)]
         drop(inherited);
         observer.ended(ending.as_ref().ok().map(|ending| match ending.loss {

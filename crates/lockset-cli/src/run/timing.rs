@@ -15,15 +15,16 @@ pub(super) struct Timing {
     /// What to do with the command if the lease is lost
     #[arg(long, value_enum, value_name = "ACTION", default_value = "term")]
     pub(super) on_lost: OnLost,
-    /// Send KILL if the command has not ended this long after a TERM. After the loss of a lease,
-    /// the time is at most a quarter of the TTL [default: that quarter after a loss, otherwise never]
+    /// Send KILL if the command and its children have not ended this long after a TERM. After the
+    /// loss of a lease, the time is at most a quarter of the TTL [default: that quarter after a
+    /// loss, otherwise never]
     #[arg(short = 'k', long, value_name = "SECONDS", value_parser = duration)]
     pub(super) kill_after: Option<Duration>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum OnLost {
-    /// Send TERM to the command's process group, and KILL before the lease ends
+    /// Send TERM to the command and its children, and KILL before the lease ends
     Term,
     /// Send KILL at once
     Kill,

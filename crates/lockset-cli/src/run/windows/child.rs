@@ -7,32 +7,36 @@
 use std::pin::Pin;
 use std::process::{Command, ExitStatus};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use lockset::{End, Lease, Loss, RemoteLease};
+use lockset::{End, Lease, RemoteLease};
 use lockset_cli::windows::Group;
 use windows_sys::Win32::Foundation::STATUS_CONTROL_C_EXIT;
 
+use super::options::Job;
 use super::signals::Signals;
 use super::supervise::Ending;
-use super::timing::{OnLost, Timing};
+use super::timing::OnLost;
 
 /// How often the wrapper checks its lease. Timers stand still while the machine sleeps, but the lease
 /// runs out. So after a sleep, no timer reports the loss in time.
 const CHECK: Duration = Duration::from_millis(100);
 
-/// Runs the command to its end. If the job ignores the loss of its lease, calls `on_ignored_loss`
-/// instead of killing the command.
+/// If a command ends within this time after Ctrl-C or Ctrl-Break, that event counts as the cause.
+const REACTION: Duration = Duration::from_secs(10);
+
+/// Runs the command to its end. Calls `warn` with the name and the text of each event that the user
+/// has to know of meanwhile.
 pub(super) fn run(
     mut command: Command,
-    timing: &Timing,
+    options: &Job,
     lease: Option<&RemoteLease>,
     signals: &Signals,
     on_start: impl FnOnce(),
-    on_ignored_loss: impl Fn(Loss),
+    warn: impl Fn(&str, &str),
 ) -> io::Result<Ending> {
-    let is_guarded = timing.on_lost != OnLost::Ignore;
+    let is_guarded = options.timing.on_lost != OnLost::Ignore;
     if is_guarded && lease.is_some_and(|lease| lease.remaining().is_zero()) {
         return Err(io::ErrorKind::TimedOut.into());
     }
@@ -44,10 +48,20 @@ pub(super) fn run(
         waker.wake();
     })?;
     let (mut lost, mut loss) = (lease.map(Lease::lost), None);
+    let mut asked_at = None;
     let status = loop {
+        if signals.take().is_some() {
+            asked_at = Some(Instant::now());
+        }
         if let Some(End::Lost(why)) = lost.as_mut().and_then(|lost| signals.poll(Pin::new(lost))) {
             (lost, loss) = (None, Some(why));
-            if is_guarded { group.kill() } else { on_ignored_loss(why) }
+            if is_guarded {
+                // The command has survived any earlier event, as a JVM survives Ctrl-Break.
+                asked_at = None;
+                group.kill();
+            } else {
+                warn("lost", &format!("the lease is lost, but the command goes on: {why}"));
+            }
         }
         match ended.try_recv() {
             Ok(status) => break status?,
@@ -56,9 +70,11 @@ pub(super) fn run(
         }
     };
     // Ctrl-C may end the command before the wrapper's own handler has run.
-    let was_asked_to_end = signals.take().is_some() || status.code() == Some(STATUS_CONTROL_C_EXIT);
+    let was_asked_to_end = signals.take().is_some()
+        || asked_at.is_some_and(|at| at.elapsed() < REACTION)
+        || status.code() == Some(STATUS_CONTROL_C_EXIT);
     // If the command was cut short, its children may still be at work.
-    if was_asked_to_end {
+    if was_asked_to_end || (is_guarded && loss.is_some()) {
         group.kill();
         group.wait_until_empty();
     } else {

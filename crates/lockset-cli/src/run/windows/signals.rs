@@ -39,6 +39,9 @@ impl Signals {
         Self { waker: Arc::new(Unpark).into() }
     }
 
+    /// Does nothing, because Windows has no signals that ask a service to reload.
+    pub(super) const fn stand_by(&self) {}
+
     /// Polls a future. When the future is woken, the main thread is unparked.
     pub(super) fn poll<T>(&self, future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
         match future.poll(&mut Context::from_waker(&self.waker)) {

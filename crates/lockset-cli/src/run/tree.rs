@@ -1,0 +1,237 @@
+//! Finds the processes of a *job*: a command, and all that the command has started.
+//!
+//! On Linux, the command's parent adopts each process of the job whose own parent ends. So the job
+//! is the tree below the command's parent, whatever groups, sessions and users its processes have.
+//! `/proc` shows that tree. Without `/proc`, only the command's process group can be found.
+
+use std::collections::HashMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use nix::errno::Errno;
+use nix::sys::signal::Signal::{self, SIGINT, SIGKILL, SIGQUIT};
+use nix::sys::signal::{kill, killpg};
+use nix::unistd::{Pid, getsid};
+use rustix::process::{WaitOptions, wait, waitpid};
+
+/// The processes of one job.
+#[derive(Clone)]
+pub(super) struct Tree {
+    /// The command's parent, which is not part of the job.
+    pub(super) root: Pid,
+    /// The process group that was created for the command, for as long as that group exists.
+    pub(super) group: Option<Pid>,
+    /// Processes below the root that are not part of the job. Nor are their descendants.
+    strangers: Vec<Process>,
+}
+
+impl Tree {
+    /// Makes this process the root of a job that has yet to start.
+    pub(super) fn new() -> Self {
+        #[allow(unused_mut, reason = "only Linux has more to do")]
+        let mut tree = Self { root: Pid::this(), group: None, strangers: Vec::new() };
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::process::{WaitId, WaitIdOptions, waitid};
+
+            // If this fails, orphans go to init, and only the command's group finds them.
+            let _ = nix::sys::prctl::set_child_subreaper(true);
+            // A shell leaves its children to the program that it replaces itself with, as in
+            // `exec lockset run ... > >(tee log)`.
+            let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+            if waitid(WaitId::All, peek).is_ok() {
+                tree.strangers = tree.processes();
+            }
+        }
+        tree
+    }
+
+    /// Declares that a child of the root is not part of the job.
+    pub(super) fn exclude(&mut self, pid: Pid) {
+        self.strangers.extend(Process::read(pid));
+    }
+
+    /// Returns the processes of the job that have not ended, each one before its children. A
+    /// process that loses its parent during the call may be missing.
+    pub(super) fn processes(&self) -> Vec<Process> {
+        if !is_visible() {
+            return Vec::new();
+        }
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let mut children: HashMap<Pid, Vec<Process>> = HashMap::new();
+        for process in pids.map(Pid::from_raw).filter_map(Process::read) {
+            if !self.strangers.iter().any(|stranger| stranger.is(&process)) {
+                children.entry(process.parent).or_default().push(process);
+            }
+        }
+        let mut found = children.remove(&self.root).unwrap_or_default();
+        let mut next = 0;
+        while let Some(pid) = found.get(next).map(|process| process.pid) {
+            found.extend(children.remove(&pid).into_iter().flatten());
+            next += 1;
+        }
+        found.retain(|process| !process.has_ended);
+        found
+    }
+
+    /// Returns whether the command's group has a process. Forgets an empty group, because the
+    /// kernel may give its id to a stranger.
+    pub(super) fn has_group(&mut self) -> bool {
+        self.group.take_if(|group| killpg(*group, None) == Err(Errno::ESRCH));
+        self.group.is_some()
+    }
+
+    /// Sends KILL to the whole job, as far as this process has the permission.
+    pub(super) fn kill(&mut self) {
+        if let Some(group) = self.group {
+            let _ = killpg(group, SIGKILL);
+        }
+        // A process may start another one before it is killed. So the search is repeated until it
+        // has found nothing new twice in a row.
+        let mut killed: Vec<Process> = Vec::new();
+        let mut quiet_rounds = 0;
+        while quiet_rounds < 2 {
+            quiet_rounds += 1;
+            for process in self.processes() {
+                if !killed.iter().any(|old| old.is(&process)) && kill(process.pid, SIGKILL).is_ok()
+                {
+                    killed.push(process);
+                    quiet_rounds = 0;
+                }
+            }
+        }
+        self.has_group();
+    }
+}
+
+/// What `/proc` says about a process.
+#[derive(Clone)]
+pub(super) struct Process {
+    pub(super) pid: Pid,
+    pub(super) name: String,
+    pub(super) parent: Pid,
+    pub(super) group: Pid,
+    pub(super) is_stopped: bool,
+    session: Pid,
+    has_ended: bool,
+    /// The time of the start, in ticks since the boot.
+    started: u64,
+    /// Bit N - 1 is set if the process ignores signal N.
+    ignored: u64,
+}
+
+impl Process {
+    pub(super) fn read(pid: Pid) -> Option<Self> {
+        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+    }
+
+    /// Returns whether this process has detached itself from the job on purpose. A daemon is in
+    /// another session, and has neither the job's stdout nor its stderr. `job` are all processes of
+    /// the job.
+    pub(super) fn is_daemon(&self, job: &[Self]) -> bool {
+        if getsid(None) == Ok(self.session) {
+            return false;
+        }
+        // In `su -c 'worker &'`, the session was created for a shell that has ended. A shell's
+        // background job can be recognized, because it ignores these two signals.
+        let has_leader = job.iter().any(|process| process.pid == self.session);
+        if !has_leader && self.ignores(SIGINT) && self.ignores(SIGQUIT) {
+            return false;
+        }
+        let own = outputs(Pid::this());
+        !outputs(self.pid).iter().any(|file| own.contains(file))
+    }
+
+    /// Returns whether this process still runs, and is in the session of the caller.
+    pub(super) fn is_still_in_session(&self) -> bool {
+        let now = Self::read(self.pid).filter(|now| now.is(self) && !now.has_ended);
+        now.is_some_and(|now| getsid(None) == Ok(now.session))
+    }
+
+    fn parse(pid: Pid, stat: &str) -> Option<Self> {
+        // The name may contain any character.
+        let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
+        let fields: Vec<_> = rest.split(' ').collect();
+        // The numbers of the fields are those of proc_pid_stat(5).
+        let field = |number: usize| fields.get(number - 3).copied();
+        let id = |number| field(number)?.parse().ok().map(Pid::from_raw);
+        Some(Self {
+            pid,
+            name: name.into(),
+            parent: id(4)?,
+            group: id(5)?,
+            session: id(6)?,
+            is_stopped: field(3)? == "T",
+            // The state is that of the first thread, which may end before the others.
+            has_ended: matches!(field(3)?, "Z" | "X") && matches!(field(20)?, "0" | "1"),
+            started: field(22)?.parse().ok()?,
+            ignored: field(33)?.parse().ok()?,
+        })
+    }
+
+    fn is(&self, other: &Self) -> bool {
+        self.pid == other.pid && self.started == other.started
+    }
+
+    const fn ignores(&self, signal: Signal) -> bool {
+        self.ignored & (1 << (signal as u32 - 1)) != 0
+    }
+}
+
+/// Returns whether `/proc` shows the processes of this process's pid namespace.
+pub(super) fn is_visible() -> bool {
+    let is_own = |link: &Path| link == Path::new(&Pid::this().to_string());
+    cfg!(target_os = "linux") && fs::read_link("/proc/self").is_ok_and(|link| is_own(&link))
+}
+
+/// Reaps the children of this process that have ended. Passes the id and the raw status of each
+/// child that has ended, stopped or continued to `changed`. Returns whether a child is left.
+pub(super) fn reap(mut changed: impl FnMut(Pid, i32)) -> bool {
+    loop {
+        match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED) {
+            Ok(Some((pid, status))) => {
+                changed(Pid::from_raw(pid.as_raw_nonzero().get()), status.as_raw());
+            }
+            Ok(None) => return true,
+            // A call that does not block fails only if there is no child.
+            Err(_) => return false,
+        }
+    }
+}
+
+/// Kills a child of this process, and reaps it.
+pub(super) fn end_child(pid: Pid) {
+    let child = rustix::process::Pid::from_raw(pid.as_raw());
+    // If the child has been reaped, its id may be that of a stranger.
+    if matches!(waitpid(child, WaitOptions::NOHANG), Ok(None)) {
+        let _ = kill(pid, SIGKILL);
+        let _ = waitpid(child, WaitOptions::empty());
+    }
+}
+
+/// Identifies the files of a process's stdout and stderr, except for `/dev/null`.
+fn outputs(pid: Pid) -> Vec<(u64, u64)> {
+    let identify = |path: &str| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    let null = identify("/dev/null");
+    let files = [1, 2].map(|descriptor| identify(&format!("/proc/{pid}/fd/{descriptor}")));
+    files.into_iter().filter(|file| *file != null).flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_forge_fields() {
+        let stat =
+            "7 (a) Z 1 (b) S 5 6 4 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 99 0 0 0 0 0 0 0 0 0 0 6 0";
+        let process = Process::parse(Pid::from_raw(7), stat).unwrap();
+        assert_eq!(process.name, "a) Z 1 (b");
+        assert_eq!(process.parent.as_raw(), 5);
+        assert_eq!(process.started, 99);
+        assert!(!process.has_ended);
+        assert!(process.ignores(SIGQUIT));
+    }
+}

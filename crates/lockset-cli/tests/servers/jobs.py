@@ -1,0 +1,384 @@
+"""Tries whether a lock outlasts the whole job, and how signals and the terminal reach the job.
+
+`bench.py` documents the arguments. The cases for containers need unshare(1), and either root or
+user namespaces. Only root runs su(1) and runuser(1); for other users, `setsid -fw` takes their place.
+"""
+
+import json
+import os
+import shlex
+import sys
+from pathlib import Path
+from signal import SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2
+
+from bench import HOLD, KIND, LISTEN, LOCKSET, LONG_TTL, LOST, PATIENCE, STUBBORN, TTL
+from bench import Terminal, case, end, equal, eventually, have_ended, line, main, state
+
+IS_ROOT = os.getuid() == 0
+HAS_LEASE = KIND != "file"
+UNSHARE = ["unshare"] if IS_ROOT else ["unshare", "--map-root-user"]
+CONTAINER = [*UNSHARE, "--pid", "--fork", "--mount-proc", "--kill-child"]
+# A shell gives its background jobs /dev/null as stdin, so they read descriptor 7 instead.
+KEEP_STDIN = "exec 7<&0"
+# Prints its id. After TERM, it says so, and ends when stdin is closed.
+WORKER = [sys.executable, "-uISc", """
+import os, signal as s
+s.pthread_sigmask(s.SIG_BLOCK, {s.SIGTERM})
+print(os.getpid())
+s.sigwait({s.SIGTERM})
+print("TERM")
+os.read(7, 1)
+"""]
+ASK = ["sh", "-c", 'echo pid-$$.; echo "got-$(head -n 1 /dev/tty)"']
+
+
+def script(text):
+    return ["sh", "-c", f"{KEEP_STDIN}; {text}"]
+
+
+def escapes(command):
+    """Returns shell commands that run `command` outside the shell's group, session or environment."""
+    words = shlex.join(command)
+    users = [f"su -s /bin/sh root -c {shlex.quote(words)}", f"runuser -u root -- {words}"]
+    others = [f"timeout 600 {words}", f"env -i setsid {words}", f"(env -i setsid {words} &); sleep 600"]
+    return others + (users if IS_ROOT else [f"setsid -fw {words}"])
+
+
+def children(pid):
+    found = []
+    for status in Path("/proc").glob("[0-9]*/status"):
+        try:
+            if f"\nPPid:\t{pid}\n" in status.read_text():
+                found.append(int(status.parent.name))
+        except OSError:
+            pass
+    return found
+
+
+def lead(b, options, command):
+    return b.start(["env", "--default-signal", LOCKSET, "lead", *options, b.lock, *command])
+
+
+def has_handled(pid):
+    """Returns whether a process has received all signals that were sent to it."""
+    return "ShdPnd:\t0000000000000000" in Path(f"/proc/{pid}/status").read_text()
+
+
+@case()
+def worker_ends_before_the_lock_however_its_script_ends(b):
+    for trap in ":", "trap 'exit 143' TERM", "trap 'exit 0' TERM":
+        for mover in "", "env -i setsid":
+            # With -o, the worker has no lock file of its own.
+            wrapper = b.hold(["-o"], script(f"{trap}; {mover} {shlex.join(WORKER)} & wait"))
+            wrapper.terminate()
+            equal(line(wrapper), ["TERM"])
+            assert not b.is_free()
+            assert wrapper.poll() is None
+            equal(end(wrapper), 0 if "0" in trap else 143)
+            assert have_ended(wrapper.pids)
+
+
+@case(HAS_LEASE)
+def shutdown_outlasts_the_ttl(b):
+    wrapper = b.hold(["--ttl", "6"], script(f"{shlex.join(WORKER)}; exit"))
+    wrapper.terminate()
+    equal(line(wrapper), ["TERM"])
+    assert b"--kill-after limits this wait" in wrapper.stderr.readline()
+    assert not have_ended(wrapper.pids)
+    assert not b.is_free()
+    equal(end(wrapper), 143)
+
+
+@case(HAS_LEASE)
+def shutdown_is_killed_if_the_lease_is_lost(b):
+    wrapper = b.hold([*TTL, "-k", "600"], script(f"setsid {shlex.join(WORKER)} & wait"))
+    wrapper.terminate()
+    equal(line(wrapper), ["TERM"])
+    b.verb("unlock", "--force")
+    equal(wrapper.wait(PATIENCE), LOST)
+    assert have_ended(wrapper.pids)
+
+
+@case()
+def kill_after_reaches_the_whole_job(b):
+    for options in [], ["--on-lost", "ignore"]:
+        text = f"trap 'exit 3' TERM; env -i setsid {shlex.join(STUBBORN)} & wait"
+        wrapper = b.hold(["-k", "1", *options], script(text))
+        wrapper.terminate()
+        assert wrapper.wait(PATIENCE) in (3, 128 + SIGKILL)
+        assert have_ended(wrapper.pids)
+
+
+@case(HAS_LEASE)
+def killed_wrapper_takes_escaped_processes_along(b):
+    for text in escapes(STUBBORN):
+        wrapper = b.hold(LONG_TTL, script(f"{text}; exit"))
+        wrapper.kill()
+        wrapper.wait()
+        eventually(f"all have ended: {text}", lambda: have_ended(wrapper.pids))
+        b.verb("unlock")
+
+
+def hold_escaped(b):
+    """Starts a wrapper whose job uses all ways to escape at once."""
+    texts = escapes(STUBBORN)
+    wrapper = b.start(b.words(TTL, script("".join(f"({text}) & " for text in texts) + "wait")))
+    return wrapper, [pid for _ in texts for pid in b.ready(wrapper).pids]
+
+
+@case(HAS_LEASE)
+def escaped_processes_of_a_paused_wrapper_end_before_the_lease(b):
+    wrapper, pids = hold_escaped(b)
+    waiter = b.successor(pids)
+    wrapper.send_signal(SIGSTOP)
+    equal(end(waiter), 0)
+    wrapper.send_signal(SIGCONT)
+    equal(end(wrapper), LOST)
+
+
+@case(HAS_LEASE)
+def escaped_processes_end_after_a_loss(b):
+    wrapper, pids = hold_escaped(b)
+    b.verb("unlock", "--force")
+    equal(wrapper.wait(PATIENCE), LOST)
+    assert have_ended(pids)
+
+
+@case(HAS_LEASE)
+def job_of_a_killed_guard_ends_before_the_lease(b):
+    wrapper = b.hold([], script(f"setsid {shlex.join(WORKER)} & wait"))
+    os.kill(*children(wrapper.pid), SIGKILL)
+    equal(line(wrapper), ["TERM"])
+    assert not b.is_free()
+    equal(end(wrapper), 128 + SIGKILL)
+
+
+@case(HAS_LEASE)
+def lease_waits_for_a_background_worker(b):
+    worker = "sh -c 'echo $$; exec cat <&7 >/dev/null 2>&1' &"
+    # The last form is what su(1) does.
+    for text in worker, "setsid sh -c 'echo $$; exec cat' <&7 &", f"setsid -fw sh -c {shlex.quote(worker)}":
+        wrapper = b.hold(["--json"], script(f"{text}\nexit 5"))
+        events = (json.loads(text) for text in wrapper.stderr)
+        event = next(event for event in events if event["event"] == "lingering")
+        assert f"{wrapper.pids[0]} (" in event["message"], event
+        assert not b.is_free()
+        equal(end(wrapper), 5)
+
+
+@case(HAS_LEASE)
+def background_worker_gets_the_signals_of_its_script(b):
+    wrapper = b.hold([], script(f"{shlex.join(LISTEN)} &"))
+    assert b"with -o" in wrapper.stderr.readline()
+    for signal in SIGHUP, SIGUSR1, SIGTERM, SIGUSR2, SIGUSR2:
+        wrapper.send_signal(signal)
+        equal(line(wrapper)[0], signal.name)
+    equal(end(wrapper), 0)
+
+
+@case()
+def daemons_are_left_alone_after_a_normal_end(b):
+    for options, mover in (["-o"], ""), ([], "setsid"):
+        wrapper = b.hold(options, script(f"{mover} sleep 600 >/dev/null 2>&1 & echo $!"))
+        equal(end(wrapper), 0)
+        assert not have_ended(wrapper.pids)
+        equal(b.is_free(), HAS_LEASE or options == ["-o"])
+
+
+@case()
+def processes_from_before_the_wrapper_are_left_alone(b):
+    words = shlex.join(b.words([], HOLD))
+    wrapper = b.ready(b.start(["sh", "-c", f"sleep 600 & echo $!; exec {words}"]))
+    strangers = wrapper.pids
+    b.ready(wrapper).terminate()
+    equal(wrapper.wait(PATIENCE), 128 + SIGTERM)
+    assert not have_ended(strangers)
+
+
+@case(like_flock=True)
+def command_may_start_a_session(b):
+    wrapper = b.hold([], ["setsid", "sh", "-c", "echo $$; read line; exit 4"])
+    assert not b.is_free()
+    equal(end(wrapper), 4)
+
+
+@case()
+def signal_to_the_parent_reaches_the_wrapper(b):
+    equal(b.run([], ["sh", "-c", "kill $PPID; exec sleep 600"]).returncode, 128 + SIGTERM)
+
+
+@case()
+def nested_wrappers_forward_once(b):
+    inner = [LOCKSET, "run", f"sqlite:{b.dir}/inner.db#job", "--", *LISTEN]
+    for command, code in (inner, 0), (script(f"{shlex.join(inner)}; exit"), 128 + SIGTERM):
+        wrapper = b.hold([], command)
+        wrapper.terminate()
+        equal(line(wrapper)[0], "SIGTERM")
+        assert not b.is_free()
+        for _ in range(2):
+            os.kill(wrapper.pids[0], SIGUSR2)
+            equal(line(wrapper)[0], "SIGUSR2")
+        equal(end(wrapper), code)
+
+
+@case(HAS_LEASE)
+def leader_that_survives_int_and_quit_leads_again(b):
+    leader = b.ready(lead(b, TTL, LISTEN))
+    for signal in SIGINT, SIGQUIT:
+        leader.send_signal(signal)
+        equal(line(leader)[0], signal.name)
+    b.verb("unlock", "--force")
+    equal(line(leader)[0], "SIGTERM")
+    b.ready(leader)
+
+
+@case(HAS_LEASE)
+def int_that_ends_a_script_ends_its_worker(b):
+    words = b.words([], script(f"trap 'exit 130' INT; {shlex.join(WORKER)} & wait"))
+    wrapper = b.ready(b.start(["env", "--default-signal", *words]))
+    wrapper.send_signal(SIGINT)
+    equal(line(wrapper), ["TERM"])
+    equal(end(wrapper), 130)
+
+
+@case()
+def standby_survives_a_reload(b):
+    holder = b.hold()
+    standby = lead(b, [], HOLD)
+    b.until_waiting(1)
+    for signal in SIGHUP, SIGUSR1, SIGUSR2:
+        standby.send_signal(signal)
+    end(holder)
+    equal(end(b.ready(standby)), 0)
+
+
+@case(KIND == "file")
+def standby_survives_a_reload_while_it_retries(b):
+    standby = b.start([LOCKSET, "lead", f"redis+unix://{b.dir}/absent.sock#job", "true"])
+    assert b"trying again" in standby.stderr.readline()
+    for signal in SIGHUP, SIGUSR1, SIGUSR2:
+        standby.send_signal(signal)
+    eventually("the signals have arrived", lambda: has_handled(standby.pid))
+    standby.terminate()
+    equal(standby.wait(PATIENCE), 128 + SIGTERM)
+
+
+@case()
+def standby_ends_with_its_terminal(b):
+    b.hold()
+    for prefix in "", "exec ":
+        terminal = Terminal(b)
+        terminal.type(f"{prefix}{shlex.join([LOCKSET, 'lead', b.lock, 'true'])}\n", "")
+        b.until_waiting(1)
+        os.close(terminal.master)
+        b.until_waiting(0)
+
+
+@case()
+def first_process_reaps_orphans(b):
+    text = "orphan=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$orphan ]; do sleep 0.02; done"
+    equal(b.call([*CONTAINER, *b.words([], ["sh", "-c", text])]).returncode, 0)
+
+
+@case()
+def first_process_reaps_and_obeys_term_as_a_standby(b):
+    b.hold()
+    words = shlex.join([LOCKSET, "lead", "-v", b.lock, "true"])
+    container = b.start([*CONTAINER, "sh", "-c", f"{KEEP_STDIN}; cat <&7 & exec {words}"])
+    b.until_waiting(1)
+    [standby] = children(container.pid)
+    container.stdin.close()
+    eventually("the child is reaped", lambda: not children(standby))
+    os.kill(standby, SIGTERM)
+    equal(container.wait(PATIENCE), 128 + SIGTERM)
+
+
+@case()
+def job_runs_without_proc(b):
+    words = shlex.join(b.words([], script(f"trap 'exit 3' TERM; {shlex.join(WORKER)} & wait")))
+    hidden = f"mount -t tmpfs none /proc && exec {words}"
+    wrapper = b.ready(b.start([*UNSHARE, "--mount", "sh", "-c", hidden]))
+    wrapper.terminate()
+    equal(line(wrapper), ["TERM"])
+    assert not b.is_free()
+    equal(end(wrapper), 3)
+
+
+@case()
+def signal_settings_are_those_of_flock(b):
+    show = ["grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status"]
+    some = "PIPE,CHLD,WINCH,TERM,TTIN,RTMIN+3"
+    for setting in "--default-signal", "--ignore-signal", f"--ignore-signal={some}", f"--block-signal={some}":
+        wanted = b.call(["env", setting, "flock", b.dir / "other", *show]).stdout
+        assert b"SigIgn" in wanted
+        equal(b.call(["env", setting, *b.words([], show)]).stdout, wanted)
+
+
+@case(KIND == "file", like_flock=True)
+def kill_and_stop_to_the_group_reach_the_job(b):
+    wrapper = b.hold([], STUBBORN)
+    for signal, wanted in (SIGSTOP, "T"), (SIGCONT, "S"), (SIGKILL, "Z"):
+        os.killpg(wrapper.pid, signal)
+        eventually(signal.name, lambda: all(state(pid) == wanted for pid in wrapper.pids))
+    eventually("the lock is free", b.is_free)
+
+
+@case(like_flock=True)
+def prompts_work(b):
+    terminal = Terminal(b)
+    plain = shlex.join(b.words([], ASK))
+    timed = shlex.join(b.words([], ["timeout", "--foreground", "600", *ASK]))
+    in_scripts = [shlex.join(["sh", "-c", f"{text}; :"]) for text in (timed, f"true | {timed} | cat", f"{plain} & wait")]
+    for typed in f"x=$({plain} >&2)", timed, f"{timed} | cat", f"timeout 600 {plain}", *in_scripts:
+        b.pids.append(int(terminal.type(typed + "\n", r"pid-(\d+)\.")[1]))
+        terminal.type("secret\n", r"got-secret[^>]*ready> ")
+
+
+@case(like_flock=True)
+def neighbour_in_a_pipeline_keeps_the_terminal(b):
+    words = shlex.join(b.words([], ["sh", "-c", "echo first; exec yes"]))
+    terminal = Terminal(b)
+    terminal.type(f"x=$({words} | {{ read first; {shlex.join(ASK)} >&2; }})\n", "pid-")
+    terminal.type("secret\n", "got-secret")
+
+
+@case()
+def signals_arrive_once_on_a_terminal(b):
+    (b.dir / "listen.py").write_text(LISTEN[-1])
+    words = shlex.join(b.words([], [sys.executable, "-uIS", "listen.py"]))
+    terminal = Terminal(b)
+    typed = shlex.join(["sh", "-c", f"trap : HUP INT TERM USR1; {words}; :"])
+    command = int(terminal.type(typed + "\n", r"(\d+)\r\n")[1])
+    b.pids.append(command)
+    wrapper = b.status()["holders"][0]["pid"]
+
+    def arrives_once(signal):
+        equal(terminal.type("", r"SIG\w+(?= )")[0], signal.name)
+        eventually("the wrapper has it", lambda: has_handled(wrapper))
+        # The wrapper forwards this after any second copy.
+        os.kill(wrapper, SIGQUIT)
+        equal(terminal.type("", r"SIG\w+(?= )")[0], "SIGQUIT")
+
+    terminal.type("\x03", "")
+    arrives_once(SIGINT)
+    for signal in SIGHUP, SIGINT, SIGUSR1, SIGTERM:
+        os.killpg(os.getpgid(command), signal)
+        arrives_once(signal)
+        os.kill(wrapper, signal)
+        arrives_once(signal)
+
+
+@case(HAS_LEASE)
+def job_in_a_script_on_a_terminal_ends_without_the_script(b):
+    words = shlex.join(b.words(LONG_TTL, ["sh", "-c", "sleep 600 & echo pid-$!.; wait"]))
+    terminal = Terminal(b)
+    for signal in SIGTERM, SIGKILL:
+        typed = shlex.join(["sh", "-c", f"{words}; echo code-$?"])
+        worker = int(terminal.type(typed + "\n", r"pid-(\d+)\.")[1])
+        b.pids.append(worker)
+        os.kill(b.status()["holders"][0]["pid"], signal)
+        terminal.type("", f"code-{128 + signal}")
+        eventually("the worker has ended", lambda: have_ended([worker]))
+
+
+main()
