@@ -49,14 +49,18 @@ pub(super) fn run(
             child.lose(why, &warn);
         }
         child.job.update();
-        let mut next_check = None;
-        match child.job.status {
-            None => child.follow_stop(),
+        let pause = match child.job.status {
+            None => {
+                child.follow_stop();
+                child.hasten()
+            }
             Some(status) => match child.wind_up(status, &warn) {
-                Some(pause) => next_check = Some(Instant::now() + pause),
                 None => break status,
+                pause => pause,
             },
-        }
+        };
+        child.name_survivors(&warn);
+        let next_check = pause.map(|pause| Instant::now() + pause);
         let next_deadline = child.job.guard.as_mut().and_then(Guard::postpone);
         let wake_at = [next_check, next_deadline, child.job.kill_at].into_iter().flatten().min();
         let (signal, origin) = if child.is_in_own_group {
@@ -88,7 +92,8 @@ pub(super) fn code_and_signal(status: ExitStatus, signals: &Signals) -> (u32, Op
 /// The shortest and the longest pause between two searches for the rest of a job. The wrapper has
 /// to poll, because no signal reports that a process has become an orphan or a daemon.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
-/// How long processes may outlive a command that has ended by itself before the wrapper says so.
+/// How long processes may outlive KILL, or a command that has ended by itself, before the wrapper
+/// says so.
 const QUIET_AFTER_AN_END: Duration = Duration::from_secs(1);
 /// The same for a job that is cut short. Most shutdowns are quicker, and need no comment.
 const QUIET_IN_A_SHUTDOWN: Duration = Duration::from_secs(10);
@@ -109,7 +114,9 @@ struct Child<'a> {
     interruption: Option<(Signal, Instant)>,
     /// Whether TSTP has arrived, and the wrapper has yet to stop.
     is_asked_to_stop: bool,
+    shutdown_began: Option<Instant>,
     ended_at: Option<Instant>,
+    has_named_survivors: bool,
     /// The processes that outlive the command, as the wrapper has reported them.
     named: Option<Vec<Process>>,
     /// The terminal, while the command has it.
@@ -148,13 +155,15 @@ impl<'a> Child<'a> {
             was_asked_to_end: false,
             interruption: None,
             is_asked_to_stop: false,
+            shutdown_began: None,
             ended_at: None,
+            has_named_survivors: false,
             named: None,
             had_terminal,
         })
     }
 
-    /// Handles the loss of the lease.
+    /// Handles the loss of the lease. The same round of the loop sends TERM, unless KILL is due.
     fn lose(&mut self, loss: Loss, warn: impl Fn(&str, &str)) {
         self.loss = Some(loss);
         if !self.must_end() {
@@ -162,15 +171,36 @@ impl<'a> Child<'a> {
         }
         let time_left = self.job.guard.as_ref().map_or(Duration::MAX, Guard::time_left);
         let grace = self.options.timing.grace().min(time_left);
-        if !grace.is_zero() {
-            self.job.terminate(Scope::All);
-        }
         self.job.kill_within(grace);
     }
 
     /// Returns whether the job has to end because its lease is lost.
     fn must_end(&self) -> bool {
         self.loss.is_some() && self.options.timing.on_lost != OnLost::Ignore
+    }
+
+    /// While a command that has to end still runs, sends TERM to the orphans that its shutdown
+    /// leaves. Returns the pause until the next call.
+    fn hasten(&mut self) -> Option<Duration> {
+        if !self.was_asked_to_end && !self.must_end() {
+            return self.job.killed_at.map(|_| PAUSES.1);
+        }
+        let began = *self.shutdown_began.get_or_insert_with(Instant::now);
+        if self.job.killed_at.is_none() {
+            // Given the time, a script may stop its daemons in its own way.
+            self.job.terminate(if self.must_end() { Scope::All } else { Scope::WithoutDaemons });
+        }
+        Some(pause_after(began.elapsed()))
+    }
+
+    /// Reports the processes that KILL does not end. They may belong to another user.
+    fn name_survivors(&mut self, warn: impl Fn(&str, &str)) {
+        let is_overdue = self.job.killed_at.is_some_and(|at| at.elapsed() >= QUIET_AFTER_AN_END);
+        if is_overdue && !self.has_named_survivors {
+            self.has_named_survivors = true;
+            let names = names(&self.job.processes());
+            warn("lingering", &format!("KILL has not ended {names}; waiting for the job's end"));
+        }
     }
 
     /// Sees to the processes that outlive the command. Returns the pause until the next call, or
@@ -196,23 +226,29 @@ impl<'a> Child<'a> {
         let spares_daemons = !is_cut_short || (self.options.close && !self.must_end());
         let scope = if spares_daemons { Scope::WithoutDaemons } else { Scope::All };
         let leftovers = self.job.leftovers(scope)?;
-        if is_cut_short && !self.job.is_killed {
+        if self.job.killed_at.is_some() {
+            return Some(pause_after(ended_at.elapsed()));
+        }
+        if is_cut_short {
             self.job.terminate(scope);
             self.plan_kill();
         }
         let waited = ended_at.elapsed();
         let quiet = if is_cut_short { QUIET_IN_A_SHUTDOWN } else { QUIET_AFTER_AN_END };
         if waited >= quiet && self.named.is_none() {
-            let advice = match (is_cut_short, self.job.is_killed) {
-                (false, _) => "with -o, the lock is released when the command ends",
-                (true, false) => "--kill-after limits this wait",
-                (true, true) => "KILL has had no effect",
+            let advice = if is_cut_short {
+                "--kill-after limits this wait"
+            } else {
+                "with -o, the lock is released when the command ends"
             };
             let names = names(&leftovers);
-            warn("lingering", &format!("the command has ended; waiting for {names}; {advice}"));
+            warn(
+                "lingering",
+                &format!("the command has ended, but the lock waits for {names}; {advice}"),
+            );
             self.named = Some(leftovers);
         }
-        Some((waited / 8).clamp(PAUSES.0, PAUSES.1))
+        Some(pause_after(waited))
     }
 
     /// Returns whether a signal has ended the command, directly or through a handler.
@@ -300,13 +336,15 @@ impl<'a> Child<'a> {
     }
 
     /// Stops the wrapper if the terminal has stopped the command, so that the shell sees a stopped
-    /// job. After a plain SIGSTOP, as from a debugger, the wrapper goes on and keeps the lock.
+    /// job. After a plain SIGSTOP, as from a debugger, the wrapper goes on and keeps the lock,
+    /// unless that would leave the terminal to a stopped command.
     fn follow_stop(&mut self) {
         let Some(number) = self.job.stop else { return };
         let signal = match STOPPING.into_iter().find(|signal| *signal as i32 == number) {
             Some(signal) => signal,
-            // Some programs handle TSTP, and then stop themselves with STOP.
-            None if self.is_asked_to_stop => SIGTSTP,
+            // Some programs handle TSTP, and then stop themselves with STOP. The wrapper does not
+            // see the Ctrl-Z of a terminal that it has lent.
+            None if self.is_asked_to_stop || self.has_lent_terminal() => SIGTSTP,
             None => return,
         };
         self.job.stop = None;
@@ -348,10 +386,14 @@ impl<'a> Child<'a> {
         }
     }
 
+    fn has_lent_terminal(&self) -> bool {
+        self.loan.as_ref().is_some_and(Loan::is_current)
+    }
+
     /// If the wrapper has the terminal, lends it to the command. Returns whether the command has
     /// the terminal afterwards.
     fn lend_terminal(&mut self) -> bool {
-        if !self.loan.as_ref().is_some_and(Loan::is_current) {
+        if !self.has_lent_terminal() {
             self.loan = None;
             self.loan = Loan::to(self.job.command);
         }
@@ -360,16 +402,21 @@ impl<'a> Child<'a> {
     }
 }
 
+/// Returns the pause between two searches, when the wrapper has been searching for `time`.
+fn pause_after(time: Duration) -> Duration {
+    (time / 8).clamp(PAUSES.0, PAUSES.1)
+}
+
 /// Names the first few of some processes.
 fn names(processes: &[Process]) -> String {
     const MOST: usize = 3;
     if processes.is_empty() {
-        return "the processes that it has left behind".into();
+        return "some processes".into();
     }
     let name = |process: &Process| format!("{} ({})", process.pid, process.name);
     let mut text = processes.iter().take(MOST).map(name).collect::<Vec<_>>().join(", ");
     if processes.len() > MOST {
         text += &format!(" and {} more", processes.len() - MOST);
     }
-    text + ", which it has left behind"
+    text
 }

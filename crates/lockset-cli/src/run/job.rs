@@ -33,7 +33,8 @@ pub(super) struct Job<'a> {
     pub(super) guard: Option<Guard<'a>>,
     /// When the whole job gets KILL.
     pub(super) kill_at: Option<Instant>,
-    pub(super) is_killed: bool,
+    /// When it first got KILL.
+    pub(super) killed_at: Option<Instant>,
     tree: Tree,
     /// The groups that have been sent TERM.
     terminated: Vec<Pid>,
@@ -74,7 +75,6 @@ impl<'a> Job<'a> {
         // With a guard, this process adopts the job only if the guard is killed.
         let mut tree = Tree::new();
         let is_shared = launch.group == Group::Shared;
-        let witness = is_shared.then(|| Witness::start(&mut tree).ok()).flatten();
         #[cfg(target_os = "linux")]
         let mut relay = None;
         let (guard, Started { command, group }) = if let Some(lease) = lease {
@@ -93,13 +93,15 @@ impl<'a> Job<'a> {
             (None, started)
         };
         tree.group = group;
+        // `lockset status` takes the wrapper's first child for the command, so the witness is later.
+        let witness = is_shared.then(|| Witness::start(&mut tree).ok()).flatten();
         Ok(Self {
             command,
             status: None,
             stop: None,
             guard,
             kill_at: None,
-            is_killed: false,
+            killed_at: None,
             tree,
             terminated: Vec::new(),
             is_childless: false,
@@ -111,8 +113,9 @@ impl<'a> Job<'a> {
 
     /// Sends KILL if that is due, reaps children, and updates the command's status.
     pub(super) fn update(&mut self) {
-        self.is_killed |= self.kill_at.take_if(|at| *at <= Instant::now()).is_some();
-        if self.is_killed {
+        let due = self.kill_at.take_if(|at| *at <= Instant::now());
+        self.killed_at = self.killed_at.or(due.map(|_| Instant::now()));
+        if self.killed_at.is_some() {
             self.send(SIGKILL);
             self.tree.kill();
         }
@@ -159,6 +162,11 @@ impl<'a> Job<'a> {
         }
         // `/proc` may hide the processes of other users, but the guard knows that it has children.
         (self.guard.is_some() && !has_daemons).then(Vec::new)
+    }
+
+    /// Returns the processes of the job that the wrapper can see.
+    pub(super) fn processes(&self) -> Vec<Process> {
+        self.tree.processes()
     }
 
     /// Returns whether a witness has seen that a signal was sent to the wrapper's whole group.

@@ -12,6 +12,8 @@
 //! quick. They lack the wrapper's threads, so they only make system calls.
 
 use std::io::{self, PipeWriter, Read};
+use std::sync::mpsc;
+use std::thread;
 
 use nix::libc;
 use nix::sys::prctl::{set_name, set_pdeathsig};
@@ -26,16 +28,25 @@ const DISMISSAL: Signal = SIGVTALRM;
 /// The wrapper's side of a relay. Dropping it ends the relay and the decoy.
 pub(super) struct Relay {
     pub(super) pid: Pid,
+    /// Keeps the thread alive that is the relay's parent.
+    _parent: mpsc::Sender<()>,
 }
 
 impl Relay {
     /// Starts a relay to `group`, and returns when it is at work.
     pub(super) fn start(group: Pid) -> io::Result<Self> {
         let (mut ready, starting) = io::pipe()?;
-        let pid = fork_tied(SIGTERM, move || relay(group, starting))?;
+        let (sender, forked) = mpsc::channel();
+        let (parent, dropped) = mpsc::channel();
+        // `lockset status` takes the first child of the wrapper's main thread for the command.
+        thread::Builder::new().spawn(move || {
+            let _ = sender.send(fork_tied(SIGTERM, move || relay(group, starting)));
+            let _ = dropped.recv();
+        })?;
+        let pid = forked.recv().map_err(io::Error::other)??;
         // Nothing is written. The read returns when both processes have closed the pipe.
         let _ = ready.read(&mut [0]);
-        Ok(Self { pid })
+        Ok(Self { pid, _parent: parent })
     }
 }
 

@@ -144,6 +144,17 @@ def escaped_processes_end_after_a_loss(b):
     assert have_ended(pids)
 
 
+@case(HAS_LEASE and IS_ROOT)
+def process_that_cannot_be_killed_is_named_and_awaited(b):
+    other_user = ["setpriv", "--reuid=65534", *HOLD]
+    for command in other_user, script(f"{shlex.join(other_user)}; exit"):
+        wrapper = b.ready(b.start(["setpriv", "--bounding-set=-kill", *b.words([*TTL, "-k", "0.1"], command)]))
+        b.verb("unlock", "--force")
+        assert f"KILL has not ended {wrapper.pids[0]} (sh)".encode() in wrapper.stderr.readline()
+        assert wrapper.poll() is None
+        equal(end(wrapper), LOST)
+
+
 @case(HAS_LEASE)
 def job_of_a_killed_guard_ends_before_the_lease(b):
     wrapper = b.hold([], script(f"setsid {shlex.join(WORKER)} & wait"))
@@ -293,7 +304,8 @@ def first_process_reaps_and_obeys_term_as_a_standby(b):
     equal(container.wait(PATIENCE), 128 + SIGTERM)
 
 
-@case()
+# Leases in SQLite need /proc for another reason.
+@case(KIND != "sqlite")
 def job_runs_without_proc(b):
     words = shlex.join(b.words([], script(f"trap 'exit 3' TERM; {shlex.join(WORKER)} & wait")))
     hidden = f"mount -t tmpfs none /proc && exec {words}"
@@ -366,6 +378,18 @@ def signals_arrive_once_on_a_terminal(b):
         arrives_once(signal)
         os.kill(wrapper, signal)
         arrives_once(signal)
+
+
+@case()
+def ctrl_z_stops_a_command_that_stops_itself(b):
+    command = ["sh", "-c", "trap 'kill -STOP $$' TSTP; echo pid-$$.; until read word; do :; done; echo got-$word"]
+    terminal = Terminal(b)
+    words = shlex.join(b.words(LONG_TTL, command))
+    for typed in words, f"{words} | cat":
+        b.pids.append(pid := int(terminal.type(typed + "\n", r"pid-(\d+)\.")[1]))
+        eventually("the command reads", lambda: state(pid) == "S")
+        terminal.type("\x1a", "Stopped")
+        terminal.type("fg\nhello\n", "got-hello[^>]*ready> ")
 
 
 @case(HAS_LEASE)
