@@ -30,7 +30,7 @@
 //!
 //! The program starts copies of itself as helper processes. A *guard* kills a command before the
 //! command's lease ends, a *worker* runs jobs for the tour, and a third kind of helper runs one
-//! round of the comparison. These processes read their instructions from stdin.
+//! round of the comparison. The last two read their instructions from stdin.
 
 #![allow(clippy::disallowed_methods, reason = "the end of a holder sends no notification")]
 #![deny(unsafe_code)]

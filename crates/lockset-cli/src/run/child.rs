@@ -52,7 +52,7 @@ pub(super) fn run(
         let pause = match child.job.status {
             None => {
                 child.follow_stop();
-                child.hasten()
+                [child.hasten(), child.follow_foreground()].into_iter().flatten().min()
             }
             Some(status) => match child.wind_up(status, &warn) {
                 None => break status,
@@ -360,6 +360,19 @@ impl<'a> Child<'a> {
                 if is_stopped { Ok(()) } else { kill(Pid::this(), SIGCONT) }
             });
         }
+    }
+
+    /// Lends the terminal again after `bg` and `fg`. A shell sends no signal to a running job that
+    /// it brings to the foreground. Returns the pause until the next call.
+    fn follow_foreground(&mut self) -> Option<Duration> {
+        if !self.had_terminal || self.loan.is_some() || !terminal::is_alone() {
+            return None;
+        }
+        if self.lend_terminal() {
+            // A child of the command may have been stopped when it tried to read.
+            self.job.send(SIGCONT);
+        }
+        Some(PAUSES.1)
     }
 
     fn stopped_in_own_group(&mut self, signal: Signal) {

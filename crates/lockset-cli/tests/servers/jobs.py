@@ -1,7 +1,8 @@
 """Tries whether a lock outlasts the whole job, and how signals and the terminal reach the job.
 
 `bench.py` documents the arguments. The cases for containers need unshare(1), and either root or
-user namespaces. Only root runs su(1) and runuser(1); for other users, `setsid -fw` takes their place.
+user namespaces. Only root runs su(1), runuser(1) and setpriv(1). For other users, `setsid -fw` takes
+the place of the first two.
 """
 
 import json
@@ -344,6 +345,23 @@ def prompts_work(b):
     for typed in f"x=$({plain} >&2)", timed, f"{timed} | cat", f"timeout 600 {plain}", *in_scripts:
         b.pids.append(int(terminal.type(typed + "\n", r"pid-(\d+)\.")[1]))
         terminal.type("secret\n", r"got-secret[^>]*ready> ")
+
+
+@case(like_flock=True)
+def prompt_works_after_bg_and_fg(b):
+    os.mkfifo(b.dir / "go")
+    command = ["sh", "-c", "echo pid-$$.; read go <go; read word; echo got-$word"]
+    words = shlex.join(b.words(LONG_TTL * ("run" in b.tool), ["timeout", "--foreground", "600", *command]))
+    terminal = Terminal(b)
+    b.pids.append(pid := int(terminal.type(words + "\n", r"pid-(\d+)\.")[1]))
+    terminal.type("\x1a", "Stopped")
+    terminal.type("bg\n", "&")
+    eventually("the command goes on", lambda: state(pid) == "S")
+    terminal.type("fg\n", "timeout")
+    shell = b.pids[0]
+    eventually("the shell waits", lambda: os.tcgetpgrp(terminal.master) != shell)
+    (b.dir / "go").write_text("\n")
+    terminal.type("secret\n", "got-secret")
 
 
 @case(like_flock=True)
