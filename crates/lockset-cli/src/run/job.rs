@@ -93,7 +93,7 @@ impl<'a> Job<'a> {
             (None, started)
         };
         tree.group = group;
-        // `lockset status` takes the wrapper's first child for the command, so the witness is later.
+        // `lockset status` takes the wrapper's first child for the command, so this comes later.
         let witness = is_shared.then(|| Witness::start(&mut tree).ok()).flatten();
         Ok(Self {
             command,

@@ -54,9 +54,9 @@ impl Signals {
         let blocked: SigSet =
             ENDING.into_iter().chain(STOPPING).chain([SIGCHLD, SIGCONT, SIGWINCH]).collect();
         let mask = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK).unwrap_or(SigSet::empty());
-        // SAFETY: the handlers do nothing, or end the process by a call that is allowed at any time.
-        // `interrupt_at_exit` only reads a flag and makes system calls, so it may run while the
-        // process ends.
+        // SAFETY: the handlers do nothing, or end the process by a call that is allowed at any
+        // time. `interrupt_at_exit` only reads a flag and makes system calls, so it may run while
+        // the process ends.
         #[allow(unsafe_code, reason = "these calls have no safe form")]
         unsafe {
             // macOS discards a signal that has no effect by default, even if it is blocked.

@@ -1,8 +1,8 @@
 """Tries whether a lock outlasts the whole job, and how signals and the terminal reach the job.
 
 `bench.py` documents the arguments. The cases for containers need unshare(1), and either root or
-user namespaces. Only root runs su(1), runuser(1) and setpriv(1). For other users, `setsid -fw` takes
-the place of the first two.
+user namespaces. Only root runs su(1), runuser(1) and setpriv(1). For other users, `setsid -fw`
+takes the place of the first two.
 """
 
 import json
@@ -38,10 +38,11 @@ def script(text):
 
 
 def escapes(command):
-    """Returns shell commands that run `command` outside the shell's group, session or environment."""
+    """Returns scripts that run `command` outside their group, session or environment."""
     words = shlex.join(command)
     users = [f"su -s /bin/sh root -c {shlex.quote(words)}", f"runuser -u root -- {words}"]
-    others = [f"timeout 600 {words}", f"env -i setsid {words}", f"(env -i setsid {words} &); sleep 600"]
+    others = [f"timeout 600 {words}", f"env -i setsid {words}"]
+    others.append(f"(env -i setsid {words} &); sleep 600")
     return others + (users if IS_ROOT else [f"setsid -fw {words}"])
 
 
@@ -149,7 +150,8 @@ def escaped_processes_end_after_a_loss(b):
 def process_that_cannot_be_killed_is_named_and_awaited(b):
     other_user = ["setpriv", "--reuid=65534", *HOLD]
     for command in other_user, script(f"{shlex.join(other_user)}; exit"):
-        wrapper = b.ready(b.start(["setpriv", "--bounding-set=-kill", *b.words([*TTL, "-k", "0.1"], command)]))
+        words = b.words([*TTL, "-k", "0.1"], command)
+        wrapper = b.ready(b.start(["setpriv", "--bounding-set=-kill", *words]))
         b.verb("unlock", "--force")
         assert f"KILL has not ended {wrapper.pids[0]} (sh)".encode() in wrapper.stderr.readline()
         assert wrapper.poll() is None
@@ -168,8 +170,8 @@ def job_of_a_killed_guard_ends_before_the_lease(b):
 @case(HAS_LEASE)
 def lease_waits_for_a_background_worker(b):
     worker = "sh -c 'echo $$; exec cat <&7 >/dev/null 2>&1' &"
-    # The last form is what su(1) does.
-    for text in worker, "setsid sh -c 'echo $$; exec cat' <&7 &", f"setsid -fw sh -c {shlex.quote(worker)}":
+    as_under_su = f"setsid -fw sh -c {shlex.quote(worker)}"
+    for text in worker, "setsid sh -c 'echo $$; exec cat' <&7 &", as_under_su:
         wrapper = b.hold(["--json"], script(f"{text}\nexit 5"))
         events = (json.loads(text) for text in wrapper.stderr)
         event = next(event for event in events if event["event"] == "lingering")
@@ -288,7 +290,7 @@ def standby_ends_with_its_terminal(b):
 
 @case()
 def first_process_reaps_orphans(b):
-    text = "orphan=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$orphan ]; do sleep 0.02; done"
+    text = "id=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$id ]; do sleep 0.02; done"
     equal(b.call([*CONTAINER, *b.words([], ["sh", "-c", text])]).returncode, 0)
 
 
@@ -321,7 +323,8 @@ def job_runs_without_proc(b):
 def signal_settings_are_those_of_flock(b):
     show = ["grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status"]
     some = "PIPE,CHLD,WINCH,TERM,TTIN,RTMIN+3"
-    for setting in "--default-signal", "--ignore-signal", f"--ignore-signal={some}", f"--block-signal={some}":
+    partial = f"--ignore-signal={some}", f"--block-signal={some}"
+    for setting in "--default-signal", "--ignore-signal", *partial:
         wanted = b.call(["env", setting, "flock", b.dir / "other", *show]).stdout
         assert b"SigIgn" in wanted
         equal(b.call(["env", setting, *b.words([], show)]).stdout, wanted)
@@ -341,7 +344,8 @@ def prompts_work(b):
     terminal = Terminal(b)
     plain = shlex.join(b.words([], ASK))
     timed = shlex.join(b.words([], ["timeout", "--foreground", "600", *ASK]))
-    in_scripts = [shlex.join(["sh", "-c", f"{text}; :"]) for text in (timed, f"true | {timed} | cat", f"{plain} & wait")]
+    texts = timed, f"true | {timed} | cat", f"{plain} & wait"
+    in_scripts = [shlex.join(["sh", "-c", f"{text}; :"]) for text in texts]
     for typed in f"x=$({plain} >&2)", timed, f"{timed} | cat", f"timeout 600 {plain}", *in_scripts:
         b.pids.append(int(terminal.type(typed + "\n", r"pid-(\d+)\.")[1]))
         terminal.type("secret\n", r"got-secret[^>]*ready> ")
@@ -351,7 +355,8 @@ def prompts_work(b):
 def prompt_works_after_bg_and_fg(b):
     os.mkfifo(b.dir / "go")
     command = ["sh", "-c", "echo pid-$$.; read go <go; read word; echo got-$word"]
-    words = shlex.join(b.words(LONG_TTL * ("run" in b.tool), ["timeout", "--foreground", "600", *command]))
+    timed = ["timeout", "--foreground", "600", *command]
+    words = shlex.join(b.words(LONG_TTL * ("run" in b.tool), timed))
     terminal = Terminal(b)
     b.pids.append(pid := int(terminal.type(words + "\n", r"pid-(\d+)\.")[1]))
     terminal.type("\x1a", "Stopped")
@@ -400,7 +405,8 @@ def signals_arrive_once_on_a_terminal(b):
 
 @case()
 def ctrl_z_stops_a_command_that_stops_itself(b):
-    command = ["sh", "-c", "trap 'kill -STOP $$' TSTP; echo pid-$$.; until read word; do :; done; echo got-$word"]
+    ask = "echo pid-$$.; until read word; do :; done; echo got-$word"
+    command = ["sh", "-c", f"trap 'kill -STOP $$' TSTP; {ask}"]
     terminal = Terminal(b)
     words = shlex.join(b.words(LONG_TTL, command))
     for typed in words, f"{words} | cat":

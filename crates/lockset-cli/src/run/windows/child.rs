@@ -7,7 +7,7 @@
 use std::pin::Pin;
 use std::process::{Command, ExitStatus};
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{io, thread};
 
 use lockset::{End, Lease, RemoteLease};
@@ -22,9 +22,6 @@ use super::timing::OnLost;
 /// How often the wrapper checks its lease. Timers stand still while the machine sleeps, but the lease
 /// runs out. So after a sleep, no timer reports the loss in time.
 const CHECK: Duration = Duration::from_millis(100);
-
-/// If a command ends within this time after Ctrl-C or Ctrl-Break, that event counts as the cause.
-const REACTION: Duration = Duration::from_secs(10);
 
 /// Runs the command to its end. Calls `warn` with the name and the text of each event that the user
 /// has to know of meanwhile.
@@ -48,16 +45,12 @@ pub(super) fn run(
         waker.wake();
     })?;
     let (mut lost, mut loss) = (lease.map(Lease::lost), None);
-    let mut asked_at = None;
     let status = loop {
-        if signals.take().is_some() {
-            asked_at = Some(Instant::now());
-        }
         if let Some(End::Lost(why)) = lost.as_mut().and_then(|lost| signals.poll(Pin::new(lost))) {
             (lost, loss) = (None, Some(why));
             if is_guarded {
                 // The command has survived any earlier event, as a JVM survives Ctrl-Break.
-                asked_at = None;
+                signals.take();
                 group.kill();
             } else {
                 warn("lost", &format!("the lease is lost, but the command goes on: {why}"));
@@ -70,9 +63,7 @@ pub(super) fn run(
         }
     };
     // Ctrl-C may end the command before the wrapper's own handler has run.
-    let was_asked_to_end = signals.take().is_some()
-        || asked_at.is_some_and(|at| at.elapsed() < REACTION)
-        || status.code() == Some(STATUS_CONTROL_C_EXIT);
+    let was_asked_to_end = signals.take().is_some() || status.code() == Some(STATUS_CONTROL_C_EXIT);
     // If the command was cut short, its children may still be at work.
     if was_asked_to_end || (is_guarded && loss.is_some()) {
         group.kill();
