@@ -11,16 +11,28 @@ mod child;
 mod flock;
 #[cfg(unix)]
 pub(crate) mod guard;
+#[cfg(unix)]
+mod job;
+#[cfg(unix)]
+mod launch;
 mod lead;
 mod nesting;
 mod once;
 mod options;
 mod program;
+#[cfg(target_os = "linux")]
+mod relay;
 mod server;
 #[cfg_attr(windows, path = "run/windows/signals.rs")]
 mod signals;
 mod supervise;
+#[cfg(unix)]
+mod terminal;
 mod timing;
+#[cfg(unix)]
+mod tree;
+#[cfg(unix)]
+mod witness;
 
 use std::io;
 

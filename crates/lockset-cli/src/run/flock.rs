@@ -36,11 +36,15 @@ impl Wrapper<'_> {
         self.note("acquired", "acquired", json!({ "fence": null }));
         let mut command = self.job.command();
         command.env("LOCKSET_LOCK", self.lock.label()).env_remove("LOCKSET_FENCE");
-        let prepare = || -> io::Result<()> {
+        let signals = self.signals.inherited;
+        // This has to come after std has reset SIGPIPE.
+        let prepare = move || {
             fcntl_setfd(&descriptor, FdFlags::empty())?;
-            Ok(self.signals.inherited.thread_set_mask()?)
+            signals.restore()
         };
-        let error = prepare().err().unwrap_or_else(|| command.exec());
+        #[allow(unsafe_code, reason = "std has no safe way to change the signals of a command")]
+        // SAFETY: `exec` does not fork, so `prepare` runs in this thread like any other function.
+        let error = unsafe { command.pre_exec(prepare) }.exec();
         Ok(self.cannot_run(&error))
     }
 }
