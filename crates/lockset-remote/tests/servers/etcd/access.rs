@@ -6,7 +6,7 @@ use lockset_remote::etcd::etcd_client::{
     Client, ConnectOptions, Permission, RoleRevokePermissionOptions,
 };
 use lockset_remote::{Attempt, LeaseStore as _, Locks, Renewal, Wake};
-use testbed::{Etcd as Server, eventually};
+use testbed::{Etcd as Server, Proxy, eventually};
 use tokio::runtime::Runtime;
 
 use super::{BRIEF, server};
@@ -83,6 +83,25 @@ fn password_comes_from_file() {
     refused(Locks::new(store()).mutex("job"), ErrorKind::Config, "needs a password");
     let anonymous = Etcd::new(&server.url()).unwrap();
     refused(anonymous.with_password_file(&file), ErrorKind::Config, "needs a user");
+}
+
+/// Setting a user's password ends all logins of that user, as their expiry does.
+#[test]
+fn ended_login_is_renewed_on_the_same_connection() {
+    let server = server();
+    server.require_login("hunter2").unwrap();
+    let proxy = Proxy::start(server.addr()).unwrap();
+    let lease = job(&format!("etcd://root:hunter2@{}", proxy.addr()), LONG).lock().unwrap();
+    let runtime = runtime();
+    // A connection is also replaced if the machine stalls, so there may be several rounds.
+    eventually("a renewal needs no new connection", || {
+        let connections = proxy.traffic().len();
+        let mut root = runtime.block_on(root(&server));
+        runtime.block_on(root.user_change_password("root", "hunter2")).unwrap();
+        lease.renew().unwrap();
+        proxy.traffic().len() == connections
+    });
+    release(lease);
 }
 
 /// If logins use JSON Web Tokens (JWT), each change of a user or a role makes all earlier logins
