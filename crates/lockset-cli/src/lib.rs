@@ -68,6 +68,6 @@ fn print(error: &clap::Error) -> ExitCode {
     // usual code, 2, would be ambiguous: these subcommands run other programs, and many programs
     // also exit with 2.
     let is_for_scripts =
-        |verb| ["run", "once", "lead", "status", "unlock"].iter().any(|v| verb == *v);
+        |verb| ["run", "once", "lead", "status", "unlock", "list"].iter().any(|v| verb == *v);
     ExitCode::from(if env::args_os().nth(1).is_some_and(is_for_scripts) { USAGE } else { 2 })
 }

@@ -42,14 +42,6 @@ impl AnyLock {
         }
         Self::open(argument).map(Some)
     }
-
-    /// Returns the lock's path or URL, without secrets.
-    pub(crate) fn label(&self) -> String {
-        match self {
-            Self::File(lock) => lock.path().display().to_string(),
-            Self::Lease(lock) => format!("{}#{}", lock.locks().label(), lock.name()),
-        }
-    }
 }
 
 #[derive(Debug, PartialEq)]

@@ -36,10 +36,17 @@
 #![deny(unsafe_code)]
 
 mod compare;
+mod holder;
+mod job;
+mod label;
+mod list;
 mod lock;
+mod process;
 mod run;
 mod state;
 mod status;
+mod target;
+mod unlock;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -64,7 +71,8 @@ fn main() -> ExitCode {
         Command::Once(options) => return exit(run::once(&options)),
         Command::Lead(options) => return exit(run::lead(&options)),
         Command::Status(options) => or_its_code(status::status(&options)),
-        Command::Unlock(options) => or_its_code(status::unlock(&options)),
+        Command::Unlock(options) => or_its_code(unlock::unlock(&options)),
+        Command::List(options) => or_its_code(list::list(&options)),
         Command::Tour(options) => or_failure(tour::run(&options)),
         Command::Compare(options) => or_failure(compare::run(&options)),
         Command::Completions { shell } => say(completions(shell)),
@@ -121,8 +129,10 @@ enum Command {
     /// Show who holds a lock, and who waits for it
     Status(status::Status),
     /// Show who holds a lock, and free the lock if its holder is dead
-    #[command(after_help = "The exit code is 75 if a holder keeps the lock.")]
-    Unlock(status::Unlock),
+    #[command(after_help = unlock::EXIT_CODES)]
+    Unlock(unlock::Unlock),
+    /// Show all held locks of a server
+    List(list::List),
     /// Run jobs without and with each kind of lock, and see what is lost
     Tour(tour::Options),
     /// Measure every lock beside its rivals: throughput, fairness, waits and processor time

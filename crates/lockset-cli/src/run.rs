@@ -28,7 +28,7 @@ use crate::lock::AnyLock;
 pub(crate) use lead::{Lead, lead};
 pub(crate) use once::{Once, once};
 use options::Job;
-pub(crate) use options::Run;
+pub(crate) use options::{Run, duration};
 use signals::Signals;
 
 pub(crate) fn run(options: &Run) -> u32 {

@@ -1,46 +1,36 @@
 //! Reports the holders and waiters of a lock.
 
-use std::ffi::OsStr;
-use std::path::Path;
+use std::fmt;
 use std::time::{Duration, SystemTime};
-use std::{fmt, fs};
 
 use jiff::Timestamp;
 use lockset::Error;
 use lockset::file::{Contender, Scope};
-use lockset::remote::{Mode, Party, RequestId};
+use lockset::remote::holder::{PERMITS, detail, hash, host};
+use lockset::remote::{Mode, Party, RequestId, Status};
 use serde::Serialize;
 
+use crate::holder::Details;
 use crate::lock::AnyLock;
+use crate::process::{Life, Process};
 
 impl AnyLock {
+    /// Returns the holders and waiters. Never takes the lock, because a job that finds it busy may
+    /// be skipped.
     pub(crate) fn state(&self) -> Result<State, Error> {
-        Ok(match self {
-            Self::File(lock) => {
-                let status = lock.status()?;
-                // In a container, the kernel does not list the holders in other containers. Systems
-                // other than Linux list none.
-                let may_miss = status.scope != Scope::Machine && status.holders.is_empty();
-                if may_miss && lock.try_lock()?.is_none() {
-                    return Ok(State { holders: vec![User::hidden()], ..State::default() });
-                }
-                let users = |all: &[Contender]| all.iter().map(User::of_file).collect();
-                State {
-                    holders: users(&status.holders),
-                    waiters: users(&status.waiting),
-                    fence: None,
-                }
-            }
+        match self {
+            Self::File(lock) => Ok(State::of_file(&lock.status()?)),
             Self::Lease(lock) => {
-                let status = lock.locks().inspect(lock.name().as_str())?;
-                let waiter = |party| User { until: None, ..User::of_lease(party) };
-                State {
-                    holders: status.holders.iter().map(User::of_lease).collect(),
-                    waiters: status.waiters.iter().map(waiter).collect(),
-                    fence: status.fence.map(|fence| fence.value()),
+                let mut status = lock.locks().inspect(lock.name().as_str())?;
+                // An encoded name stands for two names, and another program may hold only one.
+                for name in &lock.names()[1..] {
+                    let other = lock.locks().inspect(name.as_str())?;
+                    add_new(&mut status.holders, other.holders);
+                    add_new(&mut status.waiters, other.waiters);
                 }
+                Ok(State::of_lease(&status))
             }
-        })
+        }
     }
 }
 
@@ -51,12 +41,66 @@ pub(crate) struct State {
     pub(crate) waiters: Vec<User>,
     /// The fence of the latest grant, if the server remembers it.
     pub(crate) fence: Option<u64>,
+    /// The number of permits of a semaphore. If its users disagree, the greatest number.
+    pub(crate) permits: Option<u64>,
+    /// Whether no holder is in sight, but the system may hide one.
+    pub(crate) unknown: bool,
+}
+
+impl State {
+    pub(crate) fn of_lease(status: &Status) -> Self {
+        let waiter = |party| User { until: None, ..User::of_lease(party) };
+        let holders: Vec<_> = status.holders.iter().map(User::of_lease).collect();
+        let waiters: Vec<_> = status.waiters.iter().map(waiter).collect();
+        let permits = holders.iter().chain(&waiters).filter_map(|user| user.permits).max();
+        let fence = status.fence.map(|fence| fence.value());
+        Self { holders, waiters, fence, permits, unknown: false }
+    }
+
+    /// Completes the state of a lock that has just been found busy. Returns `None` if its holder
+    /// has left since.
+    pub(crate) fn of_busy_lock(mut self) -> Option<Self> {
+        if self.unknown {
+            self.unknown = false;
+            self.holders.push(User::hidden());
+        }
+        (!self.holders.is_empty()).then_some(self)
+    }
+
+    pub(crate) fn of_file(status: &lockset::file::Status) -> Self {
+        let mut holders: Vec<_> = status.holders.iter().map(User::of_file_holder).collect();
+        // This process has inherited the lock if a holder has started it.
+        if holders.len() > 1 {
+            holders.retain(|holder| holder.pid != Some(std::process::id()));
+        }
+        let waiters: Vec<_> = status.waiting.iter().map(User::of_file).collect();
+        // In a container, the kernel does not list the holders in other containers. Systems other
+        // than Linux list none.
+        if status.scope != Scope::Machine && holders.is_empty() && !waiters.is_empty() {
+            holders.push(User::hidden());
+        }
+        let unknown = status.scope != Scope::Machine && holders.is_empty();
+        Self { holders, waiters, unknown, ..Self::default() }
+    }
+}
+
+fn add_new(known: &mut Vec<Party>, mut others: Vec<Party>) {
+    others.retain(|other| known.iter().all(|party| party.id != other.id));
+    known.append(&mut others);
 }
 
 impl fmt::Display for State {
     /// Writes `held by 4123 (backup.sh) on web-2 for 3 min, 2 waiting`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.holders[..] {
+            [] if self.unknown && cfg!(target_os = "linux") => {
+                f.write_str(
+                    "unknown: no holder in this container, and the kernel hides all others",
+                )?;
+            }
+            [] if self.unknown => {
+                f.write_str("unknown: this system shows only a holder that has left a note")?;
+            }
             [] => f.write_str("free")?,
             [first, others @ ..] => {
                 write!(f, "held by {first}")?;
@@ -87,7 +131,7 @@ const HIDDEN: &str = "a hidden process";
 pub(crate) struct User {
     pub(crate) pid: Option<u32>,
     command: String,
-    host: Option<String>,
+    pub(crate) host: Option<String>,
     exclusive: bool,
     pub(crate) since: Option<Timestamp>,
     /// How long the holder has held the lock, or how long the waiter has waited.
@@ -95,9 +139,17 @@ pub(crate) struct User {
     /// When the holder's lease ends, unless the lease is renewed.
     pub(crate) until: Option<Timestamp>,
     pub(crate) note: Option<String>,
-    /// Whether `pid` refers to a process on this machine and in this process's PID namespace.
+    /// Names the request for `unlock --holder`. It is a short hash, which does not reveal `request`.
+    pub(crate) id: Option<String>,
+    /// Whether the process runs, if that can be proved.
+    pub(crate) alive: Option<bool>,
+    /// How many permits the request says that its semaphore has.
+    pub(crate) permits: Option<u64>,
+    /// How much of a lease's capacity the request takes.
     #[serde(skip)]
-    pub(crate) is_here: bool,
+    pub(crate) weight: u32,
+    #[serde(skip)]
+    pub(crate) details: Details,
     /// The id of the request. It is never printed, because any client that knows the id can release
     /// the lock.
     #[serde(skip)]
@@ -109,30 +161,42 @@ impl User {
         Self { command: HIDDEN.into(), ..Self::default() }
     }
 
+    /// The kernel keeps the pid that took a lock, even after another process has got that pid. So a
+    /// process whose descriptors are hidden is named only if something else shows that it holds locks.
+    fn of_file_holder(holder: &Contender) -> Self {
+        let is_doubtful = |process: Process| {
+            !process.can_be_inspected() && !process.is_wrapper() && holder.since.is_none()
+        };
+        let user = Self::of_file(holder);
+        if Process::of(holder.pid).is_some_and(is_doubtful) {
+            return Self { command: HIDDEN.into(), alive: None, ..user };
+        }
+        user
+    }
+
     fn of_file(contender: &Contender) -> Self {
         let pid = (contender.pid != 0).then_some(contender.pid);
-        // The whole command line is not shown, because it may contain a password.
-        let name = |pid| process_file(pid, "comm").map(|name| name.trim_end().to_owned());
-        // Systems other than Linux report only the name.
+        let process = pid.and_then(Process::of);
+        // A wrapper starts its command as soon as it has the lock.
+        let child = process.filter(Process::is_wrapper).and_then(|wrapper| wrapper.first_child());
+        // The whole command line is not shown, because it may contain a password. Systems other
+        // than Linux report only the name.
+        let name = |process: Process| process.name();
         let plain =
             || pid.filter(|_| !cfg!(target_os = "linux")).map(|_| contender.command.clone());
-        let command = pid.and_then(name).or_else(plain).unwrap_or_else(|| HIDDEN.into());
-        // The two programs below start a command as soon as they have the lock.
-        let is_wrapper = ["lockset", "flock"].contains(&&*command);
-        let child = pid.filter(|_| is_wrapper).and_then(first_child);
+        let command = child.and_then(name).or_else(|| process.and_then(name)).or_else(plain);
         let age = contender.since.and_then(|since| since.elapsed().ok());
-        let age = age.or_else(|| child.and_then(age_of));
+        let age = age.or_else(|| child?.age());
         Self {
             pid,
-            command: child.and_then(name).unwrap_or(command),
+            alive: command.is_some().then_some(true),
+            command: command.unwrap_or_else(|| HIDDEN.into()),
             host: Some(host()),
             exclusive: contender.mode == lockset::file::Mode::Exclusive,
             since: age.and_then(|age| timestamp(SystemTime::now().checked_sub(age))),
             seconds: age.map(seconds),
-            until: None,
             note: contender.note.clone().filter(|note| !note.is_empty()),
-            is_here: true,
-            request: None,
+            ..Self::default()
         }
     }
 
@@ -142,10 +206,14 @@ impl User {
             let (pid, machine) = rest.split_once(") on ")?;
             Some((command, pid.parse().ok()?, machine))
         };
-        let (parts, now) = (parts(), SystemTime::now());
+        let parts = parts();
+        let now = SystemTime::now();
+        // In a container, Lockset 0.1.1 adds ` in ` and the namespace.
         let host = |machine: &str| machine.split(" in ").next().map(str::to_owned);
+        let pid = parts.map(|(_, pid, _)| pid);
+        let details = Details::read(pid, &party.details);
         Self {
-            pid: parts.map(|(_, pid, _)| pid),
+            pid,
             command: parts.map_or(&*party.holder, |(command, ..)| command).to_owned(),
             host: parts.and_then(|(.., machine)| host(machine)),
             exclusive: party.weight == Mode::Exclusive.weight(),
@@ -153,7 +221,16 @@ impl User {
             seconds: Some(seconds(party.since)),
             until: timestamp(now.checked_add(party.remaining)),
             note: party.note.clone(),
-            is_here: parts.is_some_and(|(.., its_machine)| its_machine == machine()),
+            // The letter keeps an id from looking like a pid.
+            id: Some(format!("h{:08x}", hash(&party.id.to_string()) as u32)),
+            alive: match details.life() {
+                Life::Alive(_) => Some(true),
+                Life::Dead => Some(false),
+                Life::Unknown => None,
+            },
+            permits: detail(&party.details, PERMITS),
+            weight: party.weight,
+            details,
             request: Some(party.id),
         }
     }
@@ -168,62 +245,6 @@ impl fmt::Display for User {
         }
         self.host.iter().try_for_each(|host| write!(f, " on {host}"))
     }
-}
-
-/// Describes this process as a holder that runs `program`. [`User::of_lease`] reads this text.
-pub(crate) fn holder(program: &OsStr) -> String {
-    let name = Path::new(program).file_name().unwrap_or(program).to_string_lossy();
-    format!("{name} (pid {}) on {}", std::process::id(), machine())
-}
-
-/// Names the set of processes that this process can see. A container may have the same name as its
-/// host, but it has its own process ids. So in a container, the result also names the PID
-/// namespace.
-fn machine() -> String {
-    /// The namespace of all processes outside of containers. Linux always gives it this number.
-    const FIRST: &str = "pid:[4026531836]";
-    match fs::read_link("/proc/self/ns/pid") {
-        Ok(namespace) if namespace != Path::new(FIRST) => {
-            format!("{} in {}", host(), namespace.display())
-        }
-        _ => host(),
-    }
-}
-
-#[cfg(windows)]
-fn host() -> String {
-    use winapi_util::sysinfo::{ComputerNameKind, get_computer_name};
-    let name = get_computer_name(ComputerNameKind::PhysicalDnsHostname);
-    name.map_or_else(|_| "?".into(), |name| name.to_string_lossy().into_owned())
-}
-
-#[cfg(unix)]
-fn host() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
-}
-
-fn process_file(pid: u32, name: &str) -> Option<String> {
-    cfg!(unix).then(|| fs::read_to_string(format!("/proc/{pid}/{name}")).ok())?
-}
-
-fn first_child(pid: u32) -> Option<u32> {
-    process_file(pid, &format!("task/{pid}/children"))?.split(' ').next()?.parse().ok()
-}
-
-#[cfg(windows)]
-fn age_of(_pid: u32) -> Option<Duration> {
-    None
-}
-
-#[cfg(unix)]
-fn age_of(pid: u32) -> Option<Duration> {
-    // The 20th field after the program's name is the start time of the process, in clock ticks
-    // since boot.
-    let stat = process_file(pid, "stat")?;
-    let ticks: f64 = stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
-    let uptime: f64 = fs::read_to_string("/proc/uptime").ok()?.split(' ').next()?.parse().ok()?;
-    let start = ticks / rustix::param::clock_ticks_per_second() as f64;
-    Some(Duration::from_secs_f64((uptime - start).max(0.0)))
 }
 
 /// Converts a time to a timestamp in whole seconds.

@@ -93,6 +93,9 @@ pub use network::NetworkFs;
 pub use options::Options;
 pub use range::{RangeGuard, RangeLock, Region};
 pub use status::{Contender, Scope, Status};
+#[cfg(target_os = "linux")]
+#[doc(hidden)]
+pub use status::{Descriptor, Descriptors};
 pub use sys::Mode;
 
 // The examples of the README, as documentation tests.

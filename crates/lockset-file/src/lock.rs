@@ -75,7 +75,7 @@ use crate::waiter::Patience;
 #[derive(Clone)]
 #[must_use = "this only names the lock; call `lock` on it"]
 pub struct FileLock {
-    handle: Arc<Handle>,
+    pub(crate) handle: Arc<Handle>,
 }
 
 impl Options {

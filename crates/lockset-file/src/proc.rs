@@ -8,7 +8,9 @@ use crate::sys::Process;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(target_os = "linux")]
-pub(crate) use linux::{Line, Name, Waits, command, descriptor_holders, locks, scope, start};
+pub(crate) use linux::{
+    Line, Name, Use, Waits, command, descriptor_holders, locks, scope, start, use_by,
+};
 
 #[cfg(target_os = "macos")]
 #[allow(unsafe_code, reason = "neither std nor rustix has `proc_pidinfo`")]

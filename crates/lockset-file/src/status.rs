@@ -12,7 +12,7 @@ use lockset_api::Error;
 use crate::inode::Inode;
 use crate::proc;
 #[cfg(target_os = "linux")]
-use crate::proc::{Line, Name, Waits};
+use crate::proc::{Line, Name, Use, Waits};
 use crate::sys::Mode;
 
 /// The holders and waiters of a file lock at one moment.
@@ -21,6 +21,10 @@ use crate::sys::Mode;
 /// All waiting threads and tasks of this process are listed. If another process uses this crate,
 /// only the first waiter of that process is listed. A holder that is hidden from this user is
 /// listed with pid 0. Processes of other containers may be missing: see [`scope`](Self::scope).
+///
+/// The kernel remembers the pid that took a lock, even if that process has ended and another one
+/// has its pid. So a holder is listed only if it has the file open. That cannot be checked for a
+/// process of another user, unless this process may inspect it.
 ///
 /// Other systems do not list their locks: see [`Scope::Recorded`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,7 +177,14 @@ pub(crate) fn of(inode: &Inode, path: &Path) -> Result<Status, Error> {
     let this = std::process::id();
     for line in proc::locks(&name).map_err(explained)? {
         match line.waits {
-            Waits::No => status.holders.extend(holders_of(&line, &name)),
+            Waits::No => {
+                for holder in holders_of(&line, &name) {
+                    // One process may have inherited several shared locks.
+                    if holder.pid == 0 || !status.holders.contains(&holder) {
+                        status.holders.push(holder);
+                    }
+                }
+            }
             // The kernel sees only one waiter of this process. In place of that waiter, the
             // process's whole queue is listed.
             Waits::Yes if line.pid == this => status.waiting.append(&mut own),
@@ -181,10 +192,12 @@ pub(crate) fn of(inode: &Inode, path: &Path) -> Result<Status, Error> {
         }
     }
     status.waiting.append(&mut own);
-    if status.holders.is_empty() && scope == Scope::Namespace {
+    if scope == Scope::Namespace && status.holders.iter().all(|one| one.mode == Mode::Shared) {
         // In a namespace, the kernel's list also omits a lock if a child inherited it and the
         // parent has ended.
-        status.holders = descriptor_holders(&name);
+        let mut unlisted = heirs(0, &name);
+        unlisted.retain(|heir| !status.holders.contains(heir));
+        status.holders.append(&mut unlisted);
     }
     // A record that cannot be read is ignored.
     if let Ok(Some(record)) = Record::read(&inode.files.main) {
@@ -193,26 +206,77 @@ pub(crate) fn of(inode: &Inode, path: &Path) -> Result<Status, Error> {
     Ok(status)
 }
 
-/// Returns the process that took the lock. If that process has ended, returns the processes that
-/// inherited the lock. If those processes are hidden from this user, returns a holder with pid 0.
+/// Returns the process that took the lock. If that process does not have the lock any more, returns
+/// the processes that inherited it. If those are hidden from this user, returns a holder with pid 0.
 #[cfg(target_os = "linux")]
 fn holders_of(line: &Line, name: &Name) -> Vec<Contender> {
-    let holder = Contender::new(line.pid, line.mode);
-    if !holder.command.is_empty() {
-        return vec![holder];
+    let usage = proc::use_by(line.pid, name);
+    let locker = Contender::new(line.pid, line.mode);
+    if matches!(usage, Use::Locks(_)) {
+        return vec![locker];
     }
-    let descriptor_holders = descriptor_holders(name);
-    if descriptor_holders.is_empty() {
-        vec![Contender { pid: 0, ..holder }]
+    let heirs = heirs(line.pid, name);
+    if !heirs.is_empty() {
+        heirs
+    } else if usage != Use::None && !locker.command.is_empty() {
+        // The process cannot be inspected, or has unlocked the file since the list was read.
+        vec![locker]
+    } else if proc::locks(name).is_ok_and(|lines| !lines.contains(line)) {
+        Vec::new()
     } else {
-        descriptor_holders
+        vec![Contender { pid: 0, command: String::new(), ..locker }]
     }
 }
 
+/// Returns the processes that have a lock which the process `locker` took.
 #[cfg(target_os = "linux")]
-fn descriptor_holders(name: &Name) -> Vec<Contender> {
-    let found = proc::descriptor_holders(name).unwrap_or_default();
-    found.into_iter().map(|(pid, mode)| Contender::new(pid, mode)).collect()
+fn heirs(locker: u32, name: &Name) -> Vec<Contender> {
+    let found = proc::descriptor_holders(name).unwrap_or_default().into_iter();
+    let heirs = found.filter(|(_, line)| line.pid == locker);
+    heirs.map(|(pid, line)| Contender::new(pid, line.mode)).collect()
+}
+
+/// All that keeps a file locked. This is public only for the crate `lockset-cli`.
+#[cfg(target_os = "linux")]
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Descriptors {
+    /// The locked descriptors of the processes that this user may inspect, one for each process.
+    pub visible: Vec<Descriptor>,
+    /// The [`locker`](Descriptor::locker) of each lock in the kernel's list.
+    pub lockers: Vec<u32>,
+}
+
+/// A descriptor through which a process has a lock. This is public only for the crate `lockset-cli`.
+#[cfg(target_os = "linux")]
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Descriptor {
+    /// The process that has the descriptor.
+    pub pid: u32,
+    /// The pid that took the lock, which is the same for all copies of the descriptor. In a
+    /// container, it is 0 if that process has ended or is outside.
+    pub locker: u32,
+}
+
+#[cfg(target_os = "linux")]
+impl Descriptors {
+    /// Searches all processes, without locking anything.
+    ///
+    /// # Errors
+    ///
+    /// As [`FileLock::status`](crate::FileLock::status).
+    pub fn of(lock: &crate::FileLock) -> Result<Self, Error> {
+        let later = lock.handle.inode()?;
+        let inode = later.as_ref().unwrap_or(&lock.handle.first);
+        let name = Name::of(&inode.identity, &inode.files);
+        let explained = |error| crate::sys::explain(lock.path(), "read the status of", error);
+        let found = proc::descriptor_holders(&name).map_err(explained)?;
+        let visible = found.iter().map(|(pid, line)| Descriptor { pid: *pid, locker: line.pid });
+        let lines = proc::locks(&name).map_err(explained)?;
+        let lockers = lines.iter().filter(|line| line.waits == Waits::No).map(|line| line.pid);
+        Ok(Self { visible: visible.collect(), lockers: lockers.collect() })
+    }
 }
 
 fn own_waiters(inode: &Inode) -> Vec<Contender> {

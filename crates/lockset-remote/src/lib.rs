@@ -11,6 +11,8 @@
 mod clock;
 mod engine;
 pub mod fenced;
+#[doc(hidden)]
+pub mod holder;
 mod lease;
 mod list;
 mod lock;

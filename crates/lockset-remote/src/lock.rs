@@ -898,10 +898,12 @@ impl Claim {
 
     fn request(&self, mode: Mode, patience: Patience, caller: Caller) -> Acquire {
         let request = Request::of(Arc::clone(&self.names), mode, self.terms.ttl);
-        let request = request.map(|request| Request {
-            holder: self.locks.holder.clone().unwrap_or(request.holder),
-            note: self.note.clone(),
-            ..request
+        let request = request.map(|request| {
+            let mut holder = self.locks.holder.clone().unwrap_or(request.holder);
+            if let Mode::Permits { of, .. } = mode {
+                holder = crate::holder::with_permits(holder, of);
+            }
+            Request { holder, note: self.note.clone(), ..request }
         });
         Acquire::new(&self.locks.engine, request, self.terms, patience, caller)
     }

@@ -44,6 +44,8 @@ pub struct Locks {
     pub(crate) engine: Engine,
     /// If set, requests carry this text instead of the default description of this process.
     pub(crate) holder: Option<Arc<str>>,
+    /// If set, [`url`](Self::url) returns this text instead of the label.
+    url: Option<Arc<str>>,
 }
 
 impl Locks {
@@ -82,7 +84,7 @@ impl Locks {
     #[must_use]
     pub fn in_memory() -> Self {
         let engine = Engine::new(Arc::new(InMemory::new()), Driver::for_callers_clock());
-        Self { engine, holder: None }
+        Self { engine, holder: None, url: None }
     }
 
     /// Like [`in_memory`](Self::in_memory), but refuses the locks that `production` refuses: readers,
@@ -100,7 +102,11 @@ impl Locks {
     #[must_use]
     pub fn in_memory_like(production: &Self) -> Self {
         let store = InMemory::new().like(Arc::clone(&production.engine.store));
-        Self { engine: Engine::new(Arc::new(store), Driver::for_callers_clock()), holder: None }
+        Self {
+            engine: Engine::new(Arc::new(store), Driver::for_callers_clock()),
+            holder: None,
+            url: None,
+        }
     }
 
     /// Like [`new`](Self::new), but uses the caller's tokio runtime, which needs time and I/O
@@ -119,11 +125,16 @@ impl Locks {
     /// deadline that was created from a duration counts from the start of each wait.
     #[must_use]
     pub fn on(runtime: &Handle, store: impl LeaseStore) -> Self {
-        Self { engine: Engine::new(Arc::new(store), Driver::Given(runtime.clone())), holder: None }
+        Self {
+            engine: Engine::new(Arc::new(store), Driver::Given(runtime.clone())),
+            holder: None,
+            url: None,
+        }
     }
 
     /// Sets the text that [`inspect`](Self::inspect) shows as the [holder](crate::Party::holder) of
     /// the locks that this value returns. By default, the text is `PROGRAM (pid PID) on MACHINE`.
+    /// With another text, `lockset unlock` cannot tell whether the holder is dead.
     #[must_use]
     pub fn with_holder(self, holder: &str) -> Self {
         Self { holder: Some(holder.replace(char::is_control, "?").into()), ..self }
@@ -133,6 +144,30 @@ impl Locks {
     #[must_use]
     pub fn label(&self) -> &str {
         self.engine.store.label()
+    }
+
+    /// Returns a URL by which another program can open the same locks, if it knows the password.
+    ///
+    /// For locks from `lockset::open` and `lockset::open_server`, it has what the
+    /// [`label`](Self::label) leaves out: the user of a database, the mode of TLS, and the paths of
+    /// certificates and password files. For other locks, it is the label.
+    ///
+    /// ```
+    /// let locks = lockset::open_server("postgres://app:secret@db.example/shop")?;
+    /// assert_eq!(locks.label(), "postgres://db.example:5432/shop");
+    /// assert_eq!(locks.url(), "postgres://app@db.example:5432/shop");
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    #[must_use]
+    pub fn url(&self) -> &str {
+        self.url.as_deref().unwrap_or_else(|| self.label())
+    }
+
+    /// Sets the result of [`url`](Self::url). This is public only for the crate `lockset`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_url(self, url: &str) -> Self {
+        Self { url: Some(url.into()), ..self }
     }
 
     /// Returns the exclusive lock of this name, without taking it. Nothing is sent yet.
@@ -439,7 +474,7 @@ fn ended(request: &Request) -> Error {
 /// Like [`Locks::new`], for a store that was chosen at run time.
 impl From<Arc<dyn LeaseStore>> for Locks {
     fn from(store: Arc<dyn LeaseStore>) -> Self {
-        Self { engine: Engine::new(store, Driver::Process), holder: None }
+        Self { engine: Engine::new(store, Driver::Process), holder: None, url: None }
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
+use crate::holder;
 use crate::process::Home;
 
 /// A request for a lock, as a [`LeaseStore`](crate::LeaseStore) sees it.
@@ -22,7 +23,8 @@ pub struct Request {
     pub mode: Mode,
     /// How long a grant or a renewal lasts, by the server's clock. At least 20 ms.
     pub ttl: Duration,
-    /// Who makes the request, in readable form: program, process and machine.
+    /// Who makes the request: program, process and machine, in one line. A store keeps the whole
+    /// text, and gives it to [`Party::new`](crate::Party::new).
     pub holder: Arc<str>,
     /// The purpose of the request, if the requester gave one.
     pub note: Option<Arc<str>>,
@@ -51,7 +53,8 @@ impl Request {
     ///
     /// If the system gives no random numbers.
     pub fn of(names: Arc<[Name]>, mode: Mode, ttl: Duration) -> Result<Self, Error> {
-        let (id, holder) = (RequestId::random()?, Home::current().holder(describe));
+        let id = RequestId::random()?;
+        let holder = Home::current().holder(holder::of_this_program);
         Ok(Self { id, names, mode, ttl, holder, note: None, floor: None })
     }
 
@@ -242,27 +245,4 @@ impl fmt::Display for DisplayNames<'_> {
         }
         Ok(())
     }
-}
-
-/// Returns the [`holder`](Request::holder) of all requests of this process.
-fn describe() -> Arc<str> {
-    let who = format!("{} (pid {}) on {}", program(), std::process::id(), machine());
-    who.replace(char::is_control, "?").into()
-}
-
-fn program() -> String {
-    let path = std::env::current_exe().unwrap_or_default();
-    path.file_name().map_or_else(|| "?".into(), |name| name.to_string_lossy().into_owned())
-}
-
-#[cfg(windows)]
-fn machine() -> String {
-    use winapi_util::sysinfo::{ComputerNameKind, get_computer_name};
-    let name = get_computer_name(ComputerNameKind::PhysicalDnsHostname);
-    name.map_or_else(|_| "?".into(), |name| name.to_string_lossy().into_owned())
-}
-
-#[cfg(unix)]
-fn machine() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }

@@ -42,7 +42,8 @@ pub type Op<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send +
 ///    attempt that arrives after the request's release leaves nothing behind. The engine never
 ///    attempts with an id that it has released.
 pub trait LeaseStore: Send + Sync + 'static {
-    /// Returns the server's name for messages: its URL, without secrets.
+    /// Returns the server's name for messages: its URL, without secrets. The URL has every setting
+    /// that decides which lock a name means.
     fn label(&self) -> &str;
 
     /// Removes the store's passwords from `text`, which may quote the server. The engine passes the
@@ -506,19 +507,28 @@ pub struct Party {
     /// Time until the lease or the wait expires, unless it is renewed. Not every server knows this
     /// time: ZooKeeper, for example, reports the whole timeout of the session.
     pub remaining: Duration,
+    /// What the requester has recorded for `lockset status` and `lockset unlock`, such as the start
+    /// time of its process. The format is private. The text is empty for a requester that has used
+    /// [`with_holder`](crate::Locks::with_holder).
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub details: String,
 }
 
 impl Party {
-    /// Creates a party that has held or waited for `since`, and has `remaining` left.
+    /// Creates a party that has held or waited for `since`, and has `remaining` left. `holder` is
+    /// the text of [`Request::holder`].
     #[must_use]
     pub fn new(
         id: RequestId,
-        holder: String,
+        mut holder: String,
         weight: u32,
         since: Duration,
         remaining: Duration,
     ) -> Self {
-        Self { id, holder, note: None, weight, since, remaining }
+        let (readable, details) = crate::holder::split(&holder);
+        let details = details.unwrap_or_default().to_owned();
+        holder.truncate(readable.len());
+        Self { id, holder, note: None, weight, since, remaining, details }
     }
 
     /// Sets the note.

@@ -14,6 +14,7 @@
 //! This module is public only for the crates `lockset`, `lockset-compare` and `lockset-cli`.
 
 use std::borrow::Cow;
+use std::path::Path;
 
 use lockset_api::{Error, ErrorKind};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -68,6 +69,55 @@ pub fn path(url: &str) -> Result<(String, Parameters), Error> {
 #[must_use]
 pub fn encode(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+/// Returns a path as it stands in a URL. Unlike [`encode`], leaves it as readable as possible.
+#[must_use]
+pub fn of_path(path: &Path) -> String {
+    escape(path.as_os_str().as_encoded_bytes(), "%?#")
+}
+
+/// Returns a lock's name as it stands after the `#` of a URL. Encodes only a name that needs it,
+/// because some servers refuse encoded names.
+#[must_use]
+pub fn of_name(name: &str) -> String {
+    let is_plain = !name.contains('#')
+        && !name.ends_with(is_blank)
+        && decode(name).is_ok_and(|decoded| decoded == name);
+    if is_plain { name.to_owned() } else { escape(name.as_bytes(), "%#") }
+}
+
+/// Completes the `label` of the store that was opened by `url`. Adds the settings of `url` that
+/// another client needs to connect in the same way, except for passwords.
+#[must_use]
+pub fn with_access(label: &str, url: &str) -> String {
+    const FILES: &str = "cacert cert key passfile password-file password_file \
+        sentinel_password_file ssl-ca ssl-cert ssl-key ssl_ca ssl_ca_certs ssl_cert ssl_certfile \
+        ssl_key ssl_keyfile sslca sslcert sslkey sslrootcert";
+    const SETTINGS: &str = "allow_replica channel_binding eviction require_ssl sentinel_username \
+        ssl-mode sslMode ssl_mode sslaccept sslmode sslnegotiation verify_ca verify_identity";
+
+    let (Some((scheme, rest)), Ok(url)) = (label.split_once("://"), Url::parse(url)) else {
+        return label.to_owned();
+    };
+    // Only databases admit a user without a password. Some clients of Redis also read a lone user
+    // as a password.
+    let needs_user = ["postgres", "mysql"].contains(&scheme)
+        || url.parameter(&["password_file", "password-file"]).is_some();
+    let user = url.login().ok().and_then(|(user, _)| user).filter(|_| needs_user);
+    let user = user.map(|user| part(&user) + "@").unwrap_or_default();
+    let mut whole = format!("{scheme}://{user}{rest}");
+    for (key, value) in &url.parameters {
+        let value = if is_in(FILES, key) && value != "system" {
+            file(Path::new(value))
+        } else if is_in(FILES, key) || is_in(SETTINGS, key) {
+            part(value)
+        } else {
+            continue;
+        };
+        whole = with_parameter(&whole, key, &value);
+    }
+    whole
 }
 
 /// Decodes a percent-encoded text. As in the URL standard, a `%` without two hexadecimal digits
@@ -183,11 +233,15 @@ impl Url {
 
 /// Trims spaces, line ends, and the invisible characters that some editors put before a text.
 fn trimmed(url: &str) -> Result<&str, Reason> {
-    let url = url.trim_matches(|c: char| c.is_whitespace() || "\u{feff}\u{200b}".contains(c));
+    let url = url.trim_matches(is_blank);
     if url.contains(char::is_control) {
         return Err("it contains a line break or another control character");
     }
     Ok(url)
+}
+
+fn is_blank(c: char) -> bool {
+    c.is_whitespace() || "\u{feff}\u{200b}".contains(c)
 }
 
 fn halves(url: &str) -> Result<(&str, Option<&str>), Reason> {
@@ -311,18 +365,38 @@ pub(crate) fn credentials(user: &str) -> Result<(String, String), Reason> {
     Ok((decode(name)?, decode(password)?))
 }
 
-/// Percent-encodes the control characters in a store's label. A label has decoded parts of a URL,
-/// such as the name of a database, and goes to a terminal or a log.
-pub(crate) fn printable(label: &str) -> String {
-    let mut printable = String::with_capacity(label.len());
-    for c in label.chars() {
-        if c.is_control() {
-            printable += &encode(c.encode_utf8(&mut [0; 4]));
-        } else {
-            printable.push(c);
+/// Encodes one part of a label, such as the name of a database.
+pub(crate) fn part(text: &str) -> String {
+    escape(text.as_bytes(), "%?#&,@=/:+[]\\\"<> ")
+}
+
+/// Returns the absolute path of a file, for a label that also has hosts or parameters.
+pub(crate) fn file(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
+    escape(path.as_os_str().as_encoded_bytes(), "%?#&,@=+ ")
+}
+
+/// Appends a parameter to a URL. `value` must be encoded.
+pub(crate) fn with_parameter(url: &str, key: &str, value: &str) -> String {
+    format!("{url}{}{key}={value}", if url.contains('?') { '&' } else { '?' })
+}
+
+/// Percent-encodes `signs`, and whatever a URL or a terminal would not keep: control characters,
+/// bytes that are not UTF-8, and a blank at the end.
+fn escape(bytes: &[u8], signs: &str) -> String {
+    let mut escaped = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        let mut characters = chunk.valid().chars().peekable();
+        while let Some(c) = characters.next() {
+            if c.is_control() || signs.contains(c) || (is_blank(c) && characters.peek().is_none()) {
+                escaped += &encode(c.encode_utf8(&mut [0; 4]));
+            } else {
+                escaped.push(c);
+            }
         }
+        escaped.extend(percent_encoding::percent_encode(chunk.invalid(), NON_ALPHANUMERIC));
     }
-    printable
+    escaped
 }
 
 /// Whether `key`, the name of a parameter, is one of the words in `list`.

@@ -171,6 +171,8 @@ pub use lockset_semaphore::tasks::{self, Mutex as AsyncMutex, RwLock as AsyncRwL
 pub use lockset_semaphore::{
     self as semaphore, AcquireError, Keyed, KeyedGuard, Permit, Semaphore,
 };
+#[doc(hidden)]
+pub use open::open_server_to_read;
 pub use open::{open, open_server};
 pub use opened::{Opened, OpenedGuard};
 pub use raw::{RawCondvar, RawFairMutex, RawMutex};

@@ -24,8 +24,8 @@ use crate::opened::{Opened, no_fence};
 /// | `zk://HOST:PORT,HOST:PORT/CHROOT#NAME` | the lease NAME in that ZooKeeper ensemble (feature `zookeeper`) |
 /// | `redlock:URL,URL,URL#NAME` | the lease NAME on a quorum of those servers (feature `redlock`) |
 ///
-/// A user and a password go before the first host, as in `redis://USER:PASSWORD@HOST`. The user and
-/// the password are never printed. The book has a page with all forms, and with examples for the
+/// A user and a password go before the first host, as in `redis://USER:PASSWORD@HOST`. The password
+/// is never printed, and errors do not name the user. The book has a page with all forms, and with examples for the
 /// common providers: `docs/src/urls.md`.
 ///
 /// | parameter | meaning |
@@ -75,7 +75,7 @@ pub fn open(url: &str) -> Result<Opened, Error> {
                 let form = scheme.form;
                 return Err(refuse(format!("the URL does not say which lock: add #NAME ({form})")));
             };
-            Ok(Opened::Lease(lock(&Locks::from(connect(server)?), name)?))
+            Ok(Opened::Lease(lock(&locks(connect(server)?, server), name)?))
         }
     }
 }
@@ -115,9 +115,38 @@ fn lock(locks: &Locks, encoded: &str) -> Result<RemoteLock, Error> {
 /// ```
 pub fn open_server(url: &str) -> Result<Locks, Error> {
     match scheme(url)?.kind {
-        Kind::Server(connect) => connect(url).map(Locks::from),
+        Kind::Server(connect) => connect(url).map(|store| locks(store, url)),
         Kind::File => Err(no_fence()),
     }
+}
+
+/// Like [`open_server`], but a SQLite database is only read. This is public only for the crate
+/// `lockset-cli`.
+///
+/// # Errors
+///
+/// As [`open_server`].
+#[doc(hidden)]
+pub fn open_server_to_read(url: &str) -> Result<Locks, Error> {
+    #[cfg(feature = "sqlite")]
+    if url::scheme(url)? == "sqlite" {
+        return lockset_remote::sqlite::Sqlite::open_to_read(database(url)?).map(Locks::new);
+    }
+    open_server(url)
+}
+
+/// Returns the locks of the store that was opened by `url`.
+fn locks(store: Store, url: &str) -> Locks {
+    let label = store.label();
+    let whole = match label.strip_prefix("redlock:").zip(url.split_once(':')) {
+        Some((labels, (_, urls))) => {
+            let pairs = nodes(labels).into_iter().zip(nodes(urls));
+            let urls: Vec<_> = pairs.map(|(label, url)| url::with_access(label, url)).collect();
+            format!("redlock:{}", urls.join(","))
+        }
+        None => url::with_access(label, url),
+    };
+    Locks::from(store).with_url(&whole)
 }
 
 /// One kind of URL.
@@ -237,6 +266,12 @@ fn check_before(url: &str, path: &str) -> Result<(), Error> {
 
 #[cfg(feature = "sqlite")]
 fn sqlite(url: &str) -> Result<Store, Error> {
+    Ok(Arc::new(lockset_remote::sqlite::Sqlite::open(database(url)?)?))
+}
+
+/// Returns the path in a `sqlite:` URL.
+#[cfg(feature = "sqlite")]
+fn database(url: &str) -> Result<String, Error> {
     let (server, _) = url::split(url)?;
     let (path, parameters) = url::path(server)?;
     // As in sqlx and other libraries, `sqlite://app.db` is a file in the current folder.
@@ -261,7 +296,7 @@ fn sqlite(url: &str) -> Result<Store, Error> {
         }
     }
     check_before(url, path)?;
-    Ok(Arc::new(lockset_remote::sqlite::Sqlite::open(path)?))
+    Ok(path.to_owned())
 }
 
 #[cfg(not(feature = "sqlite"))]
@@ -333,7 +368,6 @@ fn with_common_keys(nodes: &[&str]) -> Vec<String> {
 
 /// Splits the URLs of a quorum. A comma ends a URL only if another URL follows, because a comma may
 /// also be part of a list of hosts or of a password.
-#[cfg(feature = "redlock")]
 fn nodes(mut urls: &str) -> Vec<&str> {
     let is_url = |url: &str| url::scheme(url).is_ok_and(|name| named(&name).is_some());
     let mut nodes = Vec::new();

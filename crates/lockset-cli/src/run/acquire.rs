@@ -11,7 +11,7 @@ use serde_json::json;
 use super::signals::Signal;
 use super::{Run, Wrapper, fail};
 use crate::lock::{AnyLock, refuse};
-use crate::state::{State, holder, roughly, seconds};
+use crate::state::{State, roughly, seconds};
 
 /// How much of a lock the wrapper asks for.
 #[derive(Clone, Copy)]
@@ -48,7 +48,7 @@ impl Wrapper<'_> {
                     Err(error) if !options.is_try() && self.is_outage(&error) => {
                         return Err(fail(self.job, &self.signals, &error));
                     }
-                    state => state.ok().filter(|state| !state.holders.is_empty()),
+                    state => state.ok().and_then(State::of_busy_lock),
                 };
                 let mut text =
                     state.as_ref().map_or("held by another process".into(), State::to_string);
@@ -113,7 +113,10 @@ impl Wrapper<'_> {
         share: Share,
         deadline: Deadline,
     ) -> Result<Option<RemoteLease>, Error> {
-        let locks = lock.locks().clone().with_holder(&holder(&self.job.program()));
+        let timing = &self.job.timing;
+        let grace = (timing.on_lost != super::timing::OnLost::Ignore).then(|| timing.grace());
+        let holder = crate::holder::describe(&self.job.program(), timing.ttl(), grace);
+        let locks = lock.locks().clone().with_holder(&holder);
         let names: Vec<_> = lock.names().iter().map(lockset::Name::as_str).collect();
         let (ttl, margin, note) =
             (self.job.timing.ttl(), self.job.timing.margin(), self.job.note.as_deref());

@@ -136,7 +136,7 @@ impl Job {
 }
 
 /// Parses a number of seconds, or a time with units.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     const YEAR: Duration = Duration::from_secs(366 * 24 * 60 * 60);
     let with_units = || {
         let span = text.trim().parse::<Span>().ok()?;

@@ -64,6 +64,7 @@ impl Wrapper<'_> {
     pub(super) fn supervise(&self, held: Held, observer: &dyn Observer) -> Result<Outcome, Error> {
         let mut command = self.job.command();
         command.env("LOCKSET_LOCK", self.lock.label()).envs(observer.variable());
+        command.envs(matches!(held, Held::Lease(_)).then(crate::job::mark).flatten());
         let lease = if let Held::Lease(lease) = &held { Some(lease) } else { None };
         #[cfg(unix)]
         let inherited = match &held {
@@ -137,6 +138,9 @@ impl Wrapper<'_> {
 
     /// Releases the lock. If the lease had been lost, returns the reason.
     pub(super) fn release(&self, held: Held) -> Option<Loss> {
+        if matches!(held, Held::Lease(_)) {
+            crate::job::wait_for_unlock();
+        }
         match held {
             // If a child of the command outlives the command, the child keeps the lock, as with
             // flock(1). Dropping the guard would unlock the file for that child, too. So the

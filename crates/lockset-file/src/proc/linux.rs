@@ -120,26 +120,57 @@ fn pass(file: &File, name: &Name) -> io::Result<Vec<Line>> {
     }
 }
 
-/// Returns each process whose descriptor holds a lock on the file, together with the lock's mode.
+/// Returns each process whose descriptor holds a lock on the file, together with that lock.
 /// Searches all processes that this user may inspect. This search finds a child that has inherited
 /// the lock from a process that has ended.
-pub(crate) fn descriptor_holders(name: &Name) -> io::Result<Vec<(u32, Mode)>> {
+pub(crate) fn descriptor_holders(name: &Name) -> io::Result<Vec<(u32, Line)>> {
     let mut descriptor_holders = Vec::new();
     for process in fs::read_dir("/proc")? {
-        let process = process?;
-        let Some(pid) = process.file_name().to_str().and_then(|name| name.parse().ok()) else {
+        let Some(pid) = process?.file_name().to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
-        // The process may end meanwhile, or belong to another user.
-        let Ok(descriptors) = fs::read_dir(process.path().join("fdinfo")) else { continue };
-        let lock = descriptors.flatten().find_map(|descriptor| {
-            let text = fs::read_to_string(descriptor.path()).unwrap_or_default();
-            let mut locks = text.lines().filter_map(|line| line.strip_prefix("lock:"));
-            locks.find_map(|line| parse(line, name))
-        });
-        descriptor_holders.extend(lock.map(|lock| (pid, lock.mode)));
+        if let Use::Locks(line) = use_by(pid, name) {
+            descriptor_holders.push((pid, line));
+        }
     }
     Ok(descriptor_holders)
+}
+
+/// What the descriptors of a process show about a file.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Use {
+    Locks(Line),
+    /// A file with this inode number is open, but not locked.
+    Opens,
+    None,
+    /// This user may not inspect the process.
+    Unknown,
+}
+
+/// Returns how a process uses the file. A process that has ended uses no file.
+pub(crate) fn use_by(pid: u32, name: &Name) -> Use {
+    let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+    let descriptors = match fs::read_dir(format!("/proc/{pid}/fdinfo")) {
+        Ok(descriptors) => descriptors,
+        Err(error) if is_denied(&error) => return Use::Unknown,
+        Err(_) => return Use::None,
+    };
+    let inode = name.0.rsplit(':').next();
+    let mut found = Use::None;
+    for descriptor in descriptors.flatten() {
+        let text = match fs::read_to_string(descriptor.path()) {
+            Err(error) if is_denied(&error) => return Use::Unknown,
+            text => text.unwrap_or_default(),
+        };
+        for (key, value) in text.lines().filter_map(|line| line.split_once(':')) {
+            if key == "ino" && Some(value.trim()) == inode {
+                found = Use::Opens;
+            } else if let Some(line) = parse(value, name).filter(|_| key == "lock") {
+                return Use::Locks(line);
+            }
+        }
+    }
+    found
 }
 
 /// Parses the line's lock, if it is a `flock` on this file.

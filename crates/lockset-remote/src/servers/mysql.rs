@@ -387,6 +387,10 @@ impl LeaseStore for Mysql {
         Box::pin(acquire::renew(self, request))
     }
 
+    fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        Box::pin(acquire::resume(self, request))
+    }
+
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         Box::pin(acquire::release(self, request))
     }

@@ -118,6 +118,11 @@ impl<C: Pooled> Pool<C> {
         self.wanted
     }
 
+    /// Returns whether [`start`](Self::start) has succeeded.
+    pub(crate) fn has_started(&self) -> bool {
+        self.limit.initialized()
+    }
+
     /// Runs `first`, unless such a future has succeeded before. Only one runs at a time.
     ///
     /// `first` opens a session with [`get`](Self::get), [keeps](Self::keep) it, and returns how many
@@ -133,7 +138,7 @@ impl<C: Pooled> Pool<C> {
         F: Future<Output = Result<usize, StoreError>> + Send + 'static,
         C: Send + 'static,
     {
-        if self.limit.initialized() {
+        if self.has_started() {
             return Ok(());
         }
         let pool = Arc::clone(self);

@@ -551,6 +551,10 @@ impl LeaseStore for Postgres {
         self.advised(self.leases.renew(request))
     }
 
+    fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        self.advised(self.leases.resume(request))
+    }
+
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         self.advised(self.leases.release(request))
     }

@@ -531,7 +531,7 @@ impl Redis {
         let waiting = Arc::default();
         let keys = &config.options.keys;
         Self {
-            label: config.address.clone() + &keys.query(),
+            label: config.label(),
             connections: Connections::new(&config, &waiting),
             waiting,
             scripts: Scripts::new(keys),
@@ -596,6 +596,10 @@ impl LeaseStore for Redis {
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         Box::pin(acquire::renew(self, request))
+    }
+
+    fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        Box::pin(acquire::resume(self, request))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {

@@ -182,7 +182,8 @@ impl Redlock {
     /// - fewer than three servers, because such a quorum survives no failure;
     /// - an even number of servers, because a quorum with one server fewer survives the same number
     ///   of failures;
-    /// - two servers with the same label, because one server would have two votes;
+    /// - two servers with the same label, or two databases of one Redis, because one server would
+    ///   have two votes;
     /// - servers whose labels differ in the parameters `keys` or `prefix`, because a name would
     ///   mean different locks on them.
     pub fn new(stores: Vec<Arc<dyn LeaseStore>>) -> Result<Self, Error> {
@@ -198,8 +199,9 @@ impl Redlock {
             ));
         }
         let labels: Vec<_> = stores.iter().map(|store| store.label()).collect();
-        if let Some(twice) = (1..count).find(|&at| labels[..at].contains(&labels[at])) {
-            return refuse(format!("{} is in the quorum twice", labels[twice]));
+        let servers: Vec<_> = labels.iter().map(|label| without_database(label)).collect();
+        if let Some(twice) = (1..count).find(|&at| servers[..at].contains(&servers[at])) {
+            return refuse(format!("{} is in the quorum twice", servers[twice]));
         }
         if let Some(other) = labels.iter().find(|label| keys_of(label) != keys_of(labels[0])) {
             return refuse(format!(
@@ -482,7 +484,22 @@ impl Surroundings for System {
 /// Returns the end of a label that says which keys its store uses, or an empty text.
 fn keys_of(label: &str) -> &str {
     let start = label.find("?keys=").or_else(|| label.find("?prefix="));
-    start.map_or("", |start| &label[start..])
+    let keys = start.map_or("", |start| &label[start..]);
+    // These parameters come last, and say where the server is.
+    let end = ["&db=", "&hostaddr=", "&socket="].iter().find_map(|key| keys.find(key));
+    &keys[..end.unwrap_or(keys.len())]
+}
+
+/// Removes the number of the database from the label of a Redis. Returns other labels as they are.
+fn without_database(label: &str) -> String {
+    let (address, _) = label.split_once('?').unwrap_or((label, ""));
+    let parts = match label.split_once("://").unwrap_or_default().0 {
+        "redis" | "rediss" => 3,
+        "redis+sentinel" | "rediss+sentinel" => 4,
+        "redis+unix" => usize::MAX,
+        _ => return label.to_owned(),
+    };
+    address.split('/').take(parts).collect::<Vec<_>>().join("/") + keys_of(label)
 }
 
 /// Combines the answers of nodes into the status of a lock. `all` is the number of nodes, including

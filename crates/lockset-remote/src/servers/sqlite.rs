@@ -244,7 +244,27 @@ impl Sqlite {
     ///
     /// Most errors say what to do.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, Error> {
-        let path = path.into();
+        Self::open_by(path.into(), Database::open)
+    }
+
+    /// Opens an existing database only to inspect and list its locks. Creates no files and no
+    /// tables, and needs no permission to write. The store may miss later changes of the file, and
+    /// the process must open the file in no other way meanwhile.
+    ///
+    /// This is public only for the crate `lockset`.
+    ///
+    /// # Errors
+    ///
+    /// As [`open`](Self::open), which is used for tables that need an update.
+    #[doc(hidden)]
+    pub fn open_to_read(path: impl Into<PathBuf>) -> Result<Self, Error> {
+        Self::open_by(path.into(), Database::open_to_read)
+    }
+
+    fn open_by(
+        path: PathBuf,
+        open: fn(PathBuf) -> Result<Database, DatabaseError>,
+    ) -> Result<Self, Error> {
         if path.as_os_str().is_empty() || path.as_os_str() == ":memory:" {
             let why = format!("{path:?} is not a file: other programs must be able to open it");
             return Err(Error::new(ErrorKind::Config, why));
@@ -254,14 +274,11 @@ impl Sqlite {
         // off. An absolute path never starts like that. If the path cannot be made absolute,
         // because the current directory was deleted, opening the file fails anyway.
         let path = path::absolute(&path).unwrap_or(path);
-        let database = Database::open(path.clone()).map_err(|error| error.at_open(&label))?;
+        let database = open(path.clone()).map_err(|error| error.at_open(&label))?;
         // The label uses the canonical path, so that a quorum can refuse a file that is listed
         // twice.
-        let label = match place::canonical(&path) {
-            Ok(path) => format!("sqlite:{}", path.display()),
-            Err(_) => label,
-        };
-        let label = crate::url::printable(&label);
+        let path = place::canonical(&path).unwrap_or(path);
+        let label = format!("sqlite:{}", crate::url::of_path(&path));
         let worker = Worker::start(database).map_err(|error| {
             let why = format!("cannot start the thread for {label}");
             Error::new(ErrorKind::Other, why).with_source(error)

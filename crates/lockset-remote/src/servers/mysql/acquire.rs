@@ -49,6 +49,12 @@ pub(super) async fn renew(store: &Mysql, request: &Request) -> Result<Renewed, S
     session.renew(&store.server, request).await
 }
 
+pub(super) async fn resume(store: &Mysql, request: &Request) -> Result<Renewed, StoreError> {
+    let mark = sql::mark_as_moved(store.server.tables(), request);
+    store.server.ask(Need::Urgent, &mark, request.ttl).await?;
+    renew(store, request).await
+}
+
 pub(super) async fn release(store: &Mysql, request: &Request) -> Result<Withdrawn, StoreError> {
     // The next waiter cannot take over this request's place in the server's queue, because the
     // waiting statement ends at this request's deadline.

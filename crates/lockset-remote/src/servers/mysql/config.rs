@@ -10,7 +10,7 @@ use super::tables::Tables;
 use super::tls::{self, Tls};
 use crate::servers::pool::limit_of;
 use crate::servers::{credentials, prefix};
-use crate::url::{Url, encode, is_in, printable};
+use crate::url::{Url, encode, file, is_in, part, with_parameter};
 
 /// How long a connection may be idle before the system sends a TCP keep-alive probe.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -48,7 +48,11 @@ impl Config {
     pub(super) fn label(&self) -> String {
         let Tables { database, prefix, .. } = &self.tables;
         let key = if prefix.is_empty() { "" } else { "?prefix=" };
-        printable(&format!("mysql://{}/{database}{key}{prefix}", self.addresses))
+        let label = format!("mysql://{}/{}{key}{prefix}", self.addresses, part(database));
+        match self.hosts[0].socket() {
+            Some(socket) => with_parameter(&label, "socket", &file(socket.as_ref())),
+            None => label,
+        }
     }
 
     /// Applies the settings for TLS to all hosts.

@@ -244,6 +244,7 @@ impl Server {
 async fn run(session: &mut Session, tables: &Tables, text: &Text) -> Result<Vec<Row>, Error> {
     for _ in 1..RUNS {
         match session.run(text).await {
+            Err(error) if lacks_table(&error) && text.only_looks => return Ok(Vec::new()),
             Err(error) if lacks_table(&error) => create_table(session, tables, error).await?,
             Err(error) if is_conflict(&error) => {}
             ran => return ran,

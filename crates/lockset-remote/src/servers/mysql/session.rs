@@ -58,6 +58,8 @@ pub(super) struct Text {
     pub(super) body: String,
     /// Whether the body writes. Its answer then counts only if the server still accepts writes.
     pub(super) writes: bool,
+    /// Whether a missing table counts as empty, instead of being created.
+    pub(super) only_looks: bool,
     /// Statements whose results and errors are ignored.
     pub(super) chores: Option<String>,
 }
@@ -65,6 +67,10 @@ pub(super) struct Text {
 impl Text {
     pub(super) fn read(body: String) -> Self {
         Self { body, ..Self::default() }
+    }
+
+    pub(super) fn look(body: String) -> Self {
+        Self { body, only_looks: true, ..Self::default() }
     }
 
     pub(super) fn write(body: String) -> Self {

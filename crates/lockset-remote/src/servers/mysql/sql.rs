@@ -15,6 +15,7 @@ use mysql_async::Row;
 
 use super::session::{KEPT, REFUSES, Text, first_number};
 use super::tables::Tables;
+use crate::holder::{MOVED, UNMOVED};
 use crate::{Request, RequestId};
 
 /// Returns the statement that creates the table with one row for each lock. `name` is binary,
@@ -178,6 +179,17 @@ pub(super) fn renew(tables: &Tables, request: &Request, keeps_session: bool) -> 
         "SET SESSION wait_timeout = {seconds}; {update}; SET {GOT} = ROW_COUNT(); \
          SELECT {GOT}, IF({GOT} = 0 OR IS_USED_LOCK({lock}) <=> CONNECTION_ID(), 0, \
          GET_LOCK({lock}, 0))"
+    ))
+}
+
+/// Returns the statement that marks the holder's text of a lease from a ticket.
+pub(super) fn mark_as_moved(tables: &Tables, request: &Request) -> Text {
+    let leases = &tables.leases;
+    let name = name_of(request);
+    let id = id_of(request);
+    Text::write(format!(
+        "UPDATE {leases} SET holder = REPLACE(holder, '{UNMOVED}', '{MOVED}') \
+         WHERE name = {name} AND request = {id}; SELECT ROW_COUNT()"
     ))
 }
 

@@ -107,7 +107,7 @@ const CHECKS: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(10);
 
 async fn read(store: &Mysql, statements: String) -> Result<Vec<Row>, StoreError> {
-    store.server.ask(Need::Ordinary, &Text::read(statements), Duration::MAX).await
+    store.server.ask(Need::Ordinary, &Text::look(statements), Duration::MAX).await
 }
 
 /// Returns the query for the rows that meet `condition`.

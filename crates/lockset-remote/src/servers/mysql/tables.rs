@@ -49,7 +49,7 @@ impl Tables {
     /// Returns the privileges that a user needs, as advice in an error.
     pub(super) fn grants(&self) -> String {
         let Self { leases, slots, .. } = self;
-        let database = crate::url::printable(&self.database.replace('`', "``"));
+        let database = self.database.replace('`', "``").replace(char::is_control, "?");
         format!(
             "the user needs these privileges, of which CREATE only until the table exists: \
              GRANT CREATE, SELECT, INSERT, UPDATE, DELETE ON `{database}`.{leases} TO USER; \

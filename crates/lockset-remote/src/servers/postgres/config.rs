@@ -1,5 +1,6 @@
 //! The settings of a store, and its URL: addresses, login, TLS, and how and where leases are kept.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind};
@@ -11,7 +12,7 @@ use super::tables::{Keys, Tables};
 use super::transport::Transport;
 use crate::servers::credentials::{self, Certificates, Identity};
 use crate::servers::pool::limit_of;
-use crate::url::{Url, built_without, encode, is_in, printable};
+use crate::url::{Url, built_without, encode, is_in, part};
 
 /// The default time limit for a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,8 +96,12 @@ impl Settings {
     pub(super) fn label(&self) -> String {
         let rows = (self.leases == Leases::Rows).then(|| "leases=rows".to_owned());
         let numbers = (self.keys == Keys::Numbers).then(|| "keys=number".to_owned());
-        let query: Vec<_> =
+        let mut query: Vec<_> =
             rows.into_iter().chain(numbers).chain(self.tables.parameters()).collect();
+        let addresses: Vec<_> = self.config.get_hostaddrs().iter().map(IpAddr::to_string).collect();
+        if !addresses.is_empty() {
+            query.push(format!("hostaddr={}", addresses.join(",")));
+        }
         let mark = if query.is_empty() { "" } else { "?" };
         [&label(&self.config), mark, &query.join("&")].concat()
     }
@@ -276,17 +281,19 @@ pub(super) fn label(config: &Config) -> String {
     let ports = config.get_ports();
     let hosts = config.get_hosts().iter().enumerate().map(|(i, host)| {
         let host = match host {
-            Host::Tcp(host) if host.contains(':') => format!("[{host}]"),
-            Host::Tcp(host) => host.clone(),
+            Host::Tcp(host) if host.contains(':') => {
+                format!("[{}]", part(host).replace("%3A", ":"))
+            }
+            Host::Tcp(host) => part(host),
             #[cfg(unix)]
-            Host::Unix(path) => path.display().to_string(),
+            Host::Unix(path) => part(&path.to_string_lossy()),
         };
         let port = ports.get(i).or(ports.first()).copied().unwrap_or(5432);
         format!("{host}:{port}")
     });
     let hosts: Vec<_> = hosts.collect();
     let database = config.get_dbname().or(config.get_user()).unwrap_or_default();
-    printable(&format!("postgres://{}/{database}", hosts.join(",")))
+    format!("postgres://{}/{}", hosts.join(","), part(database))
 }
 
 /// The TLS settings of a URL: its `sslmode` and its certificates.

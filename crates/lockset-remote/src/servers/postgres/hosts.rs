@@ -107,6 +107,19 @@ impl Hosts {
         Ok(primary)
     }
 
+    /// Returns a connection to the primary if its database lacks `table`. A store's ordinary
+    /// connections create their tables, which a look at the locks should not do.
+    pub(super) async fn primary_without(
+        self: &Arc<Self>,
+        table: &str,
+    ) -> Result<Option<Primary>, StoreError> {
+        let primary = self.primary().await?;
+        let ask = format!("SELECT 1 WHERE to_regclass('{table}') IS NULL");
+        // The ordinary connection explains an error.
+        let rows = primary.link.client.query_typed(&ask, &[]).await.unwrap_or_default();
+        Ok((!rows.is_empty()).then_some(primary))
+    }
+
     /// Returns a future that resolves once a successor of this primary is known. While the future
     /// exists, the other hosts are watched.
     pub(super) fn deposed(self: &Arc<Self>, lineage: Lineage) -> impl Future<Output = ()> + use<> {

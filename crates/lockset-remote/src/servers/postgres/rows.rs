@@ -74,6 +74,10 @@ impl LeaseStore for RowLeases {
         Box::pin(renew::renew(&self.server, request))
     }
 
+    fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        Box::pin(renew::resume(&self.server, request))
+    }
+
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         Box::pin(acquire::release(self, request))
     }

@@ -18,6 +18,7 @@ use super::error::is_cross_slot;
 use super::keys::Keys;
 use super::script::Script;
 use crate::Request;
+use crate::holder::{MOVED, UNMOVED};
 use crate::servers::net::withdrawn;
 use crate::store::{Attempt, Passed, Renewed, StoreError, Withdrawn};
 
@@ -130,10 +131,26 @@ impl FromRedisValue for Attempted {
 }
 
 pub(super) async fn renew(redis: &Redis, request: &Request) -> Result<Renewed, StoreError> {
+    renew_with(redis, request, &[]).await
+}
+
+pub(super) async fn resume(redis: &Redis, request: &Request) -> Result<Renewed, StoreError> {
+    renew_with(redis, request, &[UNMOVED, MOVED]).await
+}
+
+/// Renews the lease. `edit` is empty, or has a part of the holder's text and its replacement.
+async fn renew_with(
+    redis: &Redis,
+    request: &Request,
+    edit: &[&str],
+) -> Result<Renewed, StoreError> {
     let slot = || redis.keys().slot(&request.names[0]);
     let answer = redis.connections.run(slot, Manner::Plain, |_| {
         let mut call = Call::of_holders(redis, &redis.scripts.renew, &request.names);
         call.arg(&request.id.digits()[..]).arg(millis(request.ttl));
+        for text in edit {
+            call.arg(*text);
+        }
         call
     });
     let renewed: bool = answer.await?.value;

@@ -16,12 +16,12 @@ use crate::servers::credentials::{is_for_tls, login, password_in};
 use crate::servers::net::KEEPALIVE;
 #[cfg(feature = "redis-tls")]
 use crate::servers::tls;
-use crate::url::{Url, built_without, decode, printable};
+use crate::url::{Url, built_without, decode, file, part, with_parameter};
 
 #[derive(Clone)]
 pub(super) struct Config {
-    /// The servers' URL without secrets and parameters, for messages.
-    pub(super) address: String,
+    /// The servers' URL without secrets and parameters.
+    address: String,
     pub(super) servers: Servers,
     pub(super) options: Options,
     /// The certificates so far. A connection's settings take them only all at once.
@@ -36,11 +36,24 @@ const SENTINEL: u16 = 26379;
 impl Config {
     fn of(address: String, servers: Servers) -> Self {
         Self {
-            address: printable(&address),
+            address,
             servers,
             options: Options::default(),
             #[cfg(feature = "redis-tls")]
             certificates: Certificates::default(),
+        }
+    }
+
+    /// Returns the URL without secrets, with the settings that decide which locks are meant.
+    pub(super) fn label(&self) -> String {
+        let label = self.address.clone() + &self.options.keys.query();
+        let Servers::One(target) = &self.servers else { return label };
+        let (Target::Address(server) | Target::Master(Sentinels { master: server, .. })) =
+            &**target;
+        match (server.redis_settings().db(), server.addr()) {
+            (0, _) => label,
+            (db, ConnectionAddr::Unix(_)) => with_parameter(&label, "db", &db.to_string()),
+            (db, _) => format!("{}/{db}{}", self.address, self.options.keys.query()),
         }
     }
 
@@ -129,7 +142,7 @@ impl Config {
     }
 
     fn of_server(server: ConnectionInfo) -> Self {
-        let label = format!("{}://{}", scheme_of(&server), server.addr());
+        let label = format!("{}://{}", scheme_of(&server), place(&server));
         Self::of(label, Servers::One(Box::new(Target::Address(server))))
     }
 
@@ -148,7 +161,7 @@ impl Config {
                 "the URL of sentinels must name the master: redis+sentinel://HOST,HOST/MASTER",
             ));
         }
-        let label = format!("{scheme}+sentinel://{}/{name}", addresses(&sentinels));
+        let label = format!("{scheme}+sentinel://{}/{}", addresses(&sentinels), part(name));
         let master = Target::Master(Sentinels { sentinels, master });
         Ok(Self::of(label, Servers::One(Box::new(master))))
     }
@@ -437,7 +450,20 @@ pub(super) fn split(address: &str) -> Option<(&str, u16)> {
 }
 
 fn addresses(infos: &[ConnectionInfo]) -> String {
-    infos.iter().map(|info| info.addr().to_string()).collect::<Vec<_>>().join(",")
+    infos.iter().map(place).collect::<Vec<_>>().join(",")
+}
+
+/// Returns the address of a server as it stands in a URL.
+fn place(info: &ConnectionInfo) -> String {
+    match info.addr() {
+        ConnectionAddr::Unix(path) => file(path),
+        ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }
+            if host.contains(':') =>
+        {
+            format!("[{host}]:{port}")
+        }
+        address => address.to_string().replace(char::is_control, "?"),
+    }
 }
 
 fn scheme_of(info: &ConnectionInfo) -> &'static str {
@@ -465,8 +491,6 @@ mod tests {
         }
     }
 
-    /// Compares settings instead of labels: the databases of one server have separate locks, but
-    /// the same label.
     #[test]
     fn database_does_not_depend_on_spelling() {
         let third = settings("redis://h/3");

@@ -10,6 +10,7 @@ use super::clock;
 use super::queue::LAST_PLACE;
 use super::reserve::{Outlives, Reserve};
 use super::wake::{POLL, Signals, ends_leases};
+use crate::holder::{MOVED, UNMOVED};
 use crate::store::{Attempt, Raised, Renewed, Withdrawn};
 use crate::{Mode, Request};
 
@@ -163,10 +164,12 @@ impl<'t> Ledger<'t> {
     /// lease to the wrong process.
     pub(super) fn attach(&self, claim: &Claim, process: Option<&str>) -> rusqlite::Result<()> {
         let mut attach = self.transaction.prepare_cached(
-            "UPDATE lockset_lease SET process = ?3 WHERE name = ?1 AND request = ?2",
+            "UPDATE lockset_lease SET process = ?3, holder = replace(holder, ?4, ?5)
+             WHERE name = ?1 AND request = ?2",
         )?;
-        let mut names = claim.names.iter();
-        names.try_for_each(|name| attach.execute(params![name, claim.id, process]).map(drop))
+        claim.names.iter().try_for_each(|name| {
+            attach.execute(params![name, claim.id, process, UNMOVED, MOVED]).map(drop)
+        })
     }
 
     /// Releases the request's leases and its places in the queues, and serves the waiters.

@@ -1,11 +1,11 @@
 //! The connection to the database file, and its transactions.
 
 use std::cell::Cell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, ErrorCode, TransactionBehavior};
+use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
 use super::acquire::Ledger;
 use super::error::{DatabaseError, Problem};
@@ -85,6 +85,49 @@ impl Database {
             }
         }
         unreachable!("`pause` returns false after the time limit")
+    }
+
+    /// Opens the database without changing anything, unless its tables need an update.
+    pub(super) fn open_to_read(path: PathBuf) -> Result<Self, DatabaseError> {
+        match Self::reader(&path)? {
+            Some(database) => Ok(database),
+            None => Self::open(path),
+        }
+    }
+
+    /// Returns `None` if the tables cannot be read as they are.
+    fn reader(path: &Path) -> Result<Option<Self>, DatabaseError> {
+        let _section = Section::enter();
+        wait_until(Instant::now() + OPENING);
+        let failed = |error| DatabaseError::of(path, error);
+        let place = Place::of(path).map_err(|problem| DatabaseError::new(path, problem))?;
+        let boot = clock::boot().ok_or_else(|| DatabaseError::new(path, Problem::NoBoot))?;
+        clock::adjust().ok_or_else(|| DatabaseError::new(path, Problem::NoOffset))?;
+        // Without a log, no program has the file open. Unless the file is declared immutable,
+        // SQLite would create a log, which the file's owner might not be allowed to write.
+        let query = if place.log().exists() { "" } else { "?immutable=1" };
+        let uri = format!("file:{}{query}", crate::url::of_path(path));
+        let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
+        let mut connection = Connection::open_with_flags(uri, flags).map_err(failed)?;
+        connection.busy_handler(Some(pause)).map_err(failed)?;
+        if schema::is_missing(&connection).map_err(failed)? {
+            connection = Connection::open_in_memory().map_err(failed)?;
+            let transaction = connection.transaction().map_err(failed)?;
+            schema::create_or_upgrade(&transaction, &boot).map_err(failed)?;
+            transaction.commit().map_err(failed)?;
+        } else if !schema::is_readable(&connection, &boot).map_err(failed)? {
+            return Ok(None);
+        }
+        connection.pragma_update(None, "query_only", true).map_err(failed)?;
+        Ok(Some(Self {
+            connection,
+            _in_use: InUse::record(place.file()),
+            place,
+            synchronous: Outlives::PowerCut,
+            reserve: Reserve::NONE,
+            unswept: 0,
+            closing: None,
+        }))
     }
 
     fn prepare(&mut self) -> Result<(), DatabaseError> {

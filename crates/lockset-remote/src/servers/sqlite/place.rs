@@ -73,9 +73,14 @@ impl Place {
 
     /// Returns the size of the log in bytes, or zero if it is unknown.
     pub(super) fn size_of_log(&self) -> u64 {
+        fs::metadata(self.log()).map_or(0, |log| log.len())
+    }
+
+    /// Returns the path of the log.
+    pub(super) fn log(&self) -> PathBuf {
         let mut path = self.files[0].0.clone().into_os_string();
         path.push("-wal");
-        fs::metadata(path).map_or(0, |log| log.len())
+        path.into()
     }
 
     /// Fails if a program that opens the path now would use another file or another log.

@@ -39,6 +39,20 @@ pub(super) fn layout(connection: &Connection, boot: &str, offset: i64) -> rusqli
     })
 }
 
+/// Returns whether the database has never been used for leases.
+pub(super) fn is_missing(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(!connection.prepare(TABLE)?.exists(["lockset_lease"])?)
+}
+
+/// Returns whether the tables show the right holders and waiters without an update. They may lack
+/// the additions. Times from before a restart do no harm if no request has any.
+pub(super) fn is_readable(connection: &Connection, boot: &str) -> rusqlite::Result<bool> {
+    let Some((VERSION, of, true)) = state(connection)? else { return Ok(false) };
+    let requests = "SELECT 1 FROM lockset_lease UNION ALL SELECT 1 FROM lockset_waiter";
+    let is_current = of == boot && !clock::has_restarted(connection, boot);
+    Ok(is_current || !connection.prepare(requests)?.exists([])?)
+}
+
 /// Brings the tables up to date, with this version and with the machine's latest start.
 pub(super) fn create_or_upgrade(transaction: &Transaction<'_>, boot: &str) -> rusqlite::Result<()> {
     let was_in_use = transaction.prepare(TABLE)?.exists(["lockset_schema"])?;

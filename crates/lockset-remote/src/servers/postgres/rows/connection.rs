@@ -71,6 +71,12 @@ impl Server {
         })
     }
 
+    /// Returns whether the database has never had leases in rows. Creates nothing.
+    pub(super) async fn lacks_tables(&self) -> Result<bool, StoreError> {
+        let table = format!("{}leases", self.tables);
+        Ok(!self.pool.has_started() && self.hosts.primary_without(&table).await?.is_some())
+    }
+
     /// Opens the first connection, which tells how many the store may have.
     pub(super) async fn start(self: &Arc<Self>) -> Result<(), StoreError> {
         let first = || {

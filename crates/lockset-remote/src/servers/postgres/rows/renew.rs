@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::connection::{Server, column};
 use super::{array, interval, literal};
+use crate::holder::{MOVED, UNMOVED};
 use crate::mutex::Mutex;
 use crate::servers::pool::Need;
 use crate::store::{Renewed, StoreError};
@@ -50,6 +51,22 @@ pub(super) async fn renew(server: &Arc<Server>, request: &Request) -> Result<Ren
         tokio::spawn(send_all(Arc::clone(server)));
     }
     answer.await.map_err(StoreError::interrupted)?
+}
+
+/// Marks the holder's text of a lease from a ticket, and renews the lease.
+pub(super) async fn resume(server: &Arc<Server>, request: &Request) -> Result<Renewed, StoreError> {
+    // `SKIP LOCKED` avoids a deadlock with a statement that locks the same rows in another order.
+    let mark = format!(
+        "UPDATE {0}leases SET holder = replace(holder, '{UNMOVED}', '{MOVED}')
+        WHERE request = '{1}' AND name IN (
+            SELECT name FROM {0}leases WHERE name = ANY({2}) AND request = '{1}' FOR UPDATE SKIP LOCKED
+        )",
+        server.tables,
+        request.id,
+        array(request.names.iter().map(|name| literal(name.as_str()))),
+    );
+    server.ask(Need::Urgent, request.ttl, || mark.clone()).await?;
+    renew(server, request).await
 }
 
 async fn send_all(server: Arc<Server>) {

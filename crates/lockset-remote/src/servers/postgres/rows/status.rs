@@ -57,6 +57,9 @@ pub(super) async fn revoke(
 
 /// Returns the status of each name that the query `names` returns.
 async fn read(server: &Arc<Server>, names: &str) -> Result<Vec<Listed>, StoreError> {
+    if server.lacks_tables().await? {
+        return Ok(Vec::new());
+    }
     let tables = &server.tables;
     // `OFFSET 0` makes the server look each name up, instead of reading the whole table.
     let parties = format!(

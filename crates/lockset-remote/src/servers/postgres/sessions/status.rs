@@ -18,9 +18,13 @@ use crate::servers::pool::Need;
 use crate::servers::postgres::error::failed;
 use crate::servers::postgres::tables::Keys;
 use crate::store::{Party, Status, StoreError, Withdrawn};
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request, RequestId, holder};
 
 pub(super) async fn inspect(store: &SessionLeases, name: &Name) -> Result<Status, StoreError> {
+    if let Some(rows) = parties_without_tables(store, Some(store.key(name)?)).await? {
+        let mut status = Status::default();
+        return rows.iter().try_for_each(|row| add_party(&mut status, row)).map(|()| status);
+    }
     let exchange = |session| inspect_in(store, session, name);
     let mut status = store.in_session(Need::Ordinary, Duration::MAX, exchange).await?;
     status.waiters.extend(store.lines.waiters(name));
@@ -60,7 +64,11 @@ pub(super) async fn list(store: &SessionLeases) -> Result<Page, StoreError> {
         Ok(rows)
     };
     let mut locks = BTreeMap::<Name, Status>::new();
-    for row in store.in_session(Need::Ordinary, Duration::MAX, exchange).await? {
+    let rows = match parties_without_tables(store, None).await? {
+        Some(rows) => rows,
+        None => store.in_session(Need::Ordinary, Duration::MAX, exchange).await?,
+    };
+    for row in rows {
         let key: i64 = row.try_get("key").map_err(StoreError::refused)?;
         let name: Option<String> = match store.keys {
             Keys::Hashed => row.try_get("name").map_err(StoreError::refused)?,
@@ -79,6 +87,26 @@ pub(super) async fn list(store: &SessionLeases) -> Result<Page, StoreError> {
         Listed::new(name, status)
     };
     Ok(Page::new(locks.into_iter().map(listed).collect(), None))
+}
+
+/// Returns the rows of [`PARTIES`] if the database lacks Lockset's tables, and does not create them.
+/// Other programs and transactions hold advisory locks without these tables.
+async fn parties_without_tables(
+    store: &SessionLeases,
+    key: Option<i64>,
+) -> Result<Option<Vec<Row>>, StoreError> {
+    const NO_GRANTS: &str = "(SELECT 0::bigint AS key, 0::bigint AS fence, ''::text AS name,
+        ''::text AS request, ''::text AS who, now() AS granted WHERE false)";
+
+    let server = &store.server;
+    if server.pool.has_started() {
+        return Ok(None);
+    }
+    let table = format!("{}granted", server.tables);
+    let Some(primary) = server.hosts.primary_without(&table).await? else { return Ok(None) };
+    let parties = PARTIES.replace("lockset.granted", NO_GRANTS);
+    let rows = primary.link.client.query_typed(&parties, &[(&key, Type::INT8)]).await;
+    rows.map(Some).map_err(failed)
 }
 
 /// Ends the session of a holder, and waits for up to 1.5 s until the server has released that
@@ -175,11 +203,15 @@ fn party(row: &Row) -> Result<(Party, bool), tokio_postgres::Error> {
     // The application name may be truncated. The table `lockset.granted` has the holder's full name
     // and the note, but only for the latest grant.
     let row_who: Option<&str> = row.try_get("who")?;
+    let who = who.strip_suffix(NO_DETAILS).unwrap_or(who);
     let (holder, note) = row_who.and_then(|who| who.split_once('\n')).unwrap_or((who, ""));
     let note = (!note.is_empty()).then(|| note.to_owned());
     let party = Party::new(id, holder.to_owned(), mode.weight(), since, remaining);
     Ok((party.with_note(note), granted))
 }
+
+/// Stands for the details of a holder's text in an application name.
+const NO_DETAILS: &str = " in ?";
 
 /// Returns the application name of a request's session: the request's id, its TTL, and its note. A
 /// request without a note has its holder's name there instead. The server accepts only ASCII, and
@@ -188,8 +220,18 @@ pub(super) fn application(request: &Request) -> String {
     /// The longest application name that the server accepts.
     const LONGEST: usize = 63;
 
-    let who = request.note.as_ref().unwrap_or(&request.holder);
-    let name = format!("{} {} {who}", request.id, request.ttl.as_millis());
-    let name = name.chars().map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' });
-    name.take(LONGEST).collect()
+    let start = format!("{} {} ", request.id, request.ttl.as_millis());
+    let room = LONGEST - start.len();
+    let who = match (&request.note, holder::split(&request.holder)) {
+        (Some(note), _) => note.to_string(),
+        // The details do not fit. The text must not end with the name of a host, whole or cut
+        // short, because the command of 0.1.1 would then trust the pid.
+        (None, (readable, Some(_))) if readable.len() + NO_DETAILS.len() <= room => {
+            [readable, NO_DETAILS].concat()
+        }
+        (None, (readable, Some(_))) => readable.chars().take(room - 1).chain(['~']).collect(),
+        (None, (own, None)) => own.to_owned(),
+    };
+    let who = who.chars().map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' });
+    start.chars().chain(who).take(LONGEST).collect()
 }

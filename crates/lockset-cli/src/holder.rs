@@ -1,0 +1,73 @@
+//! What a wrapper records about itself with its lease, and what `status` and `unlock` conclude
+//! from that.
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use lockset::remote::holder::{self, SPACE, START, detail};
+
+use crate::process::{Life, Process};
+
+/// The TTL in milliseconds. Only a wrapper with a guard records it.
+const TTL: &str = "ttl";
+/// The milliseconds from TERM to KILL after a loss. Only a wrapper with a guard records them.
+const GRACE: &str = "grace";
+/// The session of a wrapper that ignores a loss, or 0 if the session is unknown.
+const IGNORES: &str = "ignores";
+
+/// Describes this process as a wrapper that runs `program`. `grace` is `None` if the command goes
+/// on after the loss of the lease.
+pub(crate) fn describe(program: &OsStr, ttl: Duration, grace: Option<Duration>) -> String {
+    let name = Path::new(program).file_name().unwrap_or(program).to_string_lossy();
+    let millis = |time: Duration| time.as_millis() as u64;
+    let more = match grace {
+        // On Windows, no guard ends the command of a paused wrapper.
+        Some(_) if cfg!(windows) => vec![],
+        Some(grace) => vec![(TTL, millis(ttl)), (GRACE, millis(grace))],
+        None => vec![(IGNORES, Process::own().map_or(0, |own| own.session).into())],
+    };
+    holder::describe(&name, &more)
+}
+
+/// What the holder of a lease has recorded.
+#[derive(Default)]
+pub(crate) struct Details {
+    /// The holder's pid and start time, if they mean the same to this process as to the holder.
+    pub(crate) here: Option<(u32, u64)>,
+    pub(crate) after_loss: AfterLoss,
+}
+
+/// What happens to a holder's job when its lease is lost.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum AfterLoss {
+    /// The holder uses the library, or is a wrapper that does not say.
+    #[default]
+    Unknown,
+    /// The job gets `grace` to end, and has ended within `ttl` after the latest renewal.
+    Ends { ttl: Duration, grace: Duration },
+    /// The job goes on. `session` is that of its wrapper.
+    GoesOn { session: u32 },
+}
+
+impl Details {
+    pub(crate) fn read(pid: Option<u32>, details: &str) -> Self {
+        static OWN_SPACE: LazyLock<Option<u64>> = LazyLock::new(holder::space);
+
+        let is_here = detail(details, SPACE).is_some_and(|space| Some(space) == *OWN_SPACE);
+        let here = pid.zip(detail(details, START)).filter(|_| is_here);
+        let number = |key| u32::try_from(detail(details, key)?).ok();
+        let time = |key| number(key).map(|millis| Duration::from_millis(millis.into()));
+        let after_loss = match (time(TTL).zip(time(GRACE)), number(IGNORES)) {
+            (Some((ttl, grace)), _) => AfterLoss::Ends { ttl, grace },
+            (None, Some(session)) => AfterLoss::GoesOn { session },
+            (None, None) => AfterLoss::Unknown,
+        };
+        Self { here, after_loss }
+    }
+
+    pub(crate) fn life(&self) -> Life {
+        self.here.map_or(Life::Unknown, |(pid, start)| Life::of(pid, start))
+    }
+}

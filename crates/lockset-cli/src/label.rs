@@ -1,0 +1,32 @@
+//! How the command prints the name of a lock. Given as LOCK, the text means that same lock.
+
+use std::path::Path;
+
+use lockset::remote::url;
+
+use crate::lock::AnyLock;
+
+impl AnyLock {
+    /// Returns the lock's absolute path or its URL, without passwords.
+    pub(crate) fn label(&self) -> String {
+        match self {
+            Self::File(lock) => of_file(lock.path()),
+            Self::Lease(lock) => {
+                let name = match lock.names() {
+                    // The URL had an encoded name. The second name is the text of the URL.
+                    [_, written] => written.to_string(),
+                    _ => url::of_name(lock.name().as_str()),
+                };
+                format!("{}#{name}", lock.locks().url())
+            }
+        }
+    }
+}
+
+/// Returns an absolute path as it is, or as a URL if it would not survive a terminal or `env:`.
+pub(crate) fn of_file(path: &Path) -> String {
+    match path.to_str() {
+        Some(text) if !text.contains(char::is_control) && text.trim() == text => text.to_owned(),
+        _ => format!("file:{}", url::of_path(path)),
+    }
+}
