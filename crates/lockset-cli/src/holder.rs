@@ -14,20 +14,23 @@ use crate::process::{Life, Process};
 const TTL: &str = "ttl";
 /// The milliseconds from TERM to KILL after a loss. Only a wrapper with a guard records them.
 const GRACE: &str = "grace";
-/// The session of a wrapper that ignores a loss, or 0 if the session is unknown.
+/// Is 1 if the wrapper's command goes on after a loss.
 const IGNORES: &str = "ignores";
+/// The wrapper's session, in which its job runs too.
+const SESSION: &str = "session";
 
 /// Describes this process as a wrapper that runs `program`. `grace` is `None` if the command goes
 /// on after the loss of the lease.
 pub(crate) fn describe(program: &OsStr, ttl: Duration, grace: Option<Duration>) -> String {
     let name = Path::new(program).file_name().unwrap_or(program).to_string_lossy();
     let millis = |time: Duration| time.as_millis() as u64;
-    let more = match grace {
+    let mut more = match grace {
         // On Windows, no guard ends the command of a paused wrapper.
         Some(_) if cfg!(windows) => vec![],
         Some(grace) => vec![(TTL, millis(ttl)), (GRACE, millis(grace))],
-        None => vec![(IGNORES, Process::own().map_or(0, |own| own.session).into())],
+        None => vec![(IGNORES, 1)],
     };
+    more.extend(Process::own().map(|own| (SESSION, own.session.into())));
     holder::describe(&name, &more)
 }
 
@@ -36,6 +39,7 @@ pub(crate) fn describe(program: &OsStr, ttl: Duration, grace: Option<Duration>) 
 pub(crate) struct Details {
     /// The holder's pid and start time, if they mean the same to this process as to the holder.
     pub(crate) here: Option<(u32, u64)>,
+    pub(crate) session: Option<u32>,
     pub(crate) after_loss: AfterLoss,
 }
 
@@ -46,9 +50,11 @@ pub(crate) enum AfterLoss {
     #[default]
     Unknown,
     /// The job gets `grace` to end, and has ended within `ttl` after the latest renewal.
-    Ends { ttl: Duration, grace: Duration },
-    /// The job goes on. `session` is that of its wrapper.
-    GoesOn { session: u32 },
+    Ends {
+        ttl: Duration,
+        grace: Duration,
+    },
+    GoesOn,
 }
 
 impl Details {
@@ -61,10 +67,10 @@ impl Details {
         let time = |key| number(key).map(|millis| Duration::from_millis(millis.into()));
         let after_loss = match (time(TTL).zip(time(GRACE)), number(IGNORES)) {
             (Some((ttl, grace)), _) => AfterLoss::Ends { ttl, grace },
-            (None, Some(session)) => AfterLoss::GoesOn { session },
-            (None, None) => AfterLoss::Unknown,
+            (None, Some(1)) => AfterLoss::GoesOn,
+            (None, _) => AfterLoss::Unknown,
         };
-        Self { here, after_loss }
+        Self { here, session: number(SESSION), after_loss }
     }
 
     pub(crate) fn life(&self) -> Life {

@@ -8,7 +8,7 @@ use lockset::{Error, RemoteLock};
 use lockset_cli::error::{BUSY, tell};
 
 use super::{Fate, Outcome, Unlock};
-use crate::holder::AfterLoss;
+use crate::holder::{AfterLoss, Details};
 use crate::job::{self, Claim, Job, is_marked_by, named};
 use crate::process::{Life, Process, has_own_pids};
 use crate::state::{User, roughly};
@@ -62,40 +62,51 @@ impl Case<'_> {
 
     /// The holder's process is dead, but a wrapper's job may have survived it.
     fn free_dead(&self, pid: u32, start: u64) -> Outcome {
-        let after_loss = self.holder.details.after_loss;
-        let session = match after_loss {
-            AfterLoss::Unknown => return self.revoke(Fate::Ended, "its process is dead"),
-            AfterLoss::Ends { .. } => None,
-            AfterLoss::GoesOn { session } => Some(session),
-        };
+        let Details { after_loss, session, .. } = self.holder.details;
+        let is_marked = is_marked_by(pid, start);
+        let is_unguarded = matches!(after_loss, AfterLoss::GoesOn);
+        if matches!(after_loss, AfterLoss::Unknown) {
+            return self.revoke(Fate::Ended, "its process is dead");
+        }
         // Without a guard, a job that is hidden from this user may run for ever.
-        if session.is_some() && !(has_own_pids() && Process::of(1).is_some()) {
+        if is_unguarded && !(has_own_pids() && Process::of(1).is_some()) {
             if self.options.force {
                 return self.revoke(Fate::Unknown, "it is not known whether its job has ended");
             }
-            let why = "is dead, but its job may still run; or use --force";
+            let why = "is dead, but its job may still run; check that, and use --force";
             return Outcome::kept(self.holder, Fate::Unknown, why);
         }
-        let mut left = Vec::new();
-        let has_ended = job::within(MOMENT, || {
-            left = survivors(pid, start, session);
-            left.is_empty()
-        });
-        if has_ended {
+        let survivors = || {
+            let all = Process::others();
+            // A job may clear its environment, or belong to another user.
+            let is_suspect = |it: &Process| {
+                is_unguarded
+                    && Some(it.session) == session
+                    && it.start >= start
+                    && is_orphan(it, &all)
+            };
+            all.iter().filter(|it| is_marked(it) || is_suspect(it)).copied().collect::<Vec<_>>()
+        };
+        if job::within(MOMENT, || survivors().is_empty()) {
             return self.revoke(Fate::Ended, "its process is dead, and its job has ended");
         }
+        let running = named(&survivors());
         if !self.options.force {
-            let why =
-                format!("is dead, but its job runs: {}; end it, or use --force", named(&left));
+            let why = format!("is dead, but its job still runs: {running}; end it, or use --force");
             return Outcome::kept(self.holder, Fate::Running, &why);
         }
-        match after_loss {
-            AfterLoss::Ends { grace, .. } => {
-                let mut job = Job::default();
-                let is_marked = is_marked_by(pid, start);
-                self.end_and_revoke(grace, || job.members(&Process::others(), &is_marked))
+        let AfterLoss::Ends { grace, .. } = after_loss else {
+            return self.revoke(Fate::Running, &format!("its job goes on: {running}"));
+        };
+        let mut job = Job::default();
+        let belongs = |process: &Process| Some(process.session) == session && is_marked(process);
+        let left = self.end(grace, || job.members(&Process::others(), belongs));
+        match &survivors()[..] {
+            daemons @ [_, ..] if left.is_empty() => {
+                let more = format!("its job has left a daemon behind: {}", named(daemons));
+                self.revoke(Fate::Unknown, &more)
             }
-            _ => self.revoke(Fate::Running, &format!("its job goes on: {}", named(&left))),
+            _ => self.revoke_after(&left),
         }
     }
 
@@ -111,21 +122,26 @@ impl Case<'_> {
         let belongs = |process: &Process| process.session == wrapper.session && is_marked(process);
         let mut look = || job.members(&Process::others(), belongs);
         job::within(MOMENT, || !look().is_empty());
-        self.end_and_revoke(grace, look)
+        self.revoke_after(&self.end(grace, look))
     }
 
     /// Ends a job of this machine before its lease, so that the next job cannot overlap with it.
-    fn end_and_revoke(&self, grace: Duration, look: impl FnMut() -> Vec<Process>) -> Outcome {
+    /// Returns the processes that are left.
+    fn end(&self, grace: Duration, look: impl FnMut() -> Vec<Process>) -> Vec<Process> {
         let grace = grace.min(self.options.wait.unwrap_or(WAIT));
         if grace > MOMENT {
             let time = roughly(grace.as_secs_f64());
             tell(&format!("ending the job of {}: TERM now, and KILL after {time}", self.holder));
         }
-        let left = job::end(grace, look);
+        job::end(grace, look)
+    }
+
+    /// Revokes the lease of a job that was told to end, and of which these processes are left.
+    fn revoke_after(&self, left: &[Process]) -> Outcome {
         if left.is_empty() {
             return self.revoke(Fate::Ended, "its job has ended");
         }
-        let outcome = self.revoke(Fate::Running, &format!("cannot end {}", named(&left)));
+        let outcome = self.revoke(Fate::Running, &format!("cannot end {}", named(left)));
         Outcome { code: if outcome.freed { BUSY } else { outcome.code }, ..outcome }
     }
 
@@ -133,7 +149,7 @@ impl Case<'_> {
     fn free_unseen(&self) -> Outcome {
         let ttl = match self.holder.details.after_loss {
             AfterLoss::Ends { ttl, .. } => ttl,
-            AfterLoss::GoesOn { .. } => {
+            AfterLoss::GoesOn => {
                 let job = if self.holder.alive.is_some() { Fate::Running } else { Fate::Unknown };
                 return self.revoke(job, "its job is not ended, because of --on-lost ignore");
             }
@@ -187,20 +203,9 @@ impl Case<'_> {
     }
 }
 
-/// Returns the processes that may belong to the job of a dead wrapper.
-///
-/// A job may clear its environment, or belong to another user. So if the wrapper had no guard, the
-/// orphans in its `session` count too, unless they are older than the wrapper.
-fn survivors(pid: u32, start: u64, session: Option<u32>) -> Vec<Process> {
-    let all = Process::others();
-    let is_marked = is_marked_by(pid, start);
-    let is_orphan = |process: &Process| {
-        let parent = all.iter().find(|other| other.pid == process.parent);
-        let is_adopted = parent.is_none_or(|it| it.session != process.session || it.pid == 1);
-        Some(process.session) == session
-            && process.pid != process.session
-            && process.start >= start
-            && is_adopted
-    };
-    all.iter().filter(|process| is_marked(process) || is_orphan(process)).copied().collect()
+/// Returns whether the process has outlived its parent, judging by `all` running processes.
+fn is_orphan(process: &Process, all: &[Process]) -> bool {
+    let parent = all.iter().find(|other| other.pid == process.parent);
+    let is_adopted = parent.is_none_or(|it| it.session != process.session || it.pid == 1);
+    is_adopted && process.pid != process.session
 }

@@ -71,7 +71,7 @@ fn page_manual_and_completions_have_every_option() {
         "# The command's options\n\nThis is the text of `lockset help VERB`. `lockset man` prints the \
          same as a manual page.\n[Any command under any lock](run.md) explains the verbs.\n",
     );
-    for verb in ["run", "once", "lead", "status", "unlock", "tour", "compare"] {
+    for verb in ["run", "once", "lead", "status", "unlock", "list", "tour", "compare"] {
         let help = printed(&["help", verb]);
         for option in help.split_whitespace().filter(|word| word.starts_with("--")) {
             let option = option.trim_end_matches([']', '.', ',']);

@@ -12,7 +12,7 @@ use common::{figure, lockset, part, tour};
 use testbed::{Chromium, Etcd, MariaDb, Postgres, Redis, ZooKeeper};
 
 /// The scripts whose cases run with each kind of lock.
-const SCRIPTS: &[&str] = &["cases.py"];
+const SCRIPTS: &[&str] = &["cases.py", "holders.py"];
 
 /// Defines the tests of `lockset run` and the related subcommands for each kind of lock. `$start`
 /// returns the servers and their URL.

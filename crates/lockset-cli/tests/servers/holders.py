@@ -1,0 +1,282 @@
+"""Cases for `lockset status`, `unlock` and `list`. `bench.py` documents the arguments.
+
+The cases with containers and other users need root, and permission to create namespaces.
+"""
+
+import json
+import os
+import re
+import shutil
+import socket
+import sqlite3
+from contextlib import closing
+from signal import SIGKILL, SIGSTOP, SIGTERM
+from subprocess import PIPE, run
+
+from bench import *
+
+CONTAINER = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
+NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
+IS_ROOT = os.geteuid() == 0 and run([*CONTAINER, "true"], stderr=PIPE).returncode == 0
+IS_LEASE = KIND != "file"
+# These servers end a lease together with its wrapper.
+OUTLASTS_WRAPPER = KIND not in ("file", "sqlite", "postgres")
+HAS_PERMITS = KIND in ("sqlite", "redis")
+# At TERM, this command prints a line, and ends when it has read one.
+SLOW_TO_END = ["sh", "-c", "trap 'echo TERM; read line; exit' TERM; echo $$; while :; do sleep 0.1; done"]
+
+
+def unlock(b, *options):
+    done = b.verb("unlock", "--json", *options)
+    return done.returncode, json.loads(done.stdout)["holders"]
+
+
+def server_of(b):
+    return b.lock.split("#")[0]
+
+
+def as_nobody(b, *words):
+    """Returns the words that run a copy of the command, because its folder may be private."""
+    b.dir.chmod(0o755)
+    return [*NOBODY, shutil.copy(LOCKSET, b.dir), *words]
+
+
+@case(OUTLASTS_WRAPPER)
+def zombie_is_dead(b):
+    wrapper = b.hold(LONG_TTL)
+    equal(b.status()["holders"][0]["alive"], True)
+    os.kill(wrapper.pid, SIGKILL)
+    eventually("all have ended", lambda: have_ended([wrapper.pid, *wrapper.pids]))
+    equal(b.status()["holders"][0]["alive"], False)
+    code, [holder] = unlock(b)
+    equal((code, holder["freed"], holder["job"]), (0, True, "ended"))
+
+
+@case(OUTLASTS_WRAPPER)
+def job_of_a_dead_wrapper_keeps_the_lease(b):
+    for prefix in [], ["env", "-i"]:
+        wrapper = b.hold([*LONG_TTL, "--on-lost", "ignore"], [*prefix, *STUBBORN])
+        wrapper.kill()
+        wrapper.wait()
+        code, [holder] = unlock(b)
+        equal((code, holder["freed"], holder["job"]), (BUSY, False, "running"))
+        os.killpg(wrapper.pids[0], SIGKILL)
+        eventually("the job has ended", lambda: have_ended(wrapper.pids))
+        equal(b.verb("unlock").returncode, 0)
+
+
+@case(IS_ROOT and IS_LEASE)
+def holder_out_of_sight_may_be_alive(b):
+    (b.dir / "boot").write_text("another machine of the same name\n")
+    other_boot = 'mount --bind boot /proc/sys/kernel/random/boot_id && exec "$@"'
+    places = [CONTAINER, ["unshare", "--time", "--boottime", "1000", "--fork"]]
+    places += [["unshare", "--mount", "sh", "-c", other_boot, "sh"]] * (KIND != "sqlite")
+    for place in places:
+        wrapper = b.start([*place, *b.words(LONG_TTL, HOLD)])
+        assert line(wrapper), wrapper.stderr.read()
+        code, [holder] = unlock(b)
+        equal((code, holder["alive"], holder["host"]), (BUSY, None, socket.gethostname()))
+        equal(end(wrapper), 0)
+
+
+@case(IS_ROOT and KIND == "redis")
+def hidden_holder_may_be_alive(b):
+    b.hold(LONG_TTL)
+    hide = 'mount -t proc -o hidepid=2 proc /proc && exec "$@"'
+    done = b.call(["unshare", "--mount", "sh", "-c", hide, "sh", *as_nobody(b, "unlock", b.lock)])
+    equal(done.returncode, BUSY)
+    assert b"may be alive" in done.stderr, done
+
+
+@case(IS_ROOT and KIND in ("file", "redis"))
+def new_process_with_the_holders_pid_is_left_alone(b):
+    locked = {
+        "file": 'sh -c \'exec 9>"$0"; flock 9 & echo $! >id; wait; sleep 600 >/dev/null &\' "$1"',
+        "redis": '"$0" run --ttl 600 "$1" -c \'echo $PPID >id; kill -KILL $PPID\'; sleep 0.02',
+    }
+    script = f"""{locked[KIND]}
+        ln -s "$(command -v sleep)" bystander; read id <id
+        echo $((id - 1)) >/proc/sys/kernel/ns_last_pid; ./bystander 600 &
+        [ $! = $id ] && "$0" unlock --force "$1" && grep '^State:.[RSD]' /proc/$id/status &&
+            "$0" run -n "$1" true"""
+    done = b.call([*CONTAINER, "sh", "-c", script, LOCKSET, b.lock])
+    assert done.returncode == 0, done
+    assert b"bystander" not in done.stdout, done
+
+
+@case()
+def forced_job_ends_before_the_next_begins(b):
+    for options in [], ["-o"]:
+        wrapper = b.hold([*LONG_TTL, *options], SLOW_TO_END)
+        waiter = b.successor(wrapper.pids)
+        forced = b.start([LOCKSET, "unlock", "--force", "--wait", str(PATIENCE), b.lock])
+        equal(line(wrapper), ["TERM"])
+        equal(b.status()["holders"][0]["pid"], wrapper.pid)
+        equal(forced.poll(), None)
+        code = end(wrapper)
+        assert code == LOST or not IS_LEASE, code
+        equal((end(forced), end(waiter)), (0, 0))
+
+
+@case(like_flock=True)
+def stubborn_job_is_killed_and_its_successor_is_not(b):
+    for options in [], ["-o"]:
+        wrapper = b.hold([*options, *LONG_TTL * IS_LEASE], STUBBORN)
+        waiter = b.start(b.words([], HOLD))
+        b.until_waiting(1)
+        code, [holder] = unlock(b, "--force", "--wait", "0.2")
+        equal((code, holder["job"]), (0, "ended"))
+        assert have_ended(wrapper.pids)
+        equal(end(b.ready(waiter)), 0)
+
+
+@case()
+def stopped_holder_is_ended(b):
+    wrapper = b.hold(LONG_TTL)
+    for pid in wrapper.pid, *wrapper.pids:
+        os.kill(pid, SIGSTOP)
+    equal(b.verb("unlock", "--force").returncode, 0)
+    assert have_ended(wrapper.pids)
+    equal(b.run(["-w", str(PATIENCE // 2)], ["true"]).returncode, 0)
+
+
+@case(KIND == "file")
+def heirs_are_ended(b):
+    script = "trap 'setsid sleep 600 & exit' TERM; setsid sleep 600 & echo $$ $!; wait"
+    wrapper = b.hold([], ["sh", "-c", script])
+    equal(b.verb("unlock", "--force", "--wait", "1").returncode, 0)
+    assert have_ended(wrapper.pids)
+    assert b.is_free()
+
+
+@case(IS_LEASE)
+def job_that_ignores_the_loss_is_reported(b):
+    for options, wanted in ([], 0), (["--wait", "1"], BUSY):
+        wrapper = b.hold([*LONG_TTL, "--on-lost", "ignore"])
+        code, [holder] = unlock(b, "--force", *options)
+        equal((code, holder["freed"], holder["job"]), (wanted, True, "running"))
+        equal(end(wrapper), 0)
+
+
+@case(IS_ROOT and IS_LEASE)
+def unseen_job_is_awaited_within_a_bound(b):
+    wrapper = b.hold(TTL, STUBBORN)
+    done = b.call([*CONTAINER, LOCKSET, "unlock", "--force", b.lock])
+    assert done.returncode == 0, done
+    assert have_ended(wrapper.pids)
+    b.hold(LONG_TTL)
+    done = b.call([*CONTAINER, LOCKSET, "unlock", "--force", b.lock])
+    assert done.returncode == 0, done
+    assert b"not known" in done.stdout, done
+
+
+@case(KIND == "file" or HAS_PERMITS)
+def one_of_several_holders_is_freed(b):
+    share = ["--permits", "4"] if HAS_PERMITS else ["-s"]
+    wrappers = [b.hold([*share, *LONG_TTL]) for _ in range(4)]
+    if HAS_PERMITS:
+        equal(b.status()["permits"], 4)
+        assert b"4 of 4 permits" in b.verb("status").stdout
+    ids = {holder["pid"]: holder["id"] for holder in b.status()["holders"]}
+    first, second, third, last = (wrapper.pid for wrapper in wrappers)
+    equal(b.verb("unlock", "--force", "--holder", "1@nowhere").returncode, BUSY)
+    for name in first, f"{second}@{socket.gethostname()}", ids[third] or third:
+        equal(b.verb("unlock", "--force", "--holder", str(name)).returncode, 0)
+    equal([holder["pid"] for holder in b.status()["holders"]], [last])
+    codes = [end(wrapper) for wrapper in wrappers]
+    equal(codes, [LOST if IS_LEASE else 128 + SIGTERM] * 3 + [0])
+
+
+@case(IS_ROOT and KIND == "file")
+def container_neither_locks_nor_guesses(b):
+    wrapper = b.hold()
+    trace = ["strace", "-f", "-o", "trace", "-e", "trace=flock"]
+    done = b.call([*CONTAINER, *trace, LOCKSET, "status", "--json", b.lock])
+    equal(json.loads(done.stdout)["unknown"], True)
+    assert "flock(" not in (b.dir / "trace").read_text()
+    for options, code in ([], BUSY), (["--force"], 77):
+        equal(b.call([*CONTAINER, LOCKSET, "unlock", *options, b.lock]).returncode, code)
+    equal(end(wrapper), 0)
+    equal(b.call([*CONTAINER, LOCKSET, "unlock", b.lock]).returncode, 0)
+
+
+@case(KIND == "sqlite")
+def looking_changes_no_database(b):
+    with closing(sqlite3.connect(b.dir / "locks.db")) as database:
+        database.execute("CREATE TABLE own (id)")
+    for _ in "without tables", "with tables":
+        before = {path: path.read_bytes() for path in b.dir.iterdir()}
+        equal(b.status()["held"], False)
+        equal(b.call([LOCKSET, "list", server_of(b)]).returncode, 0)
+        assert before == {path: path.read_bytes() for path in b.dir.iterdir()}
+        assert b.is_free()
+
+
+@case(IS_ROOT and KIND == "sqlite")
+def reader_of_a_database_sees_its_locks(b):
+    status = as_nobody(b, "status", b.lock)
+    wrapper = b.hold(umask=0o022)
+    assert f"held by {wrapper.pid} ".encode() in b.call(status).stdout, b.call(status)
+    end(wrapper)
+    assert b": free" in b.call(status).stdout, b.call(status)
+
+
+@case()
+def printed_names_mean_the_same_lock(b):
+    (b.dir / "a?b#c%41, d").mkdir()
+    folder = "a%3Fb%23c%2541, d"
+    locks = {
+        "file": ["relative", "./a?b#c%41, d/lock", "./two\nlines", "./blank ", f"file:{folder}/x"],
+        "sqlite": ["sqlite:relative.db#job", f"sqlite:{folder}/x.db#job"],
+        "redis": [b.lock.replace("#", "/3#"), b.lock.replace("#", "/2?prefix=a%26b&keys=plain#")],
+    }.get(KIND, [])
+    locks += [b.lock + end for end in ["", " a,b@c", "100%"]]
+    locks += [b.lock + end for end in ["%2317", "%2541", "%20"]] * HAS_PERMITS
+    script = 'cd /; "$0" status --json "$LOCKSET_LOCK"; "$0" status --json env:LOCKSET_LOCK'
+    for lock in locks:
+        done = b.call([LOCKSET, "run", "--json", lock, "sh", "-c", script, LOCKSET])
+        printed = json.loads(done.stderr.splitlines()[0])["lock"]
+        shown = [json.loads(text) for text in done.stdout.splitlines()]
+        equal([(one["lock"], one["held"]) for one in shown], [(printed, True)] * 2)
+
+
+@case(KIND in ("file", "sqlite"))
+def missing_file_has_its_full_name(b):
+    env = {**os.environ, "LOCK": b.lock.replace(f"{b.dir}/", "")}
+    equal(b.call([LOCKSET, "status", "env:LOCK"], env=env).stdout.decode(), f"{b.lock}: free\n")
+    equal(list(b.dir.iterdir()), [])
+
+
+@case(IS_LEASE)
+def list_shows_the_held_locks(b):
+    prefix = b.lock.split("#")[1]
+    names = [f"{prefix}/a b", f"{prefix}/c"]
+    hold = lambda name: b.ready(b.start([LOCKSET, "run", f"{server_of(b)}#{name}", *HOLD]))
+    pids = [hold(name).pid for name in names]
+    hold(f"other-{prefix}")
+    env = {**os.environ, "SERVER": server_of(b)}
+    table = b.call([LOCKSET, "list", "env:SERVER", prefix], env=env).stdout.decode().splitlines()
+    rows = [re.split("  +", row)[:2] for row in table]
+    holders = [f"{pid} (sh) on {socket.gethostname()}" for pid in pids]
+    equal(rows, [["NAME", "HOLDER"], *map(list, zip(names, holders))])
+    lines = b.call([LOCKSET, "list", "--json", server_of(b), prefix]).stdout.splitlines()
+    for listed, name, pid in zip(map(json.loads, lines), names, pids, strict=True):
+        status = json.loads(b.call([LOCKSET, "status", "--json", listed["lock"]]).stdout)
+        equal((listed["name"], status["holders"][0]["pid"]), (name, pid))
+    reader, writer = os.pipe()
+    os.close(reader)
+    piped = b.start([LOCKSET, "list", server_of(b)], stdout=writer)
+    os.close(writer)
+    equal((end(piped), piped.stderr.read()), (0, b""))
+
+
+@case()
+def wrong_arguments_point_to_the_right_verb(b):
+    wrong = [(["list", b.lock], b"lockset status"), (["list"], b"SERVER"), (["list", "env:UNSET"], b"variable")]
+    for words, advice in wrong + [(["status", server_of(b)], b"lockset list")] * IS_LEASE:
+        done = b.call([LOCKSET, *words])
+        equal((done.returncode, len(done.stderr.splitlines())), (64, 1))
+        assert advice in done.stderr, done
+
+
+main()
