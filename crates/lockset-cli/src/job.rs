@@ -8,6 +8,8 @@ use std::fs::{File, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use lockset::RemoteLease;
+
 use crate::process::{Process, Signal};
 
 /// Returns the variable by which the job of this wrapper is found after the wrapper's death.
@@ -15,15 +17,18 @@ pub(crate) fn mark() -> Option<(String, String)> {
     Process::own().map(|own| mark_of(own.pid, own.start))
 }
 
-/// Blocks while `unlock` has a [`Claim`] on this wrapper.
-pub(crate) fn wait_for_unlock() {
+/// Blocks while `unlock` has a [`Claim`] on this wrapper, and then lets the lease learn of its loss.
+pub(crate) fn wait_for_unlock(lease: &RemoteLease) {
     /// The limit is for an `unlock` that has been stopped.
     const LONGEST: Duration = Duration::from_secs(60);
 
-    if cfg!(target_os = "linux")
-        && let Ok(file) = File::open("/proc/self/environ")
-    {
-        within(LONGEST, || !matches!(file.try_lock(), Err(TryLockError::WouldBlock)));
+    let file = cfg!(target_os = "linux").then(|| File::open("/proc/self/environ"));
+    let Some(Ok(file)) = file else { return };
+    let is_claimed = || matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    if is_claimed() {
+        within(LONGEST, || !is_claimed());
+        // A release alone cannot always tell whether the lease had been revoked.
+        let _ = lease.renew();
     }
 }
 
@@ -158,10 +163,15 @@ fn mark_of(pid: u32, start: u64) -> (String, String) {
 /// Returns whether the process should get no TERM from `unlock`. `lockset` forwards TERM to its
 /// command's group, and a second TERM may cut a shutdown short. flock(1) would end before its command.
 fn gets_term_otherwise(process: &Process, all: &[Process]) -> bool {
+    let is_forwarder = |wrapper: &Process| {
+        let children = all.iter().filter(|it| it.parent == wrapper.pid && !it.is_guard());
+        let command = children.min_by_key(|child| (child.start, child.pid));
+        command.is_some_and(|command| command.pid == process.group) && wrapper.is_lockset()
+    };
     let find = |pid| all.iter().find(|other| other.pid == pid);
     let above_group = find(process.group).and_then(|leader| find(leader.parent));
     let has_child = || all.iter().any(|other| other.parent == process.pid);
-    above_group.is_some_and(Process::is_lockset)
+    above_group.is_some_and(is_forwarder)
         || (process.name().as_deref() == Some("flock") && has_child())
 }
 

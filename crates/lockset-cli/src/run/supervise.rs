@@ -138,8 +138,8 @@ impl Wrapper<'_> {
 
     /// Releases the lock. If the lease had been lost, returns the reason.
     pub(super) fn release(&self, held: Held) -> Option<Loss> {
-        if matches!(held, Held::Lease(_)) {
-            crate::job::wait_for_unlock();
+        if let Held::Lease(lease) = &held {
+            crate::job::wait_for_unlock(lease);
         }
         match held {
             // If a child of the command outlives the command, the child keeps the lock, as with

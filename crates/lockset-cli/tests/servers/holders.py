@@ -24,6 +24,17 @@ OUTLASTS_WRAPPER = KIND not in ("file", "sqlite", "postgres")
 HAS_PERMITS = KIND in ("sqlite", "redis")
 # At TERM, this command prints a line, and ends when it has read one.
 SLOW_TO_END = ["sh", "-c", "trap 'echo TERM; read line; exit' TERM; echo $$; while :; do sleep 0.1; done"]
+# Starts a process with the given pid, by clone3(2). That pid is printed.
+WITH_PID = """
+import ctypes, os, signal, sys
+pid = ctypes.c_int(int(sys.argv[1]))
+arguments = (ctypes.c_uint64 * 10)(0, 0, 0, 0, signal.SIGCHLD, 0, 0, 0, ctypes.addressof(pid), 1)
+while (child := ctypes.PyDLL(None).syscall(435, arguments, ctypes.sizeof(arguments))) < 0:
+    os.sched_yield()
+if child:
+    print(child)
+sys.stdin.read()
+"""
 
 
 def unlock(b, *options):
@@ -88,20 +99,21 @@ def hidden_holder_may_be_alive(b):
     assert b"may be alive" in done.stderr, done
 
 
-@case(IS_ROOT and KIND in ("file", "redis"))
+@case(IS_ROOT and (KIND == "file" or OUTLASTS_WRAPPER))
 def new_process_with_the_holders_pid_is_left_alone(b):
-    locked = {
-        "file": 'sh -c \'exec 9>"$0"; flock 9 & echo $! >id; wait; sleep 600 >/dev/null &\' "$1"',
-        "redis": '"$0" run --ttl 600 "$1" -c \'echo $PPID >id; kill -KILL $PPID\'; sleep 0.02',
-    }
-    script = f"""{locked[KIND]}
-        ln -s "$(command -v sleep)" bystander; read id <id
-        echo $((id - 1)) >/proc/sys/kernel/ns_last_pid; ./bystander 600 &
-        [ $! = $id ] && "$0" unlock --force "$1" && grep '^State:.[RSD]' /proc/$id/status &&
-            "$0" run -n "$1" true"""
-    done = b.call([*CONTAINER, "sh", "-c", script, LOCKSET, b.lock])
-    assert done.returncode == 0, done
-    assert b"bystander" not in done.stdout, done
+    if IS_LEASE:
+        wrapper = b.hold(LONG_TTL)
+        wrapper.kill()
+        wrapper.wait()
+        pid = wrapper.pid
+    else:
+        script = 'exec 9>"$0"; flock 9 & wait; echo $!; read line'
+        pid = b.ready(b.start(["sh", "-c", script, b.lock])).pids[0]
+    b.ready(b.start([sys.executable, "-uISc", WITH_PID, str(pid)]))
+    assert b"python" not in b.verb("status").stdout
+    equal(b.verb("unlock", *["--force"] * (not IS_LEASE)).returncode, 0)
+    assert not have_ended([pid])
+    assert b.is_free()
 
 
 @case()
@@ -212,6 +224,14 @@ def looking_changes_no_database(b):
         assert b.is_free()
 
 
+@case(KIND in ("postgres", "mysql"))
+def first_look_finds_a_free_lock(b):
+    server = f"{server_of(b)}{'&' if '?' in SERVER else '?'}prefix=unused_"
+    assert b": free" in b.call([LOCKSET, "status", f"{server}#job"]).stdout
+    done = b.call([LOCKSET, "list", server])
+    equal((done.returncode, done.stdout), (0, b""))
+
+
 @case(IS_ROOT and KIND == "sqlite")
 def reader_of_a_database_sees_its_locks(b):
     status = as_nobody(b, "status", b.lock)
@@ -233,6 +253,11 @@ def printed_names_mean_the_same_lock(b):
     locks += [b.lock + end for end in ["", " a,b@c", "100%"]]
     locks += [b.lock + end for end in ["%2317", "%2541", "%20"]] * HAS_PERMITS
     script = 'cd /; "$0" status --json "$LOCKSET_LOCK"; "$0" status --json env:LOCKSET_LOCK'
+    # A printed name has no password, so the job takes it from a file.
+    if login := re.search(":([^:/@]+)@", b.lock):
+        (b.dir / "password").write_text(login[1])
+        parameter = f"{'&' if '?' in SERVER else '?'}password_file=password#"
+        locks = [lock.replace(login[0], "@").replace("#", parameter) for lock in locks]
     for lock in locks:
         done = b.call([LOCKSET, "run", "--json", lock, "sh", "-c", script, LOCKSET])
         printed = json.loads(done.stderr.splitlines()[0])["lock"]
@@ -261,7 +286,8 @@ def list_shows_the_held_locks(b):
     equal(rows, [["NAME", "HOLDER"], *map(list, zip(names, holders))])
     lines = b.call([LOCKSET, "list", "--json", server_of(b), prefix]).stdout.splitlines()
     for listed, name, pid in zip(map(json.loads, lines), names, pids, strict=True):
-        status = json.loads(b.call([LOCKSET, "status", "--json", listed["lock"]]).stdout)
+        lock = listed["lock"] if "@" not in SERVER else f"{SERVER}#{name}"
+        status = json.loads(b.call([LOCKSET, "status", "--json", lock]).stdout)
         equal((listed["name"], status["holders"][0]["pid"]), (name, pid))
     reader, writer = os.pipe()
     os.close(reader)

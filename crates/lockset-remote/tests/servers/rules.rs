@@ -55,6 +55,33 @@ macro_rules! rules {
 
 rules!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, rows: Rows, redis: Redis, zookeeper: ZooKeeper);
 
+/// Bug to avoid: `lockset unlock` would take a resumed lease for that of the process which put it
+/// into a ticket, and free it once that process has ended.
+#[test]
+#[cfg(target_os = "linux")]
+fn resumed_lease_is_not_tied_to_its_first_process() {
+    use crate::server::kinds;
+    use lockset_remote::holder::{SPACE, detail};
+
+    let redis = kinds::Redis::shared_url();
+    let plain = format!("{redis}?keys=plain");
+    let folder = tempfile::tempdir().unwrap();
+    let sqlite = lockset_remote::sqlite::Sqlite::open(folder.path().join("locks.db")).unwrap();
+    let urls = [redis, plain, kinds::MariaDb::shared_url(), kinds::Rows::shared_url()];
+    for locks in urls.iter().map(|url| locks(url)).chain([Locks::new(sqlite)]) {
+        let name = unique();
+        let holder = || locks.inspect(&name).unwrap().holders.remove(0);
+        let lease = locks.mutex(&name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+        let before = holder();
+        assert!(detail(&before.details, SPACE).is_some(), "{locks:?}: {before:?}");
+        let resumed = locks.resume(lease.into_ticket()).unwrap();
+        let after = holder();
+        assert_eq!(detail(&after.details, SPACE), None, "{locks:?}");
+        assert_eq!(after.holder, before.holder, "{locks:?}");
+        release(resumed);
+    }
+}
+
 /// Bug to avoid: a cancelled waiter would stay in the queue, or would be granted the lock later and
 /// keep it.
 fn cancelled_waits_leave_queue<S: Server>() {

@@ -247,6 +247,43 @@ fn name_begins_at_first_hash() {
 }
 
 #[test]
+fn printed_url_opens_the_same_locks() {
+    for (url, printed) in [
+        ("redis://app:word@h/3?timeout=1", "redis://h:6379/3"),
+        ("redis://[::1]/0?eviction=allow", "redis://[::1]:6379?eviction=allow"),
+        ("redis://h/3?prefix=a", "redis://h:6379/3?prefix=a"),
+        ("unix:///a%2Cb%23?db=2", "redis+unix:///a%2Cb%23?db=2"),
+        ("redis+cluster://[::1]:1,b:2", "redis+cluster://[::1]:1,b:2"),
+        ("redis+sentinel://a/m%3Fn/2", "redis+sentinel://a:26379/m%3Fn/2"),
+        ("postgres://a%40b:word@h/c%2Fd", "postgres://a%40b@h:5432/c%2Fd"),
+        ("postgres:///db?host=/run/pg&user=app", "postgres://app@%2Frun%2Fpg:5432/db"),
+        ("postgres://app@h?sslmode=disable", "postgres://app@h:5432/app?sslmode=disable"),
+        ("postgres://h/db?hostaddr=::1", "postgres://h:5432/db?hostaddr=::1"),
+        ("mariadb://app:word@h/a%3Fb?socket=/s", "mysql://app@h:3306/a%3Fb?socket=/s"),
+        ("etcd://app:word@h?prefix=a", "etcd://h:2379?prefix=a"),
+        ("zk://app:word@h/a%20b/", "zk://h:2181/a%20b"),
+        (
+            "redlock:redis://a/1,redis://:word@b/2?eviction=allow,redis://c",
+            "redlock:redis://a:6379/1,redis://b:6379/2?eviction=allow,redis://c:6379",
+        ),
+    ] {
+        let locks = open_server(url).unwrap_or_else(|error| panic!("{url}: {error}"));
+        assert_eq!(locks.url(), printed);
+        assert_eq!(open_server(printed).unwrap().url(), printed);
+        assert_eq!(open_server(locks.label()).unwrap().label(), locks.label());
+    }
+}
+
+#[test]
+fn databases_of_one_redis_are_no_quorum() {
+    for server in ["redis://h/", "unix:///s?db=", "redis+sentinel://h/m/"] {
+        let error = open_server(&format!("redlock:{server}0,{server}1,{server}2")).unwrap_err();
+        assert!(error.to_string().contains("twice"), "{server}: {error}");
+    }
+    assert!(open_server("redlock:unix:///a?db=1,unix:///b,unix:///c?db=2&prefix=p").is_ok());
+}
+
+#[test]
 fn keys_at_the_end_apply_to_the_whole_quorum() {
     let url = "redlock:redis://:a?b@a,redis://b?timeout=1,redis://c?prefix=x%26&keys=plain#job";
     let lock = open(url).unwrap().into_lease_lock().unwrap();
