@@ -133,7 +133,8 @@ for verb in run 'once --every 1d'; do
     refuses 9 $verb -n -E 9 busy.lock true
     refuses 9 $verb -n --conflict-exit-code 9 busy.lock true
     prints '' $verb -n --skip-ok busy.lock echo ran
-    holds "$verb --skip-ok: says something" test ! -s stderr
+    # `once` is silent only if its own job has begun the slot.
+    [ "$verb" != run ] || holds "$verb --skip-ok: says something" test ! -s stderr
 done
 
 # Its status, and a waiter.

@@ -59,14 +59,11 @@ impl AnyLock {
             opened => opened.map(Some),
         }
     }
+}
 
-    /// Returns the lock's path or URL, without secrets.
-    pub(crate) fn label(&self) -> String {
-        match self {
-            Self::File(lock) => lock.path().display().to_string(),
-            Self::Lease(lock) => format!("{}#{}", lock.locks().label(), lock.name()),
-        }
-    }
+/// Fails if the argument LOCK looks like a slip.
+pub(crate) fn check(argument: &OsStr) -> Result<(), Error> {
+    Place::of(argument).map(drop)
 }
 
 /// Opens any file that flock(1) can lock. A symbolic link gives the lock of its target, under the

@@ -43,7 +43,7 @@ use serde_json::{Value, json};
 use crate::lock::{AnyLock, refuse};
 pub(crate) use lead::{Lead, lead};
 pub(crate) use once::{HELP as ONCE_HELP, Once, once};
-pub(crate) use options::Call;
+pub(crate) use options::{Call, duration};
 use options::{Job, Run};
 use signals::Signals;
 

@@ -54,6 +54,12 @@ pub(crate) fn admit(files: &Files, path: &Path, policy: NetworkFs) -> Result<(),
     }
 }
 
+/// Returns whether the file is known to be on a network file system.
+#[cfg(target_os = "linux")]
+pub(crate) fn is_remote(files: &Files) -> bool {
+    matches!(network_fs(files), Ok(Some(_)))
+}
+
 /// Tests whether two descriptors of the file exclude each other. Returns [`Answer::Busy`] if they
 /// do.
 fn excludes_itself(files: &Files, path: &Path) -> Result<Answer, Error> {

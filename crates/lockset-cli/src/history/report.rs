@@ -70,7 +70,8 @@ pub(crate) fn lines(entries: &[Entry]) -> impl Iterator<Item = String> {
 
 impl Entry {
     fn of_run(run: &Run, holders: &[User]) -> Self {
-        let is_holding = holders.iter().any(|holder| holder.pid == Some(run.pid));
+        let is_wrapper = |holder: &User| holder.pid == Some(run.pid) && holder.alive != Some(false);
+        let is_holding = holders.iter().any(is_wrapper);
         let (result, code) = match run.stage {
             Stage::Claimed | Stage::Started if is_holding => (Fate::Running, None),
             Stage::Claimed | Stage::Started => (Fate::Unknown, None),

@@ -13,7 +13,7 @@ use super::server::{SILENCE, within};
 use super::signals::Signal;
 use super::{Run, Wrapper};
 use crate::lock::{AnyLock, refuse};
-use crate::state::{State, holder, roughly, seconds};
+use crate::state::{State, roughly, seconds};
 
 /// How much of a lock the wrapper asks for.
 #[derive(Clone, Copy)]
@@ -147,7 +147,10 @@ impl Wrapper<'_> {
         share: Share,
         deadline: Deadline,
     ) -> Result<Option<RemoteLease>, Error> {
-        let locks = lock.locks().clone().with_holder(&holder(&self.job.program()));
+        let timing = &self.job.timing;
+        let grace = (timing.on_lost != super::timing::OnLost::Ignore).then(|| timing.grace());
+        let holder = crate::holder::describe(&self.job.program(), timing.ttl(), grace);
+        let locks = lock.locks().clone().with_holder(&holder);
         let names: Vec<_> = lock.names().iter().map(lockset::Name::as_str).collect();
         let (ttl, margin, note) =
             (self.job.timing.ttl(), self.job.timing.margin(), self.job.note.as_deref());
@@ -171,7 +174,7 @@ impl Wrapper<'_> {
 
 /// Returns the text and the fields of the event `busy`, after a wait of `waited` seconds.
 pub(super) fn busy(options: &Run, state: Option<State>, waited: f64) -> (String, Value) {
-    let state = state.filter(|state| !state.holders.is_empty());
+    let state = state.and_then(State::of_busy_lock);
     let mut text = state.as_ref().map_or("held by another process".into(), State::to_string);
     if !options.is_try() {
         text += &format!("; gave up after {}", roughly(waited));

@@ -43,7 +43,9 @@ impl Wrapper<'_> {
             }
             let Ok(state) = self.look().await else { continue };
             let is_own = |holder: &&User| match holder.pid {
-                Some(pid) if holder.is_here && cfg!(target_os = "linux") => wrappers.contains(&pid),
+                Some(pid) if holder.alive == Some(true) && cfg!(target_os = "linux") => {
+                    wrappers.contains(&pid)
+                }
                 _ => self.has_inherited(&state),
             };
             let own: Vec<_> = state.holders.iter().filter(is_own).collect();

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use jiff::Timestamp;
+use lockset::remote::holder::{hash, host};
 use lockset::{Error, block_on};
 use lockset_cli::error::LEFT_OUT;
 use serde_json::json;
@@ -26,7 +27,7 @@ use crate::history::History;
 use crate::history::note::{Job, Note, Run, Skip, Stage, abridged};
 use crate::history::store::{Store, persist};
 use crate::lock::refuse;
-use crate::state::{host, roughly};
+use crate::state::roughly;
 use schedule::{Schedule, Slot};
 use turn::{PATIENCE, Turn};
 use verdict::{Others, Settled, Verdict, Wish};
@@ -333,9 +334,7 @@ impl<'w> Call<'w> {
             words.extend(command.first().map(|program| file_name(program)));
             words.extend(command.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
         }
-        // FNV-1a. The hash of std may change between versions.
-        let mix = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        words.join("\0").bytes().fold(0x811c_9dc5, mix)
+        hash(&words.join("\0")) as u32
     }
 }
 

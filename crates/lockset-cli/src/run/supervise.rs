@@ -1,10 +1,11 @@
 //! Runs the command while the wrapper holds the lock, and then releases the lock.
 
 use std::io;
+use std::pin::pin;
 use std::process::{Command, ExitStatus};
 use std::time::Instant;
 
-use lockset::{Error, Loss, Released};
+use lockset::{End, Error, Loss, Released, RemoteLease};
 #[cfg(unix)]
 use lockset::{ErrorKind, FileGuard};
 use lockset_cli::error::{CANNOT_RUN, LOST, NOT_FOUND};
@@ -64,6 +65,7 @@ impl Wrapper<'_> {
     pub(super) fn supervise(&self, held: Held, observer: &dyn Observer) -> Result<Outcome, Error> {
         let mut command = self.job.command();
         command.env("LOCKSET_LOCK", self.lock.label()).envs(observer.variable());
+        command.envs(matches!(held, Held::Lease(_)).then(crate::job::mark).flatten());
         let lease = if let Held::Lease(lease) = &held { Some(lease) } else { None };
         #[cfg(unix)]
         let inherited = match &held {
@@ -87,6 +89,10 @@ impl Wrapper<'_> {
             child::run(command, self.job, lease, &self.signals, || observer.started(), warn);
         #[cfg(unix)]
         drop(inherited);
+        let ending = ending.map(|ending| Ending {
+            loss: ending.loss.or_else(|| self.late_loss(lease?)),
+            ..ending
+        });
         observer.ended(ending.as_ref().ok().map(|ending| match ending.loss {
             Some(_) if self.job.timing.on_lost != OnLost::Ignore => {
                 Outcome::Lost { was_asked_to_end: ending.was_asked_to_end }
@@ -121,6 +127,16 @@ impl Wrapper<'_> {
         let text = format!("released after {}; the exit code is {code}", roughly(ran));
         self.note("ended", &text, json!({ "code": code, "signal": signal, "seconds": ran }));
         Ok(Outcome::Code(code))
+    }
+
+    /// Returns why a lease is lost whose job has just ended. `lockset unlock` may have ended that
+    /// job, and revokes the lease only afterwards.
+    fn late_loss(&self, lease: &RemoteLease) -> Option<Loss> {
+        crate::job::wait_for_unlock(lease);
+        match self.signals.poll(pin!(lease.lost()))? {
+            End::Lost(loss) => Some(loss),
+            _ => None,
+        }
     }
 
     /// Reports that the command cannot be started, and returns the exit code.

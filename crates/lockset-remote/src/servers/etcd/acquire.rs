@@ -30,6 +30,7 @@ use super::queue::{Queue, nearest};
 use super::requests::{Claim, Inner, MOST_ATTEMPTS, recall};
 use super::session::Session;
 use crate::Request;
+use crate::holder::{MOVED, UNMOVED};
 use crate::servers::net::withdrawn;
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 
@@ -284,11 +285,12 @@ async fn take_over_in(
     let taken = store.cluster.run(|link| {
         session.with_keep_alive(Arc::clone(&link), async move {
             loop {
-                let read = link.client.range(Range::key(key).keys_only()).await?;
+                let read = link.client.range(Range::key(key)).await?;
                 let Some(kv) = read.kvs.first() else { return Ok((None, term(read.header))) };
                 // The lease may be passed on again. A late copy must not take its key back.
                 let unchanged = Compare::modified_at(key, kv.mod_revision);
-                let ours = Put::same_value(key).in_session(session.id);
+                let value = String::from_utf8_lossy(&kv.value).replacen(UNMOVED, MOVED, 1);
+                let ours = Put::new(key, value).in_session(session.id);
                 let answer = link.client.txn(Txn::when([unchanged], [ours.into()])).await?;
                 if answer.succeeded {
                     return Ok((Some(kv.create_revision), term(answer.header)));

@@ -126,18 +126,11 @@ pub(super) struct Put {
     value: Vec<u8>,
     #[prost(int64, tag = "3")]
     lease: i64,
-    #[prost(bool, tag = "5")]
-    ignore_value: bool,
 }
 
 impl Put {
     pub(super) fn new(key: impl AsRef<[u8]>, value: impl Into<Vec<u8>>) -> Self {
         Self { key: key.as_ref().into(), value: value.into(), ..Self::default() }
-    }
-
-    /// Writes an existing key again, with the value that it has.
-    pub(super) fn same_value(key: impl AsRef<[u8]>) -> Self {
-        Self { ignore_value: true, ..Self::new(key, "") }
     }
 
     pub(super) fn in_session(self, id: i64) -> Self {

@@ -43,15 +43,6 @@ pub(super) async fn record(store: &Mysql, name: &Name, slot: u64) -> Result<Slot
 
 pub(super) async fn read(store: &Mysql, name: &Name) -> Result<Slots, StoreError> {
     let table = &store.server.tables().slots;
-    let ask = async |sql| store.server.ask(Need::Ordinary, &Text::read(sql), Duration::MAX).await;
-    // A statement that names a missing table would create it.
-    let exists = format!(
-        "SELECT 1 FROM information_schema.tables \
-         WHERE table_schema = DATABASE() AND table_name = '{table}'"
-    );
-    if ask(exists).await?.is_empty() {
-        return Ok(Slots::default());
-    }
     let start = note_row(name, "");
     let end = note_row(name, "\x7F");
     let name = hex(name.as_str().as_bytes());
@@ -60,7 +51,7 @@ pub(super) async fn read(store: &Mysql, name: &Name) -> Result<Slots, StoreError
          SELECT NULL, SUBSTRING(name, LENGTH({start}) + 1) FROM {table} \
          WHERE name > {start} AND name < {end}"
     );
-    let rows = ask(both).await?;
+    let rows = store.server.ask(Need::Ordinary, &Text::look(both), Duration::MAX).await?;
     let recorded = rows.iter().filter_map(|row| number(row, 0));
     Ok(Slots::new(recorded, rows.iter().filter_map(|row| text(row, 1))))
 }

@@ -76,6 +76,10 @@ impl LeaseStore for RowLeases {
         Box::pin(renew::renew(&self.server, request))
     }
 
+    fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        Box::pin(renew::resume(&self.server, request))
+    }
+
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         Box::pin(acquire::release(self, request))
     }
@@ -97,7 +101,12 @@ impl LeaseStore for RowLeases {
     }
 
     fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
-        Box::pin(self.server.run(Statement::read(&self.server.tables, name)))
+        Box::pin(async move {
+            if self.server.lacks_table("slots").await? {
+                return Ok(Slots::default());
+            }
+            self.server.run(Statement::read(&self.server.tables, name)).await
+        })
     }
 
     fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {

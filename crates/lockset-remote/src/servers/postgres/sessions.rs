@@ -128,7 +128,16 @@ impl LeaseStore for SessionLeases {
     }
 
     fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
-        Box::pin(self.run(Statement::read(&self.server.tables, name)))
+        Box::pin(async move {
+            let Server { pool, hosts, tables, .. } = &*self.server;
+            // The first session would create the store's tables.
+            if !pool.has_started()
+                && hosts.primary_without(&format!("{tables}slots")).await?.is_some()
+            {
+                return Ok(Slots::default());
+            }
+            self.run(Statement::read(tables, name)).await
+        })
     }
 
     fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {

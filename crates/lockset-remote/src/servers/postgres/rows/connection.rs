@@ -72,6 +72,13 @@ impl Server {
         })
     }
 
+    /// Returns whether the database lacks one of the store's tables, unless the store is connected
+    /// already. Creates nothing.
+    pub(super) async fn lacks_table(&self, name: &str) -> Result<bool, StoreError> {
+        let table = format!("{}{name}", self.tables);
+        Ok(!self.pool.has_started() && self.hosts.primary_without(&table).await?.is_some())
+    }
+
     /// Opens the first connection, which tells how many the store may have.
     pub(super) async fn start(self: &Arc<Self>) -> Result<(), StoreError> {
         let first = || {
