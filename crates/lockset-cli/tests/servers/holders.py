@@ -71,7 +71,7 @@ def job_of_a_dead_wrapper_keeps_the_lease(b):
         wrapper.wait()
         code, [holder] = unlock(b)
         equal((code, holder["freed"], holder["job"]), (BUSY, False, "running"))
-        os.killpg(wrapper.pids[0], SIGKILL)
+        os.killpg(os.getpgid(wrapper.pids[0]), SIGKILL)
         eventually("the job has ended", lambda: have_ended(wrapper.pids))
         equal(b.verb("unlock").returncode, 0)
 

@@ -151,8 +151,9 @@ def process_that_cannot_be_killed_is_named_and_awaited(b):
     other_user = ["setpriv", "--reuid=65534", *HOLD]
     for command in other_user, script(f"{shlex.join(other_user)}; exit"):
         words = b.words([*TTL, "-k", "0.1"], command)
-        wrapper = b.ready(b.start(["setpriv", "--bounding-set=-kill", *words]))
-        b.verb("unlock", "--force")
+        powerless = ["setpriv", "--bounding-set=-kill"]
+        wrapper = b.ready(b.start([*powerless, *words]))
+        equal(b.call([*powerless, LOCKSET, "unlock", "--force", b.lock]).returncode, BUSY)
         assert f"KILL has not ended {wrapper.pids[0]} (sh)".encode() in wrapper.stderr.readline()
         assert wrapper.poll() is None
         equal(end(wrapper), LOST)
