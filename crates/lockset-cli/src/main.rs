@@ -14,7 +14,7 @@
 //! | run a command under a lock | `run` |
 //! | run a scheduled job on one machine of many | `once` |
 //! | keep a service running on one machine of many | `lead` |
-//! | see who holds a lock, or free it by hand | `status`, `unlock` |
+//! | see who holds a lock, or free it by hand | `status`, `list`, `unlock` |
 //! | see what goes wrong without a lock | `tour` |
 //! | measure locks | `compare` |
 //!
@@ -38,7 +38,6 @@
 mod compare;
 mod history;
 mod holder;
-mod job;
 mod label;
 mod list;
 mod lock;

@@ -2,6 +2,7 @@
 //!
 //! A pid does not name a process, because it is used again. A pid and a start time do.
 
+use std::iter::successors;
 use std::sync::LazyLock;
 use std::time::Duration;
 use std::{fs, io};
@@ -16,7 +17,11 @@ pub(crate) struct Process {
     pub(crate) group: u32,
     pub(crate) session: u32,
     /// Whether it has ended, and only waits for its parent to notice.
-    is_zombie: bool,
+    pub(crate) is_zombie: bool,
+    #[cfg_attr(windows, expect(dead_code, reason = "only Unix stops processes"))]
+    pub(crate) is_stopped: bool,
+    /// Bit N - 1 is set if the process ignores signal N.
+    ignored: u64,
 }
 
 /// Whether a process runs.
@@ -67,6 +72,16 @@ impl Process {
 
     pub(crate) fn is(&self, other: &Self) -> bool {
         (self.pid, self.start) == (other.pid, other.start)
+    }
+
+    /// Returns the parent, the parent's parent, and so on.
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = Self> + use<> {
+        successors(Some(*self), |child| Self::of(child.parent)).skip(1)
+    }
+
+    /// Returns whether the process ignores the signal with this number, which is 1 to 31.
+    pub(crate) const fn ignores(&self, signal: u32) -> bool {
+        self.ignored & (1 << (signal - 1)) != 0
     }
 
     pub(crate) fn name(&self) -> Option<String> {
@@ -126,7 +141,9 @@ impl Process {
         let start = field(22)?.parse().ok()?;
         // The ids are -1 while a process is being removed.
         let [parent, group, session] = [4, 5, 6].map(|number| id(number).unwrap_or(0));
-        Some(Self { pid, start, parent, group, session, is_zombie })
+        let is_stopped = field(3)? == "T";
+        let ignored = field(33)?.parse().ok()?;
+        Some(Self { pid, start, parent, group, session, is_zombie, is_stopped, ignored })
     }
 }
 
@@ -206,5 +223,21 @@ mod system {
 
     pub(super) fn send(_: &Process, _: Signal) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_forge_fields() {
+        let stat =
+            "7 (a) Z 1 (b) S 5 6 4 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 99 0 0 0 0 0 0 0 0 0 0 6 0";
+        let process = Process::parse(7, stat).unwrap();
+        assert_eq!(process.parent, 5);
+        assert_eq!(process.start, 99);
+        assert!(!process.is_zombie);
+        assert_eq!([1, 2, 3].map(|signal| process.ignores(signal)), [false, true, true]);
     }
 }

@@ -1,38 +1,21 @@
 //! `lockset run`, `lockset once` and `lockset lead`: they take a lock, run a command, and release
 //! the lock when the command has ended.
 //!
-//! This process is called the *wrapper*. [`child`] supervises the command. On Unix, `guard` kills
-//! the command if the wrapper is dead or paused.
+//! This process is called the *wrapper*. The modules `unix` and `windows` supervise the command.
 
 mod acquire;
-#[cfg_attr(windows, path = "run/windows/child.rs")]
-mod child;
-#[cfg(unix)]
-mod flock;
-#[cfg(unix)]
-pub(crate) mod guard;
-#[cfg(unix)]
-mod job;
-#[cfg(unix)]
-mod launch;
 mod lead;
 mod nesting;
 mod once;
 mod options;
 mod program;
-#[cfg(target_os = "linux")]
-mod relay;
 mod server;
-#[cfg_attr(windows, path = "run/windows/signals.rs")]
-mod signals;
 mod supervise;
-#[cfg(unix)]
-mod terminal;
 mod timing;
 #[cfg(unix)]
-mod tree;
-#[cfg(unix)]
-mod witness;
+mod unix;
+#[cfg(windows)]
+mod windows;
 
 use std::io;
 
@@ -46,6 +29,12 @@ pub(crate) use once::{HELP as ONCE_HELP, Once, once};
 pub(crate) use options::{Call, duration};
 use options::{Job, Run};
 use signals::Signals;
+#[cfg(unix)]
+pub(crate) use unix::guard;
+#[cfg(unix)]
+use unix::{child, flock, signals};
+#[cfg(windows)]
+use windows::{child, signals};
 
 pub(crate) fn run(call: &Call) -> u32 {
     let options = &call.run;

@@ -2,6 +2,7 @@
 
 #[cfg(target_os = "linux")]
 mod file;
+pub(crate) mod job;
 mod lease;
 
 use std::ffi::OsString;

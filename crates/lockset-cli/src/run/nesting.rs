@@ -6,11 +6,10 @@
 //! ancestors. Elsewhere, and across containers, the inherited fence identifies the innermost lease.
 
 use std::future::pending;
-use std::iter::successors;
 #[cfg(unix)]
 use std::path::Path;
 use std::time::Duration;
-use std::{env, fs, process};
+use std::{env, fs};
 
 use lockset::Error;
 use serde_json::json;
@@ -19,6 +18,7 @@ use super::Wrapper;
 use super::acquire::Share;
 use super::server::pause;
 use crate::lock::refuse;
+use crate::process::Process;
 use crate::state::{State, User};
 
 /// The time before each check. A command may start its successor and then end, and this time lets
@@ -37,7 +37,7 @@ impl Wrapper<'_> {
             {
                 return error;
             }
-            let wrappers: Vec<_> = ancestors().filter(|pid| is_wrapper(*pid)).collect();
+            let wrappers = wrappers();
             if wrappers.is_empty() && env::var_os("LOCKSET_FENCE").is_none() {
                 return pending().await;
             }
@@ -126,42 +126,27 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
     identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-/// Returns the parent of this process, the parent's parent, and so on.
-fn ancestors() -> impl Iterator<Item = u32> {
-    successors(Some(process::id()), |pid| field(*pid, "PPid")?.parse().ok()).skip(1)
-}
-
-/// Returns whether the process holds its lock until its command ends. Any other program may release
-/// its lock while its child waits.
-fn is_wrapper(pid: u32) -> bool {
-    let name = field(pid, "Name");
-    matches!(name.as_deref(), Some("lockset" | "flock"))
-        || name.is_some() && name == field(process::id(), "Name")
+/// Returns the wrappers above this process. They hold their locks until their commands end. Any other
+/// program may release its lock while its child waits.
+fn wrappers() -> Vec<u32> {
+    let ancestors = Process::own().into_iter().flat_map(|own| own.ancestors());
+    ancestors.filter(Process::is_wrapper).map(|wrapper| wrapper.pid).collect()
 }
 
 /// Returns whether a script under the wrapper has started this process with `&`, and goes on with
 /// other work. That script may end before this process.
 fn is_in_the_background_of(wrapper: u32) -> bool {
-    // A shell makes a command with `&` ignore these signals, and all descendants inherit that.
-    const INT_AND_QUIT: u64 = 0b110;
-    let ignores = |pid| {
-        let ignored = field(pid, "SigIgn").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
-        ignored.is_some_and(|ignored| ignored & INT_AND_QUIT == INT_AND_QUIT)
-    };
-    let goes_on = |script: u32| {
-        let read = |name| fs::read_to_string(format!("/proc/{script}/task/{script}/{name}"));
+    /// A shell makes a command with `&` ignore these signals, and all descendants inherit that.
+    const INT_AND_QUIT: [u32; 2] = [2, 3];
+
+    let ignores = |process: Process| INT_AND_QUIT.iter().all(|signal| process.ignores(*signal));
+    let goes_on = |script: Process| {
+        let read = |name| fs::read_to_string(format!("/proc/{0}/task/{0}/{name}", script.pid));
         let has_other_children = read("children").is_ok_and(|all| all.trim().contains(' '));
         let waits = read("wchan").is_ok_and(|at| at == "do_wait" || at.contains("sigsuspend"));
-        has_other_children || !waits && !ignores(wrapper)
+        has_other_children || !waits && !Process::of(wrapper).is_some_and(ignores)
     };
-    let mut scripts = ancestors().take_while(|pid| *pid != wrapper).filter(|pid| !is_wrapper(*pid));
-    ignores(process::id()) && scripts.any(goes_on)
-}
-
-/// Returns a field of a process's status, on Linux.
-fn field(pid: u32, name: &str) -> Option<String> {
-    let status = fs::read(format!("/proc/{pid}/status")).ok()?;
-    let status = String::from_utf8_lossy(&status);
-    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    Some(value.trim().to_owned())
+    let Some(own) = Process::own() else { return false };
+    let below_wrapper = own.ancestors().take_while(|ancestor| ancestor.pid != wrapper);
+    ignores(own) && below_wrapper.filter(|ancestor| !ancestor.is_wrapper()).any(goes_on)
 }

@@ -15,6 +15,7 @@ use super::acquire::Held;
 use super::timing::OnLost;
 use super::{Wrapper, child, print};
 use crate::state::{roughly, seconds};
+use crate::unlock::job;
 
 /// Learns how a command under a lock fares.
 pub(super) trait Observer {
@@ -65,7 +66,7 @@ impl Wrapper<'_> {
     pub(super) fn supervise(&self, held: Held, observer: &dyn Observer) -> Result<Outcome, Error> {
         let mut command = self.job.command();
         command.env("LOCKSET_LOCK", self.lock.label()).envs(observer.variable());
-        command.envs(matches!(held, Held::Lease(_)).then(crate::job::mark).flatten());
+        command.envs(matches!(held, Held::Lease(_)).then(job::mark).flatten());
         let lease = if let Held::Lease(lease) = &held { Some(lease) } else { None };
         #[cfg(unix)]
         let inherited = match &held {
@@ -132,7 +133,7 @@ impl Wrapper<'_> {
     /// Returns why a lease is lost whose job has just ended. `lockset unlock` may have ended that
     /// job, and revokes the lease only afterwards.
     fn late_loss(&self, lease: &RemoteLease) -> Option<Loss> {
-        crate::job::wait_for_unlock(lease);
+        job::wait_for_unlock(lease);
         match self.signals.poll(pin!(lease.lost()))? {
             End::Lost(loss) => Some(loss),
             _ => None,

@@ -8,8 +8,8 @@ use std::time::Duration;
 use lockset::file::{Descriptor, Descriptors};
 use lockset::{Error, ErrorKind, FileLock};
 
+use super::job::{self, Job, named};
 use super::{Fate, Outcome, Unlock, settled};
-use crate::job::{self, Job, named};
 use crate::process::Process;
 use crate::state::{State, User};
 

@@ -14,10 +14,10 @@ use lockset::{End, Lease, RemoteLease};
 use lockset_cli::windows::Group;
 use windows_sys::Win32::Foundation::STATUS_CONTROL_C_EXIT;
 
-use super::options::Job;
 use super::signals::Signals;
-use super::supervise::Ending;
-use super::timing::OnLost;
+use crate::run::options::Job;
+use crate::run::supervise::Ending;
+use crate::run::timing::OnLost;
 
 /// How often the wrapper checks its lease. Timers stand still while the machine sleeps, but the lease
 /// runs out. So after a sleep, no timer reports the loss in time.
@@ -25,7 +25,7 @@ const CHECK: Duration = Duration::from_millis(100);
 
 /// Runs the command to its end. Calls `warn` with the name and the text of each event that the user
 /// has to know of meanwhile.
-pub(super) fn run(
+pub(in crate::run) fn run(
     mut command: Command,
     options: &Job,
     lease: Option<&RemoteLease>,
@@ -76,6 +76,6 @@ pub(super) fn run(
 
 /// Returns the wrapper's exit code for a command that has ended, which has 32 bits. No signal ends
 /// a process on Windows.
-pub(super) fn code_and_signal(status: ExitStatus, _: &Signals) -> (u32, Option<i32>) {
+pub(in crate::run) fn code_and_signal(status: ExitStatus, _: &Signals) -> (u32, Option<i32>) {
     (status.code().unwrap_or(1).cast_unsigned(), None)
 }

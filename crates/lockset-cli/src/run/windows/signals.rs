@@ -20,16 +20,16 @@ use windows_sys::core::BOOL;
 
 /// A request from the console to end.
 #[derive(Clone, Copy)]
-pub(super) struct Signal;
+pub(in crate::run) struct Signal;
 
 #[derive(Clone)]
-pub(super) struct Signals {
-    pub(super) waker: Waker,
+pub(in crate::run) struct Signals {
+    pub(in crate::run) waker: Waker,
 }
 
 impl Signals {
     /// Keeps the console's events from ending this process. Call this on the main thread.
-    pub(super) fn block() -> Self {
+    pub(in crate::run) fn block() -> Self {
         MAIN.get_or_init(thread::current);
         // SAFETY: Windows calls the handler on a new thread, where any code may run.
         #[allow(unsafe_code, reason = "std cannot handle Ctrl-C")]
@@ -40,10 +40,10 @@ impl Signals {
     }
 
     /// Does nothing, because Windows has no signals that ask a service to reload.
-    pub(super) const fn stand_by(&self) {}
+    pub(in crate::run) const fn stand_by(&self) {}
 
     /// Polls a future. When the future is woken, the main thread is unparked.
-    pub(super) fn poll<T>(&self, future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
+    pub(in crate::run) fn poll<T>(&self, future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
         match future.poll(&mut Context::from_waker(&self.waker)) {
             Poll::Ready(value) => Some(value),
             Poll::Pending => None,
@@ -51,14 +51,14 @@ impl Signals {
     }
 
     /// Returns the request to end, if one has come since the last call.
-    pub(super) fn take(&self) -> Option<Signal> {
+    pub(in crate::run) fn take(&self) -> Option<Signal> {
         // Relaxed: the flag guards no data, and unparking orders it.
         IS_ASKED.swap(false, Ordering::Relaxed).then_some(Signal)
     }
 
     /// Runs a future while no command is running. If the console asks this process to end, drops
     /// the future.
-    pub(super) fn run<T>(&self, future: impl Future<Output = T>) -> Result<T, Signal> {
+    pub(in crate::run) fn run<T>(&self, future: impl Future<Output = T>) -> Result<T, Signal> {
         let mut future = pin!(future);
         loop {
             let value = self.poll(future.as_mut());
@@ -72,13 +72,13 @@ impl Signals {
     }
 
     /// Waits for `time`, as [`run`](Self::run) does.
-    pub(super) fn pause(&self, time: Duration) -> Result<(), Signal> {
+    pub(in crate::run) fn pause(&self, time: Duration) -> Result<(), Signal> {
         self.run(Term::until(Instant::now() + time).lost()).map(drop)
     }
 
     /// Runs `work`, which may block for ever, such as a write to a full pipe. Meanwhile, Ctrl-C
     /// ends this process at once. So call this only while no command is running.
-    pub(super) fn unblocked(&self, work: impl FnOnce()) {
+    pub(in crate::run) fn unblocked(&self, work: impl FnOnce()) {
         // Relaxed, twice: an event at the very moment of a change may be handled in either way.
         IS_UNBLOCKED.store(true, Ordering::Relaxed);
         work();
@@ -87,7 +87,7 @@ impl Signals {
 
     /// Returns the exit code after the console has ended the wait for the lock. It is the code for
     /// Ctrl-C on Unix.
-    pub(super) fn code_of(&self, _: Signal) -> u8 {
+    pub(in crate::run) fn code_of(&self, _: Signal) -> u8 {
         130
     }
 }

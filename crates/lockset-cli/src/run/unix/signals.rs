@@ -13,7 +13,7 @@ use std::{io, mem, ptr};
 
 use lockset::Term;
 use nix::libc;
-pub(super) use nix::sys::signal::Signal;
+pub(in crate::run) use nix::sys::signal::Signal;
 use nix::sys::signal::Signal::*;
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, kill, raise, signal};
 use nix::unistd::Pid;
@@ -29,7 +29,7 @@ const RELOADING: [Signal; 3] = [SIGHUP, SIGUSR1, SIGUSR2];
 pub(super) const STOPPING: [Signal; 3] = [SIGTSTP, SIGTTIN, SIGTTOU];
 
 #[derive(Clone)]
-pub(super) struct Signals {
+pub(in crate::run) struct Signals {
     blocked: SigSet,
     pub(super) inherited: Inherited,
     /// Whether this process had a terminal when it started.
@@ -49,7 +49,7 @@ pub(super) enum Origin {
 
 impl Signals {
     /// Blocks the signals in this thread, and in all threads that it starts later.
-    pub(super) fn block() -> Self {
+    pub(in crate::run) fn block() -> Self {
         extern "C" fn nothing(_: libc::c_int) {}
         let blocked: SigSet =
             ENDING.into_iter().chain(STOPPING).chain([SIGCHLD, SIGCONT, SIGWINCH]).collect();
@@ -89,7 +89,7 @@ impl Signals {
 
     /// Makes this process a standby. While it runs no command, it then ignores the signals that
     /// ask a service to reload. A hang-up of its terminal still ends it.
-    pub(super) fn stand_by(&self) {
+    pub(in crate::run) fn stand_by(&self) {
         // Relaxed: the same thread reads the flag.
         IS_STANDBY.store(true, Ordering::Relaxed);
     }
@@ -101,7 +101,7 @@ impl Signals {
     }
 
     /// Polls a future. When the future is woken, [`next`](Self::next) returns.
-    pub(super) fn poll<T>(&self, future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
+    pub(in crate::run) fn poll<T>(&self, future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
         match future.poll(&mut Context::from_waker(&self.waker)) {
             Poll::Ready(value) => Some(value),
             Poll::Pending => None,
@@ -128,7 +128,7 @@ impl Signals {
 
     /// Runs a future while no command is running. If a signal asks this process to end, drops the
     /// future and returns that signal.
-    pub(super) fn run<T>(&self, future: impl Future<Output = T>) -> Result<T, Signal> {
+    pub(in crate::run) fn run<T>(&self, future: impl Future<Output = T>) -> Result<T, Signal> {
         let mut future = pin!(future);
         loop {
             if let Some(value) = self.poll(future.as_mut()) {
@@ -148,7 +148,7 @@ impl Signals {
     }
 
     /// Waits for `time`, as [`run`](Self::run) does.
-    pub(super) fn pause(&self, time: Duration) -> Result<(), Signal> {
+    pub(in crate::run) fn pause(&self, time: Duration) -> Result<(), Signal> {
         self.run(Term::until(Instant::now() + time).lost()).map(drop)
     }
 
@@ -161,7 +161,7 @@ impl Signals {
 
     /// Runs `work`, which may block for ever, such as a write to a full pipe. Meanwhile, a signal
     /// ends this process at once. So call this only while no command is running.
-    pub(super) fn unblocked(&self, work: impl FnOnce()) {
+    pub(in crate::run) fn unblocked(&self, work: impl FnOnce()) {
         let ending: SigSet = ENDING.into_iter().filter(|one| !self.is_reload(*one)).collect();
         let _ = ending.thread_unblock();
         work();
@@ -173,7 +173,7 @@ impl Signals {
     /// After Ctrl-C, a shell leaves its loop or its script only if its command was ended by
     /// `SIGINT`. So if this process is in the foreground of a terminal, it raises `SIGINT` when it
     /// exits.
-    pub(super) fn code_of(&self, signal: Signal) -> u8 {
+    pub(in crate::run) fn code_of(&self, signal: Signal) -> u8 {
         if signal == SIGINT && terminal::in_foreground().is_some() {
             // Relaxed: the same thread reads the flag.
             IS_INTERRUPTED.store(true, Ordering::Relaxed);

@@ -34,8 +34,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::launch::{Group, Launch, Started};
-use super::timing::{OnLost, Timing};
 use super::tree::end_child;
+use crate::run::timing::{OnLost, Timing};
 pub(crate) use process::main;
 
 /// The wrapper's side of a guard. Dropping it ends the guard, and leaves the job alone.

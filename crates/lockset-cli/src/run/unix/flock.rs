@@ -16,22 +16,22 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::{Errno, FdFlags, fcntl_setfd};
 use serde_json::json;
 
-use super::acquire::{Share, busy};
-use super::nesting::check_descriptors;
 use super::signals::Signals;
-use super::{Call, Wrapper, fail, line, print};
 use crate::lock::{AnyLock, open_file, refuse};
+use crate::run::acquire::{Share, busy};
+use crate::run::nesting::check_descriptors;
+use crate::run::{Call, Wrapper, fail, line, print};
 use crate::state::seconds;
 
 /// Locks or unlocks an inherited descriptor, and returns the exit code. The lock belongs to the open
 /// file, so it stays with the shell when this process ends.
-pub(super) fn descriptor(call: &Call, number: RawFd) -> u8 {
+pub(in crate::run) fn descriptor(call: &Call, number: RawFd) -> u8 {
     change(call, number).unwrap_or_else(|error| fail(&call.run.job, &Signals::block(), &error))
 }
 
 impl Wrapper<'_> {
     /// Replaces this process with the command, which inherits the lock. Returns only if that fails.
-    pub(super) fn become_command(&self, guard: &FileGuard) -> Result<u32, Error> {
+    pub(in crate::run) fn become_command(&self, guard: &FileGuard) -> Result<u32, Error> {
         let descriptor = guard.descriptor()?;
         self.note("acquired", "acquired", json!({ "fence": null }));
         let mut command = self.job.command();

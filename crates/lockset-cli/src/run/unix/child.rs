@@ -21,16 +21,16 @@ use nix::unistd::{Pid, getpgrp};
 use super::guard::Guard;
 use super::job::{Job, Reached, Scope};
 use super::launch::{Group, Launch};
-use super::options;
 use super::signals::{Origin, STOPPING, Signals, is_ignored, pending};
-use super::supervise::Ending;
 use super::terminal::{self, Loan};
-use super::timing::OnLost;
 use super::tree::Process;
+use crate::run::options;
+use crate::run::supervise::Ending;
+use crate::run::timing::OnLost;
 
 /// Runs the command's job to its end. Calls `warn` with the name and the text of each event that
 /// the user has to know of meanwhile.
-pub(super) fn run(
+pub(in crate::run) fn run(
     command: Command,
     options: &options::Job,
     lease: Option<&RemoteLease>,
@@ -80,7 +80,7 @@ pub(super) fn run(
 }
 
 /// Returns the wrapper's exit code for a command that has ended, and the signal that has ended it.
-pub(super) fn code_and_signal(status: ExitStatus, signals: &Signals) -> (u32, Option<i32>) {
+pub(in crate::run) fn code_and_signal(status: ExitStatus, signals: &Signals) -> (u32, Option<i32>) {
     let signal = status.signal();
     if signal == Some(SIGINT as i32) {
         signals.code_of(SIGINT);
@@ -356,7 +356,8 @@ impl<'a> Child<'a> {
             self.stop(signal, || {
                 raise(signal)?;
                 // The shell may have continued the group already. CONT cancels the pending stop.
-                let is_stopped = Process::read(command).is_none_or(|command| command.is_stopped);
+                let is_stopped =
+                    Process::read(command).is_none_or(|command| command.stat.is_stopped);
                 if is_stopped { Ok(()) } else { kill(Pid::this(), SIGCONT) }
             });
         }
@@ -426,7 +427,9 @@ fn names(processes: &[Process]) -> String {
     if processes.is_empty() {
         return "some processes".into();
     }
-    let name = |process: &Process| format!("{} ({})", process.pid, process.name);
+    let name = |process: &Process| {
+        format!("{} ({})", process.pid, process.stat.name().unwrap_or_default())
+    };
     let mut text = processes.iter().take(MOST).map(name).collect::<Vec<_>>().join(", ");
     if processes.len() > MOST {
         text += &format!(" and {} more", processes.len() - MOST);

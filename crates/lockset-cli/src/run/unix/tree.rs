@@ -72,7 +72,7 @@ impl Tree {
             found.extend(children.remove(&pid).into_iter().flatten());
             next += 1;
         }
-        found.retain(|process| !process.has_ended);
+        found.retain(|process| !process.stat.is_zombie);
         found
     }
 
@@ -106,25 +106,27 @@ impl Tree {
     }
 }
 
-/// What `/proc` says about a process.
+/// A process of a job, with the ids that the system calls take.
 #[derive(Clone)]
 pub(super) struct Process {
     pub(super) pid: Pid,
-    pub(super) name: String,
     pub(super) parent: Pid,
     pub(super) group: Pid,
-    pub(super) is_stopped: bool,
     session: Pid,
-    has_ended: bool,
-    /// The time of the start, in ticks since the boot.
-    started: u64,
-    /// Bit N - 1 is set if the process ignores signal N.
-    ignored: u64,
+    pub(super) stat: crate::process::Process,
 }
 
 impl Process {
     pub(super) fn read(pid: Pid) -> Option<Self> {
-        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+        let id = |id: u32| Pid::from_raw(id.cast_signed());
+        let stat = crate::process::Process::of(pid.as_raw().try_into().ok()?)?;
+        Some(Self {
+            pid,
+            parent: id(stat.parent),
+            group: id(stat.group),
+            session: id(stat.session),
+            stat,
+        })
     }
 
     /// Returns whether this process has detached itself from the job on purpose. A daemon is in
@@ -146,37 +148,16 @@ impl Process {
 
     /// Returns whether this process still runs, and is in the session of the caller.
     pub(super) fn is_still_in_session(&self) -> bool {
-        let now = Self::read(self.pid).filter(|now| now.is(self) && !now.has_ended);
+        let now = Self::read(self.pid).filter(|now| now.is(self) && !now.stat.is_zombie);
         now.is_some_and(|now| getsid(None) == Ok(now.session))
     }
 
-    fn parse(pid: Pid, stat: &str) -> Option<Self> {
-        // The name may contain any character.
-        let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
-        let fields: Vec<_> = rest.split(' ').collect();
-        // The numbers of the fields are those of proc_pid_stat(5).
-        let field = |number: usize| fields.get(number - 3).copied();
-        let id = |number| field(number)?.parse().ok().map(Pid::from_raw);
-        Some(Self {
-            pid,
-            name: name.into(),
-            parent: id(4)?,
-            group: id(5)?,
-            session: id(6)?,
-            is_stopped: field(3)? == "T",
-            // The state is that of the first thread, which may end before the others.
-            has_ended: matches!(field(3)?, "Z" | "X") && matches!(field(20)?, "0" | "1"),
-            started: field(22)?.parse().ok()?,
-            ignored: field(33)?.parse().ok()?,
-        })
-    }
-
     fn is(&self, other: &Self) -> bool {
-        self.pid == other.pid && self.started == other.started
+        self.stat.is(&other.stat)
     }
 
     const fn ignores(&self, signal: Signal) -> bool {
-        self.ignored & (1 << (signal as u32 - 1)) != 0
+        self.stat.ignores(signal as u32)
     }
 }
 
@@ -217,21 +198,4 @@ fn outputs(pid: Pid) -> Vec<(u64, u64)> {
     let null = identify("/dev/null");
     let files = [1, 2].map(|descriptor| identify(&format!("/proc/{pid}/fd/{descriptor}")));
     files.into_iter().filter(|file| *file != null).flatten().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_cannot_forge_fields() {
-        let stat =
-            "7 (a) Z 1 (b) S 5 6 4 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 99 0 0 0 0 0 0 0 0 0 0 6 0";
-        let process = Process::parse(Pid::from_raw(7), stat).unwrap();
-        assert_eq!(process.name, "a) Z 1 (b");
-        assert_eq!(process.parent.as_raw(), 5);
-        assert_eq!(process.started, 99);
-        assert!(!process.has_ended);
-        assert!(process.ignores(SIGQUIT));
-    }
 }

@@ -19,9 +19,9 @@ use super::guard::{Guard, Report};
 use super::launch::{Group, Launch, Started};
 #[cfg(target_os = "linux")]
 use super::relay::Relay;
-use super::timing::Timing;
 use super::tree::{self, Process, Tree};
 use super::witness::Witness;
+use crate::run::timing::Timing;
 
 pub(super) struct Job<'a> {
     pub(super) command: Pid,

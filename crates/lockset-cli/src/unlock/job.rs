@@ -5,7 +5,6 @@
 //! the wrapper waits for the claim's end before it releases. It then finds its lease lost.
 
 use std::fs::{File, TryLockError};
-use std::iter::successors;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -164,11 +163,9 @@ fn mark_of(pid: u32, start: u64) -> (String, String) {
 /// Returns whether the process should get no TERM from `unlock`. `lockset` passes TERM on to its
 /// whole job, and a second TERM may cut a shutdown short. flock(1) would end before its command.
 fn gets_term_otherwise(process: &Process, all: &[Process]) -> bool {
-    let parent = |child: &Process| Process::of(child.parent);
     let is_asked = |ancestor: &Process| all.iter().any(|other| other.is(ancestor));
-    let mut ancestors = successors(parent(process), parent);
     let has_child = || all.iter().any(|other| other.parent == process.pid);
-    ancestors.any(|ancestor| is_asked(&ancestor) && ancestor.is_lockset())
+    process.ancestors().any(|ancestor| is_asked(&ancestor) && ancestor.is_lockset())
         || (process.name().as_deref() == Some("flock") && has_child())
 }
 

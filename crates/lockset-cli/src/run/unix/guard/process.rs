@@ -15,9 +15,9 @@ use nix::unistd::{Pid, getppid, setsid};
 use rustix::io::{FdFlags, fcntl_setfd};
 
 use super::{Channel, Plan, Report, SOCKET, clock};
-use crate::run::launch::{Group, Started};
-use crate::run::signals::{Origin, Signals};
-use crate::run::tree::{self, Tree};
+use crate::run::unix::launch::{Group, Started};
+use crate::run::unix::signals::{Origin, Signals};
+use crate::run::unix::tree::{self, Tree};
 
 /// The main function of the guard process. It returns only if no command has started.
 pub(crate) fn main() -> u8 {
