@@ -19,8 +19,11 @@ fn locks_and_waiters_are_listed() {
 fn many_locks_are_listed() {
     let server = server();
     let locks = locks(&server.url());
-    // This also creates the table.
     assert_eq!(names(&locks, ""), [""; 0]);
+    let tables =
+        "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 'lockset_lease'";
+    assert_eq!(ask(&server, tables), [0], "a listing has created the table");
+    locks.mutex("first").unwrap().lock().unwrap().release().unwrap();
     let plant = |Range { start, end }: Range<u32>| {
         let rows = format!(
             "INSERT INTO lockset_lease (name, fence, request, holder, granted, expires) \

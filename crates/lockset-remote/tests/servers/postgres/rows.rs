@@ -430,7 +430,7 @@ fn missing_permissions_are_named() {
     let url = rows.url().replace("postgres@", "worker@");
     let said = refused(job(&url, LONG).lock(), ErrorKind::Denied, "lockset.leases");
     let (_, grants) = said.split_once("has to run: ").expect(&said);
-    locks(&rows.url()).inspect("job").unwrap();
+    release(job(&rows.url(), LONG).lock().unwrap());
     refused(job(&url, LONG).lock(), ErrorKind::Denied, grants);
     rows.server.query(grants).unwrap();
     let (held, waiting) = held_and_waiting(&url, &job(&url, LONG));
@@ -468,6 +468,10 @@ fn listing_reads_each_row_a_few_times() {
     let rows = Rows::own();
     let count = u64::from(many_names(100_000));
     let lister: Locks = locks(&rows.url());
+    assert_eq!(lister.list("").count(), 0);
+    let schemas = rows.server.query("SELECT 1 FROM pg_namespace WHERE nspname = 'lockset'");
+    assert!(schemas.unwrap().is_empty(), "a listing has created the tables");
+    release(lister.mutex("first").unwrap().lock().unwrap());
     // The plans are made while the table is empty.
     assert_eq!(lister.list("").count(), 0);
     let fill = format!(
