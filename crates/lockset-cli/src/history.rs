@@ -65,10 +65,14 @@ impl History {
         self.runs.iter().map(|run| &run.job).collect()
     }
 
-    /// Returns when the job was last called in this slot, as far as the notes say.
-    pub(crate) fn last_call(&self, job: &Job, slot: u64) -> Option<i64> {
-        let skips = self.skips.iter().filter(|skip| skip.job == *job && skip.slot == slot);
-        skips.map(|skip| skip.skipped).chain(self.runs_in(job, slot).map(|run| run.called)).max()
+    /// Returns when the job was called in this slot, as far as the notes say.
+    pub(crate) fn calls(&self, job: &Job, slot: u64) -> impl Iterator<Item = i64> {
+        let skips = self.skips_of(job).filter(move |skip| skip.slot == slot);
+        skips.map(|skip| skip.skipped).chain(self.runs_in(job, slot).map(|run| run.called))
+    }
+
+    pub(crate) fn skips_of(&self, job: &Job) -> impl Iterator<Item = &Skip> {
+        self.skips.iter().filter(move |skip| skip.job == *job)
     }
 
     /// Returns whether the record would refuse this slot.
@@ -107,7 +111,9 @@ impl History {
             (Note::Skip(old), Note::Skip(new)) => {
                 old.job == new.job && old.skipped <= new.skipped && old.is_replaced_in(new.slot)
             }
-            (Note::Skip(old), Note::Run(new)) => old.job.every.has_ended(old.slot, new.slot),
+            (Note::Skip(old), Note::Run(new)) => {
+                old.job.every.has_ended(old.slot.saturating_add(KEPT_TIME), new.slot)
+            }
             // A caller that skips does not hold the lock, and leaves the runs alone.
             (Note::Run(_), Note::Skip(_)) => false,
             (Note::Run(old), Note::Run(new)) => {

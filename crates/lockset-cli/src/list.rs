@@ -49,7 +49,9 @@ pub(crate) fn list(options: &List) -> Result<u8, Error> {
             break;
         }
     }
-    if is_empty && !options.json {
+    if locks.is_none() && !options.json {
+        tell(&format!("{label}: there is no such file"));
+    } else if is_empty && !options.json {
         let which = if prefix.is_empty() { "" } else { " with this prefix" };
         tell(&format!("{label}: no lock{which} is held"));
     }

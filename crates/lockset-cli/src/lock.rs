@@ -118,7 +118,7 @@ impl Place {
             Err(refuse("LOCK is empty: give the path of a file, or a URL"))
         } else if text.ends_with(['\r', '\n']) && !text.contains(':') {
             Err(refuse("the path ends with a line break: was the script saved on Windows?"))
-        } else if text.starts_with('#') {
+        } else if text.trim_start_matches('/').starts_with('#') {
             Err(refuse("LOCK has no server before its `#`: is a variable not set?"))
         } else if text.bytes().all(|byte| byte.is_ascii_digit()) {
             Err(refuse(

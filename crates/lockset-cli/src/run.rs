@@ -17,7 +17,7 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-use std::io;
+use std::io::{self, IsTerminal};
 
 use lockset::Error;
 use lockset_cli::error::{code_of, tell};
@@ -84,6 +84,13 @@ impl<'j> Wrapper<'j> {
     /// Reports an event, but only with `--verbose` or `--json`.
     fn note(&self, event: &str, text: &str, fields: Value) {
         if self.job.is_verbose() {
+            self.warn(event, text, fields);
+        }
+    }
+
+    /// Like [`note`](Self::note), but also reports the event to a person at a terminal.
+    fn inform(&self, event: &str, text: &str, fields: Value) {
+        if self.job.is_verbose() || io::stderr().is_terminal() {
             self.warn(event, text, fields);
         }
     }

@@ -33,6 +33,9 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) fn status(options: &Status) -> Result<u8, Error> {
     let mut target = Target::open(&options.lock, Access::Read)?;
+    if !options.json {
+        target.mention_absence();
+    }
     let mut shown = None;
     loop {
         let state = target.state();
@@ -57,8 +60,8 @@ pub(crate) fn status(options: &Status) -> Result<u8, Error> {
                     format!("{object}\n")
                 } else {
                     let lines = report::lines(slots.as_deref().unwrap_or_default());
-                    lines.fold(in_words(&target.label, &state), |text, line| {
-                        text + &printable(&line) + "\n"
+                    lines.iter().fold(in_words(&target.label, &state), |text, line| {
+                        text + &printable(line) + "\n"
                     })
                 };
                 if say(&text)?.is_none() {

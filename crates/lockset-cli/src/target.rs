@@ -6,6 +6,7 @@ use std::path::{self, Path, PathBuf};
 
 use lockset::remote::url;
 use lockset::{Error, Locks};
+use lockset_cli::error::tell;
 
 use crate::label;
 use crate::lock::{self, AnyLock, refuse};
@@ -42,6 +43,13 @@ impl Target {
             (None, None) => label::of_file(&absolute(argument.as_ref())),
         };
         Ok(Self { lock, label })
+    }
+
+    /// Says so if the lock's file is missing, because a slip would otherwise read as a free lock.
+    pub(crate) fn mention_absence(&self) {
+        if self.lock.is_none() {
+            tell("there is no such file; a lock on a server needs its whole URL, with #NAME");
+        }
     }
 
     pub(crate) fn state(&self) -> Result<State, Error> {

@@ -42,7 +42,8 @@ pub(crate) struct Unlock {
 /// The text at the end of `lockset unlock --help`.
 pub(crate) const EXIT_CODES: &str = "The exit code is 75 if a holder keeps the lock, or if a job \
     could not be ended. A job may also be out of sight, or ignore the loss of its lease. `lockset \
-    unlock` then says so, and exits with 0, or with 75 if --wait is given.";
+    unlock` then says so, and exits with 0, or with 75 if --wait is given. The codes 64, 69 and \
+    77 are as for `lockset run`.";
 
 /// What has become of one holder.
 #[derive(Serialize)]
@@ -86,6 +87,7 @@ pub(crate) fn unlock(options: &Unlock) -> Result<u8, Error> {
         _ => target.state()?,
     };
     if !options.json {
+        target.mention_absence();
         say(&in_words(&target.label, &state))?;
     }
     let chosen = options.choose(&state.holders)?;
@@ -113,6 +115,9 @@ pub(crate) fn unlock(options: &Unlock) -> Result<u8, Error> {
                 0 => drop(say(&(printable(&outcome.message) + "\n"))?),
                 _ => tell(&outcome.message),
             }
+        }
+        if !options.force && outcomes.iter().filter(|outcome| !outcome.freed).count() > 1 {
+            tell("--force frees all these holders; to free one, add --holder PID");
         }
     }
     Ok(code.unwrap_or(0))

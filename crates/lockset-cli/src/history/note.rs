@@ -31,6 +31,8 @@ pub(crate) struct Run {
     pub(crate) slot: u64,
     /// The local time at which the slot began.
     pub(crate) start: String,
+    /// When the next slot begins.
+    pub(crate) next: i64,
     /// 1 for the first command that starts in the slot, and 2 for its first repetition.
     pub(crate) attempt: u32,
     /// A random number that all notes of this run share.
@@ -49,6 +51,10 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// With these limits, every run fits into a note.
+    pub(crate) const LONGEST_HOST: usize = 40;
+    pub(crate) const LONGEST_PROGRAM: usize = 24;
+
     /// Returns whether this note says all that the other one does.
     pub(super) fn replaces(&self, other: &Self) -> bool {
         if self.job != other.job || self.slot != other.slot {
@@ -113,6 +119,8 @@ pub(crate) struct Skip {
     pub(crate) job: Job,
     pub(crate) slot: u64,
     pub(crate) skipped: i64,
+    /// The seconds since the call that was noted before.
+    pub(crate) pause: i64,
 }
 
 impl Skip {
@@ -185,4 +193,36 @@ impl fmt::Display for Period {
 pub(crate) fn abridged(text: &str, length: usize) -> String {
     let plain = |c: char| if c.is_ascii_graphic() && !"\"\\".contains(c) { c } else { '?' };
     text.chars().take(length).map(plain).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use lockset::remote::SlotNotes;
+
+    use super::*;
+
+    #[test]
+    fn longest_run_fits_into_a_note() {
+        // The end of the year 9999.
+        let time = 253_402_300_799;
+        let text = |length| abridged(&"\"\u{e4}\\\n".repeat(100), length);
+        let note = Note::Run(Run {
+            job: Job { name: Some(text(Job::LONGEST_NAME)), every: Period::Seconds(31_622_400) },
+            slot: time as u64,
+            start: "9999-12-31T23:59:59".into(),
+            next: time,
+            attempt: 1001,
+            id: u32::MAX,
+            stage: Stage::Exited(u32::MAX),
+            called: time,
+            began: time,
+            ended: Some(time),
+            host: text(Run::LONGEST_HOST),
+            pid: u32::MAX,
+            program: text(Run::LONGEST_PROGRAM),
+            digest: u32::MAX,
+        });
+        SlotNotes::new(&note.to_text(), &[]).unwrap();
+        assert_eq!(Note::parse(&note.to_text()), Some(note));
+    }
 }

@@ -29,6 +29,8 @@ pub(crate) struct Entry {
     host: Option<String>,
     began: Option<Timestamp>,
     ended: Option<Timestamp>,
+    /// When the next slot begins.
+    next: Option<Timestamp>,
     #[serde(skip)]
     number: u64,
 }
@@ -58,14 +60,30 @@ pub(crate) fn entries(history: &History, holders: &[User]) -> Vec<Entry> {
     entries
 }
 
-/// Returns a line for each of the first few entries, and for the first entry of each job.
-pub(crate) fn lines(entries: &[Entry]) -> impl Iterator<Item = String> {
+/// Returns a line for each of the first few entries, and for the first entry of each job. If a job
+/// has not begun the slot after that entry, a line says so.
+pub(crate) fn lines(entries: &[Entry]) -> Vec<String> {
+    let now = Timestamp::now();
     let mut jobs = BTreeSet::new();
-    let shown = entries
-        .iter()
-        .enumerate()
-        .filter(move |(place, entry)| jobs.insert((&entry.job, &entry.every)) || *place < SHOWN);
-    shown.map(|(_, entry)| format!("  {entry}"))
+    let mut lines = Vec::new();
+    for (place, entry) in entries.iter().enumerate() {
+        let is_latest = jobs.insert((&entry.job, &entry.every));
+        let has_foreign_successor = entries[..place].iter().any(|later| later.every.is_none());
+        if let Some(next) = entry.next.filter(|next| *next < now)
+            && is_latest
+            && !has_foreign_successor
+        {
+            let time = roughly(now.duration_since(next).as_secs_f64());
+            lines.push(format!(
+                "  no run of {} since {next}, when a slot began ({time})",
+                entry.job()
+            ));
+        }
+        if is_latest || place < SHOWN {
+            lines.push(format!("  {entry}"));
+        }
+    }
+    lines
 }
 
 impl Entry {
@@ -92,8 +110,14 @@ impl Entry {
             host: Some(run.host.clone()),
             began: Timestamp::from_second(run.began).ok(),
             ended: run.ended.and_then(|ended| Timestamp::from_second(ended).ok()),
+            next: Timestamp::from_second(run.next).ok(),
             number: run.slot,
         }
+    }
+
+    fn job(&self) -> String {
+        let every = self.every.as_deref().unwrap_or_default();
+        self.job.clone().unwrap_or_else(|| format!("the job with --every {every}"))
     }
 
     /// The library's users choose their own numbers, such as 20270328. Only a number that is a time

@@ -44,6 +44,20 @@ impl Store {
         Ok(History::of(slots))
     }
 
+    /// Returns whether a write leaves the history to its user. It would give files a new owner, and
+    /// in a folder such as `/run/lock`, the old owner could then not replace them.
+    pub(crate) fn is_own(&self) -> bool {
+        #[cfg(unix)]
+        if let Self::Files(path) = self {
+            use std::os::unix::fs::MetadataExt;
+
+            let mut files =
+                ["runs", "slots"].iter().filter_map(|it| beside(path, it).metadata().ok());
+            return files.all(|file| file.uid() == rustix::process::geteuid().as_raw());
+        }
+        true
+    }
+
     /// Adds a slot to the record.
     pub(crate) fn record(&self, slot: u64) -> Result<Recorded, Error> {
         match self {
@@ -89,10 +103,13 @@ fn read_files(path: &Path) -> Result<Slots, Error> {
     if let Some(record) = existing("slots") {
         slots.recorded.extend(SlotFile::open(record)?.recorded()?.into_iter().map(Slot::number));
     }
-    if let Some(runs) = existing("runs")
-        && let Some(content) = FencedFile::open(runs)?.read()?
-    {
-        slots.notes = lines(&content.bytes);
+    if let Some(runs) = existing("runs") {
+        let content = FencedFile::open(&runs)?.read().map_err(|error| {
+            let why = "the file is damaged; delete it, which forgets only who has run the slots";
+            let damaged = || Error::new(ErrorKind::Config, why).with_lock(runs.display());
+            if error.kind() == ErrorKind::Config { damaged() } else { error }
+        })?;
+        slots.notes = lines(&content.map(|content| content.bytes).unwrap_or_default());
     }
     Ok(slots)
 }

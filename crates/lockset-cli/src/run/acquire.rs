@@ -45,18 +45,19 @@ impl Wrapper<'_> {
             Ok(Waited::Granted(held)) => Ok(held),
             Ok(Waited::Interrupted(signal)) => Err(self.signals.code_of(signal)),
             Ok(Waited::Busy) if !options.reports_busy() => Err(options.busy_code()),
-            Ok(Waited::Busy) => Err(self.report_busy(options, began)),
+            Ok(Waited::Busy) => Err(self.report_busy(options, began, "")),
             Err(error) => Err(self.report_failure(options, &error)),
         }
     }
 
-    /// Reports that the lock is busy after a wait that started at `began`. Returns the exit code.
-    pub(super) fn report_busy(&self, options: &Run, began: Instant) -> u8 {
+    /// Reports that the lock is busy after a wait that started at `began`, and appends `more`.
+    /// Returns the exit code.
+    pub(super) fn report_busy(&self, options: &Run, began: Instant, more: &str) -> u8 {
         let waited = seconds(began.elapsed());
         match self.signals.run(within(SILENCE, self.look())) {
             Ok(state) => {
                 let (text, fields) = busy(options, state.and_then(Result::ok), waited);
-                self.warn("busy", &text, fields);
+                self.warn("busy", &(text + more), fields);
                 options.busy_code()
             }
             Err(signal) => self.signals.code_of(signal),

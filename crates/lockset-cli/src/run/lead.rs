@@ -1,5 +1,6 @@
 //! `lockset lead` keeps a service running on one machine of many.
 
+use std::future::pending;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,6 +10,7 @@ use serde_json::json;
 use super::Wrapper;
 use super::acquire::{Share, Waited};
 use super::options::Job;
+use super::server::pause;
 use super::supervise::Outcome;
 use super::timing::OnLost;
 use crate::lock::refuse;
@@ -30,7 +32,9 @@ pub(crate) fn lead(options: &Lead) -> u32 {
         wrapper.signals.stand_by();
         let mut failures = 0;
         loop {
-            let interrupted = match wrapper.wait(Share::Whole, Deadline::NEVER) {
+            let waited =
+                wrapper.wait_unless(Share::Whole, Deadline::NEVER, wrapper.check_program());
+            let interrupted = match waited {
                 Ok(Waited::Granted(held)) => {
                     failures = 0;
                     match wrapper.supervise(held, &())? {
@@ -54,4 +58,20 @@ pub(crate) fn lead(options: &Lead) -> u32 {
             }
         }
     })
+}
+
+impl Wrapper<'_> {
+    /// Warns if a standby lacks its program, which would otherwise show only at the failover. That is
+    /// no error, because the program may be installed or mounted until then. Never returns.
+    async fn check_program(&self) {
+        /// A wrapper that gets the lock sooner reports the error itself.
+        const STANDING_BY: Duration = Duration::from_secs(3);
+
+        pause(STANDING_BY).await;
+        if let Err(error) = self.job.find_program() {
+            let text = format!("this standby could not run {:?}: {error}", self.job.program());
+            self.warn("waiting", &text, json!({}));
+        }
+        pending().await
+    }
 }

@@ -2,8 +2,9 @@
 //!
 //! A call finds its slot ([`schedule`]), and decides from the lock's [history](crate::history)
 //! whether it has to run it ([`verdict`]). If so, it waits for the lock, decides again, and runs the
-//! command ([`turn`]). It leaves in silence only if its own job has begun the slot.
+//! command ([`turn`]). Otherwise it [leaves](leave), in silence only if its own job has begun the slot.
 
+mod leave;
 mod schedule;
 mod turn;
 mod verdict;
@@ -16,7 +17,6 @@ use clap::Args;
 use jiff::Timestamp;
 use lockset::remote::holder::{hash, host};
 use lockset::{Error, block_on};
-use lockset_cli::error::LEFT_OUT;
 use serde_json::json;
 
 use super::acquire::{Held, Share, Waited};
@@ -24,10 +24,9 @@ use super::server::{pause, within};
 use super::signals::Signal;
 use super::{Wrapper, options};
 use crate::history::History;
-use crate::history::note::{Job, Note, Run, Skip, Stage, abridged};
+use crate::history::note::{Job, Run, Stage, abridged};
 use crate::history::store::{Store, persist};
 use crate::lock::refuse;
-use crate::state::roughly;
 use schedule::{Schedule, Slot};
 use turn::{PATIENCE, Turn};
 use verdict::{Others, Settled, Verdict, Wish};
@@ -51,8 +50,11 @@ const FIRST_LOOK: Duration = Duration::from_secs(1);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// A holder that has just got the lock has this long to note that it has begun the slot.
-const SETTLING: Duration = Duration::from_secs(5);
+/// A holder that has just got the lock has this long to claim its slot.
+const CLAIMING: Duration = Duration::from_millis(1500);
+
+/// A holder that has claimed a slot has this long to note the start of its command.
+const STARTING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(override_usage = "lockset once --every TIME [OPTIONS] LOCK [--] COMMAND [ARG]...")]
@@ -87,6 +89,20 @@ pub(crate) fn once(options: &Once) -> u32 {
             Stop::Signal(signal) => Ok(wrapper.signals.code_of(signal).into()),
         })
     })
+}
+
+impl Once {
+    /// Returns a hash that differs between two jobs that the user has not told apart.
+    fn digest(&self, slot: &Slot) -> u32 {
+        let mut words = vec![slot.instant.to_string()];
+        if self.name.is_none() {
+            let command = self.run.job.words();
+            // Machines may have the program in different folders.
+            words.extend(command.first().map(|program| file_name(program)));
+            words.extend(command.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
+        }
+        hash(&words.join("\0")) as u32
+    }
 }
 
 /// Why a call ends early.
@@ -124,13 +140,18 @@ impl<'w> Call<'w> {
         let now = Timestamp::now();
         let time = options.schedule.meant_time(now)?;
         let slot = options.schedule.slot_at(time)?;
+        if time > now {
+            let text = format!("waiting for the slot of {}, which is about to begin", slot.start);
+            wrapper.inform("waiting", &text, json!({ "slot": slot.start.to_string() }));
+        }
         // The wall clock may be set forward or back meanwhile.
         let latest = Instant::now() + time.duration_since(now).unsigned_abs();
         while Timestamp::now() < time && Instant::now() < latest {
             wrapper.signals.pause(SHORTEST_PAUSE)?;
         }
         let job = Job { name: options.name.clone(), every: options.schedule.every };
-        let wish = Wish { job, slot: slot.number, retries: options.retry };
+        let wish =
+            Wish { job, slot: slot.number, retries: options.retry, digest: options.digest(&slot) };
         Ok(Self { wrapper, options, store: Store::of(&wrapper.lock), time, slot, wish })
     }
 
@@ -188,30 +209,27 @@ impl<'w> Call<'w> {
         Ok(outcome?.code())
     }
 
-    /// Reports that the lock is busy, unless its holder has begun this call's slot.
+    /// Reports that the lock is busy, unless its holder begins this call's slot. When several
+    /// machines start at once, that takes a moment to show.
     fn without_lock(&self, began: Instant) -> Result<u32, Stop> {
-        let until = Instant::now() + self.settling_time()?;
-        while let Some(history) = self.look(SETTLING)? {
-            match self.wish.verdict(&history, Others::MayBeAtWork) {
-                Verdict::Settled(why) => return Ok(self.leave(&history, &why)),
-                Verdict::Running(run) => return Ok(self.leave(&history, &Settled::Begun(run))),
-                _ if Instant::now() >= until => break,
-                _ => self.wrapper.signals.pause(SHORTEST_PAUSE)?,
-            }
-        }
-        Ok(self.wrapper.report_busy(&self.options.run, began).into())
-    }
-
-    /// Returns how long the holder may still need to begin the slot. A caller with `--skip-ok` waits
-    /// that long, because it would otherwise complain whenever several machines start at once.
-    fn settling_time(&self) -> Result<Duration, Signal> {
-        if !self.options.run.skip_ok {
-            return Ok(Duration::ZERO);
-        }
         let state = self.wrapper.signals.run(within(FIRST_LOOK, self.wrapper.look()))?;
         let state = state.and_then(Result::ok).unwrap_or_default();
         let held = state.holders.first().and_then(|holder| holder.seconds).unwrap_or_default();
-        Ok(SETTLING.saturating_sub(Duration::from_secs_f64(held)))
+        let claimed_by = Instant::now() + CLAIMING.saturating_sub(Duration::from_secs_f64(held));
+        while let Some(history) = self.look(STARTING)? {
+            let until = match self.wish.verdict(&history, Others::MayBeAtWork) {
+                Verdict::Settled(why) => return Ok(self.leave(&history, &why)),
+                Verdict::Running(run) => return Ok(self.leave(&history, &Settled::Begun(run))),
+                Verdict::Claimed => claimed_by + STARTING,
+                Verdict::Due(_) => claimed_by,
+            };
+            if Instant::now() >= until {
+                break;
+            }
+            self.wrapper.signals.pause(SHORTEST_PAUSE)?;
+        }
+        let consequence = format!("; this call leaves out the slot of {}", self.slot.start);
+        Ok(self.wrapper.report_busy(&self.options.run, began, &consequence).into())
     }
 
     /// Returns the history, if it can be read in time.
@@ -234,107 +252,23 @@ impl<'w> Call<'w> {
         }
     }
 
-    /// Reports why the job is left out, and returns the exit code.
-    fn leave(&self, history: &History, why: &Settled) -> u32 {
-        let start = self.slot.start;
-        let fields = json!({ "slot": start.to_string() });
-        let refusal = match why {
-            Settled::Doubtful(run) => Some(format!(
-                "{} on {} has claimed the slot of {start}, but it is unknown whether its command \
-                 has started; to run it anyway, add --retry 1",
-                run.pid, run.host
-            )),
-            Settled::Forgotten => {
-                Some(format!("the slot of {start} is older than the history; check the clock"))
-            }
-            Settled::Begun(_) | Settled::Foreign | Settled::Ambiguous => self.misfit(history),
-        };
-        if let Some(text) = refusal {
-            self.wrapper.warn("error", &format!("the job has not run: {text}"), fields);
-            return LEFT_OUT.into();
-        }
-        self.note_skip(history);
-        let doubt = match why {
-            Settled::Begun(run) if run.digest != self.digest() => Some(format!(
-                "{} on {} has run it with another command or --zone; give each job its own \
-                 --job NAME, the same on all machines",
-                run.program, run.host
-            )),
-            Settled::Ambiguous => {
-                Some("an older version of lockset has run it, perhaps for another job".into())
-            }
-            _ => None,
-        };
-        if let Some(doubt) = doubt {
-            self.wrapper.warn(
-                "skipped",
-                &format!("skipped the slot of {start}, because {doubt}"),
-                fields,
-            );
-        } else {
-            let text = format!("skipped, because the job has already run in the slot of {start}");
-            self.wrapper.note("skipped", &text, fields);
-        }
-        0
-    }
-
-    /// Explains why the call seems meant for the next slot, if it does and that slot has not begun.
-    fn misfit(&self, history: &History) -> Option<String> {
-        let pause = self.time.as_second() - history.last_call(&self.wish.job, self.wish.slot)?;
-        let next = self.wish.slot + self.slot.length.cast_unsigned();
-        let is_next_begun =
-            history.runs_in(&self.wish.job, next).any(|run| run.stage.has_started());
-        (pause >= self.slot.suspicious_pause() && !is_next_begun).then(|| {
-            format!(
-                "this call comes {} after the last one, but still in the slot of {}, which is \
-                 taken; make --at and --zone match the scheduler, and check the clock",
-                roughly(pause as f64),
-                self.slot.start
-            )
-        })
-    }
-
-    /// Notes this call, so that the next one knows that the job is called often. A few such notes
-    /// in a slot are enough.
-    fn note_skip(&self, history: &History) {
-        let skipped = self.time.as_second();
-        let last = history.last_call(&self.wish.job, self.wish.slot);
-        if last.is_none_or(|last| skipped - last > self.slot.length / 4) {
-            let note =
-                Note::Skip(Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped });
-            // Without the note, a later call complains.
-            drop(self.store.note(&note.to_text(), &history.outdated_by(&note)));
-        }
-    }
-
     fn claim(&self, attempt: u32) -> Run {
         Run {
             job: self.wish.job.clone(),
             slot: self.wish.slot,
             start: self.slot.start.to_string(),
+            next: self.slot.end,
             attempt,
             id: RandomState::new().hash_one(()) as u32,
             stage: Stage::Claimed,
             called: self.time.as_second(),
             began: Timestamp::now().as_second(),
             ended: None,
-            host: abridged(&host(), 40),
+            host: abridged(&host(), Run::LONGEST_HOST),
             pid: std::process::id(),
-            program: abridged(&file_name(&self.wrapper.job.program()), 24),
-            digest: self.digest(),
+            program: abridged(&file_name(&self.wrapper.job.program()), Run::LONGEST_PROGRAM),
+            digest: self.wish.digest,
         }
-    }
-
-    /// Returns a hash that differs between two jobs that the user has not told apart.
-    fn digest(&self) -> u32 {
-        let mut words = vec![self.slot.instant.to_string()];
-        if self.options.name.is_none() {
-            let command = self.wrapper.job.words();
-            // Machines may have the program in different folders.
-            words.extend(command.first().map(|program| file_name(program)));
-            words.extend(command.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
-        }
-        hash(&words.join("\0")) as u32
     }
 }
 

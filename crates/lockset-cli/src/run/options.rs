@@ -45,7 +45,7 @@ pub(crate) struct Run {
     /// Wait for at most this time, such as 30, 0.5, 500ms or 2m [default: without a limit]
     #[arg(short = 'w', long, visible_alias = "timeout", value_name = "SECONDS", value_parser = duration)]
     wait: Option<Duration>,
-    /// If the server is not there yet, wait for it, within the time of -w [default: exit with 69]
+    /// If the server is not there yet, wait for it, within the time of -w, even with -n [default: exit with 69]
     #[arg(long)]
     pub(super) wait_for_server: bool,
     /// The exit code if the lock is busy

@@ -93,9 +93,7 @@ impl Wrapper<'_> {
                 return Err(error);
             }
             if std::mem::take(&mut is_first) {
-                // Without a limit, a wrong address would never be reported.
-                let report = if limit.is_some() { Self::note } else { Self::warn };
-                report(self, "retrying", &format!("waiting for the server: {error}"), json!({}));
+                self.warn("retrying", &format!("waiting for the server: {error}"), json!({}));
             }
             pause(deadline.remaining().map_or(PAUSE, |left| left.min(PAUSE))).await;
         }

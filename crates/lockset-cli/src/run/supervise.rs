@@ -133,11 +133,17 @@ impl Wrapper<'_> {
     /// Returns why a lease is lost whose job has just ended. `lockset unlock` may have ended that
     /// job, and revokes the lease only afterwards.
     fn late_loss(&self, lease: &RemoteLease) -> Option<Loss> {
-        job::wait_for_unlock(lease);
-        match self.signals.poll(pin!(lease.lost()))? {
+        job::wait_for_unlock();
+        let loss = || match self.signals.poll(pin!(lease.lost()))? {
             End::Lost(loss) => Some(loss),
             _ => None,
-        }
+        };
+        loss().or_else(|| {
+            // A release alone cannot always tell whether the lease has been revoked. If the lease
+            // expires during this renewal, the job has still ended in time.
+            drop(lease.renew());
+            loss().filter(|loss| *loss != Loss::Expired)
+        })
     }
 
     /// Reports that the command cannot be started, and returns the exit code.

@@ -10,6 +10,7 @@ use lockset::{Error, ErrorKind, FileLock};
 
 use super::job::{self, Job, named};
 use super::{Fate, Outcome, Unlock, settled};
+use crate::label;
 use crate::process::Process;
 use crate::state::{State, User};
 
@@ -91,11 +92,13 @@ impl Holders {
         };
         let mut found: Vec<_> = all.iter().filter(holds).copied().collect();
         self.has_seen_any |= !found.is_empty();
+        let variable = format!("LOCKSET_LOCK={}", label::of_file(lock.path()));
         for holder in &found {
             if !self.known.iter().any(|known| known.is(holder)) {
                 self.known.push(*holder);
             }
-            if holder.is_wrapper() {
+            // With `-F`, or after the wrapper's death, the command is the top of its job.
+            if holder.is_wrapper() || holder.has_variable(&variable) {
                 self.job.add_wrapper(*holder);
             }
         }

@@ -8,8 +8,6 @@ use std::fs::{File, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset::RemoteLease;
-
 use crate::process::{Process, Signal};
 
 /// Returns the variable by which the job of this wrapper is found after the wrapper's death.
@@ -17,19 +15,14 @@ pub(crate) fn mark() -> Option<(String, String)> {
     Process::own().map(|own| mark_of(own.pid, own.start))
 }
 
-/// Blocks while `unlock` has a [`Claim`] on this wrapper, and then lets the lease learn of its loss.
-pub(crate) fn wait_for_unlock(lease: &RemoteLease) {
+/// Blocks while `unlock` has a [`Claim`] on this wrapper.
+pub(crate) fn wait_for_unlock() {
     /// The limit is for an `unlock` that has been stopped.
     const LONGEST: Duration = Duration::from_secs(60);
 
     let file = cfg!(target_os = "linux").then(|| File::open("/proc/self/environ"));
     let Some(Ok(file)) = file else { return };
-    let is_claimed = || matches!(file.try_lock(), Err(TryLockError::WouldBlock));
-    if is_claimed() {
-        within(LONGEST, || !is_claimed());
-        // A release alone cannot always tell whether the lease had been revoked.
-        let _ = lease.renew();
-    }
+    within(LONGEST, || !matches!(file.try_lock(), Err(TryLockError::WouldBlock)));
 }
 
 /// A shared lock on a wrapper's `/proc/PID/environ`. Only users who may inspect the wrapper can open

@@ -91,6 +91,14 @@ impl Case<'_> {
             return self.revoke(Fate::Ended, "its process is dead, and its job has ended");
         }
         let running = named(&survivors());
+        if !survivors().iter().any(&is_marked) {
+            let doubt = format!("its session has a process that may be of its job: {running}");
+            if self.options.force {
+                return self.revoke(Fate::Unknown, &doubt);
+            }
+            let why = format!("is dead, but {doubt}; check that, and use --force");
+            return Outcome::kept(self.holder, Fate::Unknown, &why);
+        }
         if !self.options.force {
             let why = format!("is dead, but its job still runs: {running}; end it, or use --force");
             return Outcome::kept(self.holder, Fate::Running, &why);

@@ -342,6 +342,7 @@ fn slip_is_not_a_local_lock() {
         ("//cache:6379#job", "redis://HOST#NAME"),
         ("127.0.0.1", "redis://HOST#NAME"),
         ("null", "missing value"),
+        ("/#job", "no server"),
     ] {
         for words in [&["run", lock, "true"][..], &["status", lock], &["unlock", lock]] {
             let done = call(words);

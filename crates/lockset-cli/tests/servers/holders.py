@@ -9,11 +9,13 @@ import re
 import shutil
 import socket
 import sqlite3
+import sys
 from contextlib import closing
-from signal import SIGKILL, SIGSTOP, SIGTERM
+from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 from subprocess import PIPE, run
 
-from bench import *
+from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, LOST, PATIENCE, SERVER, STUBBORN, TTL
+from bench import case, end, equal, eventually, have_ended, line, main
 
 CONTAINER = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
 NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
@@ -52,6 +54,24 @@ def as_nobody(b, *words):
     return [*NOBODY, shutil.copy(LOCKSET, b.dir), *words]
 
 
+@case(KIND in ("file", "sqlite"))
+def missing_file_is_mentioned(b):
+    for verb in "status", "unlock":
+        done = b.verb(verb)
+        assert done.returncode == 0 and b"no such file" in done.stderr, done
+
+
+@case(KIND == "file")
+def child_without_the_descriptor_is_ended_too(b):
+    parent = [sys.executable, "-c", "import subprocess, sys; subprocess.run(sys.argv[1:])", *STUBBORN]
+    for options in ["-F"], []:
+        wrapper = b.hold(options, parent)
+        if not options:
+            wrapper.kill()
+        equal(unlock(b, "--force", "--wait", "0.2")[0], 0)
+        assert have_ended(wrapper.pids)
+
+
 @case(OUTLASTS_WRAPPER)
 def zombie_is_dead(b):
     wrapper = b.hold(LONG_TTL)
@@ -70,10 +90,19 @@ def job_of_a_dead_wrapper_keeps_the_lease(b):
         wrapper.kill()
         wrapper.wait()
         code, [holder] = unlock(b)
-        equal((code, holder["freed"], holder["job"]), (BUSY, False, "running"))
+        equal((code, holder["freed"], holder["job"]), (BUSY, False, "unknown" if prefix else "running"))
         os.killpg(os.getpgid(wrapper.pids[0]), SIGKILL)
         eventually("the job has ended", lambda: have_ended(wrapper.pids))
         equal(b.verb("unlock").returncode, 0)
+
+
+@case(IS_LEASE)
+def paused_wrapper_learns_that_its_job_was_ended_by_force(b):
+    wrapper = b.hold(LONG_TTL, ["sh", "-c", "trap 'exit 0' TERM; echo $$; sleep 600 & wait"])
+    wrapper.send_signal(SIGSTOP)
+    equal(b.verb("unlock", "--force").returncode, 0)
+    wrapper.send_signal(SIGCONT)
+    equal(end(wrapper), LOST)
 
 
 @case(IS_ROOT and IS_LEASE)

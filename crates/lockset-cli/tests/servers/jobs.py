@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from signal import SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2
 
-from bench import HOLD, KIND, LISTEN, LOCKSET, LONG_TTL, LOST, PATIENCE, STUBBORN, TTL
+from bench import BUSY, HOLD, KIND, LISTEN, LOCKSET, LONG_TTL, LOST, PATIENCE, STUBBORN, TTL
 from bench import Terminal, case, end, equal, eventually, have_ended, line, main, state
 
 IS_ROOT = os.getuid() == 0

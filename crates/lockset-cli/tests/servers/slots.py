@@ -2,6 +2,7 @@
 
 import json
 import os
+import pty
 import sqlite3
 import threading
 from datetime import datetime, timedelta
@@ -65,8 +66,9 @@ def early_call_waits_for_its_slot(b):
 @case()
 def call_that_misses_its_slot_says_so(b):
     equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
-    for _ in range(2):
-        said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "--at and --zone")
+    # A call by hand in the meantime makes no difference.
+    equal(once(b, "2027-01-10 18:00:00"), SILENT)
+    said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "match the scheduler")
     equal(once(b, "2027-01-11 01:30:01"), ran("2027-01-11T01:30:00"))
     equal(once(b, "2027-01-11 01:25:00"), SILENT)
 
@@ -78,10 +80,43 @@ def summer_time_in_another_zone_is_no_silent_loss(b):
 
 
 @case()
+def trial_by_hand_hides_no_wrong_zone(b):
+    equal(once(b, "2027-07-05 16:00:00", NIGHTLY[:4]), ran("2027-07-05T01:30:00"))
+    said(once(b, "2027-07-06 01:30:01", NIGHTLY[:4]), 0, "if the slot in 119 min is meant")
+    # A scheduler that always calls twice hears that only once.
+    equal(once(b, "2027-07-06 16:00:00", NIGHTLY[:4]), ran("2027-07-06T01:30:00"))
+    equal(once(b, "2027-07-07 01:30:01", NIGHTLY[:4]), SILENT)
+
+
+@case()
+def status_shows_a_missed_slot(b):
+    equal(once(b, "2027-03-27 01:30:01"), ran("2027-03-27T01:30:00"))
+    status = lambda time: b.call([LOCKSET, "status", b.lock], env=clock(time)).stdout.decode()
+    assert "no run" not in status("2027-03-28 01:00:00")
+    assert "no run of the job with --every 1d since 2027-03-28T00:30:00Z" in status("2027-03-28 08:00:00")
+
+
+@case()
+def person_hears_of_a_skip(b):
+    equal(once(b, "2027-01-10 01:30:01", NIGHTLY, ["false"])[0], 1)
+    master, terminal = pty.openpty()
+    equal(end(b.start(words(b, NIGHTLY, ["false"]), env=clock("2027-01-10 08:00:00"), stderr=terminal)), 0)
+    os.close(terminal)
+    assert b"has failed with exit code 1; --retry 1" in os.read(master, 4096)
+
+
+@case()
 def frequent_calls_are_silent(b):
     equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
-    for time in "10 05:30", "10 09:30", "10 13:30", "10 21:30", "11 01:20":
+    for time in "10 05:30", "10 13:30", "10 21:30", "10 23:00", "10 23:30", "11 00:30", "11 01:20":
         equal(once(b, f"2027-01-{time}:00"), SILENT)
+
+
+@case()
+def regular_calls_need_not_divide_a_slot(b):
+    equal(once(b, "2027-01-10 01:00:00", ["--every", "1h"])[0], 0)
+    for minute in 26, 52:
+        equal(once(b, f"2027-01-10 01:{minute}:00", ["--every", "1h"]), SILENT)
 
 
 @case()
@@ -144,10 +179,27 @@ def calls_leave_while_their_slot_runs(b):
 
 
 @case()
+def fleet_that_does_not_wait_is_silent(b):
+    for day in range(10, 13):
+        fleet = [b.start(words(b, [*NIGHTLY, "-n"]), env=clock(f"2027-01-{day} 01:30:00")) for _ in range(3)]
+        equal([(end(one), one.stderr.read()) for one in fleet], [(0, b"")] * 3)
+        equal(len(b"".join(one.stdout.read() for one in fleet).split()), 1)
+
+
+@case(KIND == "file" and os.geteuid() == 0)
+def skip_leaves_the_files_of_another_user_alone(b):
+    equal(once(b, "2027-01-10 01:30:00")[0], 0)
+    for file in b.dir.iterdir():
+        os.chown(file, 65534, 65534)
+    equal(once(b, "2027-01-10 09:00:00"), SILENT)
+    equal({file.stat().st_uid for file in b.dir.iterdir()}, {65534})
+
+
+@case()
 def run_of_another_slot_is_no_silent_excuse(b):
     running(b, "2027-01-10 01:30:00")
     said(once(b, "2027-01-11 01:30:00", [*NIGHTLY, "-n"]), BUSY, "held by")
-    said(once(b, "2027-01-11 01:30:00", [*NIGHTLY, "-n", "--skip-ok"]), 0, "held by")
+    said(once(b, "2027-01-11 01:30:00", [*NIGHTLY, "-n", "--skip-ok"]), 0, "leaves out the slot of 2027-01-11")
 
 
 @case()
@@ -156,6 +208,7 @@ def failed_slot_is_repeated_on_request(b):
     attempt = lambda *options: once(b, "2027-01-10 02:00:00", [*NIGHTLY, *options], fail)
     (b.dir / "code").write_text("3")
     equal([attempt(), attempt()], [(3, "ran", ""), SILENT])
+    said(once(b, "2027-01-10 02:00:00", [*NIGHTLY, "--retry", "1"]), 0, "another command")
     equal([attempt("--retry", "1"), attempt("--retry", "1")], [(3, "ran", ""), SILENT])
     equal(slots(b, "result", "code", "attempt"), [("failed", 3, 2)])
     assert b"failed with exit code 3" in b.verb("status").stdout
@@ -237,7 +290,10 @@ def record_without_notes_counts(b):
     without_notes(b)
     equal(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "--retry", "1"]), SILENT)
     equal(slots(b, "slot", "result")[0], ("2027-01-10T01:30:00", "unknown"))
-    said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "--at and --zone")
+    said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "match the scheduler")
+    equal(once(b, "2027-01-11 01:30:00")[0], 0)
+    without_notes(b)
+    said(once(b, "2027-01-12 00:30:00"), 0, "match the scheduler")
     for hour in "00", "01":
         equal(once(b, f"2027-01-12 {hour}:00:00", ["--every", "1h"])[0], 0)
     without_notes(b)
@@ -253,6 +309,8 @@ def claim_without_a_start_is_reported(b):
     said(once(b, "2027-01-10 01:30:05"), LEFT_OUT, "--retry 1")
     equal(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "--retry", "1"]), ran("2027-01-10T01:30:00"))
     assert "a note of somebody else" in runs.read_text()
+    runs.write_text("")
+    said(once(b, "2027-01-11 01:30:05"), 64, "delete it")
 
 
 if __name__ == "__main__":

@@ -149,6 +149,15 @@ def late_server_is_awaited_on_request(b):
     equal([end(waiter) for waiter in waiters], [0, 0, 0])
 
 
+@case()
+def standby_without_its_program_says_so(b):
+    holder = b.hold()
+    standby = b.start([LOCKSET, "lead", b.lock, "./later"])
+    assert b'this standby could not run "./later"' in standby.stderr.readline()
+    (b.dir / "later").symlink_to("/bin/true")
+    equal((end(holder), end(standby)), (0, 0))
+
+
 @case(KIND in ("redis", "mysql", "postgres"))
 def wrong_login_is_not_awaited(b):
     url = re.sub(r"//([^@]*@)?", "//stranger:wrong@", b.lock)

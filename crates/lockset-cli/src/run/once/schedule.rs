@@ -55,23 +55,21 @@ pub(super) struct Slot {
     pub(super) length: i64,
     /// The start in seconds of UTC. It differs between zones even if the number is the same.
     pub(super) instant: i64,
+    /// When the next slot begins, in seconds of UTC.
+    pub(super) end: i64,
 }
 
 impl Slot {
-    /// Returns after how many seconds without a call the next call seems meant for the next slot.
-    ///
-    /// A scheduler that calls once for each slot can be early by the error of its clock, by the
-    /// hour of a change of clocks in another zone, or by the days that a month is shorter than 30.
-    pub(super) fn suspicious_pause(&self) -> i64 {
-        let allowance = if self.length <= HOUR.into() {
+    /// Returns by how many seconds a scheduler may be early for the next slot: by the error of its
+    /// clock, by a change of clocks in another zone, or by the days that a month is shorter than 30.
+    pub(super) fn allowance(&self) -> i64 {
+        if self.length <= HOUR.into() {
             self.length / 6
         } else if self.length <= DAY.into() {
             (self.length / 3).min(90 * 60)
         } else {
             self.length / 10
-        };
-        // The calls are timed in whole seconds, so a pause may seem a second longer than it was.
-        (self.length - allowance).max(2)
+        }
     }
 }
 
@@ -83,9 +81,9 @@ impl Schedule {
             (_, Some(Day::OfWeek(_))) => {
                 Err(refuse("--on with a weekday needs whole weeks, as in --every 1w"))
             }
-            (_, Some(Day::OfMonth(_))) => {
-                Err(refuse("--on with a number needs months, as in --every 1mo"))
-            }
+            (_, Some(Day::OfMonth(_))) => Err(refuse(
+                "--on with a number needs months, as in --every 1mo; for weeks, write mon to sun",
+            )),
         }
     }
 
@@ -119,13 +117,16 @@ impl Schedule {
         let local_seconds = start.duration_since(date(1970, 1, 1).into()).as_secs();
         // When the clocks go back, an hour occurs twice, and a job with short slots has to run both
         // times. So the number of a short slot is based on UTC.
-        let (number, instant) = if length <= HOUR.into() {
+        let in_utc = |time| self.zone.to_timestamp(time).map(Timestamp::as_second);
+        let (number, instant, end) = if length <= HOUR.into() {
             let instant = local_seconds - i64::from(offset.seconds());
-            (instant, instant)
+            (instant, instant, instant + length)
         } else {
-            (local_seconds, self.zone.to_timestamp(start).map_err(|_| wrong_clock())?.as_second())
+            let instant = in_utc(start).map_err(|_| wrong_clock())?;
+            (local_seconds, instant, in_utc(end).map_err(|_| wrong_clock())?)
         };
-        Ok(Slot { number: number.try_into().map_err(|_| wrong_clock())?, start, length, instant })
+        let number = number.try_into().map_err(|_| wrong_clock())?;
+        Ok(Slot { number, start, length, instant, end })
     }
 
     fn bounds_in_seconds(&self, local: DateTime, every: i64) -> Result<Bounds, jiff::Error> {

@@ -9,6 +9,8 @@ pub(super) struct Wish {
     pub(super) slot: u64,
     /// How often a slot may be repeated after a failure.
     pub(super) retries: u32,
+    /// See [`Run::digest`].
+    pub(super) digest: u32,
 }
 
 /// What the caller knows about the runs that have no noted end.
@@ -86,7 +88,9 @@ impl Wish {
     }
 
     fn after(&self, run: &Run, others: Others) -> Verdict {
-        let may_repeat = run.attempt <= self.retries;
+        // Another command would hide the failure of the first.
+        let is_same = run.digest == self.digest || run.stage == Stage::Claimed;
+        let may_repeat = run.attempt <= self.retries && is_same;
         match (run.stage, others) {
             (Stage::Claimed, Others::MayBeAtWork) => Verdict::Claimed,
             (Stage::Started, Others::MayBeAtWork) if may_repeat => Verdict::Running(run.clone()),
