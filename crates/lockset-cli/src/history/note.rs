@@ -120,7 +120,7 @@ pub(crate) struct Skip {
     pub(crate) slot: u64,
     pub(crate) skipped: i64,
     /// The seconds since the call that was noted before.
-    pub(crate) pause: i64,
+    pub(crate) pause: Option<i64>,
 }
 
 impl Skip {

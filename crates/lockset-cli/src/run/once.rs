@@ -2,7 +2,8 @@
 //!
 //! A call finds its slot ([`schedule`]), and decides from the lock's [history](crate::history)
 //! whether it has to run it ([`verdict`]). If so, it waits for the lock, decides again, and runs the
-//! command ([`turn`]). Otherwise it [leaves](leave), in silence only if its own job has begun the slot.
+//! command ([`turn`]). Otherwise it [leaves](leave), in silence only if its own job has begun the
+//! slot.
 
 mod leave;
 mod schedule;

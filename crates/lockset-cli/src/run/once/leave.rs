@@ -100,24 +100,27 @@ impl Call<'_> {
         let next = slot + self.slot.length.cast_unsigned();
         let is_next_begun = history.runs_in(job, next).any(|run| run.stage.has_started());
         let allowance = self.slot.allowance();
-        let pause = self.pause(history);
-        let is_like = |skip: &Skip| skip.slot == *slot && (pause - skip.pause).abs() <= allowance;
+        let pause = self.pause(history).unwrap_or(self.slot.length);
+        let is_like = |skip: &Skip| {
+            skip.slot == *slot
+                && skip.pause.is_some_and(|before| (pause - before).abs() <= allowance)
+        };
         let is_regular = pause <= allowance * 2 || history.skips_of(job).any(is_like);
         self.slot.length >= SHORTEST_SCHEDULED && !is_regular && !is_next_begun
     }
 
-    /// Returns the seconds since the job's last noted call in this slot, or else a whole slot.
-    fn pause(&self, history: &History) -> i64 {
+    /// Returns the seconds since the job's last noted call in this slot.
+    fn pause(&self, history: &History) -> Option<i64> {
         let last = history.calls(&self.wish.job, self.wish.slot).max();
-        last.map_or(self.slot.length, |last| self.time.as_second() - last)
+        last.map(|last| self.time.as_second() - last)
     }
 
     /// Notes this call, so that later ones know that the job is called often. A few such notes in a
     /// slot are enough.
     fn note_skip(&self, history: &History) {
         let pause = self.pause(history);
-        let is_of_use = self.slot.length >= SHORTEST_SCHEDULED && pause > self.slot.allowance() / 2;
-        if is_of_use && self.store.is_own() {
+        let is_due = pause.is_none_or(|pause| pause > self.slot.allowance() / 2);
+        if is_due && self.slot.length >= SHORTEST_SCHEDULED && self.store.is_own() {
             let skipped = self.time.as_second();
             let skip = Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped, pause };
             let note = Note::Skip(skip);
