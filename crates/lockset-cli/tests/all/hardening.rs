@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 
 /// The system loads only such a program at a random address.
+// Not on Windows: it reads the header of an ELF file.
 #[test]
 fn program_is_position_independent() {
     const ET_DYN: u16 = 3;
