@@ -41,6 +41,8 @@ pub(crate) struct Details {
     pub(crate) here: Option<(u32, u64)>,
     pub(crate) session: Option<u32>,
     pub(crate) after_loss: AfterLoss,
+    /// Whether there are no details at all, as for Lockset 0.1.1 and most readers in PostgreSQL.
+    pub(crate) are_missing: bool,
 }
 
 /// What happens to a holder's job when its lease is lost.
@@ -70,7 +72,7 @@ impl Details {
             (None, Some(1)) => AfterLoss::GoesOn,
             (None, _) => AfterLoss::Unknown,
         };
-        Self { here, session: number(SESSION), after_loss }
+        Self { here, session: number(SESSION), after_loss, are_missing: details.is_empty() }
     }
 
     pub(crate) fn life(&self) -> Life {

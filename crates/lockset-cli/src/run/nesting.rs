@@ -12,6 +12,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use lockset::Error;
+use lockset::remote::holder::host;
 use serde_json::json;
 
 use super::Wrapper;
@@ -43,7 +44,7 @@ impl Wrapper<'_> {
             }
             let Ok(state) = self.look().await else { continue };
             let is_own = |holder: &&User| match holder.pid {
-                Some(pid) if holder.alive == Some(true) && cfg!(target_os = "linux") => {
+                Some(pid) if seems_local(holder) && cfg!(target_os = "linux") => {
                     wrappers.contains(&pid)
                 }
                 _ => self.has_inherited(&state),
@@ -124,6 +125,17 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
 
     let identity = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
     identity(one).is_some_and(|one| Some(one) == identity(other))
+}
+
+/// Returns whether the holder's pid seems to be one of this machine. Without details, the name of
+/// its host has to do, which PostgreSQL may have cut short with a `~`.
+fn seems_local(holder: &User) -> bool {
+    let is_this_host = |name: &str| match name.strip_suffix('~') {
+        Some(start) => host().starts_with(start),
+        None => host() == name,
+    };
+    holder.alive == Some(true)
+        || holder.details.are_missing && holder.host.as_deref().is_some_and(is_this_host)
 }
 
 /// Returns the wrappers above this process. They hold their locks until their commands end. Any other
