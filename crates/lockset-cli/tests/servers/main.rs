@@ -7,9 +7,14 @@ mod common;
 use std::env;
 use std::path::Path;
 use std::process::Command;
+use std::sync::{PoisonError, RwLock};
 
-use common::{figure, lockset, part, tour};
+use common::{figure, lockset, part};
 use testbed::{Chromium, Etcd, MariaDb, Postgres, Redis, ZooKeeper};
+
+/// The scripts share the processors, and the tour has them alone. Its leases last half a second, and
+/// would not be served in time beside the scripts' many processes.
+static PROCESSORS: RwLock<()> = RwLock::new(());
 
 /// The scripts whose cases run with each kind of lock.
 const SCRIPTS: &[&str] =
@@ -85,6 +90,7 @@ fn quorum(servers: &[Redis; 3]) -> String {
 
 /// Runs a script of this folder. `bench.py` documents the arguments.
 fn script(name: &str, server: &str, more: &[&str]) {
+    let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
     let mut python = Command::new("python3");
     python
         .args(["-B", &format!("tests/servers/{name}"), env!("CARGO_BIN_EXE_lockset"), server])
@@ -110,6 +116,11 @@ fn recipe_with_a_fence_works() {
 fn recipe_with_a_standby_works() {
     let etcd = Etcd::start().unwrap();
     script("recipes.py", &etcd.url(), &["standby"]);
+}
+
+fn tour(out: &Path, args: &[&str]) -> serde_json::Value {
+    let _alone = PROCESSORS.write().unwrap_or_else(PoisonError::into_inner);
+    common::tour(out, args)
 }
 
 #[test]
