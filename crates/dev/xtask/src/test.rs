@@ -130,13 +130,20 @@ fn split(programs: Vec<Program>) -> (Vec<Program>, Vec<Program>) {
 
 /// Runs the selected tests of programs that mostly wait. Nothing else may run meanwhile.
 fn run_in_real_time(programs: &[Program], selection: Selection) -> Result<Tally> {
-    let mut programs = programs.to_vec();
+    // The command's scripts start many processes in sessions of their own. Linux may share the
+    // processors by session, which starves the servers of other programs. So the scripts run alone.
+    let has_scripts = |it: &Program| it.package == "lockset-cli" && it.target == "servers";
+    let (scripts, mut programs): (Vec<_>, Vec<_>) = programs.iter().cloned().partition(has_scripts);
     // The longest program starts first. It takes about as long as all others together.
     programs.sort_by_key(|program| !is_longest(program));
     // While the build's output is being written to disk, loading a page of a test's own code can
     // take longer than a lease lasts.
     rustix::fs::sync();
-    run_programs(&programs, selection)
+    let mut tally = run_programs(&programs, selection)?;
+    if !scripts.is_empty() {
+        tally += run_programs(&scripts, selection)?;
+    }
+    Ok(tally)
 }
 
 /// Runs the selected tests of these programs, one program on each processor.
