@@ -2,7 +2,7 @@
 //!
 //! The caller holds the lock, and takes these steps:
 //!
-//! 1. It notes its claim. From now on, no other call counts on running the slot.
+//! 1. It notes its claim, which keeps other calls from running the slot.
 //! 2. It reads the history again, and gives up if it finds another claim. The lock nearly always
 //!    prevents that, but a server can end a lease early. Of two such callers, at least one sees the
 //!    other.
