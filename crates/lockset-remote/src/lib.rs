@@ -78,8 +78,8 @@ pub mod backend {
     pub use crate::list::{Cursor, Page};
     pub use crate::request::{Mode, Request};
     pub use crate::store::{
-        Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Passed, Raised, Renewed,
-        SlotVote, StoreError, Wake,
+        Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Passed, Raised, Relay, Relayed,
+        Renewed, SlotVote, StoreError, Wake,
     };
     #[doc(no_inline)]
     pub use crate::{

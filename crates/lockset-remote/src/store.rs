@@ -107,6 +107,29 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// Makes the lease last for [`Request::ttl`] from now, if the request still holds the lock.
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed>;
 
+    /// Renews several leases, and returns an answer for each of them, in the same order. An error
+    /// of the whole call counts for all of them. By default, this calls [`renew`](Self::renew) for
+    /// one lease after the other.
+    fn renew_many<'a>(
+        &'a self,
+        requests: &'a [&'a Request],
+    ) -> Op<'a, Vec<Result<Renewed, StoreError>>> {
+        Box::pin(async move {
+            let mut answers = Vec::with_capacity(requests.len());
+            for request in requests {
+                answers.push(self.renew(request).await);
+            }
+            Ok(answers)
+        })
+    }
+
+    /// Returns how many leases the engine may give to one call of [`renew_many`](Self::renew_many).
+    /// Such a call should keep the server busy for a few milliseconds at most. The default is 1:
+    /// the engine then renews each lease by itself, so that a slow answer delays no other lease.
+    fn renewals_per_call(&self) -> usize {
+        1
+    }
+
     /// Releases everything that this request has acquired, including its place in the queue. The
     /// engine may call this at any time, and repeatedly.
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn>;
@@ -114,6 +137,12 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// Returns the exchanges that a blocking caller can make on its own thread, if the store has
     /// such exchanges. By default, it has none.
     fn direct(&self) -> Option<&dyn Direct> {
+        None
+    }
+
+    /// Returns the exchange with which a lease passes from one waiter of this process to the next,
+    /// if the store has it. By default, it has none, and every waiter joins the server's queue.
+    fn relay(&self) -> Option<&dyn Relay> {
         None
     }
 
@@ -294,6 +323,48 @@ pub trait Direct: Sync {
 
     /// Like [`LeaseStore::release`].
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn>;
+}
+
+/// The exchange with which a process keeps a lock for its own waiters.
+///
+/// While no other process waits for a lock, the engine passes the lease from one holder to the next
+/// without an exchange. On the server, the lease stays under the id of its first holder. Each
+/// holder needs a fence of its own, so the server reserves fences for several holders at a time.
+pub trait Relay: Sync {
+    /// Keeps the lease for `successors` further holders, or releases it. `request` is exclusive and
+    /// has one name. The server does the first of these that applies, in one atomic step:
+    ///
+    /// 1. If the request does not hold the lock, or its lease has expired, the server acts as for
+    ///    [`release`](LeaseStore::release), and answers [`Relayed::Released`].
+    /// 2. If the fence of the lease on the server is not `latest`, the call is a late or repeated
+    ///    copy. The server changes nothing, and answers [`Relayed::Outdated`].
+    /// 3. If the lock's queue is not empty or `successors` is 0, the server acts as in case 1.
+    /// 4. The server raises the fence of the lock and of the lease by at least `successors`, renews
+    ///    the lease, and answers [`Relayed::Kept`].
+    fn pass_on<'a>(
+        &'a self,
+        request: &'a Request,
+        latest: Fence,
+        successors: u32,
+    ) -> Op<'a, Relayed>;
+}
+
+/// The server's answer to [`Relay::pass_on`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Relayed {
+    /// The lease lasts for another TTL, and has this fence now. The successors get this fence and
+    /// the fences directly below it.
+    Kept(Fence),
+    /// The server has released the request.
+    Released {
+        /// Whether the request held the lock.
+        withdrawn: Withdrawn,
+        /// The length of the lock's queue before the release.
+        waiters: usize,
+    },
+    /// The lease has another fence than the call expected. Nothing has changed.
+    Outdated,
 }
 
 /// The TTL of the request that revokes a lease. Stores derive their time limits from it.
