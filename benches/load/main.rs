@@ -4,6 +4,8 @@
 //! of its own, `load once NAME`, which prints its figures. The result is a table with a column for
 //! each run.
 
+#[cfg(any(feature = "redis", feature = "sqlite"))]
+mod held;
 mod measure;
 
 use std::env;
@@ -17,7 +19,10 @@ type Scenario = fn(&[String]) -> Result<Vec<Figure>>;
 
 const SCENARIOS: &[(&str, Scenario)] = &[
     // Held leases.
-
+    #[cfg(feature = "redis")]
+    ("held leases, Redis", held::in_redis),
+    #[cfg(feature = "sqlite")]
+    ("held leases, SQLite", held::in_sqlite),
     // Tasks and pairs in Redis.
 
     // The mutex.
@@ -59,7 +64,7 @@ fn compare(word: &str) -> Result<()> {
         let mut figures = Vec::new();
         for name in &chosen {
             eprintln!("run {run} of {RUNS}: {name}");
-            figures.extend(run_apart(name)?);
+            figures.extend(run_apart(name, &[])?);
         }
         runs.push(figures);
     }
@@ -76,9 +81,9 @@ fn run_here(name: &str, arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
-fn run_apart(name: &str) -> Result<Vec<Figure>> {
+fn run_apart(name: &str, arguments: &[&str]) -> Result<Vec<Figure>> {
     let mut command = Command::new(env::current_exe()?);
-    let output = command.args(["once", name]).stderr(Stdio::inherit()).output()?;
+    let output = command.args(["once", name]).args(arguments).stderr(Stdio::inherit()).output()?;
     if !output.status.success() {
         return Err(format!("the scenario {name} has failed: {}", output.status).into());
     }

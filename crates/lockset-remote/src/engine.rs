@@ -30,6 +30,8 @@
 //! 9. A caller that blocks may make its exchanges itself, but never overtakes a release, or a
 //!    request for the same lock, that the driver has to make ([`backlog`]).
 //! 10. A waiter that has reached its server outlasts a failover or an outage ([`patience`]).
+//! 11. Leases that are due together are renewed together. If the renewals fall behind, the engine
+//!     requests no new leases ([`schedule`]).
 
 pub(crate) mod acquire;
 mod backlog;
@@ -38,6 +40,7 @@ pub(crate) mod driver;
 mod passing;
 pub(crate) mod patience;
 pub(crate) mod renewal;
+mod schedule;
 mod suspension;
 mod telemetry;
 
@@ -55,12 +58,13 @@ use crate::process::Process;
 use crate::store::{LeaseStore, SlotState, Status};
 use crate::{Mode, Op, Request};
 use driver::{Answer, Driver, answer};
-use renewal::{Terms, Timer};
+use renewal::Terms;
+use schedule::Schedule;
 
 /// How long the engine tries to record a slot. A failover takes less.
 const LONGEST_RECORDING: Duration = Duration::from_secs(30);
 
-/// A store, with the driver and the timer that do the work for its locks.
+/// A store, with the driver and the schedule that do the work for its locks.
 #[derive(Clone)]
 pub(crate) struct Engine {
     parts: Arc<Parts>,
@@ -83,7 +87,7 @@ pub(crate) struct Parts {
     pub(crate) store: Arc<dyn LeaseStore>,
     pub(crate) driver: Driver,
     /// Renews the leases of this store, and ends the leases that are not renewed.
-    timer: Arc<Timer>,
+    schedule: Arc<Schedule>,
     /// The process that owns these parts. A forked child uses `heir` instead.
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
@@ -101,9 +105,14 @@ impl Deref for Engine {
 
 impl Engine {
     pub(crate) fn new(store: Arc<dyn LeaseStore>, driver: Driver) -> Self {
-        let (timer, is_used, heir) = Default::default();
-        let process = Process::current();
-        let parts = Arc::new(Parts { store, driver, timer, process, is_used, heir });
+        let parts = Arc::new(Parts {
+            store,
+            driver,
+            schedule: Arc::default(),
+            process: Process::current(),
+            is_used: AtomicBool::new(false),
+            heir: OnceLock::new(),
+        });
         Self { _owner: Some(Arc::new(Owner(Arc::clone(&parts)))), parts }
     }
 

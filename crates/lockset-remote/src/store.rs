@@ -124,8 +124,9 @@ pub trait LeaseStore: Send + Sync + 'static {
     }
 
     /// Returns how many leases the engine may give to one call of [`renew_many`](Self::renew_many).
-    /// Such a call should keep the server busy for a few milliseconds at most. The default is 1:
-    /// the engine then renews each lease by itself, so that a slow answer delays no other lease.
+    /// A lease counts once for each of its names. Such a call should keep the server busy for a few
+    /// milliseconds at most. The default is 1: the engine then renews each lease by itself, so that
+    /// a slow answer delays no other lease.
     fn renewals_per_call(&self) -> usize {
         1
     }

@@ -102,6 +102,9 @@ impl Contender {
             self.change_id()?;
             return Ok(Round::Again);
         }
+        if self.trace == Trace::None {
+            self.engine.schedule.admit()?;
+        }
         let suspended = self.engine.suspended();
         let asked = now();
         let attempt = self.attempt(asked).await?;

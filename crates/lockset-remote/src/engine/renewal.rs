@@ -1,17 +1,14 @@
 //! The life of a lease: how long it lasts, and its renewal, loss and release.
 
 use core::fmt;
-use core::task::{Context, Waker};
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Released, Term};
-use tokio::sync::Notify;
-use tokio::time::sleep_until;
 
 use super::driver::Caller;
-use super::{Driver, Engine, telemetry};
+use super::schedule::Due;
+use super::{Engine, telemetry};
 use crate::Request;
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
@@ -218,21 +215,38 @@ impl Held {
     /// it. If renewals began earlier, a future that is never polled again would keep the lock
     /// forever.
     pub(crate) fn keep(self: &Arc<Self>) {
-        self.schedule_at(self.since + self.terms.renew_after());
+        self.schedule_after(self.since);
+    }
+
+    /// Schedules the renewal that follows a grant or renewal which was requested at `asked`.
+    fn schedule_after(self: &Arc<Self>, asked: Instant) {
+        let period = self.terms.renew_after();
+        self.schedule_at(self.engine.schedule.gather(&*self.engine.store, asked, period));
     }
 
     /// Schedules a renewal at `due`. If the terms allow no renewal at that time, or the lease's
     /// deadline is earlier, schedules its expiry at the deadline instead.
     fn schedule_at(self: &Arc<Self>, due: Instant) {
-        // Convert the deadline to the driver's clock, on which the timer runs. `term` uses the
-        // lease's clock, which may also count the time for which the machine was suspended.
-        let deadline = self.engine.driver.clock()() + self.term.remaining();
+        let deadline = self.deadline();
         let is_renewed = self.terms.is_renewed_at(due, self.since);
-        let at = if is_renewed { due.min(deadline) } else { deadline };
+        self.replace_due(if is_renewed { due.min(deadline) } else { deadline });
+    }
+
+    /// Returns the lease's deadline on the driver's clock, on which the schedule runs. `term` uses
+    /// the lease's clock, which may also count the time for which the machine was suspended.
+    fn deadline(&self) -> Instant {
+        self.engine.driver.clock()() + self.term.remaining()
+    }
+
+    fn replace_due(self: &Arc<Self>, at: Instant) {
+        let schedule = &self.engine.schedule;
         let mut next = self.next.lock();
-        if !matches!(*next, Next::Stopped) {
-            *next = Next::Due(self.engine.timer.add(Arc::clone(self), at));
+        match *next {
+            Next::Stopped => return,
+            Next::Due(before) => schedule.remove(before),
+            Next::New => {}
         }
+        *next = Next::Due(schedule.add(Arc::clone(self), at));
     }
 
     /// Stops renewing the lease, because it is being released, or turned into a ticket from which
@@ -240,61 +254,94 @@ impl Held {
     pub(crate) fn stop_renewal(&self) {
         let before = core::mem::replace(&mut *self.next.lock(), Next::Stopped);
         if let Next::Due(due) = before {
-            self.engine.timer.remove(due);
+            self.engine.schedule.remove(due);
         }
     }
 
-    /// Renews the lease or lets it expire, at the scheduled time.
-    pub(crate) async fn on_due(self: Arc<Self>) {
+    /// Lets the lease expire if its time has come, and otherwise schedules its expiry. So the holder
+    /// learns of a loss in time, however long a renewal takes. Returns the deadline if the lease
+    /// should be renewed now.
+    pub(super) fn on_due(self: &Arc<Self>) -> Option<Instant> {
+        if !self.is_kept() {
+            return None;
+        }
+        let deadline = self.deadline();
+        self.replace_due(deadline);
+        self.terms.is_renewed_at(now(), self.since).then_some(deadline)
+    }
+
+    /// Returns whether the lease still lasts, and is neither released nor in a ticket.
+    pub(super) fn is_kept(&self) -> bool {
         // `ended` also checks the deadline, so a lease that has just expired is not renewed.
-        if self.is_stopped() || self.term.ended().is_some() {
-            return;
-        }
-        let asked = now();
-        if !self.terms.is_renewed_at(asked, self.since) {
-            // The terms allow no renewal any more, but the lease has not ended. Schedule its end.
-            return self.schedule_at(asked);
-        }
-        // An answer after the deadline would be useless.
-        let until = asked + self.term.remaining().min(self.terms.renewal_patience());
-        match self.renew_once(until).await {
-            Ok(Renewed::Yes) => self.schedule_at(asked + self.terms.renew_after()),
-            // A connection error does not mean that the lease is lost, and a failed renewal never
-            // releases the lease.
-            Err(_) => self.schedule_at(now() + self.terms.retry_after()),
-            Ok(Renewed::Gone) => {}
-        }
+        !self.is_stopped() && self.term.ended().is_none()
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
         matches!(*self.next.lock(), Next::Stopped)
     }
 
-    /// Makes one renewal, and updates the deadline.
-    async fn renew_once(&self, until: Instant) -> Result<Renewed, StoreError> {
-        let (suspended, asked) = (self.engine.suspended(), now());
-        let answer = limited(until, self.engine.store.renew(&self.request)).await;
-        telemetry::renewed(&*self.engine.store, &self.request, asked, &answer);
+    /// Renews leases of one store in one call, and schedules their next renewals. Returns whether
+    /// the server has renewed a lease that was stale by then.
+    pub(super) async fn renew_together(leases: &[Arc<Self>]) -> bool {
+        let Some(Self { engine, .. }) = leases.first().map(Arc::as_ref) else { return false };
+        let suspended = engine.suspended();
+        let asked = now();
+        // An answer after the last deadline would be useless.
+        let useful = leases.iter().map(|held| held.term.remaining()).max();
+        let patience = leases.iter().map(|held| held.terms.renewal_patience()).min();
+        let until = asked + useful.min(patience).unwrap_or_default();
+        let answers = if let [held] = leases {
+            vec![limited(until, engine.store.renew(&held.request)).await]
+        } else {
+            let requests: Vec<&Request> = leases.iter().map(|held| &held.request).collect();
+            limited(until, engine.store.renew_many(&requests)).await.unwrap_or_default()
+        };
+        let mut was_late = false;
+        for (nth, held) in leases.iter().enumerate() {
+            let answer = answers.get(nth).and_then(|answer| answer.as_ref().ok()).copied();
+            telemetry::renewed(&*engine.store, &held.request, asked, answer);
+            was_late = was_late || answer == Some(Renewed::Yes) && held.is_stale();
+            match answer.map(|answer| held.apply(answer, asked + suspended)) {
+                Some(Renewed::Yes) => held.schedule_after(asked),
+                Some(Renewed::Gone) => held.unschedule(),
+                // A connection error does not mean that the lease is lost, and a failed renewal
+                // never releases the lease.
+                None => held.schedule_at(now() + held.terms.retry_after()),
+            }
+        }
+        was_late
+    }
+
+    fn unschedule(&self) {
+        if let Next::Due(due) = *self.next.lock() {
+            self.engine.schedule.remove(due);
+        }
+    }
+
+    /// Moves the deadline or reports a loss, as the server's answer to a renewal demands. `asked` is
+    /// on the lease's clock. Returns whether the holder still has the lease.
+    fn apply(&self, answer: Renewed, asked: Instant) -> Renewed {
         match answer {
             // The lease was put into a ticket, or is being released. The release may be why the
             // server answers `Gone`, so that answer is not reported as a loss.
-            Ok(_) if self.is_stopped() => Ok(Renewed::Gone),
-            Ok(Renewed::Yes)
-                if self.term.extend(self.terms.deadline(asked + suspended)).is_err() =>
-            {
-                Ok(Renewed::Gone)
-            }
-            Ok(Renewed::Gone) => {
+            _ if self.is_stopped() => Renewed::Gone,
+            Renewed::Yes if self.term.extend(self.terms.deadline(asked)).is_ok() => Renewed::Yes,
+            Renewed::Yes => Renewed::Gone,
+            Renewed::Gone => {
                 self.term.end(End::Lost(Loss::Revoked));
-                Ok(Renewed::Gone)
+                Renewed::Gone
             }
-            answer => answer,
         }
     }
 
     /// Renews the lease at the holder's request.
     pub(crate) async fn renew(&self) -> Result<(), Error> {
-        match self.renew_once(now() + self.terms.patience()).await {
+        let store = &*self.engine.store;
+        let suspended = self.engine.suspended();
+        let asked = now();
+        let answer = limited(asked + self.terms.patience(), store.renew(&self.request)).await;
+        telemetry::renewed(store, &self.request, asked, answer.as_ref().ok().copied());
+        match answer.map(|answer| self.apply(answer, asked + suspended)) {
             Ok(Renewed::Yes) => Ok(()),
             Ok(_) => {
                 let why = "the lease was lost before it was renewed";
@@ -343,7 +390,7 @@ impl Held {
     }
 }
 
-/// When the timer renews or ends a lease.
+/// When the schedule renews or ends a lease.
 enum Next {
     /// Not scheduled yet.
     New,
@@ -352,110 +399,3 @@ enum Next {
     /// The lease was released, or put into a ticket.
     Stopped,
 }
-
-/// One timer for the renewals and expiries of all leases of a store.
-///
-/// A task and a timer for each lease would be simpler, but would cost more than all the other steps
-/// of acquiring and releasing a lock together.
-#[derive(Default)]
-pub(crate) struct Timer {
-    state: Mutex<Schedule>,
-    /// Notified when the timer's task has to wake earlier than planned, because a lease is due.
-    woken_earlier: Notify,
-}
-
-impl Timer {
-    /// Schedules the lease's renewal or expiry for `at`.
-    pub(crate) fn add(self: &Arc<Self>, held: Arc<Held>, at: Instant) -> Due {
-        let mut state = self.state.lock();
-        let due = (at, state.next);
-        state.next += 1;
-        match state.wakes_at {
-            Some(wakes_at) if wakes_at <= at => {}
-            Some(_) => {
-                state.wakes_at = Some(at);
-                self.woken_earlier.notify_one();
-            }
-            None => {
-                state.wakes_at = Some(at);
-                // The driver must be running, because it started this lease.
-                if let Ok(driver) = held.engine.driver.handle() {
-                    driver.spawn(Arc::clone(self).run(at));
-                }
-            }
-        }
-        state.due.insert(due, held);
-        due
-    }
-
-    /// Removes a lease from the schedule, so that this timer stops renewing it.
-    pub(crate) fn remove(&self, due: Due) {
-        // The mutex is unlocked at the end of this statement, before the lease is dropped.
-        let held = self.state.lock().due.remove(&due);
-        drop(held);
-    }
-
-    /// Wakes at each due time. Ends when nothing is scheduled.
-    async fn run(self: Arc<Self>, mut wakes_at: Instant) {
-        loop {
-            tokio::select! {
-                () = sleep_until(wakes_at.into()) => {}
-                () = self.woken_earlier.notified() => {}
-            }
-            let Some(next) = self.start_due(wakes_at) else { return };
-            wakes_at = next;
-        }
-    }
-
-    /// Starts the renewals and expiries that are due. Returns when to wake next, or `None` if
-    /// nothing is scheduled. If a wake-up before `planned` was requested meanwhile, starts nothing
-    /// and returns the time of that wake-up.
-    fn start_due(self: &Arc<Self>, planned: Instant) -> Option<Instant> {
-        let mut state = self.state.lock();
-        if let Some(earlier) = state.wakes_at.filter(|at| *at < planned) {
-            return Some(earlier);
-        }
-        let later = state.due.split_off(&(now(), u64::MAX));
-        let mut due = core::mem::replace(&mut state.due, later);
-        if due.values().next().is_some_and(|held| matches!(held.engine.driver, Driver::Paused(_))) {
-            drop(state);
-            Self::run_here(core::mem::take(&mut due));
-            state = self.state.lock();
-        }
-        state.wakes_at = state.due.first_key_value().map(|((at, _), _)| *at);
-        let wakes_at = state.wakes_at;
-        drop(state);
-        for held in due.into_values() {
-            // One task for each lease, so that a slow answer for one lease does not delay the other
-            // leases.
-            tokio::spawn(held.on_due());
-        }
-        wakes_at
-    }
-
-    /// Runs renewals and expiries in the timer's task, unless they have to wait. A simulated day
-    /// has some 26,000 renewals of each lease, and tasks for them would be much of its cost.
-    fn run_here(due: BTreeMap<Due, Arc<Held>>) {
-        for held in due.into_values() {
-            let mut work = Box::pin(held.on_due());
-            if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-                tokio::spawn(work);
-            }
-        }
-    }
-}
-
-#[derive(Default)]
-struct Schedule {
-    due: BTreeMap<Due, Arc<Held>>,
-    /// Distinguishes leases that are due at the same instant.
-    next: u64,
-    /// When the timer's task wakes next; `None` if the task is not running.
-    ///
-    /// A release does not change this time, so the task does not wake for each of many short
-    /// leases.
-    wakes_at: Option<Instant>,
-}
-
-/// The key of a lease in the schedule.
-pub(crate) type Due = (Instant, u64);

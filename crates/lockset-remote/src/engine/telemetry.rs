@@ -10,7 +10,7 @@ use lockset_api::{End, Fence};
 use crate::Request;
 #[cfg(any(feature = "tracing", feature = "metrics"))]
 use crate::clock::now;
-use crate::store::{LeaseStore, Renewed, StoreError};
+use crate::store::{LeaseStore, Renewed};
 
 /// A `tracing` span; empty without the feature `tracing`.
 pub(super) struct Span {
@@ -84,12 +84,12 @@ pub(super) fn renewed(
     store: &dyn LeaseStore,
     request: &Request,
     asked: Instant,
-    answer: &Result<Renewed, StoreError>,
+    answer: Option<Renewed>,
 ) {
     let outcome = match answer {
-        Ok(Renewed::Yes) => "renewed",
-        Ok(Renewed::Gone) => "gone",
-        Err(_) => "failed",
+        Some(Renewed::Yes) => "renewed",
+        Some(Renewed::Gone) => "gone",
+        None => "failed",
     };
     report("renew", "lockset_renew_seconds", store, request, outcome, asked);
 }

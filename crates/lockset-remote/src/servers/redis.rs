@@ -260,6 +260,7 @@ mod master;
 mod member;
 mod parameters;
 mod recent;
+mod renew;
 mod role;
 mod script;
 mod sentinel;
@@ -282,7 +283,7 @@ use crate::mutex::Mutex;
 use crate::servers::credentials::Identity;
 use crate::store::{
     Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Passed, Raised, Renewed, SlotState,
-    SlotVote, Status, Wake, Withdrawn,
+    SlotVote, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, SlotNotes, Slots};
 use acquire::{Manner, Scripts};
@@ -597,6 +598,17 @@ impl LeaseStore for Redis {
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         Box::pin(acquire::renew(self, request))
+    }
+
+    fn renew_many<'a>(
+        &'a self,
+        requests: &'a [&'a Request],
+    ) -> Op<'a, Vec<Result<Renewed, StoreError>>> {
+        Box::pin(renew::many(self, requests))
+    }
+
+    fn renewals_per_call(&self) -> usize {
+        renew::per_call(self)
     }
 
     fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

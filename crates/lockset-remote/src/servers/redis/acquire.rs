@@ -219,6 +219,7 @@ pub(super) fn millis(duration: Duration) -> u64 {
 pub(super) struct Scripts {
     pub(super) attempt: Script,
     pub(super) renew: Script,
+    pub(super) renew_many: Script,
     pub(super) release: Script,
     pub(super) inspect: Script,
     pub(super) list: Script,
@@ -252,6 +253,7 @@ impl Scripts {
         let slot = of_member(include_str!("scripts/slot.lua"));
         let slot_notes = script(&[include_str!("scripts/slot_notes.lua")]);
         let members = script(&["return redis.call('ZRANGE', KEYS[1], 0, -1)"]);
+        let renew_many = script(&[keys, basics, include_str!("scripts/renew_many.lua")]);
         if of.are_plain {
             let key = include_str!("scripts/plain/key.lua");
             let status = include_str!("scripts/plain/status.lua");
@@ -265,6 +267,7 @@ impl Scripts {
                 inspect: script(&[keys, basics, key, status, inspect]),
                 list: script(&[keys, basics, member, key, status, list]),
                 raise: of_key(include_str!("scripts/plain/raise.lua")),
+                renew_many,
                 recall,
                 enroll,
                 slot,
@@ -289,6 +292,7 @@ impl Scripts {
             inspect: of_status(inspect),
             list: of_status(list),
             raise: of_member(include_str!("scripts/raise.lua")),
+            renew_many,
             recall,
             enroll,
             slot,

@@ -35,6 +35,11 @@ impl Recent {
         format!("{start}:{{{}}}:{end}", tags[usize::from(keys.slot(name))]).into()
     }
 
+    /// Returns whether the server is known to divide the store's keys into slots.
+    pub(super) fn has_slots(&self) -> bool {
+        self.tags.get().is_some()
+    }
+
     /// Makes all later calls use the list of their slot.
     pub(super) fn use_slots(&self, keys: &Keys) {
         if !keys.share_one_slot() {

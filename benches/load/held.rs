@@ -1,0 +1,142 @@
+//! Many leases, held for three TTLs: how many are lost, and what they cost.
+//!
+//! `load once "held leases, Redis" COUNT` measures only this number of leases, and with a further
+//! argument `busy` beside a thread that spins. Only Linux shows the costs.
+
+use std::hint::spin_loop;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use lockset_remote::{Locks, RemoteLease};
+
+use crate::measure::{Figure, Result};
+use crate::run_apart;
+
+/// Three times the default TTL.
+const HOLD: Duration = Duration::from_secs(30);
+
+/// How many requests are under way at once while the leases are taken.
+const AT_ONCE: usize = 64;
+
+/// Each of these is a process of its own, so that it shows its own memory.
+const RUNS: [&[&str]; 4] = [&["1000"], &["10000"], &["100000"], &["100000", "busy"]];
+
+#[cfg(feature = "redis")]
+pub(crate) fn in_redis(arguments: &[String]) -> Result<Vec<Figure>> {
+    if arguments.is_empty() {
+        return all_runs("held leases, Redis");
+    }
+    let server = testbed::Redis::start()?;
+    let locks = Locks::new(lockset_remote::redis::Redis::open(&server.url())?);
+    hold("Redis", &locks, &server.pid().into_iter().collect::<Vec<_>>(), arguments)
+}
+
+#[cfg(feature = "sqlite")]
+pub(crate) fn in_sqlite(arguments: &[String]) -> Result<Vec<Figure>> {
+    if arguments.is_empty() {
+        return all_runs("held leases, SQLite");
+    }
+    let dir = tempfile::tempdir()?;
+    let locks = Locks::new(lockset_remote::sqlite::Sqlite::open(dir.path().join("locks.db"))?);
+    hold("SQLite", &locks, &[], arguments)
+}
+
+fn all_runs(scenario: &str) -> Result<Vec<Figure>> {
+    let mut figures = Vec::new();
+    for arguments in RUNS {
+        figures.extend(run_apart(scenario, arguments)?);
+    }
+    Ok(figures)
+}
+
+fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Result<Vec<Figure>> {
+    let count: usize = arguments[0].parse()?;
+    let is_busy = arguments.len() > 1;
+    let pids = [&[std::process::id()], servers].concat();
+    let is_over = AtomicBool::new(false);
+    let (leases, used) = thread::scope(|scope| {
+        scope.spawn(|| {
+            // Relaxed: the flag guards no other data.
+            while is_busy && !is_over.load(Ordering::Relaxed) {
+                spin_loop();
+            }
+        });
+        let measured = take_and_wait(locks, count, &pids);
+        is_over.store(true, Ordering::Relaxed); // Relaxed: as above.
+        measured
+    })?;
+    let mut lost = 0;
+    for lease in leases {
+        // The server has the last word.
+        lost += u32::from(lease.release()? != lockset_api::Released::InTime);
+    }
+    let figure = |unit: &str, value| Figure::new(format!("{count} leases in {store}{unit}"), value);
+    if is_busy {
+        return Ok(vec![figure(", beside a busy loop: lost", lost.into())]);
+    }
+    Ok(vec![
+        figure(": lost", lost.into()),
+        figure(": µs to take one", used.to_take.as_secs_f64() * 1e6 / count as f64),
+        figure(": % of a processor, with the server", used.processors * 100.0),
+        figure(": bytes for each, at the peak", used.bytes / count as f64),
+    ])
+}
+
+struct Used {
+    to_take: Duration,
+    processors: f64,
+    bytes: f64,
+}
+
+fn take_and_wait(locks: &Locks, count: usize, pids: &[u32]) -> Result<(Vec<RemoteLease>, Used)> {
+    // The first requests open the connection, and start the threads.
+    for lease in take(locks, 0..AT_ONCE)? {
+        lease.release()?;
+    }
+    let bytes_before = peak_memory()?;
+    let began = Instant::now();
+    let mut leases = Vec::with_capacity(count);
+    for first in (0..count).step_by(AT_ONCE) {
+        leases.extend(take(locks, first..count.min(first + AT_ONCE))?);
+    }
+    let to_take = began.elapsed();
+    let time_before = processor_time(pids)?;
+    #[expect(clippy::disallowed_methods, reason = "the leases are held for a fixed time")]
+    thread::sleep(HOLD);
+    let processors = (processor_time(pids)? - time_before).div_duration_f64(HOLD);
+    let bytes = peak_memory()? - bytes_before;
+    Ok((leases, Used { to_take, processors, bytes }))
+}
+
+fn take(locks: &Locks, numbers: impl Iterator<Item = usize>) -> Result<Vec<RemoteLease>> {
+    let mut requests = Vec::new();
+    for number in numbers {
+        requests.push(locks.mutex(&format!("job-{number}"))?.try_lock_async());
+    }
+    let mut leases = Vec::new();
+    for request in requests {
+        leases.push(lockset_api::block_on(request)?.ok_or("a free lock was refused")?);
+    }
+    Ok(leases)
+}
+
+/// Returns the processor time of all threads of these processes.
+fn processor_time(pids: &[u32]) -> Result<Duration> {
+    let mut sum = Duration::ZERO;
+    for pid in pids {
+        for task in fs::read_dir(format!("/proc/{pid}/task"))? {
+            let text = fs::read_to_string(task?.path().join("schedstat"))?;
+            sum += Duration::from_nanos(text.split(' ').next().unwrap_or_default().parse()?);
+        }
+    }
+    Ok(sum)
+}
+
+/// Returns the most bytes that this process has had in memory.
+fn peak_memory() -> Result<f64> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kibibytes: f64 = line.unwrap_or_default().trim_end_matches("kB").trim().parse()?;
+    Ok(kibibytes * 1024.0)
+}
