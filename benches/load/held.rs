@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use lockset_api::{Deadline, Released, block_on};
 use lockset_remote::{Locks, RemoteLease};
 
 use crate::measure::{Figure, Result};
@@ -28,8 +29,8 @@ pub(crate) fn in_redis(arguments: &[String]) -> Result<Vec<Figure>> {
         return all_runs("held leases, Redis");
     }
     let server = testbed::Redis::start()?;
-    let locks = Locks::new(lockset_remote::redis::Redis::open(&server.url())?);
-    hold("Redis", &locks, &server.pid().into_iter().collect::<Vec<_>>(), arguments)
+    let locks = Locks::new(lockset_remote::redis::Redis::new(&server.url())?);
+    hold("Redis", &locks, &[server.pid()], arguments)
 }
 
 #[cfg(feature = "sqlite")]
@@ -69,7 +70,7 @@ fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Re
     let mut lost = 0;
     for lease in leases {
         // The server has the last word.
-        lost += u32::from(lease.release()? != lockset_api::Released::InTime);
+        lost += u32::from(lease.release()? != Released::InTime);
     }
     let figure = |unit: &str, value| Figure::new(format!("{count} leases in {store}{unit}"), value);
     if is_busy {
@@ -112,11 +113,11 @@ fn take_and_wait(locks: &Locks, count: usize, pids: &[u32]) -> Result<(Vec<Remot
 fn take(locks: &Locks, numbers: impl Iterator<Item = usize>) -> Result<Vec<RemoteLease>> {
     let mut requests = Vec::new();
     for number in numbers {
-        requests.push(locks.mutex(&format!("job-{number}"))?.try_lock_async());
+        requests.push(locks.mutex(&format!("job-{number}"))?.request(Deadline::NEVER));
     }
     let mut leases = Vec::new();
     for request in requests {
-        leases.push(lockset_api::block_on(request)?.ok_or("a free lock was refused")?);
+        leases.push(block_on(request)?.ok_or("a free lock was refused")?);
     }
     Ok(leases)
 }

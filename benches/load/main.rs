@@ -6,6 +6,8 @@
 
 #[cfg(any(feature = "redis", feature = "sqlite"))]
 mod held;
+#[cfg(any(feature = "redis", feature = "sqlite"))]
+mod hot;
 mod measure;
 
 use std::env;
@@ -28,7 +30,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     // The mutex.
 
     // One lock, many threads.
-
+    #[cfg(feature = "redis")]
+    ("hot lock, Redis", hot::in_redis),
+    #[cfg(feature = "sqlite")]
+    ("hot lock, SQLite", hot::in_sqlite),
     // SQLite.
 ];
 

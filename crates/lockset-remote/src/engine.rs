@@ -32,13 +32,17 @@
 //! 10. A waiter that has reached its server outlasts a failover or an outage ([`patience`]).
 //! 11. Leases that are due together are renewed together. If the renewals fall behind, the engine
 //!     requests no new leases ([`schedule`]).
+//! 12. While no other process waits for a busy lock, its lease passes from one waiter of this process
+//!     to the next, each with a fence of its own ([`line`](mod@line), [`relay`]).
 
 pub(crate) mod acquire;
 mod backlog;
 mod contender;
 pub(crate) mod driver;
+mod line;
 mod passing;
 pub(crate) mod patience;
+pub(crate) mod relay;
 pub(crate) mod renewal;
 mod schedule;
 mod suspension;
@@ -58,6 +62,7 @@ use crate::process::Process;
 use crate::store::{LeaseStore, SlotState, Status};
 use crate::{Mode, Op, Request};
 use driver::{Answer, Driver, answer};
+use line::Lines;
 use renewal::Terms;
 use schedule::Schedule;
 
@@ -88,6 +93,8 @@ pub(crate) struct Parts {
     pub(crate) driver: Driver,
     /// Renews the leases of this store, and ends the leases that are not renewed.
     schedule: Arc<Schedule>,
+    /// The waiters that the server does not know.
+    lines: Lines,
     /// The process that owns these parts. A forked child uses `heir` instead.
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
@@ -109,6 +116,7 @@ impl Engine {
             store,
             driver,
             schedule: Arc::default(),
+            lines: Lines::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
             heir: OnceLock::new(),

@@ -13,6 +13,7 @@ use std::time::Duration;
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Lost, Name, Released};
 
 use crate::engine::driver::{Caller, Outcome, Work, answer};
+use crate::engine::relay::Exit;
 use crate::engine::renewal::Held;
 use crate::{Mode, Request, RequestId};
 
@@ -233,6 +234,14 @@ impl RemoteLease {
     ) -> Work {
         self.held.stop_renewal();
         let held = Arc::clone(&self.held);
+        let question = match held.exit() {
+            Exit::Passed => {
+                told(Ok(Released::InTime));
+                return Work::DONE;
+            }
+            Exit::Ask(question) => Some(question),
+            Exit::Release => None,
+        };
         // If the lease is lost, the server has ended it or is about to. So the process need not
         // wait for the release before it exits. After a loss, a process should exit promptly.
         let is_lost = held.term.ended().is_some();
@@ -243,7 +252,7 @@ impl RemoteLease {
             told(outcome);
         };
         let release = Box::pin(async move {
-            held.release(caller, told).await;
+            held.release(caller, question, told).await;
             drop(unfinished);
         });
         // The driver runs, because it started this lease.

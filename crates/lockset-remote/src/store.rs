@@ -671,7 +671,6 @@ impl StoreError {
     }
 
     /// Whether the server has certainly not seen the request.
-    #[allow(dead_code, reason = "only some servers need it")]
     pub(crate) fn is_unreachable(&self) -> bool {
         self.fault == Fault::Unreachable
     }

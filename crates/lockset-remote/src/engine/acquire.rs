@@ -13,8 +13,10 @@ use tokio::time::{sleep, sleep_until};
 
 use super::backlog::Backlog;
 use super::contender::{Contender, Progress, Won};
-use super::driver::{Caller, Outcome, answer};
+use super::driver::{Caller, Outcome, Work, answer};
+use super::line::{Entered, Seat};
 use super::patience::Patience;
+use super::relay::Baton;
 use super::renewal::{Held, Terms};
 use super::{Engine, telemetry};
 use crate::clock::now;
@@ -51,25 +53,21 @@ impl Acquire {
     ) -> Self {
         let started = request.and_then(|request| {
             let engine = engine.here()?;
-            let caller = match caller {
-                Caller::Blocks => Caller::blocking(&engine, &request),
-                other => other,
-            };
-            let backlog = (caller != Caller::Blocks).then(|| engine.backlog_of(&request));
             let (reply, answer) = answer();
-            let driver = engine.driver.clone();
-            let span = telemetry::Span::acquire(&*engine.store, &request);
-            let client = Client {
-                reply,
-                deadline: patience.deadline(),
-                began: driver.clock()(),
+            let waiter = Waiter {
+                span: telemetry::Wait::begin(&*engine.store, &request),
+                began: engine.driver.clock()(),
                 engine: engine.clone(),
-                request: request.clone(),
+                request,
+                terms,
+                patience,
+                reply,
             };
-            let contender = Contender::new(engine, request, terms, patience, caller);
-            let task = Task { contender, backlog, unfinished: driver.unfinished() };
-            let work = Box::pin(telemetry::waiting(span, task.run(client)));
-            Ok(Outcome::of(driver.start(work, caller)?, answer))
+            let work = match engine.enter(waiter) {
+                Entered::Waits => Work::DONE,
+                Entered::Goes(waiter, seat) => waiter.start(caller, seat)?,
+            };
+            Ok(Outcome::of(work, answer))
         });
         let state = started.map_or_else(|error| State::Failed(Some(error)), State::Waiting);
         Self { state, patience }
@@ -135,9 +133,56 @@ fn renew(lease: RemoteLease) -> Result<Outcome<Answer>, Error> {
     Ok(Outcome::of(driver.start(work, Caller::GoesOn)?, answer))
 }
 
+/// An acquisition that has sent nothing yet.
+pub(super) struct Waiter {
+    engine: Engine,
+    pub(super) request: Request,
+    terms: Terms,
+    pub(super) patience: Patience,
+    pub(super) began: Instant,
+    reply: oneshot::Sender<Answer>,
+    span: telemetry::Wait,
+}
+
+impl Waiter {
+    /// Returns whether the caller has given up.
+    pub(super) fn is_gone(&self) -> bool {
+        self.reply.is_closed()
+    }
+
+    /// Requests the lock from the server.
+    pub(super) fn start(self, caller: Caller, seat: Option<Seat>) -> Result<Work, Error> {
+        let Self { engine, request, terms, patience, began, reply, span } = self;
+        let caller = match caller {
+            Caller::Blocks => Caller::blocking(&engine, &request),
+            other => other,
+        };
+        let backlog = (caller != Caller::Blocks).then(|| engine.backlog_of(&request));
+        let driver = engine.driver.clone();
+        let deadline = patience.deadline();
+        let client =
+            Client { reply, deadline, began, engine: engine.clone(), request: request.clone() };
+        let contender = Contender::new(engine, request, terms, patience, caller);
+        let task = Task { contender, seat, backlog, unfinished: driver.unfinished() };
+        driver.start(Box::pin(span.around(task.run(client))), caller)
+    }
+
+    /// Answers with a lease that the server keeps under the id of an earlier holder.
+    pub(super) fn inherit(self, id: RequestId, won: &Won, baton: Baton) {
+        let Self { engine, request, terms, began, reply, span, .. } = self;
+        span.end_with(|| telemetry::acquired(&*engine.store, &request, "granted", began));
+        let request = Request { id, ..request };
+        let held = Held::start(engine, request, terms, won.fence, won.since, won.suspended);
+        held.carry(baton);
+        // If the caller has gone, the lease is dropped, which passes it on or releases it.
+        drop(reply.send(Ok(Some(RemoteLease::of(held)))));
+    }
+}
+
 /// One acquisition, as the driver or the caller runs it.
 struct Task {
     contender: Contender,
+    seat: Option<Seat>,
     /// Dropped before the last answer is sent, so that the caller's next call finds no backlog.
     backlog: Option<Backlog>,
     /// Delays the exit of the process until the request is answered or undone.
@@ -213,6 +258,9 @@ impl Task {
         drop(self.backlog);
         let Contender { engine, request, terms, .. } = self.contender;
         let held = Held::start(engine, request, terms, won.fence, won.since, won.suspended);
+        if let Some(seat) = self.seat {
+            held.carry(Baton::new(seat, won));
+        }
         // If the caller has gone, the lease is dropped, which releases the lock.
         client.answer("granted", Ok(Some(RemoteLease::of(held))));
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Released, Term};
 
 use super::driver::Caller;
+use super::relay::{Baton, Exit, Question};
 use super::schedule::Due;
 use super::{Engine, telemetry};
 use crate::Request;
@@ -182,6 +183,8 @@ pub(crate) struct Held {
     /// An instant that was certainly before the server started to count the lease's time.
     since: Instant,
     next: Mutex<Next>,
+    /// `None` if the lease cannot be passed on.
+    baton: Mutex<Option<Baton>>,
     _span: telemetry::Span,
 }
 
@@ -199,9 +202,16 @@ impl Held {
         let term = Term::until_by(engine.lease_clock(), terms.deadline(since + suspended));
         let next = Mutex::new(Next::New);
         let _span = telemetry::Span::lease(&*engine.store, &request, fence);
-        let held = Arc::new(Self { engine, request, terms, term, fence, since, next, _span });
+        let baton = Mutex::new(None);
+        let held =
+            Arc::new(Self { engine, request, terms, term, fence, since, next, baton, _span });
         held.engine.store.watch(&held.request, LossNotice(Arc::downgrade(&held)));
         held
+    }
+
+    /// Lets the lease be passed on when its holder is done.
+    pub(super) fn carry(&self, baton: Baton) {
+        *self.baton.lock() = Some(baton);
     }
 
     /// Returns whether the lease still lasts, but should be renewed before its caller receives it.
@@ -351,15 +361,35 @@ impl Held {
         }
     }
 
+    /// Passes the lease on if that needs no exchange, and otherwise says what the holder has to do.
+    pub(crate) fn exit(&self) -> Exit {
+        let baton = self.baton.lock().take();
+        let exit = baton.map_or(Exit::Release, |baton| baton.exit(self));
+        if matches!(exit, Exit::Passed) {
+            telemetry::ended(&*self.engine.store, &self.request, self.since, self.term.ended());
+        }
+        exit
+    }
+
     /// Releases the lock, and reports the outcome to `told` as soon as it is known.
-    pub(crate) async fn release(&self, caller: Caller, told: impl FnOnce(Result<Released, Error>)) {
+    pub(crate) async fn release(
+        &self,
+        caller: Caller,
+        question: Option<Question>,
+        told: impl FnOnce(Result<Released, Error>),
+    ) {
         let lost_before = self.term.ended();
         let until = now() + self.terms.patience();
-        let release = match self.engine.direct() {
+        let release = |caller| match self.engine.direct() {
             Some(store) if caller == Caller::Blocks => store.release_blocking(&self.request),
             _ => self.engine.store.release(&self.request),
         };
-        let freed = limited(until, release).await;
+        let freed = match question {
+            // Boxed, because it would enlarge the future of every release. Only a first poll may
+            // block, so a release after the question must not.
+            Some(question) => Box::pin(question.ask(self, until, || release(Caller::Awaits))).await,
+            None => limited(until, release(caller)).await,
+        };
         let again = freed.is_err();
         let answer = match (lost_before, freed) {
             (Some(_), _) => Ok(self.term.end(End::Released)),

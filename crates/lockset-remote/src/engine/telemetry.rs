@@ -19,20 +19,6 @@ pub(super) struct Span {
 }
 
 impl Span {
-    pub(super) fn acquire(store: &dyn LeaseStore, request: &Request) -> Self {
-        #[cfg(not(feature = "tracing"))]
-        let _ = (store, request);
-        Self {
-            #[cfg(feature = "tracing")]
-            span: tracing::debug_span!(
-                target: "lockset",
-                "acquire",
-                store = store.label(),
-                lock = %request.display_names(),
-            ),
-        }
-    }
-
     /// Creates the span of a lease. The span ends when the returned value is dropped.
     pub(super) fn lease(store: &dyn LeaseStore, request: &Request, fence: Fence) -> Self {
         #[cfg(not(feature = "tracing"))]
@@ -50,30 +36,55 @@ impl Span {
     }
 }
 
-/// Runs an acquisition in its span. The gauge `lockset_waiting` counts the running acquisitions.
-#[cfg(any(feature = "tracing", feature = "metrics"))]
-pub(super) async fn waiting(span: Span, acquisition: impl Future<Output = ()>) {
-    #[cfg(feature = "metrics")]
-    let _counted = {
-        struct Counted;
-        impl Drop for Counted {
-            fn drop(&mut self) {
-                metrics::gauge!("lockset_waiting").decrement(1);
-            }
-        }
-        metrics::gauge!("lockset_waiting").increment(1);
-        Counted
-    };
+/// The span of an acquisition. The gauge `lockset_waiting` counts these values.
+pub(super) struct Wait {
     #[cfg(feature = "tracing")]
-    let acquisition = tracing::Instrument::instrument(acquisition, span.span);
-    #[cfg(not(feature = "tracing"))]
-    let Span {} = span;
-    acquisition.await;
+    span: tracing::Span,
 }
 
-#[cfg(not(any(feature = "tracing", feature = "metrics")))]
-pub(super) fn waiting<F: Future<Output = ()>>(Span {}: Span, acquisition: F) -> F {
-    acquisition
+impl Wait {
+    pub(super) fn begin(store: &dyn LeaseStore, request: &Request) -> Self {
+        #[cfg(not(feature = "tracing"))]
+        let _ = (store, request);
+        #[cfg(feature = "metrics")]
+        metrics::gauge!("lockset_waiting").increment(1);
+        Self {
+            #[cfg(feature = "tracing")]
+            span: tracing::debug_span!(
+                target: "lockset",
+                "acquire",
+                store = store.label(),
+                lock = %request.display_names(),
+            ),
+        }
+    }
+
+    /// Runs an acquisition in this span.
+    #[cfg(any(feature = "tracing", feature = "metrics"))]
+    pub(super) async fn around(self, acquisition: impl Future<Output = ()>) {
+        #[cfg(feature = "tracing")]
+        let acquisition = tracing::Instrument::instrument(acquisition, self.span.clone());
+        acquisition.await;
+    }
+
+    #[cfg(not(any(feature = "tracing", feature = "metrics")))]
+    pub(super) fn around<F: Future<Output = ()>>(self, acquisition: F) -> F {
+        acquisition
+    }
+
+    /// Runs `report` in this span, and ends the span.
+    pub(super) fn end_with(self, report: impl FnOnce()) {
+        #[cfg(feature = "tracing")]
+        let _entered = self.span.enter();
+        report();
+    }
+}
+
+#[cfg(feature = "metrics")]
+impl Drop for Wait {
+    fn drop(&mut self) {
+        metrics::gauge!("lockset_waiting").decrement(1);
+    }
 }
 
 pub(super) fn acquired(store: &dyn LeaseStore, request: &Request, outcome: &str, began: Instant) {

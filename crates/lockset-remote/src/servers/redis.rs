@@ -260,6 +260,7 @@ mod master;
 mod member;
 mod parameters;
 mod recent;
+mod relay;
 mod renew;
 mod role;
 mod script;
@@ -282,7 +283,7 @@ use crate::mutex::Mutex;
 #[cfg(feature = "redis-tls")]
 use crate::servers::credentials::Identity;
 use crate::store::{
-    Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Passed, Raised, Renewed, SlotState,
+    Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Passed, Raised, Relay, Renewed, SlotState,
     SlotVote, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, SlotNotes, Slots};
@@ -621,6 +622,10 @@ impl LeaseStore for Redis {
 
     fn direct(&self) -> Option<&dyn Direct> {
         matches!(self.config.servers, Servers::One(_)).then_some(self)
+    }
+
+    fn relay(&self) -> Option<&dyn Relay> {
+        (!self.keys().are_plain).then_some(self)
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {

@@ -7,6 +7,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod batches;
 #[cfg(feature = "sqlite")]
 mod engine;
 #[cfg(feature = "sqlite")]
@@ -14,6 +15,7 @@ mod in_memory;
 mod observer;
 #[cfg(feature = "redlock")]
 mod redlock;
+mod relay;
 mod simulated;
 mod sql;
 #[cfg(feature = "sqlite")]

@@ -2,6 +2,7 @@
 //! store, and the locks for the conformance suites. A store keeps locks on one kind of server, or
 //! in a file.
 
+pub(crate) mod crowd;
 pub(crate) mod list;
 pub(crate) mod process;
 pub(crate) mod queue;

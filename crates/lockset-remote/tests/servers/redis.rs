@@ -5,6 +5,7 @@ mod access;
 mod client;
 mod cluster;
 mod credentials;
+mod crowds;
 mod direct;
 mod endpoint;
 mod fenced;

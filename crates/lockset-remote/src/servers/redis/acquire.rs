@@ -221,6 +221,7 @@ pub(super) struct Scripts {
     pub(super) renew: Script,
     pub(super) renew_many: Script,
     pub(super) release: Script,
+    pub(super) relay: Script,
     pub(super) inspect: Script,
     pub(super) list: Script,
     pub(super) raise: Script,
@@ -264,6 +265,8 @@ impl Scripts {
                 release: of_key(include_str!("scripts/plain/release.lua")),
                 // There is no queue in which a waiter could pass.
                 pass: script(&["return 0"]),
+                // Nor is there a queue that shows whether another process waits.
+                relay: script(&["return { 3, 0 }"]),
                 inspect: script(&[keys, basics, key, status, inspect]),
                 list: script(&[keys, basics, member, key, status, list]),
                 raise: of_key(include_str!("scripts/plain/raise.lua")),
@@ -277,6 +280,9 @@ impl Scripts {
         }
         let status = include_str!("scripts/status.lua");
         let of_queue = |quick, main| script(&[keys, quick, basics, member, holders, queue, main]);
+        let release = include_str!("scripts/release.lua");
+        let relay = ["local function release()", release, "end", include_str!("scripts/relay.lua")];
+        let relay = relay.join("\n");
         let of_status = |main| script(&[keys, basics, member, holders, queue, status, main]);
         Self {
             attempt: of_queue(
@@ -284,10 +290,8 @@ impl Scripts {
                 include_str!("scripts/attempt.lua"),
             ),
             renew: script(&[keys, basics, include_str!("scripts/renew.lua")]),
-            release: of_queue(
-                include_str!("scripts/release_quick.lua"),
-                include_str!("scripts/release.lua"),
-            ),
+            release: of_queue(include_str!("scripts/release_quick.lua"), release),
+            relay: of_queue("", &relay),
             pass: of_queue("", include_str!("scripts/pass.lua")),
             inspect: of_status(inspect),
             list: of_status(list),
