@@ -15,7 +15,7 @@ use crate::store::{LeaseStore, Renewed};
 /// A `tracing` span; empty without the feature `tracing`.
 pub(super) struct Span {
     #[cfg(feature = "tracing")]
-    span: tracing::Span,
+    _span: tracing::Span,
 }
 
 impl Span {
@@ -25,7 +25,7 @@ impl Span {
         let _ = (store, request, fence);
         Self {
             #[cfg(feature = "tracing")]
-            span: tracing::debug_span!(
+            _span: tracing::debug_span!(
                 target: "lockset",
                 "lease",
                 store = store.label(),
