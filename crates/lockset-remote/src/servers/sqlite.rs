@@ -24,9 +24,9 @@
 //! Tables of an earlier version are upgraded when the database is opened; tables of a later version
 //! are refused. The database may also have tables of other programs.
 //!
-//! Each attempt, renewal and release is one transaction, during which no other connection can
-//! write. A killed process leaves at most one uncommitted transaction, which the next process rolls
-//! back.
+//! Each attempt and release is one transaction, during which no other connection can write. Up to
+//! 500 leases that are due at about the same time are renewed in one transaction. A killed process
+//! leaves at most one uncommitted transaction, which the next process rolls back.
 //!
 //! Each store has a thread for its transactions. But the blocking methods, such as `lock` and
 //! `release`, run their transaction on the calling thread if nothing is in the way. Like any write
@@ -206,7 +206,8 @@ use lockset_api::{Error, ErrorKind, Fence, Name};
 
 use crate::list::{Cursor, Page};
 use crate::store::{
-    Attempt, Direct, LeaseStore, Op, Passed, Raised, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, Direct, LeaseStore, Op, Passed, Raised, Relay, Relayed, Renewed, SlotState, Status,
+    StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, SlotNotes, Slots};
 use acquire::{Claim, Ledger};
@@ -226,6 +227,10 @@ const PLACE: Duration = Duration::from_secs(30);
 
 /// The longest time that the lease engine waits for one operation of the store.
 const LONGEST: Duration = Duration::from_secs(5);
+
+/// The most leases that one transaction renews. That takes a few milliseconds, during which no other
+/// connection can write.
+const RENEWALS: usize = 500;
 
 impl Sqlite {
     /// Opens the database at `path`, and creates it and its tables if needed.
@@ -338,8 +343,26 @@ impl LeaseStore for Sqlite {
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         let claim = Claim::from(request);
-        // The engine allows a quarter of the TTL for each try of a renewal.
-        self.write(patience_of(request) / 4, move |ledger| ledger.renew(&claim))
+        let until = Instant::now() + patience_of_renewal(request);
+        Box::pin(self.worker.renew(until, move |ledger| ledger.renew(&claim)))
+    }
+
+    fn renew_many<'a>(
+        &'a self,
+        requests: &'a [&'a Request],
+    ) -> Op<'a, Vec<Result<Renewed, StoreError>>> {
+        let Some(patience) = requests.iter().copied().map(patience_of_renewal).min() else {
+            return Box::pin(ready(Ok(Vec::new())));
+        };
+        let claims: Vec<_> = requests.iter().copied().map(Claim::from).collect();
+        let until = Instant::now() + patience;
+        Box::pin(self.worker.renew(until, move |ledger| {
+            Ok(ledger.renew_many(&claims)?.into_iter().map(Ok).collect())
+        }))
+    }
+
+    fn renewals_per_call(&self) -> usize {
+        RENEWALS
     }
 
     fn detach(&self, request: &Request) {
@@ -377,6 +400,10 @@ impl LeaseStore for Sqlite {
     }
 
     fn direct(&self) -> Option<&dyn Direct> {
+        Some(self)
+    }
+
+    fn relay(&self) -> Option<&dyn Relay> {
         Some(self)
     }
 
@@ -455,10 +482,28 @@ impl Direct for Sqlite {
     }
 }
 
+impl Relay for Sqlite {
+    fn pass_on<'a>(
+        &'a self,
+        request: &'a Request,
+        latest: Fence,
+        successors: u32,
+    ) -> Op<'a, Relayed> {
+        self.worker.releases_in_background();
+        let claim = Claim::from(request);
+        self.write(patience_of(request), move |ledger| ledger.pass_on(&claim, latest, successors))
+    }
+}
+
 /// Returns how long an exchange may wait for other programs. It is a bit less than the engine's own
 /// limit, so that the error can name the cause.
 fn patience_of(request: &Request) -> Duration {
     request.ttl.min(LONGEST) * 9 / 10
+}
+
+/// Like [`patience_of`], for one try of a renewal. The engine allows it a quarter of the TTL.
+fn patience_of_renewal(request: &Request) -> Duration {
+    patience_of(request) / 4
 }
 
 /// Returns `answer`, or an error that rolls the transaction back if the caller has given up.

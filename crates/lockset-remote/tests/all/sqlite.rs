@@ -10,6 +10,8 @@ mod list;
 mod maintenance;
 mod processes;
 mod queue;
+mod relay;
+mod renewals;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -19,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, block_on};
 use lockset_remote::{
-    LeaseStore as _, Locks, RemoteLock, Renewal, Renewed, Withdrawn, sqlite::Sqlite,
+    LeaseStore as _, Locks, Op, RemoteLock, Renewal, Renewed, Withdrawn, sqlite::Sqlite,
 };
 use rusqlite::Connection;
 use tempfile::TempDir;
@@ -250,6 +252,12 @@ impl File {
 pub(crate) fn open() -> (Sqlite, File) {
     let file = File::new();
     (Sqlite::open(file.path()).unwrap(), file)
+}
+
+/// Waits for an exchange with a store, which has to succeed.
+#[track_caller]
+fn answer<T>(exchange: Op<'_, T>) -> T {
+    runtime().block_on(exchange).unwrap()
 }
 
 pub(crate) fn job(file: &File) -> RemoteLock {

@@ -11,7 +11,7 @@ use super::queue::LAST_PLACE;
 use super::reserve::{Outlives, Reserve};
 use super::wake::{POLL, Signals, ends_leases};
 use crate::holder::{MOVED, UNMOVED};
-use crate::store::{Attempt, Raised, Renewed, Withdrawn};
+use crate::store::{Attempt, Raised, Relayed, Renewed, Withdrawn};
 use crate::{Mode, Request};
 
 /// The longest time between two attempts of a waiter. The attempts are then frequent enough for the
@@ -132,19 +132,33 @@ impl<'t> Ledger<'t> {
 
     /// Makes the leases last for the claim's TTL from now, if the request still holds all of them.
     pub(super) fn renew(&self, claim: &Claim) -> rusqlite::Result<Renewed> {
-        for name in &claim.names {
+        // The first update checks the first name, so a lease with one name takes one statement.
+        for name in &claim.names[1..] {
             if self.fence_of(name, &claim.id)?.is_none() {
                 return Ok(Renewed::Gone);
             }
         }
+        let renew = "UPDATE lockset_lease SET ends = ?3 + ?4, ttl = ?4, bell = NULL
+                     WHERE name = ?1 AND request = ?2 AND ends > ?3";
         for name in &claim.names {
-            self.execute(
-                "UPDATE lockset_lease SET ends = ?3 + ?4, ttl = ?4, bell = NULL
-                 WHERE name = ?1 AND request = ?2",
-                params![name, claim.id, self.now, claim.ttl],
-            )?;
+            if self.execute(renew, params![name, claim.id, self.now, claim.ttl])? == 0 {
+                return Ok(Renewed::Gone);
+            }
         }
         Ok(Renewed::Yes)
+    }
+
+    /// Renews each claim, and returns the answers in the order of the claims.
+    ///
+    /// The claims are visited in the order of their rows, so that no page is read twice.
+    pub(super) fn renew_many(&self, claims: &[Claim]) -> rusqlite::Result<Vec<Renewed>> {
+        let mut order: Vec<usize> = (0..claims.len()).collect();
+        order.sort_unstable_by_key(|&at| (&claims[at].names[0], &claims[at].id));
+        let mut answers = vec![Renewed::Gone; claims.len()];
+        for at in order {
+            answers[at] = self.renew(&claims[at])?;
+        }
+        Ok(answers)
     }
 
     /// Renews leases that were detached from their process, and attaches them to this process.
@@ -202,12 +216,41 @@ impl<'t> Ledger<'t> {
                 return Ok(Raised::No);
             }
         }
+        self.replace_fence(claim, fence)?;
+        Ok(Raised::Yes)
+    }
+
+    /// See [`Relay::pass_on`](crate::store::Relay::pass_on).
+    pub(super) fn pass_on(
+        &mut self,
+        claim: &Claim,
+        latest: Fence,
+        successors: u32,
+    ) -> rusqlite::Result<Relayed> {
+        let name = &claim.names[0];
+        let held = self.fence_of(name, &claim.id)?;
+        if held.is_some_and(|fence| fence.cast_unsigned() != latest.value()) {
+            return Ok(Relayed::Outdated);
+        }
+        let waiters = self.length_of_queue(name)?;
+        let Some(held) = held.filter(|_| waiters == 0 && successors > 0) else {
+            return Ok(Relayed::Released { withdrawn: self.release(claim)?, waiters });
+        };
+        // The lock's fence is above the lease's if another store has found a new boot id.
+        let fence = self.latest_fence(&claim.names)?.max(held) + i64::from(successors);
+        self.replace_fence(claim, fence)?;
+        self.renew(claim)?;
+        Ok(Relayed::Kept(Fence::new(fence.cast_unsigned())))
+    }
+
+    /// Sets the fence of the claim's locks and of its leases.
+    fn replace_fence(&mut self, claim: &Claim, fence: i64) -> rusqlite::Result<()> {
         for name in &claim.names {
             self.set_fence(name, fence, claim.floor)?;
             let raise = "UPDATE lockset_lease SET fence = ?3 WHERE name = ?1 AND request = ?2";
             self.execute(raise, params![name, claim.id, fence])?;
         }
-        Ok(Raised::Yes)
+        Ok(())
     }
 
     /// The fast path: returns the latest fence if the claim is for one lock that has neither holders

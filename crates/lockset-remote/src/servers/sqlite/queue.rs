@@ -1,6 +1,7 @@
 //! The queue: how a lock passes from its holder to a waiter.
 
 use std::collections::HashSet;
+use std::slice;
 
 use rusqlite::{OptionalExtension, params};
 
@@ -11,9 +12,9 @@ use crate::store::Passed;
 pub(super) const LAST_PLACE: u32 = 10;
 
 /// A request in the queue of one lock.
-pub(super) struct Waiter {
+struct Waiter {
     /// Has only the name of that lock.
-    pub(super) claim: Claim,
+    claim: Claim,
     has_other_names: bool,
     place: i64,
     /// When the waiter loses its place, unless it repeats its attempt before that time.
@@ -81,6 +82,34 @@ impl Ledger<'_> {
         )
     }
 
+    /// Returns how many waiters a lock has. First removes the waiters at the front that are gone,
+    /// so the result is zero if all are gone.
+    pub(super) fn length_of_queue(&mut self, name: &String) -> rusqlite::Result<usize> {
+        if !self.has_waiters(slice::from_ref(name))? {
+            return Ok(0);
+        }
+        let changed = self.dequeue_gone_waiters(name)?;
+        let count = "SELECT count(*) FROM lockset_waiter WHERE name = ?1 AND ends > ?2";
+        let length: u32 = self.value(count, params![name, self.now])?.unwrap_or(0);
+        self.serve(changed)?;
+        Ok(length as usize)
+    }
+
+    /// Removes the lock's first waiters as long as they are gone. Returns the names of all queues
+    /// that they have left.
+    pub(super) fn dequeue_gone_waiters(&mut self, name: &str) -> rusqlite::Result<Vec<String>> {
+        let mut changed = Vec::new();
+        while let Some(id) = self.gone_waiter(name)? {
+            changed.extend(self.dequeue(&id)?);
+        }
+        Ok(changed)
+    }
+
+    /// Returns the id of the lock's first waiter, if that waiter is gone.
+    pub(super) fn gone_waiter(&mut self, name: &str) -> rusqlite::Result<Option<String>> {
+        Ok(self.first_waiter(name)?.filter(|first| self.is_gone(first)).map(|first| first.claim.id))
+    }
+
     /// Grants the locks to the first waiters, as long as there is room for them. A waiter for
     /// several locks has its turn when it is first in each queue.
     ///
@@ -131,7 +160,7 @@ impl Ledger<'_> {
     }
 
     /// Whether the waiter's place has expired, or its process has ended.
-    pub(super) fn is_gone(&mut self, waiter: &Waiter) -> bool {
+    fn is_gone(&mut self, waiter: &Waiter) -> bool {
         waiter.ends <= self.now || !self.signals.may_live(&waiter.address)
     }
 
@@ -212,7 +241,7 @@ impl Ledger<'_> {
         Ok(self.holders(name)?.taken + claim.weight <= claim.limit)
     }
 
-    pub(super) fn first_waiter(&self, name: &str) -> rusqlite::Result<Option<Waiter>> {
+    fn first_waiter(&self, name: &str) -> rusqlite::Result<Option<Waiter>> {
         self.waiter_after(name, i64::MIN)
     }
 

@@ -151,15 +151,8 @@ impl Ledger<'_> {
     fn unstick(&mut self, name: &String) -> rusqlite::Result<()> {
         self.end_dead_leases(slice::from_ref(name), Look::All)?;
         let mut changed = vec![name.clone()];
-        while let Some(id) = self.gone_waiter(name)? {
-            changed.extend(self.dequeue(&id)?);
-        }
+        changed.extend(self.dequeue_gone_waiters(name)?);
         self.serve(changed)
-    }
-
-    /// Returns the id of the lock's first waiter, if that waiter is gone.
-    fn gone_waiter(&mut self, name: &str) -> rusqlite::Result<Option<String>> {
-        Ok(self.first_waiter(name)?.filter(|first| self.is_gone(first)).map(|first| first.claim.id))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::mutex::Mutex;
 use crate::process::is_driver;
 use crate::store::StoreError;
 
-/// Runs jobs on one connection, in the order in which they were sent.
+/// Runs jobs on one connection. The jobs of each [`Lane`] run in the order in which they were sent.
 ///
 /// SQLite's calls block, and the thread that renews all leases must not block. So a separate worker
 /// thread runs the jobs. The worker thread sleeps until a signal (a datagram) arrives on its
@@ -29,7 +29,7 @@ use crate::store::StoreError;
 #[derive(Debug)]
 pub(super) struct Worker {
     /// `None` only during `drop`.
-    jobs: Option<Sender<Job>>,
+    lanes: Option<[Sender<Job>; 2]>,
     signal: Signal,
     /// Weak, so that the worker thread closes the database: closing may wait for the disk.
     shared: Weak<Shared>,
@@ -45,6 +45,13 @@ pub(super) struct Worker {
 }
 
 type Job = Box<dyn FnOnce(&mut State) + Send>;
+
+/// A queue of jobs. The two lanes take turns, so a renewal never waits for a crowd of attempts.
+#[derive(Clone, Copy)]
+enum Lane {
+    Common,
+    Renewals,
+}
 
 /// The way to a job's caller. It is closed if the caller has given up.
 pub(super) type Reply<T> = oneshot::Sender<Result<T, StoreError>>;
@@ -95,7 +102,8 @@ const BORROWED: Duration = Duration::from_millis(2);
 
 impl Worker {
     pub(super) fn start(database: Database) -> io::Result<Self> {
-        let (jobs, queue) = mpsc::channel();
+        let (common, common_jobs) = mpsc::channel();
+        let (renewals, renewal_jobs) = mpsc::channel();
         let (listener, signal) = Listener::create()?;
         let socket = Arc::clone(&listener.socket);
         let shared = Arc::new(Shared {
@@ -106,10 +114,10 @@ impl Worker {
         let weak = Arc::downgrade(&shared);
         let state = State { shared, waiting: Waiting::new(), listener, chores: Chores::new() };
         Ok(Self {
-            jobs: Some(jobs),
+            lanes: Some([common, renewals]),
             signal,
             shared: weak,
-            life: Life::start(move |life| state.work(&queue, life))?,
+            life: Life::start(move |life| state.work(&[common_jobs, renewal_jobs], life))?,
             is_left_to_leases: AtomicBool::new(false),
             waits_for_close: AtomicBool::new(true),
             _socket: socket,
@@ -149,24 +157,49 @@ impl Worker {
         self.ask(move |shared, reply| drop(reply.send(job(shared)))).await
     }
 
+    /// Like [`run`](Self::run), for a transaction that renews leases. It may overtake other jobs.
+    pub(super) async fn renew<T: Send + 'static>(
+        &self,
+        until: Instant,
+        work: impl Fn(&mut Ledger<'_>) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let job = move |shared: &Shared, reply: Reply<T>| {
+            drop(reply.send(shared.write(until, work)));
+        };
+        self.ask_in(Lane::Renewals, job).await
+    }
+
     /// Like [`run`](Self::run), for a job that must know whether its caller is still there.
     pub(super) async fn ask<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Shared, Reply<T>) + Send + 'static,
     ) -> Result<T, StoreError> {
+        self.ask_in(Lane::Common, job).await
+    }
+
+    async fn ask_in<T: Send + 'static>(
+        &self,
+        lane: Lane,
+        job: impl FnOnce(&Shared, Reply<T>) + Send + 'static,
+    ) -> Result<T, StoreError> {
         let (reply, answer) = oneshot::channel();
-        self.send(Box::new(move |state| {
+        let job = move |state: &mut State| {
             if !reply.is_closed() {
                 job(&state.shared, reply);
             }
-        }))?;
+        };
+        self.send_in(lane, Box::new(job))?;
         answer.await.map_err(StoreError::interrupted)?
     }
 
     pub(super) fn send(&self, job: Job) -> Result<(), StoreError> {
+        self.send_in(Lane::Common, job)
+    }
+
+    fn send_in(&self, lane: Lane, job: Job) -> Result<(), StoreError> {
         let gone = || StoreError::unreachable("the thread of the connection has ended");
         self.life.job_is_sent();
-        if self.jobs.as_ref().is_none_or(|jobs| jobs.send(job).is_err()) {
+        if self.lanes.as_ref().is_none_or(|lanes| lanes[lane as usize].send(job).is_err()) {
             self.life.job_is_done();
             return Err(gone());
         }
@@ -196,11 +229,11 @@ impl Worker {
 impl Drop for Worker {
     fn drop(&mut self) {
         if self.life.process.is_gone() {
-            // The thread runs only in the parent, and may have been using the channel.
-            return mem::forget(self.jobs.take());
+            // The thread runs only in the parent, and may have been using the channels.
+            return mem::forget(self.lanes.take());
         }
         self.life.begin_to_close();
-        self.jobs = None;
+        self.lanes = None;
         self.signal.send();
         // The driver has to renew the leases of other stores.
         if *self.waits_for_close.get_mut() && !is_driver() {
@@ -210,17 +243,22 @@ impl Drop for Worker {
 }
 
 impl State {
-    fn work(mut self, queue: &Receiver<Job>, life: &Life) {
+    fn work(mut self, lanes: &[Receiver<Job>; 2], life: &Life) {
         loop {
-            let is_idle = match queue.try_recv() {
-                Ok(job) => {
+            let mut is_idle = true;
+            let mut is_dropped = true;
+            for lane in lanes {
+                let job = lane.try_recv();
+                is_dropped &= matches!(job, Err(TryRecvError::Disconnected));
+                if let Ok(job) = job {
                     job(&mut self);
                     life.job_is_done();
-                    false
+                    is_idle = false;
                 }
-                Err(TryRecvError::Empty) => true,
-                Err(TryRecvError::Disconnected) => return,
-            };
+            }
+            if is_dropped {
+                return;
+            }
             // These run between jobs too, because the jobs of a busy store may never run out.
             self.chores.do_if_due(&self.shared);
             let until_check = self.waiting.check_if_due(&self.shared);

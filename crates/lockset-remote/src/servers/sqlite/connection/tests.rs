@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use lockset_api::Name;
+use lockset_api::{Fence, Name};
 use rusqlite::hooks::{AuthContext, Authorization};
 use tempfile::TempDir;
 
 use super::*;
 use crate::sqlite::acquire::Claim;
-use crate::store::{Attempt, SlotState};
+use crate::store::{Attempt, Relayed, SlotState};
 use crate::{Mode, Request};
 
 /// A database, and a copy of what is certain to be on disk.
@@ -124,6 +124,21 @@ fn no_fence_is_granted_again_after_a_power_cut() {
     machine.attempt(&holder).unwrap();
     machine.write(|ledger| ledger.raise(&holder, 1 << 40));
     assert!(machine.fence_after_a_power_cut("job") > 1 << 40);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux reserves fences")]
+fn fences_of_successors_are_not_granted_again_after_a_power_cut() {
+    let mut machine = Machine::on();
+    let holder = claim("job");
+    let mut latest = Fence::new(machine.attempt(&holder).unwrap());
+    for successors in [7, 900, 900, 5000, 7] {
+        let relayed = machine.write(|ledger| ledger.pass_on(&holder, latest, successors));
+        let Relayed::Kept(fence) = relayed else { panic!("{relayed:?}") };
+        assert!(machine.fence_after_a_power_cut("job") > fence.value());
+        latest = fence;
+    }
+    assert_eq!(machine.syncs, 3);
 }
 
 /// The first grants of a lock are not synced, so a power cut may lose the lock's whole row.
@@ -308,6 +323,19 @@ fn a_page_costs_the_same_among_many_locks() {
     let many = steps_for(4400);
     assert!(few.iter().zip(many).all(|(few, many)| many <= few + few / 100), "{few:?} {many:?}");
     assert!(many[2] < 100, "{} steps for a prefix without locks", many[2]);
+}
+
+#[test]
+fn a_batch_of_renewals_costs_the_same_among_many_leases() {
+    let steps_for = |number: u32| {
+        let (mut machine, steps) = counting();
+        let holders: Vec<_> = (0..number).map(|at| claim(&format!("job/{at}"))).collect();
+        machine.write(|it| holders.iter().try_for_each(|one| it.attempt(one, MINUTE).map(drop)));
+        steps();
+        machine.write(|ledger| ledger.renew_many(&holders[..100]));
+        steps()
+    };
+    assert_eq!(steps_for(100), steps_for(2000));
 }
 
 /// Two requests wait for all names, whose holders release them one by one.
