@@ -1,7 +1,7 @@
-//! Many leases, held for three TTLs: how many are lost, and what they cost.
+//! Many leases that are held for some TTLs: how many are lost, and what they cost.
 //!
-//! `load once "held leases, Redis" COUNT` measures only this number of leases, and with a further
-//! argument `busy` beside a thread that spins. Only Linux shows the costs.
+//! `load once "held leases, Redis" COUNT TTLS` holds only this number of leases, for so many TTLs.
+//! With a further argument `busy`, a thread spins meanwhile. The costs are read from Linux's `/proc`.
 
 use std::hint::spin_loop;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,14 +14,15 @@ use lockset_remote::{Locks, RemoteLease};
 use crate::measure::{Figure, Result};
 use crate::run_apart;
 
-/// Three times the default TTL.
-const HOLD: Duration = Duration::from_secs(30);
+/// The default TTL.
+const TTL: Duration = Duration::from_secs(10);
 
 /// How many requests are under way at once while the leases are taken.
 const AT_ONCE: usize = 64;
 
 /// Each of these is a process of its own, so that it shows its own memory.
-const RUNS: [&[&str]; 4] = [&["1000"], &["10000"], &["100000"], &["100000", "busy"]];
+const RUNS: [&[&str]; 4] =
+    [&["1000", "1"], &["10000", "1"], &["100000", "3"], &["100000", "3", "busy"]];
 
 #[cfg(feature = "redis")]
 pub(crate) fn in_redis(arguments: &[String]) -> Result<Vec<Figure>> {
@@ -52,8 +53,10 @@ fn all_runs(scenario: &str) -> Result<Vec<Figure>> {
 }
 
 fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Result<Vec<Figure>> {
-    let count: usize = arguments[0].parse()?;
-    let is_busy = arguments.len() > 1;
+    let [count, ttls, rest @ ..] = arguments else { return Err("give COUNT and TTLS".into()) };
+    let count: usize = count.parse()?;
+    let time = TTL * ttls.parse()?;
+    let is_busy = !rest.is_empty();
     let pids = [&[std::process::id()], servers].concat();
     let is_over = AtomicBool::new(false);
     let (leases, used) = thread::scope(|scope| {
@@ -63,7 +66,7 @@ fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Re
                 spin_loop();
             }
         });
-        let measured = take_and_wait(locks, count, &pids);
+        let measured = take_and_wait(locks, count, time, &pids);
         is_over.store(true, Ordering::Relaxed); // Relaxed: as above.
         measured
     })?;
@@ -90,7 +93,12 @@ struct Used {
     bytes: f64,
 }
 
-fn take_and_wait(locks: &Locks, count: usize, pids: &[u32]) -> Result<(Vec<RemoteLease>, Used)> {
+fn take_and_wait(
+    locks: &Locks,
+    count: usize,
+    time: Duration,
+    pids: &[u32],
+) -> Result<(Vec<RemoteLease>, Used)> {
     // The first requests open the connection, and start the threads.
     for lease in take(locks, 0..AT_ONCE)? {
         lease.release()?;
@@ -104,8 +112,8 @@ fn take_and_wait(locks: &Locks, count: usize, pids: &[u32]) -> Result<(Vec<Remot
     let to_take = began.elapsed();
     let time_before = processor_time(pids)?;
     #[expect(clippy::disallowed_methods, reason = "the leases are held for a fixed time")]
-    thread::sleep(HOLD);
-    let processors = (processor_time(pids)? - time_before).div_duration_f64(HOLD);
+    thread::sleep(time);
+    let processors = (processor_time(pids)? - time_before).div_duration_f64(time);
     let bytes = peak_memory()? - bytes_before;
     Ok((leases, Used { to_take, processors, bytes }))
 }

@@ -330,7 +330,8 @@ pub trait Direct: Sync {
 ///
 /// While no other process waits for a lock, the engine passes the lease from one holder to the next
 /// without an exchange. On the server, the lease stays under the id of its first holder. Each
-/// holder needs a fence of its own, so the server reserves fences for several holders at a time.
+/// holder needs a fence of its own, so the server reserves fences for several holders at a time. The
+/// engine calls [`watch`](LeaseStore::watch) for each holder, with that one id.
 pub trait Relay: Sync {
     /// Keeps the lease for `successors` further holders, or releases it. `request` is exclusive and
     /// has one name. The server does the first of these that applies, in one atomic step:

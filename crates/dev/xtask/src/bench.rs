@@ -33,6 +33,8 @@ enum Part {
     Semaphore,
     File,
     Lease,
+    /// Many leases, many tasks, hot locks, and the mutex in small programs.
+    Load,
     /// Deprecated: the goals for speed.
     #[value(hide = true)]
     Goals,
@@ -111,7 +113,7 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
         println!("\n{tally}");
         return Ok(if tally.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
-    // `--quick`, `--scenario`, `--against` and `--agree` apply only to the comparison of the locks.
+    // `--quick`, `--scenario`, `--against` and `--agree` are meant for the comparison of the locks.
     // If one of these options is given, the other parts run only if `--only` names those parts.
     let is_whole = args.only.is_empty()
         && !args.quick
@@ -132,6 +134,9 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
     }
     if is_asked(&Part::Goals) {
         goals(args)?;
+    }
+    if is_whole || is_asked(&Part::Load) {
+        load(args)?;
     }
     if is_whole || is_asked(&Part::Instructions) {
         let counted = instructions::count_all()?;
@@ -191,6 +196,20 @@ fn compare(args: &Bench, only: &[Part]) -> Result<()> {
             fs::copy(out.join(plot.file_name()), plot.path())?;
         }
         write(PAGE, &fs::read_to_string(out.join("results.md"))?)?;
+    }
+    Ok(())
+}
+
+/// Runs the scenarios of `benches/load`, three times each.
+fn load(args: &Bench) -> Result<()> {
+    ensure(packages::REDIS)?;
+    let mut program =
+        cargo(&["run", "--release", "--package=lockset-bench-load", "--all-features"]);
+    program.arg("--").args(&args.scenario);
+    let table = output_of(&mut program)?;
+    print!("\n{table}");
+    if args.write {
+        write(PAGE, &block("load", &format!("Each run has processes of its own.\n\n{table}")))?;
     }
     Ok(())
 }

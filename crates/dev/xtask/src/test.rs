@@ -32,6 +32,7 @@ const LEFT_OUT: &[&str] = &[
     "lockset-bench",
     "lockset-bench-instructions",
     "lockset-bench-leases",
+    "lockset-bench-load",
     "protocols",
     "simulation",
     "tour",

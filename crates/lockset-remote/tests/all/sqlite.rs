@@ -5,6 +5,7 @@ mod access;
 mod child;
 mod closing;
 mod conformance;
+mod crowds;
 mod growth;
 mod list;
 mod maintenance;

@@ -70,6 +70,8 @@ fn redis_is_told_no_time_of_day() {
     let mut monitor = server.monitor().unwrap();
     let lock = locks.mutex("job").unwrap();
     let held = lock.lock().unwrap();
+    // The holder may quote its fence, which the server has taken from its own clock.
+    let fence = u128::from(held.fence().value());
     held.renew().unwrap();
     let waiting = lock.request(Deadline::after(LONG));
     until_waiting(&locks, "job", 1);
@@ -83,7 +85,7 @@ fn redis_is_told_no_time_of_day() {
     // A number counts as a time of day if it is within about three weeks of the current time. Three
     // weeks are about a thousandth of the time since 1970.
     let is_time = |number: u128| times.iter().any(|time| number.abs_diff(*time) < time / 1000);
-    let told: Vec<_> = numbers.filter(|number| is_time(*number)).collect();
+    let told: Vec<_> = numbers.filter(|number| is_time(*number) && *number != fence).collect();
     assert!(told.is_empty(), "{told:?} in {sent:?}");
 }
 
