@@ -290,14 +290,14 @@ impl Held {
         matches!(*self.next.lock(), Next::Stopped)
     }
 
-    /// Renews leases of one store in one call, and schedules their next renewals. Returns whether
-    /// the server has renewed a lease that was stale by then.
+    /// Renews leases of one store in one call, and schedules their next renewals. The leases are in
+    /// the order of their deadlines. Returns whether the first that was renewed was stale by then.
     pub(super) async fn renew_together(leases: &[Arc<Self>]) -> bool {
         let Some(Self { engine, .. }) = leases.first().map(Arc::as_ref) else { return false };
         let suspended = engine.suspended();
         let asked = now();
         // An answer after the last deadline would be useless.
-        let useful = leases.iter().map(|held| held.term.remaining()).max();
+        let useful = leases.last().map(|held| held.term.remaining());
         let patience = leases.iter().map(|held| held.terms.renewal_patience()).min();
         let until = asked + useful.min(patience).unwrap_or_default();
         let answers = if let [held] = leases {
@@ -306,11 +306,13 @@ impl Held {
             let requests: Vec<&Request> = leases.iter().map(|held| &held.request).collect();
             limited(until, engine.store.renew_many(&requests)).await.unwrap_or_default()
         };
-        let mut was_late = false;
+        let mut was_late = None;
         for (nth, held) in leases.iter().enumerate() {
             let answer = answers.get(nth).and_then(|answer| answer.as_ref().ok()).copied();
             telemetry::renewed(&*engine.store, &held.request, asked, answer);
-            was_late = was_late || answer == Some(Renewed::Yes) && held.is_stale();
+            if answer == Some(Renewed::Yes) {
+                was_late.get_or_insert_with(|| held.is_stale());
+            }
             match answer.map(|answer| held.apply(answer, asked + suspended)) {
                 Some(Renewed::Yes) => held.schedule_after(asked),
                 Some(Renewed::Gone) => held.unschedule(),
@@ -319,7 +321,7 @@ impl Held {
                 None => held.schedule_at(now() + held.terms.retry_after()),
             }
         }
-        was_late
+        was_late == Some(true)
     }
 
     fn unschedule(&self) {

@@ -8,7 +8,7 @@ use lockset_api::{Fence, Name, Released};
 use lockset_remote::backend::Relayed;
 use lockset_remote::{Attempt, LeaseStore, Locks, Mode, Renewed, Request, Withdrawn};
 
-use super::store::{granted, request, runtime};
+use super::store::{BRIEF, granted, request, runtime, until_expired};
 use super::{HOUR, LONG};
 
 pub(crate) fn batch_renews_what_is_held(store: &dyn LeaseStore) {
@@ -36,6 +36,15 @@ pub(crate) fn batch_renews_what_is_held(store: &dyn LeaseStore) {
             }
         }
     });
+}
+
+pub(crate) fn batch_renews_no_expired_lease(store: &dyn LeaseStore) {
+    let runtime = runtime();
+    let brief = request(BRIEF);
+    granted(runtime.block_on(store.attempt(&brief, Duration::ZERO)).unwrap());
+    until_expired(&runtime, store, &brief);
+    let answers = runtime.block_on(store.renew_many(&[&brief])).unwrap();
+    assert!(matches!(answers[..], [Ok(Renewed::Gone)]), "{answers:?}");
 }
 
 pub(crate) fn lease_is_kept_only_without_waiters(store: &dyn LeaseStore) {

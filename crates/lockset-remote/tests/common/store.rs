@@ -168,7 +168,7 @@ pub(crate) fn votes(runtime: &Runtime, store: &dyn LeaseStore) {
     assert_eq!(granted(ask(&third)), start + 13);
 }
 
-fn until_expired(runtime: &Runtime, store: &dyn LeaseStore, request: &Request) {
+pub(crate) fn until_expired(runtime: &Runtime, store: &dyn LeaseStore, request: &Request) {
     testbed::eventually("the lease has expired", || {
         runtime.block_on(store.inspect(&request.names[0])).unwrap().holders.is_empty()
     });

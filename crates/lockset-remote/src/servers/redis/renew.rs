@@ -50,9 +50,12 @@ async fn together(redis: &Redis, requests: &[&Request]) -> Result<Vec<u8>, Store
     let slot = || redis.keys().slot(&names[0]);
     let answer = redis.connections.run(slot, Manner::Plain, |_| {
         let mut call = Call::of_holders(redis, &redis.scripts.renew_many, &names);
+        let mut terms = None;
         for Request { id, ttl, names, .. } in requests {
-            let terms = format!("{} {}", millis(*ttl), names.len());
-            call.arg([&id.digits(), terms.as_bytes()].concat());
+            if terms.replace((ttl, names.len())) != terms {
+                call.arg(format!("{} {}", millis(*ttl), names.len()));
+            }
+            call.arg(&id.digits()[..]);
         }
         call
     });

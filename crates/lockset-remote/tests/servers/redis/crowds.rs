@@ -16,6 +16,11 @@ fn batch_renews_what_is_held() {
 }
 
 #[test]
+fn batch_renews_no_expired_lease() {
+    crowd::batch_renews_no_expired_lease(&open().0);
+}
+
+#[test]
 fn lease_is_kept_only_without_waiters() {
     crowd::lease_is_kept_only_without_waiters(&open().0);
 }

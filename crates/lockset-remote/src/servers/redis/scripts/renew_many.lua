@@ -1,37 +1,45 @@
--- Renews several leases. Each argument is a request's id, directly followed by its TTL, a space and
--- the number of its keys. Returns a character for each lease: 1 if it is renewed, 0 if the request
--- no longer holds its locks, and ? after an error.
+-- Renews several leases. An argument is either a request's id, or a TTL and a number of keys, which
+-- apply to the ids that follow. Returns a character for each lease: 1 if it is renewed, 0 if the
+-- request no longer holds its locks, and ? after an error.
 
-local call, match, sub = redis.pcall, string.match, string.sub
+local call, sub = redis.pcall, string.sub
+local ttl, count
+-- The new end of the leases, and the latest old end that was found to be near it. Each is the
+-- beginning of a record. Leases that are renewed together mostly have the same old end.
+local ends, near
 
--- Moves only the end in the record of a single lock. That is enough if the end gets later and stays
--- in the same 100 seconds, because the key outlasts the earlier end by LINGER.
-local function renew_quickly(id, lock, ends)
+-- Returns whether a lease still lasts, and its end only moves forward within the same 100 seconds.
+-- Its key then needs no new expiry, because the key outlasts the old end by LINGER.
+local function is_near(before)
+    local old, new = tonumber(string.match(before, '^(%d+) $')), now + ttl + 1
+    return old and old > now and old <= new and old >= new - new % 100000
+end
+
+local function renew_quickly(id, lock)
     local record = call('HGET', lock, id)
-    if type(record) ~= 'string' or sub(record, 1, #ends - 5) ~= sub(ends, 1, -6) then return false end
-    local before = tonumber(match(record, '^%d+'))
-    if before <= now or before > tonumber(ends) then return false end
+    if type(record) ~= 'string' then return false end
+    local before = sub(record, 1, #ends)
+    if before ~= near and not is_near(before) then return false end
+    near = before
     return call('HSET', lock, id, ends .. sub(record, #ends + 1)) == 0
 end
 
 local answers, first = {}, 1
-local terms, ttl, count, ends
-for i, argument in ipairs(ARGV) do
-    local id = sub(argument, 1, 32)
-    if sub(argument, 33) ~= terms then
-        terms = sub(argument, 33)
-        ttl, count = match(terms, '(%d+) (%d+)')
+for i = 1, #ARGV do
+    local id = ARGV[i]
+    if #id < 32 then
+        ttl, count = string.match(id, '(%d+) (%d+)')
         ttl, count = tonumber(ttl), tonumber(count)
-        ends = digits(now + ttl + 1)
-    end
-    if count == 1 and renew_quickly(id, KEYS[first], ends) then
-        answers[i] = '1'
+        ends, near = digits(now + ttl + 1) .. ' ', nil
+    elseif count == 1 and renew_quickly(id, KEYS[first]) then
+        answers[#answers + 1] = '1'
+        first = first + 1
     else
         local keys = {}
         for k = 1, count do keys[k] = KEYS[first + k - 1] end
         local is_done, fence = pcall(renew, id, keys, ttl)
-        answers[i] = not is_done and '?' or fence and '1' or '0'
+        answers[#answers + 1] = not is_done and '?' or fence and '1' or '0'
+        first = first + count
     end
-    first = first + count
 end
 return table.concat(answers)
