@@ -107,7 +107,8 @@ fn simulate(cost: Duration, test: impl AsyncFnOnce(Locks, Arc<State>)) {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let state = Arc::new(State { cost, ..State::default() });
-        test(Locks::on(&Handle::current(), Server(Arc::clone(&state))), state).await;
+        let test = test(Locks::on(&Handle::current(), Server(Arc::clone(&state))), state);
+        tokio::time::timeout(TTL * 20, test).await.expect("the test hangs");
     });
 }
 
