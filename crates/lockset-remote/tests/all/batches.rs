@@ -51,9 +51,11 @@ fn each_lease_gets_its_own_answer() {
 fn lease_that_waits_for_a_call_expires_in_time() {
     simulate(Duration::ZERO, async |locks, server| {
         let began = now();
-        let leases = take_many(&locks, PER_CALL * 100).await;
+        let first = take(&locks, "first", TTL).await;
+        pass(TTL / 10).await;
+        let _others = take_many(&locks, PER_CALL * 100).await;
         server.is_hung.store(true, Ordering::Relaxed);
-        assert_eq!(leases.last().unwrap().lost().await, End::Lost(Loss::Expired));
+        assert_eq!(first.lost().await, End::Lost(Loss::Expired));
         let lasted = now() - began;
         assert!(lasted <= CERTAIN + Duration::from_millis(1), "{lasted:?}");
     });
