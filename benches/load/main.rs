@@ -9,6 +9,8 @@ mod held;
 #[cfg(any(feature = "redis", feature = "sqlite"))]
 mod hot;
 mod measure;
+#[cfg(feature = "sqlite")]
+mod sqlite;
 
 use std::env;
 use std::fmt::Write as _;
@@ -35,6 +37,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     #[cfg(feature = "sqlite")]
     ("hot lock, SQLite", hot::in_sqlite),
     // SQLite.
+    #[cfg(feature = "sqlite")]
+    ("a pair, SQLite", sqlite::pair),
+    #[cfg(feature = "sqlite")]
+    (sqlite::HAND_OVER, sqlite::hand_over),
 ];
 
 const RUNS: usize = 3;
