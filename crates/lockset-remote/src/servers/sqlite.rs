@@ -46,11 +46,14 @@
 //! example during a long read, is emptied. SQLite reuses free pages, but only `VACUUM` makes a
 //! database smaller that was once large.
 //!
-//! A store has one connection, one thread and two sockets, whatever the number of its locks and
-//! waiters. That is five file descriptors, and up to two more during a transaction. A hand-over
-//! costs the same for any number of holders and waiters. A request for several names costs in
-//! proportion to their number, including its wait. Each page of [`list`](crate::Locks::list) is one
-//! transaction that only reads, so it blocks no other connection.
+//! A database that a store creates has pages of 2 KB, half of SQLite's default, so that each
+//! transaction writes less. A database that exists keeps its pages.
+//!
+//! A store has one connection, one thread and up to three sockets, whatever the number of its locks
+//! and waiters. That is six file descriptors, and one more during a transaction. A hand-over costs
+//! the same for any number of holders and waiters. A request for several names costs in proportion
+//! to their number, including its wait. Each page of [`list`](crate::Locks::list) is one transaction
+//! that only reads, so it blocks no other connection.
 //!
 //! The tables take no prefix. For a separate set of locks, use another file.
 //!

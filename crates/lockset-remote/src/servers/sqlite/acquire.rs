@@ -37,7 +37,7 @@ pub(super) struct Ledger<'t> {
     pub(super) now: i64,
     /// The address at which this process listens for signals.
     pub(super) address: &'t str,
-    pub(super) signals: Signals,
+    pub(super) signals: &'t mut Signals,
     pub(super) reserve: Reserve,
     /// How many names the transaction has released.
     pub(super) released: usize,
@@ -46,12 +46,18 @@ pub(super) struct Ledger<'t> {
 }
 
 impl<'t> Ledger<'t> {
-    pub(super) fn new(transaction: &'t Connection, address: &'t str, reserve: Reserve) -> Self {
+    pub(super) fn new(
+        transaction: &'t Connection,
+        address: &'t str,
+        reserve: Reserve,
+        signals: &'t mut Signals,
+    ) -> Self {
+        signals.reset();
         Self {
             transaction,
             now: clock::now(),
             address,
-            signals: Signals::default(),
+            signals,
             reserve,
             released: 0,
             must_outlive: Outlives::Process,

@@ -13,6 +13,7 @@ use super::fork::{self, Section};
 use super::place::{InUse, Place, is_inherited};
 use super::reserve::{Outlives, RESERVE, Reserve};
 use super::schema::{self, Layout};
+use super::wake::Signals;
 use super::{clock, life, tidy};
 use crate::store::StoreError;
 
@@ -25,6 +26,7 @@ pub(super) struct Database {
     _in_use: InUse,
     synchronous: Outlives,
     reserve: Reserve,
+    signals: Signals,
     /// How many names this connection has released since its latest sweep.
     unswept: usize,
     /// Set by `drop`, and dropped after the other fields.
@@ -38,8 +40,16 @@ const OPENING: Duration = Duration::from_secs(5);
 /// The size of the cache for prepared statements. Lockset uses fewer statements than this.
 const STATEMENTS: usize = 96;
 
-/// A larger log is emptied. SQLite reuses the log after 4 MB, unless other connections are in the
-/// way, but never makes the file smaller.
+/// The size of a page in a new database. A transaction writes whole pages, so they should be small.
+/// But with half of this size, a lease's row would overflow into a page of its own.
+const PAGE: i64 = 2048;
+
+/// After this many bytes, SQLite checkpoints the log and reuses it. This is SQLite's default for its
+/// usual pages.
+const LOG: i64 = 1000 * 4096;
+
+/// A larger log is emptied. SQLite cannot reuse the log while other connections are in the way, and
+/// never makes the file smaller.
 const LONGEST_LOG: u64 = 8 << 20;
 
 /// How long emptying the log waits for other connections. No other connection can write meanwhile.
@@ -71,6 +81,7 @@ impl Database {
             place,
             synchronous: Outlives::PowerCut,
             reserve: Reserve::NONE,
+            signals: Signals::default(),
             // Processes that use only a few locks each have to sweep too.
             unswept: tidy::RELEASES,
             closing: None,
@@ -125,6 +136,7 @@ impl Database {
             place,
             synchronous: Outlives::PowerCut,
             reserve: Reserve::NONE,
+            signals: Signals::default(),
             unswept: 0,
             closing: None,
         }))
@@ -133,6 +145,8 @@ impl Database {
     fn prepare(&mut self) -> Result<(), DatabaseError> {
         let path = self.place.path();
         let failed = |error| DatabaseError::of(path, error);
+        // A database that exists keeps the size of its pages.
+        self.connection.pragma_update(None, "page_size", PAGE).map_err(failed)?;
         // With a write-ahead log, readers (such as users of the `sqlite3` shell) never make Lockset
         // wait.
         let mode: String = self
@@ -168,6 +182,11 @@ impl Database {
                 transaction.commit().map_err(failed)?;
             }
         }
+        let page: i64 = self
+            .connection
+            .pragma_query_value(None, "page_size", |row| row.get(0))
+            .map_err(failed)?;
+        self.connection.pragma_update(None, "wal_autocheckpoint", LOG / page).map_err(failed)?;
         let base = self.connection.query_row(BASE, [], |row| row.get(0)).map_err(failed)?;
         // If restarts cannot be detected, no fences are reserved, and each fence is synced to disk.
         self.reserve = Reserve::of(base, if boot.is_empty() { 0 } else { RESERVE });
@@ -195,7 +214,8 @@ impl Database {
                 self.synchronous = outlives;
             }
             let transaction = Open::begin(&self.connection, "BEGIN IMMEDIATE").map_err(undone)?;
-            let mut ledger = Ledger::new(&self.connection, address, self.reserve);
+            let mut ledger =
+                Ledger::new(&self.connection, address, self.reserve, &mut self.signals);
             let answer = work(&mut ledger).map_err(undone)?;
             let must_outlive = ledger.must_outlive;
             if must_outlive > outlives {
@@ -235,7 +255,8 @@ impl Database {
         let path = self.place.path();
         let undone = |error| DatabaseError::of(path, error).undone();
         let _transaction = Open::begin(&self.connection, "BEGIN").map_err(undone)?;
-        work(&mut Ledger::new(&self.connection, "", self.reserve)).map_err(undone)
+        work(&mut Ledger::new(&self.connection, "", self.reserve, &mut self.signals))
+            .map_err(undone)
     }
 
     /// Empties the log if it has grown large, and if no other connection is in the way for long.

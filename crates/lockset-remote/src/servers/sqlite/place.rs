@@ -116,6 +116,18 @@ mod system {
 
     /// Returns the identity of the file or symbolic link at `path`, and how many names it has.
     pub(super) fn entry(path: &Path) -> io::Result<(Identity, u64)> {
+        // std also asks for the file's times. Linux then gives the next write an exact time, and so
+        // has to update the inode in each transaction. If this call fails, std finds the reason.
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+
+            let wanted = StatxFlags::INO | StatxFlags::NLINK;
+            if let Ok(file) = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, wanted) {
+                let device = makedev(file.stx_dev_major, file.stx_dev_minor);
+                return Ok(((device, file.stx_ino), file.stx_nlink.into()));
+            }
+        }
         fs::symlink_metadata(path).map(|file| ((file.dev(), file.ino()), file.nlink()))
     }
 

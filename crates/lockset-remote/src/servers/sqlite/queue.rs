@@ -168,7 +168,14 @@ impl Ledger<'_> {
     /// names of the locks.
     fn admit(&mut self, waiter: Waiter) -> rusqlite::Result<Vec<String>> {
         let is_gone = self.is_gone(&waiter);
-        let claim = Claim { names: self.dequeue(&waiter.claim.id)?, ..waiter.claim };
+        let mut claim = waiter.claim;
+        if waiter.has_other_names {
+            claim.names = self.dequeue(&claim.id)?;
+        } else {
+            // Unlike `dequeue`, this needs no temporary table.
+            let leave = "DELETE FROM lockset_waiter WHERE name = ?1 AND place = ?2";
+            self.execute(leave, params![claim.names[0], waiter.place])?;
+        }
         if !is_gone {
             let latest = self.latest_fence(&claim.names)?;
             self.grant(&claim, latest, Some(&waiter.address))?;

@@ -34,13 +34,15 @@ impl Ledger<'_> {
         floor: Option<i64>,
     ) -> rusqlite::Result<()> {
         let common = self.reserve.common;
-        let is_reserved = self.reserve.is_synced
-            && (fence <= common
-                || self
-                    .transaction
-                    .prepare_cached("SELECT 1 FROM lockset_lock WHERE name = ?1 AND ceiling >= ?2")?
-                    .exists(params![name, fence])?);
-        let ceiling = if is_reserved {
+        let below_ceiling =
+            "UPDATE lockset_lock SET fence = ?2, used = ?3 WHERE name = ?1 AND ceiling >= ?2";
+        if self.reserve.is_synced
+            && fence > common
+            && self.execute(below_ceiling, params![name, fence, self.now])? == 1
+        {
+            return Ok(());
+        }
+        let ceiling = if self.reserve.is_synced && fence <= common {
             common
         } else {
             self.must_outlive = Outlives::PowerCut;

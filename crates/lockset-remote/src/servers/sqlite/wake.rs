@@ -95,8 +95,8 @@ impl Listener {
     }
 }
 
-/// The processes that one transaction has checked, and those that it has to wake. Each address is
-/// checked only once.
+/// The processes that the current transaction has checked, and those that it has to wake. A
+/// transaction checks each address only once.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     checked: HashMap<String, Checked>,
@@ -113,12 +113,17 @@ struct Checked {
 }
 
 impl Signals {
+    /// Prepares for a new transaction.
+    pub(super) fn reset(&mut self) {
+        self.checked = HashMap::new();
+    }
+
     /// Whether the process at this address lives, or may live.
     pub(super) fn may_live(&mut self, address: &str) -> bool {
         if let Some(checked) = self.checked.get(address) {
             return !checked.is_gone;
         }
-        let reach = system::reach(address);
+        let reach = reach(address, &mut self.latest);
         let is_gone = matches!(reach, Reach::Gone);
         let can_be_woken = matches!(reach, Reach::Signal(_));
         self.checked.insert(address.to_owned(), Checked { is_gone, can_be_woken, is_due: false });
@@ -146,15 +151,30 @@ impl Signals {
     }
 
     /// Wakes the processes of the waiters that were granted a lock. Call this after the commit.
-    pub(super) fn send(&self) {
+    pub(super) fn send(&mut self) {
         for (address, _) in self.checked.iter().filter(|(_, it)| it.is_due && it.can_be_woken) {
             if let Some((_, signal)) = self.latest.as_ref().filter(|(latest, _)| latest == address)
             {
-                signal.send();
-            } else if let Reach::Signal(signal) = system::reach(address) {
+                if signal.try_send().is_ok() {
+                    continue;
+                }
+                // The socket's buffer may be full of signals that stopped processes have not read.
+                self.latest = None;
+            }
+            if let Reach::Signal(signal) = system::reach(address) {
                 signal.send();
             }
         }
+    }
+}
+
+/// Checks an address. On Linux, this uses the socket of the `latest` address again, because a new
+/// socket would add a tenth to the time of a hand-over.
+fn reach(address: &str, latest: &mut Option<(String, Signal)>) -> Reach {
+    match latest.take() {
+        #[cfg(any(target_os = "linux", target_os = "android"))]
+        Some((previous, signal)) => system::reach_after(&previous, signal, address),
+        _ => system::reach(address),
     }
 }
 
@@ -162,10 +182,15 @@ impl Signal {
     pub(super) fn send(&self) {
         // An error does no harm: either the queue is full, and the listener is about to wake, or
         // the listener has gone.
+        let _ = self.try_send();
+    }
+
+    fn try_send(&self) -> io::Result<()> {
         #[cfg(unix)]
-        let _ = self.0.send(&[0]);
+        self.0.send(&[0])?;
         #[cfg(windows)]
         self.0.set();
+        Ok(())
     }
 }
 
@@ -226,18 +251,27 @@ mod system {
         if there.is_empty() || there != namespace() {
             return Reach::Unknown;
         }
-        match connect(name) {
-            Ok(socket) => Reach::Signal(Signal(socket)),
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused => Reach::Gone,
-            Err(_) => Reach::Unknown,
+        match UnixDatagram::unbound() {
+            Ok(socket) if socket.set_nonblocking(true).is_ok() => connect(socket, name),
+            _ => Reach::Unknown,
         }
     }
 
-    fn connect(name: &str) -> io::Result<UnixDatagram> {
-        let socket = UnixDatagram::unbound()?;
-        socket.set_nonblocking(true)?;
-        socket.connect_addr(&SocketAddr::from_abstract_name(name)?)?;
-        Ok(socket)
+    /// Like [`reach`], with the signal for the address `previous`. A socket stays in the namespace
+    /// in which it was created, whichever thread uses it.
+    pub(super) fn reach_after(previous: &str, Signal(socket): Signal, address: &str) -> Reach {
+        match (previous.split_once('/'), address.split_once('/')) {
+            (Some((here, _)), Some((there, name))) if here == there => connect(socket, name),
+            _ => reach(address),
+        }
+    }
+
+    fn connect(socket: UnixDatagram, name: &str) -> Reach {
+        match SocketAddr::from_abstract_name(name).and_then(|it| socket.connect_addr(&it)) {
+            Ok(()) => Reach::Signal(Signal(socket)),
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => Reach::Gone,
+            Err(_) => Reach::Unknown,
+        }
     }
 }
 

@@ -31,6 +31,18 @@ fn holder_and_waiter_outlast_maintenance() {
     }
 }
 
+#[test]
+fn only_a_new_database_gets_small_pages() {
+    let page_size = |file: &File| -> u32 {
+        release(job(file).lock().unwrap());
+        admin(file).pragma_query_value(None, "page_size", |row| row.get(0)).unwrap()
+    };
+    assert_eq!(page_size(&File::new()), 2048);
+    let file = File::new();
+    admin(&file).execute_batch("PRAGMA page_size = 8192; CREATE TABLE orders (n)").unwrap();
+    assert_eq!(page_size(&file), 8192);
+}
+
 /// The transaction lasts for several times the time limit of one attempt.
 #[test]
 fn first_attempt_outlasts_a_foreign_transaction() {

@@ -149,11 +149,70 @@ fn release_signals_next_waiter() {
     let name = format!("lockset-test-{}", request(LONG).id);
     let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
     socket.set_read_timeout(Some(LONG)).unwrap();
-    // An address consists of the network namespace, a slash, and the socket's name.
-    let redirect = "UPDATE lockset_waiter SET bell = substr(bell, 1, instr(bell, '/')) || ?1";
-    assert_eq!(super::admin(&file).execute(redirect, [&name]).unwrap(), 1);
+    assert_eq!(super::admin(&file).execute(REDIRECT, [&name]).unwrap(), 1);
     release(held);
     socket.recv(&mut [0; 8]).expect("the release should send a signal");
+}
+
+/// A store sends all signals through one socket, whose buffer also holds the signals that other
+/// processes have not read yet.
+// Not on Windows: an event has no buffer.
+#[cfg(target_os = "linux")]
+#[test]
+fn unread_signals_hold_up_no_other_signal() {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+    use super::answer;
+
+    let (store, file) = super::open();
+    let admin = super::admin(&file);
+    let mut holder = request(HOUR);
+    answer(store.attempt(&holder, HOUR));
+    let mut stopped = Vec::new();
+    // By default, the buffer has room for about 280 signals.
+    for _ in 0..100 {
+        let name = format!("lockset-test-{}", holder.id);
+        let address = SocketAddr::from_abstract_name(&name).unwrap();
+        let socket = UnixDatagram::bind_addr(&address).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        for nth in 0..8 {
+            let waiter = request(HOUR);
+            answer(store.attempt(&waiter, HOUR));
+            assert_eq!(admin.execute(REDIRECT, [&name]).unwrap(), 1);
+            answer(store.release(&holder));
+            holder = waiter;
+            if nth == 0 {
+                socket.recv(&mut [0; 8]).expect("the release should send a signal");
+            }
+        }
+        stopped.push(socket);
+    }
+}
+
+/// Gives the waiter another socket. An address consists of the network namespace, a slash, and the
+/// socket's name.
+#[cfg(target_os = "linux")]
+const REDIRECT: &str = "UPDATE lockset_waiter SET bell = substr(bell, 1, instr(bell, '/')) || ?1";
+
+/// The store's socket is still connected to the waiter's process when that process is killed.
+#[test]
+#[cfg_attr(target_vendor = "apple", ignore = "macOS does not show that a process has ended")]
+fn waiter_that_was_woken_before_is_skipped_after_its_death() {
+    let file = File::new();
+    let locks = file.locks();
+    let lock = locks.mutex("job").unwrap();
+    let mut child = Child::start(&file.path());
+    let held = lock.lock().unwrap();
+    queue_child(&locks, &mut child, 0, 60_000);
+    release(held);
+    let fence = child.granted();
+    assert_eq!(child.ask("release"), "InTime");
+    let held = lock.lock().unwrap();
+    queue_child(&locks, &mut child, 0, 60_000);
+    child.kill();
+    release(held);
+    assert_eq!(lock.lock().unwrap().fence().value(), fence + 2, "the dead waiter was served");
 }
 
 /// If the waiter were not woken, it would find its grant by polling, but only after about 100 ms.
