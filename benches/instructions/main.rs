@@ -23,6 +23,7 @@ mod tasks;
 
 use std::env;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use path::{Group, NOTHING, Path};
 
@@ -41,6 +42,13 @@ fn main() -> ExitCode {
             paths.for_each(|(name, _)| println!("{name}"));
             ExitCode::SUCCESS
         }
+        ["wait"] => {
+            // A sleep with a deadline reads the system's clock, which no uncontended path does.
+            let mutex = lockset_mutex::Mutex::new(());
+            let _guard = mutex.lock();
+            assert!(mutex.try_lock_for(Duration::from_millis(200)).is_none());
+            ExitCode::SUCCESS
+        }
         [what, times] => {
             let path = paths.find(|(name, _)| name == what);
             let (Some((_, path)), Ok(times)) = (path, times.parse()) else {
@@ -51,7 +59,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         _ => {
-            eprintln!("usage: instructions list | instructions PATH TIMES");
+            eprintln!("usage: instructions list | instructions wait | instructions PATH TIMES");
             ExitCode::from(2)
         }
     }

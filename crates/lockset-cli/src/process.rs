@@ -178,7 +178,7 @@ mod system {
     }
 
     pub(super) fn ticks_per_second() -> Option<u64> {
-        Some(rustix::param::clock_ticks_per_second())
+        nix::unistd::sysconf(nix::unistd::SysconfVar::CLK_TCK).ok()??.try_into().ok()
     }
 
     pub(super) fn send(to: &Process, signal: Signal) -> io::Result<()> {

@@ -277,9 +277,9 @@ impl Add<Duration> for Stamp {
 
 #[cfg(unix)]
 fn monotonic_nanos() -> u64 {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    let now = nix::time::ClockId::CLOCK_MONOTONIC.now().expect("`Instant` reads this clock too");
     // The monotonic clock never shows a time before its zero, so neither field is negative.
-    now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
+    now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64
 }
 
 #[cfg(windows)]

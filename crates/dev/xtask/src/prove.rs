@@ -204,10 +204,11 @@ impl Part {
     /// Returns the Debian packages that the part needs.
     fn requirements(self) -> &'static [&'static [Requirement]] {
         use packages::{
-            BROWSER, FOR_BUILDS, FOR_INSTALLS, FOR_PROMISES, FOR_TESTS, REDIS, SERVERS,
+            BROWSER, FOR_BUILDS, FOR_INSTALLS, FOR_INSTRUCTIONS, FOR_PROMISES, FOR_TESTS, REDIS,
+            SERVERS,
         };
         match self {
-            Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER],
+            Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER, FOR_INSTRUCTIONS],
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
             Self::Semver | Self::Features => &[FOR_BUILDS],

@@ -75,6 +75,25 @@ fn a_thousand_nights_run_once_or_fail_aloud() {
     script("nights.py", &redis.url(), &["2027-03-01", "250"]);
 }
 
+/// One process holds each lock, and its command shows the status of that lock.
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn locks_and_leases_work_under_valgrind() {
+    let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
+    let redis = Redis::start().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path().display();
+    let memcheck = ["valgrind", "--quiet", "--error-exitcode=99", env!("CARGO_BIN_EXE_lockset")];
+    let file = format!("{dir}/job.lock");
+    for lock in [file, format!("sqlite:{dir}/locks.db#job"), format!("{}#job", redis.url())] {
+        let mut run = Command::new(memcheck[0]);
+        run.args(&memcheck[1..]).args(["run", &lock, "--"]).args(memcheck).args(["status", &lock]);
+        let done = run.output().expect("valgrind is in PATH");
+        assert!(done.status.success(), "{lock}: {done:?}");
+    }
+}
+
 fn with_url<S>(servers: S, url: fn(&S) -> String) -> (S, String) {
     let url = url(&servers);
     (servers, url)

@@ -73,22 +73,22 @@ fn measured() -> Duration {
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod clocks {
-    use rustix::time::{ClockId, clock_gettime};
+    use nix::sys::time::TimeValLike;
+    use nix::time::ClockId;
 
-    pub(crate) const AWAKE: ClockId = ClockId::Monotonic;
-    pub(crate) const ALWAYS: ClockId = ClockId::Boottime;
+    pub(crate) const AWAKE: ClockId = ClockId::CLOCK_MONOTONIC;
+    pub(crate) const ALWAYS: ClockId = ClockId::CLOCK_BOOTTIME;
 
     #[inline]
     pub(crate) fn read(clock: ClockId) -> i64 {
-        let time = clock_gettime(clock);
-        time.tv_sec * 1_000_000_000 + time.tv_nsec
+        clock.now().expect("Linux has both clocks").num_nanoseconds()
     }
 }
 
 /// Neither clock is adjusted to a time server, so they differ only by the suspensions. Source:
 /// Apple's clock_gettime(3).
 #[cfg(target_vendor = "apple")]
-#[allow(unsafe_code, reason = "rustix does not have these clocks")]
+#[allow(unsafe_code, reason = "nix does not have these clocks")]
 mod clocks {
     pub(crate) use libc::{CLOCK_MONOTONIC_RAW as ALWAYS, CLOCK_UPTIME_RAW as AWAKE};
 

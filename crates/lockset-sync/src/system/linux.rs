@@ -1,12 +1,12 @@
 //! Sleeping on a word through the futex system call (futex(2)).
 
+use core::mem::MaybeUninit;
 use core::num::NonZeroU32;
 use core::sync::atomic::AtomicU32;
 use std::time::Instant;
 
 use rustix::io::Errno;
 use rustix::thread::futex::{self, Flags, Timespec};
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Waited, Word};
 
@@ -68,13 +68,26 @@ fn queue_of(mask: NonZeroU32) -> Flags {
 /// uses. A time beyond the clock's range becomes the end of that range, which is centuries away.
 fn on_the_clock(deadline: Instant) -> Timespec {
     let left = deadline.saturating_duration_since(Instant::now());
-    let now = clock_gettime(ClockId::Monotonic);
+    let now = monotonic();
     let nanoseconds = now.tv_nsec + i64::from(left.subsec_nanos());
     let seconds = i64::try_from(left.as_secs()).unwrap_or(i64::MAX);
     Timespec {
         tv_sec: now.tv_sec.saturating_add(seconds).saturating_add(nanoseconds / NANOSECONDS),
         tv_nsec: nanoseconds % NANOSECONDS,
     }
+}
+
+/// Reads the clock through libc, because rustix's `clock_gettime` crashes under valgrind.
+#[allow(clippy::useless_conversion, reason = "the fields have 32 bits on some targets")]
+fn monotonic() -> Timespec {
+    let mut now = MaybeUninit::<libc::timespec>::zeroed();
+    // SAFETY: the call writes one time to the given place. A time has only integers, so it is valid
+    // whether or not it was written. The call fails only for an unknown clock.
+    let now = unsafe {
+        libc::clock_gettime(libc::CLOCK_MONOTONIC, now.as_mut_ptr());
+        now.assume_init()
+    };
+    Timespec { tv_sec: now.tv_sec.into(), tv_nsec: now.tv_nsec.into() }
 }
 
 const NANOSECONDS: i64 = 1_000_000_000;

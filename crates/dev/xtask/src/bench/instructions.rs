@@ -60,10 +60,13 @@ pub(crate) fn inputs() -> Result<Inputs> {
     Inputs::new(&[PACKAGE], &[])
 }
 
-/// Counts all paths, and returns the table of counts for the page.
+/// Counts all paths, and returns the table of counts for the page. Fails if a wait with a deadline
+/// does not run under valgrind.
 pub(super) fn count_all() -> Result<String> {
     ensure(packages::FOR_INSTRUCTIONS)?;
     let program = Program::build(Path::new("."), &target_dir()?)?;
+    let mut memcheck = Command::new("valgrind");
+    output_of(memcheck.arg("--error-exitcode=1").arg(&program.executable).arg("wait"))?;
     let list = output_of(Command::new(&program.executable).arg("list"))?;
     let paths: Vec<(usize, &str)> =
         list.lines().filter(|path| *path != NOTHING).enumerate().collect();

@@ -27,9 +27,9 @@ use std::{iter, mem};
 use lockset::RemoteLease;
 use nix::sys::signal::Signal::SIGCONT;
 use nix::sys::signal::{SigSet, kill};
+use nix::time::ClockId;
 use nix::unistd::Pid;
 use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -240,5 +240,5 @@ fn own_program() -> io::Result<PathBuf> {
 /// Reads the machine's monotonic clock. Unlike an [`Instant`], its value can be sent to another
 /// process.
 fn clock() -> Duration {
-    clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
+    ClockId::CLOCK_MONOTONIC.now().expect("`Instant` reads this clock too").into()
 }

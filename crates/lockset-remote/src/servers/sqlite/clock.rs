@@ -19,9 +19,11 @@ static OFFSET: AtomicI64 = AtomicI64::new(0);
 /// This is CLOCK_MONOTONIC, as processes outside all time namespaces see it.
 #[cfg(unix)]
 pub(super) fn now() -> i64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    use nix::sys::time::TimeValLike;
+
+    let time = nix::time::ClockId::CLOCK_MONOTONIC.now().expect("`Instant` reads this clock too");
     // Relaxed: the offset is set before a database is opened, and is the same for all of them.
-    time.tv_sec * 1_000_000_000 + time.tv_nsec - OFFSET.load(Ordering::Relaxed)
+    time.num_nanoseconds() - OFFSET.load(Ordering::Relaxed)
 }
 
 /// Returns the time since the machine started, in nanoseconds.
