@@ -213,7 +213,7 @@ use crate::store::{
     StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, SlotNotes, Slots};
-use acquire::{Claim, Ledger};
+use acquire::{Claim, Due, Ledger};
 use connection::Database;
 use error::{DatabaseError, Problem};
 use worker::{Reply, State, Worker};
@@ -357,10 +357,10 @@ impl LeaseStore for Sqlite {
         let Some(patience) = requests.iter().copied().map(patience_of_renewal).min() else {
             return Box::pin(ready(Ok(Vec::new())));
         };
-        let claims: Vec<_> = requests.iter().copied().map(Claim::from).collect();
+        let batch: Vec<_> = requests.iter().copied().map(Due::from).collect();
         let until = Instant::now() + patience;
         Box::pin(self.worker.renew(until, move |ledger| {
-            Ok(ledger.renew_many(&claims)?.into_iter().map(Ok).collect())
+            Ok(ledger.renew_many(&batch)?.into_iter().map(Ok).collect())
         }))
     }
 

@@ -11,7 +11,7 @@ use rusqlite::hooks::{AuthContext, Authorization};
 use tempfile::TempDir;
 
 use super::*;
-use crate::sqlite::acquire::Claim;
+use crate::sqlite::acquire::{Claim, Due};
 use crate::store::{Attempt, Relayed, SlotState};
 use crate::{Mode, Request};
 
@@ -329,10 +329,13 @@ fn a_page_costs_the_same_among_many_locks() {
 fn a_batch_of_renewals_costs_the_same_among_many_leases() {
     let steps_for = |number: u32| {
         let (mut machine, steps) = counting();
-        let holders: Vec<_> = (0..number).map(|at| claim(&format!("job/{at}"))).collect();
+        let request = |at| Request::new(Name::new(format!("job/{at}")).unwrap(), MINUTE).unwrap();
+        let requests: Vec<_> = (0..number).map(request).collect();
+        let holders: Vec<_> = requests.iter().map(Claim::from).collect();
         machine.write(|it| holders.iter().try_for_each(|one| it.attempt(one, MINUTE).map(drop)));
+        let batch: Vec<_> = requests[..100].iter().map(Due::from).collect();
         steps();
-        machine.write(|ledger| ledger.renew_many(&holders[..100]));
+        machine.write(|ledger| ledger.renew_many(&batch));
         steps()
     };
     assert_eq!(steps_for(100), steps_for(2000));
