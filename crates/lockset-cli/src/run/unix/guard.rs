@@ -221,12 +221,17 @@ fn spawn(command: &Command, group: Group) -> io::Result<(Pid, Channel)> {
 #[cfg(target_os = "linux")]
 fn own_program() -> io::Result<PathBuf> {
     use std::ffi::OsStr;
+    use std::fs::File;
     use std::os::unix::ffi::OsStrExt;
+    use std::os::unix::fs::MetadataExt;
 
     // This path works even if an upgrade has replaced the program.
     let link = PathBuf::from("/proc/self/exe");
-    if link.exists() {
-        return Ok(link);
+    if let Ok(linked) = link.metadata() {
+        // Under valgrind, the link leads to valgrind itself, unless it is opened or read.
+        let opened = File::open(&link).and_then(|file| file.metadata());
+        let is_other = opened.is_ok_and(|opened| opened.ino() != linked.ino());
+        return if is_other { link.read_link() } else { Ok(link) };
     }
     // Without `/proc`, the path by which this process was started has to do.
     std::path::absolute(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
