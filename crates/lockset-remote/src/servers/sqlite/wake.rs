@@ -171,11 +171,12 @@ impl Signals {
 /// Checks an address. On Linux, this uses the socket of the `latest` address again, because a new
 /// socket would add a tenth to the time of a hand-over.
 fn reach(address: &str, latest: &mut Option<(String, Signal)>) -> Reach {
-    match latest.take() {
-        #[cfg(any(target_os = "linux", target_os = "android"))]
-        Some((previous, signal)) => system::reach_after(&previous, signal, address),
-        _ => system::reach(address),
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Some((previous, signal)) = latest.take() {
+        return system::reach_after(&previous, signal, address);
     }
+    *latest = None;
+    system::reach(address)
 }
 
 impl Signal {

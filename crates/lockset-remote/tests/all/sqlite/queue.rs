@@ -201,7 +201,8 @@ const REDIRECT: &str = "UPDATE lockset_waiter SET bell = substr(bell, 1, instr(b
 fn waiter_that_was_woken_before_is_skipped_after_its_death() {
     let file = File::new();
     let locks = file.locks();
-    let lock = locks.mutex("job").unwrap();
+    // A store of its own, because a look at the status connects the socket to the holder.
+    let lock = job(&file);
     let mut child = Child::start(&file.path());
     let held = lock.lock().unwrap();
     queue_child(&locks, &mut child, 0, 60_000);
