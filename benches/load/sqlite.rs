@@ -76,6 +76,7 @@ pub(crate) fn hand_over(arguments: &[String]) -> Result<Vec<Figure>> {
         let rounds = interleaved::<2>(rounds, |contestant| {
             locks[contestant].lock()?;
             waiter.order(contestant)?;
+            #[expect(clippy::disallowed_methods, reason = "the pause is part of what is measured")]
             thread::sleep(Duration::from_millis(pause));
             let released = now()?;
             locks[contestant].unlock()?;
