@@ -11,6 +11,8 @@ mod hot;
 mod measure;
 #[cfg(feature = "sqlite")]
 mod sqlite;
+#[cfg(feature = "redis")]
+mod tasks;
 
 use std::env;
 use std::fmt::Write as _;
@@ -28,7 +30,12 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     #[cfg(feature = "sqlite")]
     ("held leases, SQLite", held::in_sqlite),
     // Tasks and pairs in Redis.
-
+    #[cfg(feature = "redis")]
+    ("redis-tasks", tasks::near),
+    #[cfg(feature = "redis")]
+    ("redis-tasks-quorum", tasks::quorum),
+    #[cfg(feature = "redis")]
+    ("redis-pairs", tasks::pairs),
     // The mutex.
 
     // One lock, many threads.

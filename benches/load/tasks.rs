@@ -1,0 +1,240 @@
+//! Locks in Redis that nobody contends for: many tasks on a lock each, and one pair of an acquisition
+//! and its release after the other.
+//!
+//! The rivals are the crate `rslock`, and for a thread `SET NX PX` and a checked `DEL` through the
+//! blocking client of redis-rs. Neither has a fence, a renewal or a queue.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use lockset_api::Released;
+use lockset_remote::redis::Redis;
+use lockset_remote::redlock::Redlock;
+use lockset_remote::{LeaseStore, Locks, RemoteLock};
+use rslock::LockManager;
+use testbed::{Proxy, Redis as Server};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
+
+use crate::measure::{Figure, Result, interleaved, median};
+
+const TASKS: usize = 64;
+const ROUNDS: usize = 21;
+const TTL: Duration = Duration::from_secs(10);
+
+/// The delay to each server of the quorum, in each direction.
+const ONE_WAY: Duration = Duration::from_millis(1);
+
+/// 64 tasks on 64 locks of one server on this machine.
+pub(crate) fn near(_: &[String]) -> Result<Vec<Figure>> {
+    let servers = [Server::start()?];
+    let urls = [servers[0].url()];
+    let alone = against_rslock(&one_thread()?, &servers, &urls, TASKS, 40)?;
+    let threads = Builder::new_multi_thread().enable_all().build()?;
+    let shared = against_rslock(&threads, &servers, &urls, TASKS, 40)?;
+    let mut figures = alone.speed("64 tasks in Redis", "rslock");
+    figures.push(Figure::new("the same on a multi-thread runtime", 1.0 / shared.ratio));
+    Ok(figures)
+}
+
+/// 64 tasks on 64 locks of a quorum of five.
+pub(crate) fn quorum(_: &[String]) -> Result<Vec<Figure>> {
+    let servers = (0..5).map(|_| Ok(Server::start()?)).collect::<Result<Vec<_>>>()?;
+    let far = |server: &Server| Ok(Proxy::with_delay(server.addr(), ONE_WAY)?);
+    let wires = servers.iter().map(far).collect::<Result<Vec<_>>>()?;
+    let urls: Vec<_> = wires.iter().map(|wire| format!("redis://{}", wire.addr())).collect();
+    let costs = against_rslock(&one_thread()?, &servers, &urls, TASKS, 10)?;
+    Ok(costs.speed("64 tasks in a quorum 1 ms away", "rslock"))
+}
+
+/// One pair after the other, in a task and in a thread.
+pub(crate) fn pairs(_: &[String]) -> Result<Vec<Figure>> {
+    const PAIRS: usize = 300;
+
+    let servers = [Server::start()?];
+    let urls = [servers[0].url()];
+    let alone = against_rslock(&one_thread()?, &servers, &urls, 1, PAIRS)?;
+    let threads = Builder::new_multi_thread().enable_all().build()?;
+    let shared = against_rslock(&threads, &servers, &urls, 1, PAIRS)?;
+    let mut figures = alone.time("a pair in a task", "rslock");
+    figures.push(Figure::new("the same on a multi-thread runtime", shared.ratio));
+
+    let lock = open(&urls)?.mutex("thread")?;
+    let mut bare = Bare::open(&urls[0])?;
+    let blocking = compare(&servers, PAIRS, |contestant| match contestant {
+        0 => (0..PAIRS).try_for_each(|_| in_time(lock.lock()?.release()?)),
+        _ => (0..PAIRS).try_for_each(|_| bare.pair()),
+    })?;
+    figures.extend(blocking.time("a blocking pair", "redis-rs"));
+    Ok(figures)
+}
+
+/// The medians of a comparison. In each array, Lockset is first and its rival second.
+struct Costs {
+    /// Lockset's time, as a multiple of the rival's.
+    ratio: f64,
+    /// Microseconds for a pair: on the clock, and of the client's and all servers' processor time.
+    wall: [f64; 2],
+    client: [f64; 2],
+    servers: [f64; 2],
+}
+
+impl Costs {
+    fn speed(&self, work: &str, rival: &str) -> Vec<Figure> {
+        self.after(Figure::new(format!("{work}, speed of {rival}"), 1.0 / self.ratio), rival)
+    }
+
+    fn time(&self, work: &str, rival: &str) -> Vec<Figure> {
+        self.after(Figure::new(format!("{work}, time of {rival}"), self.ratio), rival)
+    }
+
+    fn after(&self, first: Figure, rival: &str) -> Vec<Figure> {
+        let mut figures = vec![first];
+        let kinds = [
+            ("µs a pair", self.wall),
+            ("µs of the client's processor time", self.client),
+            ("µs of the servers' processor time", self.servers),
+        ];
+        for (kind, [ours, theirs]) in kinds {
+            figures.push(Figure::new(format!("… {kind}, Lockset"), ours));
+            figures.push(Figure::new(format!("… {kind}, {rival}"), theirs));
+        }
+        figures
+    }
+}
+
+fn against_rslock(
+    runtime: &Runtime,
+    servers: &[Server],
+    urls: &[String],
+    tasks: usize,
+    pairs: usize,
+) -> Result<Costs> {
+    let locks = open(urls)?;
+    let manager = LockManager::new(urls.to_vec());
+    let names: Vec<_> = (0..tasks).map(|task| format!("job-{task}")).collect();
+    compare(servers, tasks * pairs, |contestant| {
+        runtime.block_on(async {
+            let mut all = JoinSet::new();
+            for name in &names {
+                match contestant {
+                    0 => all.spawn(ours(locks.mutex(name)?, pairs)),
+                    _ => all.spawn(theirs(manager.clone(), name.clone(), pairs)),
+                };
+            }
+            all.join_all().await.into_iter().collect()
+        })
+    })
+}
+
+async fn ours(lock: RemoteLock, pairs: usize) -> Result<()> {
+    let mut latest = None;
+    for _ in 0..pairs {
+        let lease = lock.lock_async().await?;
+        if latest.replace(lease.fence()) >= Some(lease.fence()) {
+            return Err("a fence has not risen".into());
+        }
+        in_time(lease.release_async().await?)?;
+    }
+    Ok(())
+}
+
+async fn theirs(manager: LockManager, name: String, pairs: usize) -> Result<()> {
+    for _ in 0..pairs {
+        let lock = manager.lock(name.as_str(), TTL).await?;
+        manager.unlock(&lock).await;
+    }
+    Ok(())
+}
+
+/// The lock of Redis's documentation, through the blocking client.
+struct Bare {
+    connection: redis::Connection,
+    lock: redis::Cmd,
+    unlock: redis::Cmd,
+}
+
+impl Bare {
+    fn open(url: &str) -> Result<Self> {
+        const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+        const UNLOCK: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
+                              return redis.call('DEL', KEYS[1]) end return 0";
+
+        let mut connection = redis::Client::open(url)?.get_connection()?;
+        let hash = redis::Script::new(UNLOCK).load(&mut connection)?;
+        let mut lock = redis::cmd("SET");
+        lock.arg(&["bare", TOKEN, "NX", "PX"]).arg(TTL.as_millis().to_string());
+        let mut unlock = redis::cmd("EVALSHA");
+        unlock.arg(&[&hash, "1", "bare", TOKEN]);
+        Ok(Self { connection, lock, unlock })
+    }
+
+    fn pair(&mut self) -> Result<()> {
+        for command in [&self.lock, &self.unlock] {
+            if !command.query::<bool>(&mut self.connection)? {
+                return Err("the bare lock has failed".into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Lets Lockset (0) and its rival (1) take turns at `work`, which makes this many pairs.
+fn compare(
+    servers: &[Server],
+    pairs: usize,
+    mut work: impl FnMut(usize) -> Result<()>,
+) -> Result<Costs> {
+    let of_servers =
+        || servers.iter().map(|server| processor_time(server.pid())).sum::<Result<Duration>>();
+    let per_pair = |time: Duration| time.as_secs_f64() * 1e6 / pairs as f64;
+    let mut client = [Vec::new(), Vec::new()];
+    let mut server = [Vec::new(), Vec::new()];
+    let rounds = interleaved::<2>(ROUNDS, |contestant| {
+        let servers_before = of_servers()?;
+        let client_before = processor_time("self")?;
+        let began = Instant::now();
+        work(contestant)?;
+        let took = began.elapsed();
+        client[contestant].push(per_pair(processor_time("self")?.saturating_sub(client_before)));
+        server[contestant].push(per_pair(of_servers()?.saturating_sub(servers_before)));
+        Ok(per_pair(took))
+    })?;
+    Ok(Costs {
+        ratio: median(rounds.iter().map(|[ours, theirs]| ours / theirs)),
+        wall: [0, 1].map(|contestant| median(rounds.iter().map(|round| round[contestant]))),
+        client: client.map(median),
+        servers: server.map(median),
+    })
+}
+
+/// Returns how long the threads of a process have run. For the client of a quorum, that includes
+/// the threads that delay its messages.
+fn processor_time(process: impl std::fmt::Display) -> Result<Duration> {
+    // The kernel brings the figure of a running thread up to date when the thread yields.
+    std::thread::yield_now();
+    let mut nanos = 0;
+    for thread in fs::read_dir(format!("/proc/{process}/task"))? {
+        // A thread may have ended meanwhile.
+        let text = fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
+        nanos += text.split(' ').next().and_then(|word| word.parse().ok()).unwrap_or(0);
+    }
+    Ok(Duration::from_nanos(nanos))
+}
+
+fn open(urls: &[String]) -> Result<Locks> {
+    if let [url] = urls {
+        return Ok(Locks::new(Redis::new(url)?));
+    }
+    let store = |url: &String| Ok(Arc::new(Redis::new(url)?) as Arc<dyn LeaseStore>);
+    Ok(Locks::new(Redlock::new(urls.iter().map(store).collect::<Result<_>>()?)?))
+}
+
+fn one_thread() -> Result<Runtime> {
+    Ok(Builder::new_current_thread().enable_all().build()?)
+}
+
+fn in_time(released: Released) -> Result<()> {
+    if released == Released::InTime { Ok(()) } else { Err("a lease was lost".into()) }
+}
