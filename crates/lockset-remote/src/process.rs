@@ -132,7 +132,7 @@ thread_local! {
 }
 
 /// Returns whether this is the driver's thread.
-#[cfg(feature = "sqlite")]
+#[cfg(any(feature = "redis", feature = "sqlite"))]
 pub(crate) fn is_driver() -> bool {
     IS_DRIVER.get()
 }

@@ -41,7 +41,12 @@ impl<C> Default for Shared<C> {
 
 impl<C: Connection + Clone> Shared<C> {
     pub(crate) fn working(&self) -> Option<C> {
-        self.latest.lock().as_ref().filter(|connection| connection.works()).cloned()
+        self.read(C::clone)
+    }
+
+    /// Like [`working`](Self::working), for a caller that needs no clone. `read` runs under a mutex.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&C) -> T) -> Option<T> {
+        self.latest.lock().as_ref().filter(|connection| connection.works()).map(read)
     }
 
     /// Returns the connection. If there is no working connection, calls `open`, and all callers

@@ -243,6 +243,7 @@
 //! lead to two holders.
 
 mod acquire;
+mod batch;
 mod cluster;
 mod config;
 mod connection;
@@ -259,14 +260,17 @@ mod manager;
 mod master;
 mod member;
 mod parameters;
+mod pipe;
 mod recent;
 mod relay;
 mod renew;
+mod resp;
 mod role;
 mod script;
 mod sentinel;
 mod slots;
 mod status;
+mod step;
 mod wait;
 
 use core::fmt;

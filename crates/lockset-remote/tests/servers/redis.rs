@@ -2,6 +2,7 @@
 //! leases must follow, what ends a lease, and which keys stay on the server.
 
 mod access;
+mod batch;
 mod client;
 mod cluster;
 mod credentials;

@@ -17,6 +17,7 @@ use super::connection::Answer;
 use super::error::is_cross_slot;
 use super::keys::Keys;
 use super::script::Script;
+use super::step::{Action, Step};
 use crate::Request;
 use crate::holder::{MOVED, UNMOVED};
 use crate::servers::net::withdrawn;
@@ -54,7 +55,6 @@ pub(super) async fn attempt(
     manner: Manner,
 ) -> Result<Attempt, StoreError> {
     let stays = !patience.is_zero() && !redis.keys().are_plain;
-    let note = request.note.as_deref().unwrap_or_default();
     let group = stays.then(|| redis.waiting.take_group(request.id)).flatten();
     let first_copy = OnceLock::new();
     let answer = run(redis, &request.names, manner, |channel| {
@@ -68,14 +68,14 @@ pub(super) async fn attempt(
         // To the script, 0 means that the request does not wait. So if the request waits, send at
         // least 1 ms.
         let stay = stay.max(Duration::from_millis(u64::from(stays)));
-        let mut call = Call::of_request(redis, &redis.scripts.attempt, request);
-        call.arg(request.mode.weight()).arg(request.mode.limit());
-        call.arg(millis(request.ttl)).arg(millis(stay)).arg(&**channel);
-        call.arg([&request.holder, "\n", note].concat());
-        call.arg(request.floor.map(|floor| floor.to_string()).unwrap_or_default());
-        call.arg(serial.number).arg(serial.voids_earlier);
-        call.arg(millis(patience.min(LONGEST_PATIENCE))).arg(group.is_some());
-        call
+        let action = Action::Attempt {
+            channel: Arc::clone(channel),
+            serial,
+            stay: millis(stay),
+            patience: millis(patience.min(LONGEST_PATIENCE)),
+            is_lookout: group.is_some(),
+        };
+        Call::of_step(Step { redis, request, action })
     });
     let answer: Result<Answer<Attempted>, _> = answer.await;
     let was_in_doubt = first_copy.get().is_none_or(|serial| serial.voids_earlier);
@@ -168,9 +168,7 @@ pub(super) async fn release(
         let void = redis.doubts.void(request.id, connection(channel, manner));
         // Relaxed: a single task uses the flag.
         has_voided.store(void.is_some(), Ordering::Relaxed);
-        let mut call = Call::of_request(redis, &redis.scripts.release, request);
-        call.arg(void.map(|serial| serial.to_string()).unwrap_or_default());
-        call
+        Call::of_step(Step { redis, request, action: Action::Release { void } })
     });
     let answer = answer.await?;
     if has_voided.into_inner() {
@@ -205,8 +203,8 @@ pub(super) async fn run<'s, T: FromRedisValue + Send>(
     Box::pin(redis.connections.run(slot, Manner::Plain, &call)).await
 }
 
-/// Returns `channel` if it identifies the connection of a call. A connection manager has no channel,
-/// and a blocking caller may use the second connection.
+/// Returns `channel` if the calls with that channel reach the server in their order. A connection
+/// manager has no channel, and a blocking caller does not wait for its turn on the driver.
 fn connection(channel: &Arc<str>, manner: Manner) -> Option<&Arc<str>> {
     (manner == Manner::Plain && !channel.is_empty()).then_some(channel)
 }
@@ -235,11 +233,7 @@ pub(super) struct Scripts {
 
 impl Scripts {
     pub(super) fn new(of: &Keys) -> Self {
-        // The prefix is an argument, so that the server need not keep scripts for each prefix.
-        let prefix = match of.prefix() {
-            "" => "local PREFIX = ''\n",
-            _ => "local PREFIX = table.remove(ARGV, 1)\n",
-        };
+        let prefix = of.prefix_in_script();
         let script = |parts: &[&str]| Script::new(&[prefix, &parts.join("\n")].concat());
         let keys = include_str!("scripts/keys.lua");
         let basics = include_str!("scripts/basics.lua");
@@ -308,10 +302,25 @@ impl Scripts {
 
 pub(super) struct Call<'a> {
     script: &'a Script,
+    /// Empty for a step, which needs a command of its own only if it is not sent in a batch.
     command: Cmd,
+    step: Option<Step<'a>>,
 }
 
 impl<'a> Call<'a> {
+    /// Prepares an attempt or a release, with all its arguments.
+    fn of_step(step: Step<'a>) -> Self {
+        Self { script: step.script(), command: Cmd::new(), step: Some(step) }
+    }
+
+    pub(super) const fn step(&self) -> Option<&Step<'a>> {
+        self.step.as_ref()
+    }
+
+    pub(super) fn into_command(self) -> Cmd {
+        self.command
+    }
+
     /// Prepares a call that needs only the keys with the holders of these locks.
     pub(super) fn of_holders(redis: &Redis, script: &'a Script, names: &[Name]) -> Self {
         let keys = redis.keys();
@@ -376,7 +385,7 @@ impl<'a> Call<'a> {
         if !keys.prefix().is_empty() {
             command.arg(keys.prefix());
         }
-        Self { script, command }
+        Self { script, command, step: None }
     }
 
     pub(super) fn arg(&mut self, arg: impl ToRedisArgs) -> &mut Self {
@@ -392,12 +401,14 @@ impl<'a> Call<'a> {
         manner: Manner,
         progress: impl Fn(),
     ) -> RedisResult<T> {
-        match Self::send(&self.command, connection, manner).await {
+        let of_step = self.step.as_ref().map(Step::command);
+        let command = of_step.as_ref().unwrap_or(&self.command);
+        match Self::send(command, connection, manner).await {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
                 progress();
                 // Loading is rare. Its future is boxed, because it would otherwise enlarge the
                 // future of every call.
-                let command = Box::pin(self.script.load(connection, &self.command)).await?;
+                let command = Box::pin(self.script.load(connection, command)).await?;
                 progress();
                 Self::send(&command, connection, manner).await
             }

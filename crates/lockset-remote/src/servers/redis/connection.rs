@@ -1,6 +1,6 @@
 //! The shared connections, one for each server. A connection carries commands and their answers. It
 //! also subscribes to a channel of its own, on which the server pushes a message when it grants a
-//! lock to a waiter. Blocking callers may use a second connection: see `direct.rs`.
+//! lock to a waiter. A busy store uses a second connection: see `direct.rs`.
 
 use core::pin::pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::acquire::{Call, Manner};
 use super::cluster::Cluster;
 use super::config::{Config, Servers, Target};
-use super::direct::Lender;
+use super::direct::{Lender, SharedConnection};
 use super::endpoint::Endpoint;
 use super::error::{
     failed, from_single_server, is_demoted, not_connected, not_connected_with_tls,
@@ -199,10 +199,8 @@ impl Server {
         let call = call(&state.channel);
         let step = || progress.step();
         let asked = now();
-        let lent = lender.filter(|_| manner == Manner::Direct).and_then(|lender| lender.lend());
-        let value = match lent {
-            // An answer on the second connection does not show that the shared one works.
-            Some(mut lent) => self.checked(&state, call.run(&mut lent, manner, step).await)?,
+        let value = match lender.and_then(|lender| lender.lend(call.step())) {
+            Some(lent) => self.exchange(&state, lent.run(&call, manner, step)).await?,
             None if role.is_none() => {
                 let checked = on_master(client.clone(), call.run(&mut client, manner, step));
                 self.exchange(&state, Box::pin(checked)).await?
@@ -346,7 +344,6 @@ impl Server {
             ConnectionAddr::TcpTls { .. } => not_connected_with_tls,
             _ => not_connected,
         };
-        let lender = Lender::new(&server, &state.channel);
         let server = Client::open(server).map_err(StoreError::refused)?;
         let connecting = server.get_multiplexed_async_connection_with_config(&config);
         let mut client = connecting.await.map_err(explain)?;
@@ -360,8 +357,16 @@ impl Server {
         let all = async { tokio::try_join!(subscribed, checked, role) };
         let ((), (), role) =
             timeout(CONNECT_TIMEOUT, all).await.map_err(StoreError::unreachable)??;
+        let close = {
+            let waiting = Arc::clone(&self.waiting);
+            let state = Arc::clone(&state);
+            Box::new(move || state.close(&waiting))
+        };
+        let channel = Arc::clone(&state.channel);
+        let shared = SharedConnection { client: client.clone(), channel, close };
         // Without `INFO`, each script needs a second command: see `on_master`.
-        Ok(Link { client, state, lender: lender.filter(|_| role.is_some()), role })
+        let lender = role.and_then(|_| Lender::new(&self.settings, shared));
+        Ok(Link { client, state, lender, role })
     }
 }
 

@@ -1,171 +1,154 @@
-//! A second connection to a server, on which a caller that blocks talks to the server itself.
+//! A second connection to a server, on which callers talk to the server themselves.
 //!
 //! The driver's thread reads the shared connection. So an exchange there costs two thread switches,
-//! which is more than a round trip to a server on the same machine. A store whose blocking callers
-//! make many exchanges therefore opens this connection, and lends it to one caller at a time. It
+//! which is more than a round trip to a server on the same machine. A store that makes many
+//! attempts and releases therefore opens a [`Pipe`], which then carries all its scripts. The pipe
 //! has no channel: grants to waiters still arrive on the shared connection.
+//!
+//! No call overtakes another at a change of connections. A new pipe holds its calls back until the
+//! shared connection has answered all earlier ones, and a pipe is closed only when it is idle.
 
-use std::io::{self, ErrorKind, Read, Write};
+use core::mem;
+use core::pin::pin;
+use std::io::{self, ErrorKind};
 use std::net::TcpStream;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use redis::aio::ConnectionLike;
+use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{
-    Cmd, ConnectionAddr, ConnectionInfo, Pipeline, RedisFuture, RedisResult, Value,
-    parse_redis_value,
+    Cmd, ConnectionAddr, ConnectionInfo, FromRedisValue, Pipeline, RedisError, RedisFuture,
+    RedisResult, Value,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
+use super::acquire::{Call, Manner};
+use super::batch::Format;
+use super::config::Servers;
 use super::connection::CONNECT_TIMEOUT;
+use super::error::is_not_now;
+use super::pipe::{Batching, Pipe, Wait};
+use super::resp::{self, Garbage};
+use super::step::Step;
 use crate::mutex::Mutex;
 
-/// How long a caller blocks for an answer. After this time it waits without blocking, so that its
-/// deadline and the limits of the exchange apply.
-const BLOCKING: Duration = Duration::from_millis(10);
-
-/// A caller whose deadline is nearer than this uses the shared connection. The system rounds
-/// [`BLOCKING`] up to its clock's ticks.
+/// A caller whose deadline is nearer than this does not block on the socket.
 pub(super) const NEAREST_DEADLINE: Duration = Duration::from_millis(50);
 
-/// How many exchanges in quick succession make a second connection worth its cost for the server.
+/// How many steps in quick succession make a second connection worth its cost for the server.
 const BUSY_AFTER: u32 = 32;
 
 /// After a pause of this length, the connection is closed. The server or a router may close an idle
 /// connection at any time, and after a pause, the saved microseconds do not matter.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The longest command that certainly fits into the buffer of an idle socket.
-const LONGEST_COMMAND: usize = 4096;
-
-/// The longest answer that is accepted. The scripts answer with a few numbers, or with an error.
-const LONGEST_ANSWER: usize = 64 * 1024;
-
 /// Opens and lends the second connection.
 pub(super) struct Lender {
     server: ConnectionInfo,
-    /// The channel of the shared connection.
-    channel: Arc<str>,
+    shared: Arc<SharedConnection>,
     state: Mutex<State>,
 }
 
+/// What the keeper of a pipe needs of the shared connection.
+pub(super) struct SharedConnection {
+    pub(super) client: MultiplexedConnection,
+    pub(super) channel: Arc<str>,
+    /// Gives the connection up, and tells its waiters.
+    pub(super) close: Box<dyn Fn() + Send + Sync>,
+}
+
 struct State {
-    /// `None` while the connection is lent, or is not open.
-    idle: Option<TcpStream>,
+    pipe: Option<Arc<Pipe>>,
     /// Whether the task that keeps the connection runs.
     is_kept: bool,
-    /// Whether the connection was open, and has been closed.
-    is_closed: bool,
-    /// How many callers have come since the latest pause.
-    callers: u32,
-    /// When the latest caller came.
+    /// How many steps have come since the latest pause.
+    steps: u32,
+    /// When the latest step came.
     latest: Instant,
-    /// When a caller last used the shared connection.
-    shared: Instant,
 }
 
 impl Lender {
-    /// Returns `None` for a server that is not reached by plain TCP or a Unix socket.
-    ///
-    /// Also returns `None` on Windows, where a socket must be closed once a read has timed out.
-    pub(super) fn new(server: &ConnectionInfo, channel: &Arc<str>) -> Option<Arc<Self>> {
+    /// Returns `None` for a server that is not reached by plain TCP or a Unix socket, and on
+    /// Windows, where a pipe has no way to block.
+    pub(super) fn new(server: &ConnectionInfo, shared: SharedConnection) -> Option<Arc<Self>> {
         let is_plain = matches!(server.addr(), ConnectionAddr::Tcp(..) | ConnectionAddr::Unix(_));
-        let (server, channel, now) = (server.clone(), Arc::clone(channel), Instant::now());
-        let state = State {
-            idle: None,
-            is_kept: false,
-            is_closed: false,
-            callers: 0,
-            latest: now,
-            shared: now,
-        };
-        (is_plain && !cfg!(windows))
-            .then(|| Arc::new(Self { server, channel, state: Mutex::new(state) }))
+        let state = State { pipe: None, is_kept: false, steps: 0, latest: Instant::now() };
+        let lender =
+            Self { server: server.clone(), shared: shared.into(), state: Mutex::new(state) };
+        (is_plain && cfg!(unix)).then(|| Arc::new(lender))
     }
 
-    /// Returns the connection if it is open and idle. Opens it in the background if it is worth it.
-    pub(super) fn lend(self: &Arc<Self>) -> Option<Lent> {
-        let (mut state, now) = (self.state.lock(), Instant::now());
-        if now - state.latest > PAUSE {
-            (state.idle, state.is_closed, state.callers) = (None, state.is_kept, 0);
+    /// Returns the connection if it is open. Opens it in the background if it is worth it.
+    pub(super) fn lend(self: &Arc<Self>, step: Option<&Step<'_>>) -> Option<Lent> {
+        let mut state = self.state.lock();
+        // A cluster follows redirections by pipelines, and most of its locks cannot share a call.
+        if let Some(step) = step.filter(|it| matches!(it.redis.config.servers, Servers::One(_))) {
+            let now = Instant::now();
+            let has_paused = now - mem::replace(&mut state.latest, now) > PAUSE;
+            state.steps = if has_paused { 1 } else { state.steps.saturating_add(1) };
+            if state.steps >= BUSY_AFTER && !mem::replace(&mut state.is_kept, true) {
+                tokio::spawn(keep(Arc::downgrade(self), Format::new(step.redis)));
+            }
         }
-        state.latest = now;
-        state.callers = state.callers.saturating_add(1);
-        if state.callers >= BUSY_AFTER && !state.is_kept {
-            state.is_kept = true;
-            tokio::spawn(keep(Arc::downgrade(self)));
+        let pipe = state.pipe.clone()?;
+        Some(Lent { pipe, lender: Arc::clone(self), wait: Wait::Pending })
+    }
+
+    /// Ends the use of the second connection if the steps have paused. Returns whether it did.
+    fn retire(&self) -> bool {
+        let mut state = self.state.lock();
+        // The other reference is the keeper's. A third one belongs to a call.
+        let is_unused = |pipe: &Arc<Pipe>| Arc::strong_count(pipe) == 2 && pipe.is_idle();
+        let retires = state.latest.elapsed() > PAUSE && state.pipe.as_ref().is_none_or(is_unused);
+        if retires {
+            state.pipe = None;
+            state.is_kept = false;
         }
-        // Waiters depend on the shared connection. Only an exchange there shows if it is silent.
-        if state.idle.is_none() || now - state.shared > PAUSE {
-            state.shared = now;
-            return None;
-        }
-        Some(Lent { lender: Arc::clone(self), socket: state.idle.take(), may_block: true })
+        retires
     }
 }
 
-/// Opens the connection, and closes it after a pause or a failure. If the server refuses the
-/// connection, the next try comes only after a pause.
-async fn keep(lender: Weak<Lender>) {
-    let Some(opening) = lender.upgrade() else { return };
-    let socket = timeout(CONNECT_TIMEOUT, connect(&opening.server, &opening.channel)).await;
-    opening.state.lock().idle = socket.ok().and_then(Result::ok);
-    drop(opening);
-    loop {
-        sleep(PAUSE).await;
-        let Some(lender) = lender.upgrade() else { return };
-        let mut state = lender.state.lock();
-        if state.latest.elapsed() > PAUSE || state.is_closed {
-            (state.idle, state.is_kept, state.is_closed, state.callers) = (None, false, false, 0);
-            return;
+impl Drop for Lender {
+    fn drop(&mut self) {
+        let pipe = self.state.lock().pipe.take();
+        if let Some(pipe) = pipe {
+            pipe.close();
         }
     }
 }
 
-/// The connection, in the hands of one caller. Dropping it gives the connection back, unless an
-/// answer is outstanding.
+/// The connection, in the hands of one call.
 pub(super) struct Lent {
+    pipe: Arc<Pipe>,
+    /// Keeps the pipe open, even if the store replaces the shared connection meanwhile.
     lender: Arc<Lender>,
-    /// `None` during an exchange, and after one that failed or was given up.
-    socket: Option<TcpStream>,
     /// Only the first command may block, because the driver may send the later ones.
-    may_block: bool,
+    wait: Wait,
 }
 
 impl Lent {
-    async fn exchange(&mut self, command: &[u8]) -> RedisResult<Value> {
-        let socket = self.socket.take().ok_or(io::Error::from(ErrorKind::NotConnected))?;
-        let (mut unsent, mut answer) = (command, Vec::new());
-        if core::mem::take(&mut self.may_block) && command.len() <= LONGEST_COMMAND {
-            unsent = &command[unless_late((&socket).write(command))?..];
-            if unsent.is_empty() {
-                let mut buffer = [0; 256];
-                let length = unless_late((&socket).read(&mut buffer))?;
-                if let Ok(value) = parse(&buffer[..length]) {
-                    self.socket = Some(socket);
-                    return Ok(value);
-                }
-                answer.extend(&buffer[..length]);
-            }
+    /// Like [`Call::run`], but in a batch if possible.
+    pub(super) async fn run<T: FromRedisValue>(
+        mut self,
+        call: &Call<'_>,
+        manner: Manner,
+        progress: impl Fn(),
+    ) -> RedisResult<T> {
+        if manner == Manner::Direct {
+            self.wait = Wait::Blocking;
+        } else if let Some(step) = call.step().filter(|step| step.fits_batch())
+            && let Some(value) = self.pipe.step(step).await?
+        {
+            return Ok(T::from_redis_value(value.extract_error()?)?);
         }
-        let (socket, value) = Box::pin(finish(socket, unsent, answer)).await?;
-        self.socket = Some(socket);
-        Ok(value)
-    }
-}
-
-impl Drop for Lent {
-    fn drop(&mut self) {
-        let mut state = self.lender.state.lock();
-        state.idle = self.socket.take().filter(|_| state.is_kept);
-        state.is_closed = state.is_kept && state.idle.is_none();
+        call.run(&mut self, manner, progress).await
     }
 }
 
 impl ConnectionLike for Lent {
     fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
-        Box::pin(async move { self.exchange(&command.get_packed_command()).await })
+        Box::pin(self.pipe.command(command, mem::replace(&mut self.wait, Wait::Pending)))
     }
 
     fn req_packed_commands<'a>(
@@ -183,47 +166,85 @@ impl ConnectionLike for Lent {
     }
 }
 
-/// Parses an answer. Most answers are one integer, for which the client's parser takes as long as
-/// all the rest of the exchange.
-fn parse(answer: &[u8]) -> RedisResult<Value> {
-    let digits = answer.strip_prefix(b":").and_then(|rest| rest.strip_suffix(b"\r\n"));
-    match digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()) {
-        Some(integer) => Ok(Value::Int(integer)),
-        None => parse_redis_value(answer),
+/// Opens the connection, and keeps it until a pause. If the server refuses the connection, the next
+/// try comes only after a pause.
+async fn keep(lender: Weak<Lender>, format: Option<Format>) {
+    let Some(opening) = lender.upgrade() else { return };
+    let shared = Arc::clone(&opening.shared);
+    let open = async {
+        let pipe = Arc::new(Pipe::new(connect(&opening.server, &shared.channel).await?, format));
+        probe(&pipe, &shared).await;
+        RedisResult::Ok(pipe)
+    };
+    let pipe = timeout(CONNECT_TIMEOUT, open).await.ok().and_then(Result::ok).map(Kept);
+    opening.state.lock().pipe = pipe.as_ref().map(|kept| Arc::clone(&kept.0));
+    drop(opening);
+    let is_over = || lender.upgrade().is_none_or(|lender| lender.retire());
+    let Some(Kept(pipe)) = &pipe else {
+        drop(shared);
+        while !is_over() {
+            sleep(PAUSE).await;
+        }
+        return;
+    };
+    let supervise = async {
+        while !is_over() {
+            check(&shared).await;
+            pipe.open();
+            sleep(PAUSE).await;
+            probe(pipe, &shared).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        // Calls may still be on their way, so only a new shared connection may follow.
+        () = pipe.keep() => (shared.close)(),
+        () = supervise => {}
     }
 }
 
-/// Counts a read or write that has timed out, or was interrupted, as one of no bytes.
-fn unless_late(length: io::Result<usize>) -> io::Result<usize> {
-    length.or_else(|error| match error.kind() {
-        ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => Ok(0),
-        _ => Err(error),
-    })
+/// Closes a pipe when its keeper ends, also if the keeper's runtime is shut down.
+struct Kept(Arc<Pipe>);
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        self.0.close();
+    }
 }
 
-/// Sends the rest of a command, and reads the rest of its answer, without blocking the thread.
-async fn finish(
-    socket: TcpStream,
-    unsent: &[u8],
-    mut answer: Vec<u8>,
-) -> RedisResult<(TcpStream, Value)> {
-    socket.set_nonblocking(true)?;
-    let mut socket = tokio::net::TcpStream::from_std(socket)?;
-    socket.write_all(unsent).await?;
-    let value = loop {
-        match parse(&answer) {
-            // The answer is incomplete.
-            Err(error) if error.is_io_error() && answer.len() < LONGEST_ANSWER => {
-                if socket.read_buf(&mut answer).await? == 0 {
-                    return Err(error);
-                }
-            }
-            value => break value?,
+/// Finds out whether the server accepts batches, unless that is known.
+async fn probe(pipe: &Pipe, shared: &SharedConnection) {
+    let Some(format) = pipe.untried() else { return };
+    let is_lasting = |error: &RedisError| error.code().is_some() && !is_not_now(error);
+    match timeout(CONNECT_TIMEOUT, format.probe(&mut shared.client.clone())).await {
+        Ok(Ok(())) => pipe.set_batching(Batching::On),
+        Ok(Err(error)) if is_lasting(&error) => pipe.set_batching(Batching::Off),
+        Ok(Err(_)) | Err(_) => {}
+    }
+}
+
+/// Returns when the shared connection has answered all earlier calls. Closes it if it is silent:
+/// waiters depend on that connection, and no other call shows whether it works.
+async fn check(shared: &SharedConnection) {
+    let mut client = shared.client.clone();
+    let question = count_listeners(&shared.channel);
+    let mut answer = pin!(question.exec_async(&mut client));
+    let answer = match timeout(CONNECT_TIMEOUT, &mut answer).await {
+        Ok(answer) => answer,
+        Err(_) => {
+            (shared.close)();
+            answer.await
         }
     };
-    let socket = socket.into_std()?;
-    socket.set_nonblocking(false)?;
-    Ok((socket, value))
+    if answer.is_err_and(|error| error.is_unrecoverable_error()) {
+        (shared.close)();
+    }
+}
+
+fn count_listeners(channel: &str) -> Cmd {
+    let mut command = redis::cmd("PUBSUB");
+    command.arg("NUMSUB").arg(channel);
+    command
 }
 
 async fn connect(server: &ConnectionInfo, channel: &str) -> RedisResult<TcpStream> {
@@ -231,36 +252,42 @@ async fn connect(server: &ConnectionInfo, channel: &str) -> RedisResult<TcpStrea
         ConnectionAddr::Tcp(host, port) => {
             let socket = tokio::net::TcpStream::connect((host.as_str(), *port)).await?;
             socket.set_nodelay(true)?;
-            socket.into_std()?
+            socket
         }
-        // A Unix socket is wrapped as a `TcpStream`, because only reads, writes and timeouts follow.
+        // A Unix socket is wrapped as a `TcpStream`, because only reads and writes follow.
         #[cfg(unix)]
         ConnectionAddr::Unix(path) => {
             let socket = tokio::net::UnixStream::connect(path).await?.into_std()?;
-            std::os::fd::OwnedFd::from(socket).into()
+            tokio::net::TcpStream::from_std(std::os::fd::OwnedFd::from(socket).into())?
         }
         _ => return Err(io::Error::from(ErrorKind::Unsupported).into()),
     };
-    socket.set_read_timeout(Some(BLOCKING))?;
-    socket.set_write_timeout(Some(BLOCKING))?;
     let settings = server.redis_settings();
     let mut hello = redis::cmd("HELLO");
     hello.arg(3);
     if let Some(password) = settings.password() {
         hello.arg("AUTH").arg(settings.username().unwrap_or("default")).arg(password);
     }
-    let mut select = redis::cmd("SELECT");
-    select.arg(settings.db());
-    for command in [Some(hello), (settings.db() != 0).then_some(select)].iter().flatten() {
-        let answer;
-        (socket, answer) = finish(socket, &command.get_packed_command(), Vec::new()).await?;
-        answer.extract_error()?;
+    ask(&mut socket, &hello).await?;
+    if settings.db() != 0 {
+        ask(&mut socket, redis::cmd("SELECT").arg(settings.db())).await?;
     }
     // The host's name may lead to another server by now. Only the server of the shared connection
     // has a listener on that connection's channel.
-    let listeners = redis::cmd("PUBSUB").arg("NUMSUB").arg(channel).get_packed_command();
-    match finish(socket, &listeners, Vec::new()).await? {
-        (socket, Value::Array(answer)) if answer.last() == Some(&Value::Int(1)) => Ok(socket),
+    match ask(&mut socket, &count_listeners(channel)).await? {
+        Value::Array(answer) if answer.last() == Some(&Value::Int(1)) => Ok(socket.into_std()?),
         _ => Err(io::Error::other("it is another server").into()),
+    }
+}
+
+async fn ask(socket: &mut tokio::net::TcpStream, command: &Cmd) -> RedisResult<Value> {
+    socket.write_all(&command.get_packed_command()).await?;
+    let mut answer = Vec::new();
+    loop {
+        match resp::first(&answer) {
+            Ok(Some((value, _))) => return value.extract_error(),
+            Ok(None) if socket.read_buf(&mut answer).await? > 0 => {}
+            Ok(None) | Err(Garbage) => return Err(io::Error::from(ErrorKind::InvalidData).into()),
+        }
     }
 }

@@ -169,7 +169,7 @@ const OF_REPLICA: &[&str] = &["MASTERDOWN", "READONLY"];
 
 /// Whether the server refuses only temporarily. If so, the server has changed nothing: it refuses a
 /// script before the script starts, or at the script's first write.
-fn is_not_now(error: &RedisError) -> bool {
+pub(super) fn is_not_now(error: &RedisError) -> bool {
     // The first of these errors has no code of its own. The client drops the code of the second if
     // it is the answer to `SELECT`.
     let texts = ["max number of clients", "Redis is busy"];

@@ -41,6 +41,15 @@ impl Keys {
         &self.prefix
     }
 
+    /// Returns the line with which a script gets the prefix. The prefix is an argument, so that the
+    /// server need not keep scripts for each prefix.
+    pub(super) fn prefix_in_script(&self) -> &'static str {
+        match self.prefix() {
+            "" => "local PREFIX = ''\n",
+            _ => "local PREFIX = table.remove(ARGV, 1)\n",
+        }
+    }
+
     /// Whether the prefix puts all keys into one slot of a cluster.
     pub(super) fn share_one_slot(&self) -> bool {
         tag_of(&self.prefix).is_some()

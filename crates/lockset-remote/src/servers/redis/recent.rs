@@ -40,6 +40,11 @@ impl Recent {
         self.tags.get().is_some()
     }
 
+    /// Returns the key on a server without slots.
+    pub(super) fn single(&self) -> &str {
+        &self.single
+    }
+
     /// Makes all later calls use the list of their slot.
     pub(super) fn use_slots(&self, keys: &Keys) {
         if !keys.share_one_slot() {

@@ -28,6 +28,11 @@ impl Script {
         Self { hash: redis::Script::new(&code).get_hash().to_owned(), code }
     }
 
+    /// Returns the code without the check of the server's role.
+    pub(super) fn body(&self) -> &str {
+        &self.code[ONLY_ON_MASTER.len()..]
+    }
+
     pub(super) fn hash(&self) -> &str {
         &self.hash
     }

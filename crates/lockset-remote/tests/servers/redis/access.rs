@@ -275,7 +275,7 @@ fn missing_tls_names_its_feature() {
 
 /// The permissions in the documentation of Lockset's Redis module: all words in backticks that
 /// begin with `~`, `&` or `+`.
-fn documented_rules() -> Vec<&'static str> {
+pub(super) fn documented_rules() -> Vec<&'static str> {
     let text = include_str!("../../../src/servers/redis.rs");
     let (_, text) = text.split_once("# Permissions").unwrap();
     let (text, _) = text.split_once("In special cases").unwrap();

@@ -151,7 +151,7 @@ fn keep_busy(server: &Server, lock: &RemoteLock) {
 }
 
 /// Whether the server has run a script for a client without a channel.
-fn has_second(server: &Server) -> bool {
+pub(super) fn has_second(server: &Server) -> bool {
     let clients = server.command(&["CLIENT", "LIST"]).unwrap();
     clients.lines().any(|client| client.contains(" sub=0") && client.contains("cmd=evalsha"))
 }

@@ -6,8 +6,8 @@ local LINGER = 600000
 local MEMBER = PREFIX .. 'lockset:member'
 -- The field of a lock that sums up its holders: see holders.lua.
 local SUM = '00000000000000000000000000000000'
--- The latest locks that were granted, with their fences. Its greatest fence is at least that of any
--- lock whose key is gone.
+-- Locks that were granted lately, each with one of its fences. Its greatest fence is at least that of
+-- any lock whose key is gone.
 local RECENT = KEYS[#KEYS]
 local IS_SINGLE = RECENT == PREFIX .. 'lockset:recent'
 

@@ -1,0 +1,78 @@
+//! An attempt or a release, which is sent as a call of its own or as an entry of a batch.
+
+use std::sync::Arc;
+
+use redis::Cmd;
+
+use super::Redis;
+use super::acquire::{Call, millis};
+use super::doubts::Serial;
+use super::script::Script;
+use crate::{Mode, Request};
+
+pub(super) struct Step<'a> {
+    pub(super) redis: &'a Redis,
+    pub(super) request: &'a Request,
+    pub(super) action: Action,
+}
+
+/// What the server is told beside the request. Times are in milliseconds.
+pub(super) enum Action {
+    Attempt {
+        /// The channel for the grant, if the request has to wait.
+        channel: Arc<str>,
+        serial: Serial,
+        /// How long the request keeps its place in the queue, or 0 if it does not wait.
+        stay: u64,
+        patience: u64,
+        /// Whether the attempt is made for a group of waiters: see `lookout.rs`.
+        is_lookout: bool,
+    },
+    Release {
+        /// The number below which the request's attempts are void: see `doubts.rs`.
+        void: Option<u64>,
+    },
+}
+
+impl<'a> Step<'a> {
+    /// Whether `batch.lua` can run this step.
+    pub(super) fn fits_batch(&self) -> bool {
+        let is_usual = match self.action {
+            Action::Attempt { serial, is_lookout, .. } => !serial.voids_earlier && !is_lookout,
+            Action::Release { void } => void.is_none(),
+        };
+        is_usual && self.request.names.len() == 1 && self.request.mode == Mode::Exclusive
+    }
+
+    pub(super) const fn script(&self) -> &'a Script {
+        match self.action {
+            Action::Attempt { .. } => &self.redis.scripts.attempt,
+            Action::Release { .. } => &self.redis.scripts.release,
+        }
+    }
+
+    /// Returns the command for this step alone.
+    pub(super) fn command(&self) -> Cmd {
+        let request = self.request;
+        let mut call = Call::of_request(self.redis, self.script(), request);
+        match &self.action {
+            Action::Attempt { channel, serial, stay, patience, is_lookout } => {
+                call.arg(request.mode.weight()).arg(request.mode.limit());
+                call.arg(millis(request.ttl)).arg(stay).arg(&**channel);
+                call.arg(holder_of(request));
+                call.arg(request.floor.map(|floor| floor.to_string()).unwrap_or_default());
+                call.arg(serial.number).arg(serial.voids_earlier);
+                call.arg(patience).arg(is_lookout);
+            }
+            Action::Release { void } => {
+                call.arg(void.map(|serial| serial.to_string()).unwrap_or_default());
+            }
+        }
+        call.into_command()
+    }
+}
+
+/// Returns the text that the server keeps about a request's holder.
+pub(super) fn holder_of(request: &Request) -> String {
+    [&request.holder, "\n", request.note.as_deref().unwrap_or_default()].concat()
+}
