@@ -27,8 +27,9 @@
 //!    when the caller acquires the lock ([`Locks`](crate::Locks)).
 //! 8. Before a process ends, it finishes the releases that have begun. A forked child has its own
 //!    driver and connections, and does not touch those of its parent ([`process`](crate::process)).
-//! 9. A caller that blocks may make its exchanges itself, but never overtakes a release, or a
-//!    request for the same lock, that the driver has to make ([`backlog`]).
+//! 9. A caller may make its exchanges itself, but never overtakes a release, or a request for the
+//!    same lock, that the driver has to make ([`backlog`]). The driver finishes what a task has not
+//!    finished within a few milliseconds ([`errand`]).
 //! 10. A waiter that has reached its server outlasts a failover or an outage ([`patience`]).
 //! 11. Leases that are due together are renewed together. If the renewals fall behind, the engine
 //!     requests no new leases ([`schedule`]).
@@ -39,6 +40,7 @@ pub(crate) mod acquire;
 mod backlog;
 mod contender;
 pub(crate) mod driver;
+mod errand;
 mod line;
 mod passing;
 pub(crate) mod patience;
@@ -62,6 +64,7 @@ use crate::process::Process;
 use crate::store::{LeaseStore, SlotState, Status};
 use crate::{Mode, Op, Request};
 use driver::{Answer, Driver, answer};
+use errand::Errands;
 use line::Lines;
 use renewal::Terms;
 use schedule::Schedule;
@@ -95,6 +98,8 @@ pub(crate) struct Parts {
     schedule: Arc<Schedule>,
     /// The waiters that the server does not know.
     lines: Lines,
+    /// The work that tasks do for themselves.
+    errands: Arc<Errands>,
     /// The process that owns these parts. A forked child uses `heir` instead.
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
@@ -117,6 +122,7 @@ impl Engine {
             driver,
             schedule: Arc::default(),
             lines: Lines::default(),
+            errands: Arc::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
             heir: OnceLock::new(),

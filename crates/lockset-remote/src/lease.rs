@@ -201,8 +201,7 @@ impl RemoteLease {
     /// If the release may not have reached the server. The lease then ends when it expires, at the
     /// latest.
     pub fn release(self) -> Result<Released, Error> {
-        let Held { engine, request, .. } = &*self.held;
-        engine.driver.block_on(self.release_for(Caller::blocking(engine, request)))
+        self.held.engine.driver.block_on(self.release_for(Caller::Blocks))
     }
 
     /// Releases the lock, like [`release`](Self::release), for async code.
@@ -246,7 +245,9 @@ impl RemoteLease {
         // wait for the release before it exits. After a loss, a process should exit promptly.
         let is_lost = held.term.ended().is_some();
         let unfinished = if is_lost { None } else { held.engine.driver.unfinished() };
-        let backlog = (caller != Caller::Blocks).then(|| held.engine.backlog_of_release());
+        let engine = &self.held.engine;
+        let (route, backlog) = engine.route(caller, &held.request, || engine.backlog_of_release());
+        let caller = route.caller();
         let told = |outcome| {
             drop(backlog);
             told(outcome);
@@ -256,7 +257,7 @@ impl RemoteLease {
             drop(unfinished);
         });
         // The driver runs, because it started this lease.
-        self.held.engine.driver.start(release, caller).unwrap_or(Work::DONE)
+        engine.start(release, route).unwrap_or(Work::DONE)
     }
 }
 

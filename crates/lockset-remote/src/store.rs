@@ -135,8 +135,8 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// engine may call this at any time, and repeatedly.
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn>;
 
-    /// Returns the exchanges that a blocking caller can make on its own thread, if the store has
-    /// such exchanges. By default, it has none.
+    /// Returns the exchanges that a caller can make on its own thread, if the store has such
+    /// exchanges. By default, it has none.
     fn direct(&self) -> Option<&dyn Direct> {
         None
     }
@@ -324,6 +324,15 @@ pub trait Direct: Sync {
 
     /// Like [`LeaseStore::release`].
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn>;
+
+    /// Returns whether callers that must not block can make their own exchanges at the moment, by the
+    /// methods of [`LeaseStore`]. The default is `false`.
+    ///
+    /// If so, exchanges must reach the server in the order of their first polls, whichever threads
+    /// make these polls. An exchange that is not polled again must not hold up any other.
+    fn is_open_to_tasks(&self) -> bool {
+        false
+    }
 }
 
 /// The exchange with which a process keeps a lock for its own waiters.

@@ -11,7 +11,7 @@ use lockset_api::{End, Error, Loss};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, sleep_until};
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, Route, Unanswered};
 use super::contender::{Contender, Progress, Won};
 use super::driver::{Caller, Outcome, Work, answer};
 use super::line::{Entered, Seat};
@@ -40,6 +40,8 @@ type Answer = Result<Option<RemoteLease>, Error>;
 pub struct Acquire {
     state: State,
     patience: Patience,
+    /// Dropped after `state`, whose end tells the driver that the caller has gone.
+    unanswered: Unanswered,
 }
 
 impl Acquire {
@@ -51,8 +53,10 @@ impl Acquire {
         patience: Patience,
         caller: Caller,
     ) -> Self {
+        let mut unanswered = Unanswered::default();
         let started = request.and_then(|request| {
             let engine = engine.here()?;
+            unanswered = Unanswered::new(&engine);
             let (reply, answer) = answer();
             let waiter = Waiter {
                 span: telemetry::Wait::begin(&*engine.store, &request),
@@ -70,7 +74,7 @@ impl Acquire {
             Ok(Outcome::of(work, answer))
         });
         let state = started.map_or_else(|error| State::Failed(Some(error)), State::Waiting);
-        Self { state, patience }
+        Self { state, patience, unanswered }
     }
 
     /// Requests the lock again, because the previous lease ended before the caller received it.
@@ -93,6 +97,7 @@ impl Future for Acquire {
                     Err(error.take().expect("`Acquire` was polled again after its error"))
                 }
             };
+            self.unanswered.answered();
             let Ok(Some(lease)) = answer else { return Poll::Ready(answer) };
             if matches!(self.state, State::Waiting(_)) && lease.held().is_stale() {
                 self.state = State::Renewing(renew(lease)?);
@@ -123,14 +128,14 @@ enum State {
 /// Renews a lease that the caller has not received yet. If that fails, the lease counts as lost.
 fn renew(lease: RemoteLease) -> Result<Outcome<Answer>, Error> {
     let (reply, answer) = answer();
-    let driver = lease.held().engine.driver.clone();
+    let engine = lease.held().engine.clone();
     let work = Box::pin(async move {
         if lease.held().renew().await.is_err() {
             lease.held().term.end(End::Lost(Loss::Expired));
         }
         drop(reply.send(Ok(Some(lease))));
     });
-    Ok(Outcome::of(driver.start(work, Caller::GoesOn)?, answer))
+    Ok(Outcome::of(engine.start(work, Route::BACKGROUND)?, answer))
 }
 
 /// An acquisition that has sent nothing yet.
@@ -153,18 +158,13 @@ impl Waiter {
     /// Requests the lock from the server.
     pub(super) fn start(self, caller: Caller, seat: Option<Seat>) -> Result<Work, Error> {
         let Self { engine, request, terms, patience, began, reply, span } = self;
-        let caller = match caller {
-            Caller::Blocks => Caller::blocking(&engine, &request),
-            other => other,
-        };
-        let backlog = (caller != Caller::Blocks).then(|| engine.backlog_of(&request));
-        let driver = engine.driver.clone();
+        let (route, backlog) = engine.route(caller, &request, || engine.backlog_of(&request));
         let deadline = patience.deadline();
         let client =
             Client { reply, deadline, began, engine: engine.clone(), request: request.clone() };
-        let contender = Contender::new(engine, request, terms, patience, caller);
-        let task = Task { contender, seat, backlog, unfinished: driver.unfinished() };
-        driver.start(Box::pin(span.around(task.run(client))), caller)
+        let contender = Contender::new(engine.clone(), request, terms, patience, route.caller());
+        let task = Task { contender, seat, backlog, unfinished: engine.driver.unfinished() };
+        engine.start(Box::pin(span.around(task.run(client))), route)
     }
 
     /// Answers with a lease that the server keeps under the id of an earlier holder.

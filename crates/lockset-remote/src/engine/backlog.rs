@@ -1,33 +1,107 @@
-//! Counts the work that the driver has to do, so that no caller overtakes it.
+//! Decides whether the caller or the driver makes a call's exchanges, so that no call overtakes
+//! another.
 //!
 //! The driver starts its work in the order of the calls. So if a thread drops a lease and then
-//! tries the lock, the release comes first. A thread that talks to the server itself ([`Direct`])
-//! could break that order. So it does that only while the driver has no release to make on the same
-//! server, and no request for the same lock.
+//! tries the lock, the release comes first. A caller that talks to the server itself ([`Direct`])
+//! could break that order. So it does that only while the driver has no *backlog*: no release to
+//! make on the same server, and no request for the same lock.
 
+use core::future::poll_fn;
+use core::task::Waker;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
 
-use lockset_api::Name;
+use lockset_api::{Error, Name};
 use tokio::runtime::Handle;
 
-use super::{Driver, Engine};
+use super::driver::{BoxedWork, Caller, Work};
+use super::errand::poll_once;
+use super::{Driver, Engine, Parts};
 use crate::Request;
 use crate::process::{COUNTERS, Home};
 use crate::store::Direct;
+
+/// Who makes the exchanges of a call.
+pub(crate) enum Route {
+    /// The caller begins, and the driver finishes what the caller leaves.
+    Own(Caller),
+    /// The driver does all. The backlog, if there is one, lasts until the work has begun.
+    Driver(Caller, Option<Backlog>),
+}
+
+impl Route {
+    /// The work begins at once, on the driver.
+    pub(crate) const BACKGROUND: Self = Self::Driver(Caller::GoesOn, None);
+
+    /// Returns what the work may assume of the thread that polls it first.
+    pub(crate) const fn caller(&self) -> Caller {
+        match self {
+            Self::Own(caller) | Self::Driver(caller, _) => *caller,
+        }
+    }
+}
 
 /// Counts as work of the driver until it is dropped.
 pub(crate) struct Backlog(Vec<&'static AtomicU32>);
 
 impl Engine {
-    /// Returns the store's exchanges for blocking callers. Returns `None` if the driver is a runtime
+    /// Returns the store's exchanges for callers. Returns `None` if the driver is a runtime
     /// of the caller, because there the awaiting task does the work anyway.
     pub(crate) fn direct(&self) -> Option<&dyn Direct> {
         self.store.direct().filter(|_| matches!(self.driver, Driver::Process))
     }
 
-    /// Returns whether a caller that blocks may talk to the server about `request` itself.
-    pub(crate) fn allows_direct(&self, request: &Request) -> bool {
+    /// Chooses the route of a call about `request`. If the work has to count as backlog until it has
+    /// its answer, also returns what `count` returns.
+    pub(crate) fn route(
+        &self,
+        caller: Caller,
+        request: &Request,
+        count: impl FnOnce() -> Backlog,
+    ) -> (Route, Option<Backlog>) {
+        let keeps_order = self.direct().is_some_and(Direct::is_open_to_tasks);
+        if (keeps_order || caller == Caller::Blocks) && self.allows_direct(request) {
+            return (Route::Own(caller), None);
+        }
+        let caller = if caller == Caller::Blocks { Caller::Awaits } else { caller };
+        // Under load, some answer is always outstanding. A backlog that waited for answers would
+        // send each call to the driver, and so would never end.
+        match keeps_order {
+            true => (Route::Driver(caller, Some(count())), None),
+            false => (Route::Driver(caller, None), Some(count())),
+        }
+    }
+
+    /// Starts `work`, and returns what the caller has to poll.
+    pub(crate) fn start(&self, mut work: BoxedWork, route: Route) -> Result<Work, Error> {
+        let driver = self.driver.handle()?;
+        match route {
+            Route::Own(Caller::Blocks) => return Ok(Work::of(driver, work)),
+            Route::Own(Caller::Awaits) => {
+                return Ok(Work::of(driver, self.errands.begin(driver, work)));
+            }
+            Route::Own(Caller::GoesOn) => {
+                let _entered = driver.enter();
+                if poll_once(&mut work, Waker::noop()).is_pending() {
+                    driver.spawn(work);
+                }
+            }
+            // The user keeps this runtime running, so the task is as good as the driver.
+            Route::Driver(Caller::Awaits, _) if matches!(self.driver, Driver::Given(_)) => {
+                return Ok(Work::of(driver, work));
+            }
+            Route::Driver(_, mut backlog) => drop(driver.spawn(poll_fn(move |context| {
+                let polled = work.as_mut().poll(context);
+                drop(backlog.take());
+                polled
+            }))),
+        }
+        Ok(Work::DONE)
+    }
+
+    /// Returns whether a caller may talk to the server about `request` itself.
+    fn allows_direct(&self, request: &Request) -> bool {
         // Relaxed: see `count`.
         let is_zero = |name| self.counter(name).load(Ordering::Relaxed) == 0;
         self.direct().is_some()
@@ -62,6 +136,33 @@ impl Engine {
         let mut hasher = DefaultHasher::new();
         (self.store.label(), name).hash(&mut hasher);
         &Home::current().backlog.0[hasher.finish() as usize % COUNTERS]
+    }
+}
+
+/// A request whose caller has no answer yet. If this is dropped, the caller has given up, and its
+/// next call must not overtake the withdrawal.
+#[derive(Default)]
+pub(super) struct Unanswered(Weak<Parts>);
+
+impl Unanswered {
+    pub(super) fn new(engine: &Engine) -> Self {
+        Self(Arc::downgrade(&engine.parts))
+    }
+
+    pub(super) fn answered(&mut self) {
+        self.0 = Weak::new();
+    }
+}
+
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        let Some(parts) = self.0.upgrade() else { return };
+        let engine = Engine { parts, _owner: None };
+        if !engine.process.is_gone() && engine.direct().is_some() {
+            // The driver has been told of the withdrawal, so it begins that before this.
+            let route = Route::Driver(Caller::GoesOn, Some(engine.backlog_of_release()));
+            drop(engine.start(Box::pin(async {}), route));
+        }
     }
 }
 

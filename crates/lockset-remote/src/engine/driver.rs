@@ -13,8 +13,6 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::oneshot::{self, Receiver};
 use tokio::task::unconstrained;
 
-use super::Engine;
-use crate::Request;
 use crate::clock::now;
 use crate::process::{Home, Process, Unfinished};
 
@@ -101,18 +99,6 @@ impl Driver {
         driver.runtime_flavor() == RuntimeFlavor::CurrentThread
             && Handle::try_current().is_ok_and(|here| here.id() == driver.id())
     }
-
-    /// Starts `work` on the driver, or leaves it to the caller: see [`Work`].
-    pub(crate) fn start(&self, work: BoxedWork, caller: Caller) -> Result<Work, Error> {
-        let handle = self.handle()?;
-        match (self, caller) {
-            (_, Caller::Blocks) | (Self::Given(_), Caller::Awaits) => Ok(Work::of(handle, work)),
-            _ => {
-                handle.spawn(work);
-                Ok(Work::DONE)
-            }
-        }
-    }
 }
 
 /// What the caller does after it has started some work.
@@ -122,15 +108,8 @@ pub(crate) enum Caller {
     GoesOn,
     /// The caller awaits the result, so the work may begin at the first poll.
     Awaits,
-    /// The caller blocks until it has the result, and makes the exchanges itself.
+    /// The caller blocks until it has the result, so its exchanges may block, too.
     Blocks,
-}
-
-impl Caller {
-    /// Returns what a caller of a blocking method does for `request`.
-    pub(crate) fn blocking(engine: &Engine, request: &Request) -> Self {
-        if engine.allows_direct(request) { Self::Blocks } else { Self::Awaits }
-    }
 }
 
 /// Returns whether the clock of the current runtime is paused. tokio has no function for this, so
@@ -155,7 +134,7 @@ impl Work {
     pub(crate) const DONE: Self = Self(None);
 
     /// Creates work for the awaiting task. The work uses the timers of the runtime `driver`.
-    fn of(driver: &Handle, work: BoxedWork) -> Self {
+    pub(super) fn of(driver: &Handle, work: BoxedWork) -> Self {
         Self(Some((driver.clone(), work, Process::current())))
     }
 

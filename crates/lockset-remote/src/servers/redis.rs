@@ -13,7 +13,7 @@
 //! time of the grant, the fence, and a description of the holder. With eight holders or more, the
 //! hash also has their sum, so that a turn costs the same however many readers there are.
 //!
-//! The server keeps only the locks that are in use, and the 1,000 latest free ones, which take about
+//! The server keeps only the locks that are in use, and 1,000 recent free ones, which take about
 //! 0.3 MB. The sorted set `lockset:recent` lists these with their fences, and does not expire. In a
 //! cluster, each of the 16,384 slots has a set `lockset:{NUMBER}:recent` and one free lock, which
 //! take at most about 6 MB in all. A lock's keys expire ten minutes after its last lease could have
@@ -133,12 +133,22 @@
 //!
 //! # Connections
 //!
-//! A store has one connection to each server. After 32 blocking calls that are less than half a
-//! second apart, a store for a single server or for sentinels opens a second connection, unless it
-//! uses TLS. On that connection, the calling thread sends the script and reads the answer itself,
-//! which saves two thread switches. The store closes that connection after half a second without a
-//! blocking call. If the server refuses the connection, the store works without it. There is no
-//! second connection on Windows, or for a user who may not call `INFO`.
+//! A store has one connection to each server. After 32 attempts and releases that are less than half
+//! a second apart, a store for a single server or for sentinels opens a second connection. The store
+//! closes it after such a pause. If the server refuses the connection, the store works without it.
+//! There is no second connection with TLS, on Windows, or for a user who may not call `INFO`.
+//!
+//! The second connection saves time in two ways:
+//!
+//! - **The calling thread or task sends the script and reads the answer itself**, which saves two
+//!   thread switches. A task never blocks, and needs nothing of its runtime. If the server has
+//!   lately answered within about 150 µs, the caller polls for that long, which takes processor
+//!   time; a task lets the other tasks run meanwhile. After that, a thread blocks on the socket, and
+//!   a task is woken by the driver's thread.
+//! - **Up to 32 attempts and releases share one script call**, if they come together and are for
+//!   exclusive locks with one name. They keep their order, and each gets its own answer or error.
+//!   There are no such batches with plain keys, on a server that divides its keys into slots, or for
+//!   a user who may use only some of the keys of locks.
 //!
 //! A store starts no thread, and the number of its connections does not depend on names, waiters or
 //! TTLs:
@@ -235,8 +245,9 @@
 //! that second may have two holders. `+subscribe &+switch-master` there saves a call to the old
 //! master. With `+wait` on the master, locks stay available while most sentinels are not.
 //!
-//! Two more commands only save resources. Without `+pttl`, the key of a lock whose holder has died
-//! may stay for two days. Without `+hlen`, each call reads all holders of a lock.
+//! Three more commands only save resources. Without `+pttl`, the key of a lock whose holder has died
+//! may stay for two days. Without `+hlen`, each call reads all holders of a lock. Without
+//! `+hrandfield`, a batch saves the server little.
 //!
 //! Give the user `+info`, too. Without that command, Lockset does not notice that a server may
 //! evict locks, or that a member of a quorum has restarted with an old snapshot. Either event may
@@ -688,5 +699,9 @@ impl Direct for Redis {
 
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         Box::pin(acquire::release(self, request, Manner::Direct))
+    }
+
+    fn is_open_to_tasks(&self) -> bool {
+        self.connections.has_pipe()
     }
 }

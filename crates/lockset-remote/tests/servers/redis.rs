@@ -19,6 +19,7 @@ pub(crate) mod plain;
 mod prefix;
 pub(crate) mod queue;
 mod sentinel;
+mod tasks;
 
 use std::fs;
 use std::net::SocketAddr;

@@ -124,6 +124,17 @@ impl Connections {
         }
     }
 
+    /// Whether the next call would be sent at its first poll, on the second connection.
+    pub(super) fn has_pipe(&self) -> bool {
+        match self {
+            Self::One(endpoint) => endpoint.server().has_pipe(),
+            Self::Master(master) => master.trusted().is_some_and(|server| server.has_pipe()),
+            Self::Cluster(_) => false,
+            #[cfg(feature = "redis-connection-manager")]
+            Self::Managed(_) => false,
+        }
+    }
+
     /// Whether sentinels or other nodes have answered lately, and can replace a failed master.
     pub(super) fn may_fail_over(&self) -> bool {
         match self {
@@ -210,6 +221,11 @@ impl Server {
         Ok(Answer { value, repeated: false, asked })
     }
 
+    pub(super) fn has_pipe(&self) -> bool {
+        self.connection.read(|link| link.lender.as_ref().is_some_and(|it| it.has_pipe()))
+            == Some(true)
+    }
+
     /// Runs a command that changes nothing.
     pub(super) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, StoreError> {
         let Link { mut client, state, .. } = self.connect().await?;
@@ -231,7 +247,7 @@ impl Server {
     /// Returns the role that the server had when the connection was opened. Returns `None` without
     /// a connection, or if the user may not call `INFO`.
     pub(super) fn role_at_connect(&self) -> Option<Role> {
-        self.connection.working()?.role
+        self.connection.read(|link| link.role)?
     }
 
     /// Asks the server for its role, if there is a connection.

@@ -95,6 +95,10 @@ impl Lender {
         Some(Lent { pipe, lender: Arc::clone(self), wait: Wait::Pending })
     }
 
+    pub(super) fn has_pipe(&self) -> bool {
+        self.state.lock().pipe.is_some()
+    }
+
     /// Ends the use of the second connection if the steps have paused. Returns whether it did.
     fn retire(&self) -> bool {
         let mut state = self.state.lock();

@@ -43,6 +43,10 @@ impl Endpoint {
         Self { server, known: Mutex::default(), checking: AsyncMutex::default() }
     }
 
+    pub(super) const fn server(&self) -> &Server {
+        &self.server
+    }
+
     /// Runs a script. If a check is due, it shares the script's round trip.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,

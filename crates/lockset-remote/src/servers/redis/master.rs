@@ -258,7 +258,7 @@ impl Master {
         self.current.lock().as_ref().map(|current| Arc::clone(&current.server))
     }
 
-    fn trusted(&self) -> Option<Arc<Server>> {
+    pub(super) fn trusted(&self) -> Option<Arc<Server>> {
         let current = self.current.lock();
         let trusted = current.as_ref().filter(|it| it.is_trusted && !self.watch.has_news());
         trusted.map(|current| Arc::clone(&current.server))
