@@ -9,6 +9,8 @@ mod held;
 #[cfg(any(feature = "redis", feature = "sqlite"))]
 mod hot;
 mod measure;
+#[cfg(feature = "mutex")]
+mod programs;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 #[cfg(feature = "redis")]
@@ -37,7 +39,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     #[cfg(feature = "redis")]
     ("redis-pairs", tasks::pairs),
     // The mutex.
-
+    #[cfg(feature = "mutex")]
+    (programs::NAME, programs::run),
     // One lock, many threads.
     #[cfg(feature = "redis")]
     ("hot lock, Redis", hot::in_redis),
