@@ -67,6 +67,7 @@
 
 mod cancel;
 mod condvar;
+mod held;
 pub mod ladder;
 mod mutex;
 mod policy;

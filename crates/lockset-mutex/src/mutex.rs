@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use lock_api::{RawMutex as _, RawMutexFair, RawMutexTimed};
 
 use crate::cancel::Cancel;
+use crate::held::{self, HELD};
 use crate::policy::{Counters, GuardMarker, Policy};
 use crate::sync::{
     History, Word, generation, has_passed, heavy_fence, light_fence, turns, yield_now,
@@ -31,9 +32,15 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 /// too. So does a newcomer before it joins other waiters. A wait that has a deadline or can be
 /// cancelled does neither.
 ///
+/// If sections are short, one thread alone may get more done than several threads that pull the
+/// lock and its data from cache to cache. The first word counts the sections, so a thread that
+/// waits often can test that: it stays away for a moment, and compares the lock's speed with the
+/// speed before. If the lock was faster, the thread marks it as *hot*. For about two milliseconds,
+/// each newcomer that finds the lock held then stays away for a moment, too.
+///
 /// Invariants:
-/// 1. `held` is `HELD` exactly while a thread holds the lock: only the exchange from `FREE` to
-///    `HELD` takes it.
+/// 1. The bit `HELD` of `held` is set exactly while a thread holds the lock: only the exchange that
+///    sets the bit takes the lock. Only the holder changes the other bits.
 /// 2. `waiters` is 0 exactly while no thread has announced itself. It counts the sleepers (threads
 ///    that sleep or are about to, except the contender). While `TOKEN` is set, the count omits the
 ///    sleeper that will pick up the token.
@@ -50,7 +57,7 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 ///    `NAPPING` (`Unlock` explains how).
 /// 7. `RESERVED` is set only while a thread has the role, or while `TOKEN` is set. `RESERVED` is
 ///    cleared when the contender leaves the role. So the lock is never reserved without a contender
-///    to take it.
+///    to take it. A newcomer that takes a reserved lock unlocks it again, without a section.
 /// 8. A contender that gives up passes its role on to the next sleeper. A sleeper that was woken
 ///    for the role picks up the token first, even if its deadline has passed or its wait is
 ///    cancelled. The reservation is not passed on, because it was made for the old contender, which
@@ -88,25 +95,24 @@ pub struct RawMutex<P: Policy> {
     policy: PhantomData<fn(P)>,
 }
 
-/// The value of `held` while no thread holds the lock.
-const FREE: u32 = 0;
-/// The value of `held` while a thread holds the lock.
-const HELD: u32 = 1;
-
-// SAFETY: Invariant 1 is mutual exclusion: only the thread whose exchange changed `FREE` returns a
-// `P::Guard`. Only `unlock` and `unlock_fair`, which consume that guard, store `FREE` again. The
+// SAFETY: Invariant 1 is mutual exclusion: only the thread whose exchange set `HELD` returns a
+// `P::Guard`. Only `unlock` and `unlock_fair`, which consume that guard, clear the bit again. The
 // orderings are those of the notes above. A locked mutex may be moved or dropped: its two words own
 // nothing, and no thread waits then, since a waiter would borrow the mutex. No method unwinds
 // between taking the lock and returning the guard.
 unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
-    const INIT: Self = Self::with_waiters(0);
+    const INIT: Self = Self::with_words(0, 0);
 
     type Guard = P::Guard;
 
     #[inline]
     fn lock(&self) -> P::Guard {
-        if !self.take_unless_owed() {
+        // The exchange comes first. A read before it would fetch the cache line from another
+        // processor twice: once to share it, and once to own it.
+        if P::FAIRNESS.is_strict && self.is_owed() || !self.take() {
             self.lock_contended(Limit::NEVER);
+        } else if !P::FAIRNESS.is_strict && self.is_owed() {
+            self.give_back_and_wait();
         }
         P::Guard::NEW
     }
@@ -135,7 +141,7 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
     }
 
     fn is_locked(&self) -> bool {
-        self.held.load(Relaxed) != FREE
+        !held::is_free(self.held.load(Relaxed))
     }
 }
 
@@ -171,10 +177,10 @@ unsafe impl<P: Policy> RawMutexTimed for RawMutex<P> {
 }
 
 impl<P: Policy> RawMutex<P> {
-    /// Creates a free mutex with this value of `waiters`.
-    pub(crate) const fn with_waiters(waiters: u32) -> Self {
+    /// Creates a mutex with these values of its two words.
+    pub(crate) const fn with_words(held: u32, waiters: u32) -> Self {
         Self {
-            held: Word::new(FREE),
+            held: Word::new(held),
             waiters: Word::new(waiters),
             counters: P::Counters::NEW,
             policy: PhantomData,
@@ -221,7 +227,7 @@ impl<P: Policy> RawMutex<P> {
 
     #[inline]
     fn take(&self) -> bool {
-        self.held.compare_exchange(FREE, HELD, Acquire, Relaxed).is_ok()
+        held::is_free(self.held.fetch_or(HELD, Acquire))
     }
 }
 
@@ -229,18 +235,18 @@ impl<P: Policy> RawMutex<P> {
 /// the longest waits.
 const NEWCOMER_YIELDS: u32 = 2;
 
-/// How long a newcomer spins: longer than a short critical section takes, and much shorter than
-/// going to sleep and waking up. This constant and those below are in nanoseconds.
-const NEWCOMER: u32 = 1_500;
-/// A newcomer's first pause between two checks of the lock. Each further pause is twice as long.
-const NEWCOMER_FIRST: u32 = 100;
-/// A lock is *hot* if a newcomer sees it free within this time, and another thread still takes it
-/// first. Then sections are short, and threads return sooner than the lock's cache line can move
-/// to another processor.
-const EARLY: u32 = 600;
-/// How long a newcomer stays away from a hot lock. One thread that takes such a lock again and
-/// again gets more done than two threads that take it in turn.
-const HOT_PAUSE: u32 = 8_000;
+/// How often a newcomer checks the lock. That takes longer than a short critical section, and much
+/// less time than going to sleep and waking up.
+const NEWCOMER_CHECKS: u32 = 15;
+/// For how many times [`AWAY`] a lock stays hot. The threads then compete again until the next
+/// trial, which takes about a tenth of that time.
+const HOT_FOR: u32 = 128;
+
+/// A newcomer's pause before each check. This constant and those below are in nanoseconds.
+const NEWCOMER_PAUSE: u32 = 100;
+/// How long a newcomer stays away from a hot lock, or for a trial. That is several times as long as
+/// the lock's data takes to move to a distant processor.
+const AWAY: u32 = 16_000;
 /// The contender's first pause between two checks of the lock. Each further pause is twice as long
 /// as the one before, until the contender's *patience* is over. Its patience is the time for which
 /// it lets others overtake it.
@@ -269,63 +275,88 @@ impl<P: Policy> RawMutex<P> {
         taken
     }
 
+    /// Unlocks a lock that this thread has just taken although it is reserved, and waits for it.
+    /// The wait takes no reserved lock, so each thread delays the contender only once.
+    #[cold]
+    fn give_back_and_wait(&self) {
+        // SAFETY: this thread has taken the lock, and has not made a guard for that acquisition.
+        unsafe { self.unlock(P::Guard::NEW) };
+        self.lock_contended(Limit::NEVER);
+    }
+
     /// Waits as a newcomer that may overtake the waiters, and then as one of them.
     fn arrive(&self, limit: Limit<'_>) -> bool {
+        // Relaxed: it only decides how to wait.
+        if held::heat(self.held.load(Relaxed)) == 0 && History::skip() && self.spin() {
+            return true;
+        }
         let mut history = History::recall(ptr::from_ref(self).addr());
         // A thread that has yielded would notice its limit only when the scheduler runs it again.
         // With a single processor, a waiter does not spin, and soon sleeps anyway.
-        let may_yield = limit.is_never() && turns(NEWCOMER) > 0;
+        let may_yield = limit.is_never() && turns(NEWCOMER_PAUSE) > 0;
         if may_yield && history.is_slice_over() {
             history.end_slice();
         }
-        let mut taken = self.spin(&mut history) || may_yield && self.yield_to_waiters(&mut history);
+        let new_word = self.give_way(&mut history);
+        let mut taken = self.spin() || may_yield && self.yield_to_waiters(&mut history);
         if !taken {
             taken = self.wait(limit).is_ok();
             history.resume();
         }
         history.keep();
+        if taken && let Some(word) = new_word {
+            // Relaxed: the lock stays held. An exchange, unlike a store, passes the Release of a
+            // contender's `look` on to the unlock.
+            self.held.swap(word, Relaxed);
+        }
         taken
     }
 
+    /// Stays away from the lock if it is hot, or if a trial is due. Returns the value that this
+    /// thread should give `held` once it has the lock, if the count is to change.
+    fn give_way(&self, history: &mut History) -> Option<u32> {
+        // Relaxed, here and below: the count only decides how to wait.
+        let before = self.held.load(Relaxed);
+        let stay_away = || {
+            self.pause(turns(AWAY));
+            held::sections(before, self.held.load(Relaxed))
+        };
+        if held::heat(before) > 0 {
+            history.note_heat();
+            // If the sections have become rare, the remaining heat would last for too long.
+            let most = stay_away().saturating_mul(HOT_FOR);
+            return (most < held::heat(before)).then_some(held::with_heat(most));
+        }
+        if P::Unlock::STOPS_AT_ZERO && before <= HELD {
+            return Some(held::COUNTING);
+        }
+        let competing = history.measure(before)?;
+        let sections = stay_away();
+        if !history.is_faster(sections, competing) {
+            return None;
+        }
+        history.note_heat();
+        Some(held::with_heat(sections.saturating_mul(HOT_FOR)))
+    }
+
     /// Tries to take the lock for a moment, without announcing the thread.
-    fn spin(&self, history: &mut History) -> bool {
-        if history.is_hot() {
-            self.pause(turns(HOT_PAUSE));
-        }
-        let (mut pause, mut spent, mut has_lost) = (turns(NEWCOMER_FIRST), 0, false);
-        loop {
-            // Relaxed: it only decides whether to try.
-            if self.held.load(Relaxed) == FREE {
-                if self.take_unless_owed() {
-                    return true;
-                }
-                if spent < turns(EARLY) && !has_lost {
-                    has_lost = true;
-                    history.heat();
-                    self.pause(turns(HOT_PAUSE));
-                    continue;
-                }
-            }
-            if spent >= turns(NEWCOMER) {
-                // Without a lost race, the sections seem to be long.
-                if !has_lost {
-                    history.cool();
-                }
-                return false;
-            }
-            spent += self.pause(pause);
-            pause *= 2;
-        }
+    fn spin(&self) -> bool {
+        let pause = turns(NEWCOMER_PAUSE);
+        pause > 0
+            && (0..NEWCOMER_CHECKS).any(|_| {
+                self.pause(pause);
+                !self.is_locked() && self.take_unless_owed()
+            })
     }
 
     /// If other threads wait already, yields the processor and tries to take the lock. The holder
     /// or the contender may be waiting for this processor.
     fn yield_to_waiters(&self, history: &mut History) -> bool {
-        // Relaxed, both: they only decide whether to yield, and whether to try.
+        // Relaxed: it only decides whether to yield.
         self.waiters.load(Relaxed) != 0
             && (0..NEWCOMER_YIELDS).any(|_| {
                 history.end_slice();
-                self.held.load(Relaxed) == FREE && self.take_unless_owed()
+                !self.is_locked() && self.take_unless_owed()
             })
     }
 
@@ -380,8 +411,7 @@ impl<P: Policy> RawMutex<P> {
     fn contend(&self, limit: Limit<'_>) -> Result<(), GaveUp> {
         let (mut pause, mut spent, mut has_asked) = (turns(CONTENDER_FIRST), 0, false);
         loop {
-            // Relaxed: it only decides whether to try.
-            if self.held.load(Relaxed) == FREE && self.take() {
+            if !self.is_locked() && self.take() {
                 self.change(|state| Some(waiters::leave(state)));
                 return Ok(());
             }
@@ -423,7 +453,7 @@ impl<P: Policy> RawMutex<P> {
             return;
         }
         match P::Unlock::look(&self.held) {
-            Some(HELD) => {
+            Some(word) if !held::is_free(word) => {
                 self.counters.parked();
                 self.waiters.wait_among(Role::Contender as u32, state, limit.deadline);
             }
@@ -591,7 +621,7 @@ struct GaveUp;
 
 /// A way to free the lock and then reliably see the waiters.
 ///
-/// An unlock stores `FREE` in one word and then reads another, in which waiters announce
+/// An unlock clears `HELD` in one word and then reads another, in which waiters announce
 /// themselves. A contender that goes to sleep announces that in the second word and then reads the
 /// first. At least one of the two threads must see the other thread's write. But processors and
 /// compilers may move a read before an earlier store, so both sides have to prevent that: Dekker's
@@ -600,7 +630,11 @@ struct GaveUp;
 /// The two methods of an implementation rely on each other.
 #[doc(hidden)]
 pub trait Unlock: Debug + 'static {
-    /// Frees the lock. Later reads of another word cannot move before this write.
+    /// Whether a count of 0 stays 0, until a waiter sets it.
+    const STOPS_AT_ZERO: bool;
+
+    /// Frees the lock and counts the section. Later reads of another word cannot move before this
+    /// write.
     fn open(held: &Word);
 
     /// Returns the lock's word. Earlier stores and exchanges cannot move after this read.
@@ -625,10 +659,12 @@ pub enum Exchange {}
 pub enum Store {}
 
 impl Unlock for Exchange {
+    const STOPS_AT_ZERO: bool = false;
+
     #[inline]
     fn open(held: &Word) {
         // Release: the next holder sees what this one did. Acquire: see the notes above.
-        held.swap(FREE, AcqRel);
+        held.fetch_add(1, AcqRel);
     }
 
     fn look(held: &Word) -> Option<u32> {
@@ -639,10 +675,19 @@ impl Unlock for Exchange {
 }
 
 impl Unlock for Store {
+    // A store that depends on a load of the same word takes most of the time that this way saves.
+    const STOPS_AT_ZERO: bool = true;
+
     #[inline]
     fn open(held: &Word) {
-        // Release: the next holder sees what this one did.
-        held.store(FREE, Release);
+        // Relaxed: no other thread changes the value while the lock is held.
+        let word = held.load(Relaxed);
+        if word == HELD {
+            // Release: the next holder sees what this one did.
+            held.store(0, Release);
+        } else {
+            count_and_open(held, word);
+        }
         light_fence();
     }
 
@@ -651,4 +696,13 @@ impl Unlock for Store {
         // Relaxed: the fence has already ordered this read, and the read acquires nothing.
         Some(held.load(Relaxed))
     }
+}
+
+/// Frees a lock whose word is `word`. As a function of its own, it keeps the compiler from merging
+/// the two stores of `Store::open` into one that depends on the load.
+#[cold]
+#[inline(never)]
+fn count_and_open(held: &Word, word: u32) {
+    // Release: the next holder sees what this one did.
+    held.store(word.wrapping_add(1), Release);
 }

@@ -21,7 +21,7 @@ use lockset_sync::fence;
 #[cfg(any(lockset_loom, lockset_shuttle))]
 pub(crate) use lockset_sync::checker;
 #[cfg(any(lockset_loom, lockset_shuttle))]
-pub use {imp::inherited, lockset_sync::expire_deadlines};
+pub use {imp::hot, imp::inherited, lockset_sync::expire_deadlines};
 
 pub(crate) use imp::{BUCKETS, History, SPINS, YIELDS, generation, global, local, step_aside};
 pub(crate) use lockset_sync::{

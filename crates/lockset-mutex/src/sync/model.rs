@@ -1,9 +1,10 @@
 //! Replaces `system.rs` under a model checker.
 
+use core::convert::Infallible;
 use core::ops::Range;
 
 use crate::waiters::{CONTENDER, RESERVED, SLEEPER, adopt};
-use crate::{Policy, RawMutex};
+use crate::{Policy, RawMutex, held};
 
 /// A waiter checks the lock only once before it sleeps. More checks would add no new case to a
 /// model.
@@ -23,13 +24,23 @@ pub(crate) fn generation() -> u32 {
 /// Returns a free mutex as a forked child may inherit it: reserved for a thread of the parent, with
 /// another thread of the parent asleep.
 pub fn inherited<P: Policy>() -> RawMutex<P> {
-    RawMutex::with_waiters(adopt(0, 1) | CONTENDER | RESERVED | SLEEPER)
+    RawMutex::with_words(0, adopt(0, 1) | CONTENDER | RESERVED | SLEEPER)
+}
+
+/// Returns a free mutex that is hot for two more sections. A waiter that stays away from it and
+/// sees no section end sets the count.
+pub fn hot<P: Policy>() -> RawMutex<P> {
+    RawMutex::with_words(held::with_heat(2) - held::HELD, 0)
 }
 
 /// Records nothing, since a thread neither spins nor yields in a model.
 pub(crate) struct History;
 
 impl History {
+    pub(crate) fn skip() -> bool {
+        false
+    }
+
     pub(crate) fn recall(_lock: usize) -> Self {
         Self
     }
@@ -42,13 +53,15 @@ impl History {
 
     pub(crate) fn resume(&mut self) {}
 
-    pub(crate) fn is_hot(&self) -> bool {
-        false
+    pub(crate) fn measure(&mut self, _held: u32) -> Option<Infallible> {
+        None
     }
 
-    pub(crate) fn heat(&mut self) {}
+    pub(crate) fn is_faster(&self, _sections: u32, speed: Infallible) -> bool {
+        match speed {}
+    }
 
-    pub(crate) fn cool(&mut self) {}
+    pub(crate) fn note_heat(&mut self) {}
 
     pub(crate) fn keep(self) {}
 }

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_api::{Mutex, MutexGuard, RawMutex as Raw, RawMutexTimed};
-use lockset_mutex::sync::{expire_deadlines, inherited};
+use lockset_mutex::sync::{expire_deadlines, hot, inherited};
 use lockset_mutex::{
     Asymmetric, Barging, Bounded, Cancel, Counted, Fifo, HasCounts, LockUnless, MutexGuardWith,
     Policy, RawMutex,
@@ -365,6 +365,35 @@ fn a_child_does_not_wait_for_its_parents_threads<P: Policy>() {
     assert_eq!(count(&counter), 2);
 }
 
+// Hot locks. A waiter sets the count of sections, which shares a word with the lock's bit. In these
+// models, the count may also wrap around.
+
+fn hot_counter<P: Policy>() -> Arc<Counter<RawMutex<P>>> {
+    let raw = hot();
+    // Printing uses every atomic, and does not cool the lock.
+    assert!(!format!("{raw:?}").is_empty());
+    Arc::new(Counter::from_raw(raw, UnsafeCell::new(0)))
+}
+
+fn a_hot_lock_excludes_and_wakes<P: Policy>() {
+    let counter = hot_counter::<P>();
+    let other = lock_times(&counter, 1);
+    add_one(&counter.lock());
+    add_one(&counter.lock());
+    other.join().unwrap();
+    assert_eq!(count(&counter), 3);
+}
+
+fn a_waiter_that_gives_up_leaves_a_hot_lock_alone<P: Policy>() {
+    let counter = hot_counter::<P>();
+    expire_deadlines();
+    let held = counter.lock();
+    let waiter = lock_in_time(&counter);
+    drop(held);
+    waiter.join().unwrap();
+    assert!(!counter.is_locked());
+}
+
 /// Defines a test for each entry `name(bound)`. The test runs the model `name` with the mutex or
 /// policy `$Type`. `bound` limits the number of preemptions.
 macro_rules! models {
@@ -395,6 +424,8 @@ macro_rules! model_policy {
             crate::models! { $Policy;
                 every_method_takes_only_a_free_lock(None),
                 a_child_does_not_wait_for_its_parents_threads(Some(3)),
+                a_hot_lock_excludes_and_wakes(Some(3)),
+                a_waiter_that_gives_up_leaves_a_hot_lock_alone(None),
                 #[ignore = "slow: cargo xtask prove"]
                 a_waiter_with_time_left_gets_the_lock(Some(2)),
                 a_switch_still_cancels_after_another_wait_has_ended(Some(2)),
@@ -444,6 +475,37 @@ fn a_newcomer_finds_the_lock_owed<P: Policy>(unlock: fn(Guard<'_, P>)) {
         other.join().unwrap();
         assert_eq!(count(&counter), 1);
     });
+}
+
+/// Unlike `try_lock`, `lock` takes a free lock before it checks for a reservation. It then has to
+/// give the lock back, and to wake the contender if that has fallen asleep in the meantime.
+fn a_newcomer_gives_a_reserved_lock_back<P: Policy>() {
+    model(Some(3), || {
+        let counter = counter::<RawMutex<Counted<P>>>();
+        let held = counter.lock();
+        let other = lock_times(&counter, 1);
+        thread::yield_now();
+        let is_owed = counter.counts().parks > 0;
+        drop(held);
+        let seen = count(&counter);
+        assert!(!is_owed || seen == 1, "a waiter was overtaken");
+        other.join().unwrap();
+    });
+}
+
+#[test]
+fn a_newcomer_gives_a_bounded_lock_back() {
+    a_newcomer_gives_a_reserved_lock_back::<Bounded>();
+}
+
+#[test]
+fn a_newcomer_gives_an_asymmetric_lock_back() {
+    a_newcomer_gives_a_reserved_lock_back::<Asymmetric<Bounded>>();
+}
+
+#[test]
+fn a_newcomer_does_not_take_a_fifo_lock_that_is_owed() {
+    a_newcomer_gives_a_reserved_lock_back::<Fifo>();
 }
 
 /// A contender reserves the lock before it sleeps.
