@@ -319,7 +319,8 @@ impl<P: Policy> RawMutex<P> {
         let before = self.held.load(Relaxed);
         let stay_away = || {
             self.pause(turns(AWAY));
-            held::sections(before, self.held.load(Relaxed))
+            // The first section may have begun long before the pause.
+            held::sections(before, self.held.load(Relaxed)).saturating_sub(1)
         };
         if held::heat(before) > 0 {
             history.note_heat();

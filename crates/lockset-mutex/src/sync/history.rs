@@ -16,6 +16,8 @@ pub(crate) struct History {
     last: Instant,
     /// Since when the thread has used the contended lock without yielding its processor.
     slice_began: Instant,
+    /// How many waits go unrecorded after the latest recorded one.
+    unrecorded: u32,
     trial: Trial,
 }
 
@@ -46,9 +48,11 @@ const SLICE: Duration = Duration::from_micros(30);
 /// less often has no slices, since a yield may lose the processor for a whole tick. Nor does it
 /// make trials, since it loses little by competing.
 const STREAK: Duration = Duration::from_micros(100);
-/// If two recorded waits are closer than this, the next [`UNRECORDED`] waits are not recorded.
-/// Recording reads the clock, and takes longer than a wait for a short section.
+/// Recording a wait reads the clock, and takes longer than a wait for a short section. So while
+/// recorded waits are closer than this, more and more waits between them go unrecorded. The number
+/// grows slowly, because a thread that skipped rare waits would miss that it is in a streak.
 const CLOSE: Duration = Duration::from_micros(12);
+/// The most waits in a row that go unrecorded.
 const UNRECORDED: u32 = 7;
 /// For how many recorded waits a thread measures a lock's speed before a trial.
 const MEASURED: u32 = 8;
@@ -74,20 +78,17 @@ impl History {
     pub(crate) fn recall(lock: usize) -> Self {
         let now = Instant::now();
         let Ok(Some(before)) = HISTORY.try_with(Cell::get) else { return Self::new(lock, now) };
-        let _ = TO_SKIP.try_with(|left| left.set(before.waits_to_skip(now)));
         before.continued(lock, now)
     }
 
     fn new(lock: usize, now: Instant) -> Self {
-        Self { lock, last: now, slice_began: now, trial: Trial::After(0) }
-    }
-
-    fn waits_to_skip(&self, now: Instant) -> u32 {
-        if now - self.last < CLOSE { UNRECORDED } else { 0 }
+        Self { lock, last: now, slice_began: now, unrecorded: 0, trial: Trial::After(0) }
     }
 
     fn continued(self, lock: usize, now: Instant) -> Self {
-        let is_streak = now - self.last < STREAK;
+        let gap = now - self.last;
+        let is_streak = gap < STREAK;
+        let unrecorded = if gap < CLOSE { UNRECORDED.min(self.unrecorded + 1) } else { 0 };
         // A thread that waits for several locks may hold one of them, and then should not yield.
         let slice_began = if is_streak && lock == self.lock { self.slice_began } else { now };
         let trial = match self.trial {
@@ -95,7 +96,7 @@ impl History {
             Trial::Measuring { .. } if !is_streak => Trial::After(0),
             trial => trial,
         };
-        Self { lock, last: now, slice_began, trial }
+        Self { lock, last: now, slice_began, unrecorded, trial }
     }
 
     /// Returns whether the thread has used the contended lock for a whole [`SLICE`].
@@ -150,6 +151,7 @@ impl History {
     pub(crate) fn keep(self) {
         // A thread that is ending has no thread-locals any more, but may still wait.
         let _ = HISTORY.try_with(|history| history.set(Some(self)));
+        let _ = TO_SKIP.try_with(|left| left.set(self.unrecorded));
     }
 }
 
@@ -205,10 +207,11 @@ mod tests {
 
     #[test]
     fn only_close_waits_go_unrecorded() {
-        let history = first_wait();
-        assert_eq!(history.waits_to_skip(history.last + CLOSE / 2), UNRECORDED);
-        assert_eq!(history.waits_to_skip(history.last + CLOSE), 0);
-        TO_SKIP.set(2);
+        let after = |before: History, gap| before.continued(LOCK, before.last + gap);
+        let close = |waits| (0..waits).fold(first_wait(), |before, _| after(before, GAP));
+        assert_eq!(close(100).unrecorded, UNRECORDED);
+        assert_eq!(after(close(100), CLOSE).unrecorded, 0);
+        close(2).keep();
         assert_eq!([(); 4].map(|()| History::skip()), [true, true, false, false]);
     }
 
