@@ -551,6 +551,9 @@ fn no_thread_overtakes_a_sleeper_after_a_fair_unlock() {
         let fair = thread::spawn(move || {
             let held = fair.lock();
             let is_owed = fair.counts().parks > 1;
+            // `parks` orders nothing. This exchange follows the last check of a contender that has
+            // parked, and so makes the contender's announcement visible to the unlock.
+            assert!(fair.try_lock().is_none());
             MutexGuard::unlock_fair(held);
             if let Some(count) = fair.try_lock() {
                 assert!(!is_owed || read(&count) == 1, "a sleeper was overtaken");
