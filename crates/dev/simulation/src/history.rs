@@ -19,6 +19,17 @@
 //!    before the lease expires. Afterwards, no master has any of these last requests as a holder or
 //!    a waiter.
 //! 6. *No lease arrives almost expired.*
+//!
+//! With a single master, a history must also satisfy these rules:
+//!
+//! 7. *The master backs each lease.* While a holder considers its lease valid, the master has the
+//!    grant that the lease's fence comes from, for at least as long.
+//! 8. *Fences rise in the order of the sections*, also among requests that have waited side by side.
+//! 9. *No waiter is overtaken.* A request is not served while the master's queue has a waiter that
+//!    was there before the request was made.
+//! 10. *Without a fault, no lease is lost* while it is being renewed.
+//!
+//! Rules 7 and 8 do not apply to a request that was made before the master's clock was set forward.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -152,6 +163,24 @@ fn fences(entries: &[Entry]) -> Option<String> {
                 return Some(format!("{lock} was granted with {fence} after a greater fence"));
             }
             earliest = earliest.min(granted);
+        }
+    }
+    None
+}
+
+/// Checks the eighth rule. `jumps` are the steps in which the master's clock was set forward.
+pub(crate) fn sections(entries: &[Entry], jumps: &[u64]) -> Option<String> {
+    let mut greatest: BTreeMap<&str, u64> = BTreeMap::new();
+    for Entry { step, what, .. } in entries {
+        if let What::Granted { lock, fence, began, .. } = what {
+            let greatest = greatest.entry(lock).or_default();
+            let is_excused = jumps.iter().any(|jump| (began..=step).contains(&jump));
+            if fence < greatest && !is_excused {
+                return Some(format!(
+                    "a section of {lock} has the fence {fence}, after {greatest}"
+                ));
+            }
+            *greatest = *fence.max(greatest);
         }
     }
     None

@@ -10,8 +10,12 @@
 //!
 //! # Which seeds
 //!
-//! `cargo test -p simulation` runs the first few hundred seeds. With `LOCKSET_SEEDS=10000`, it
-//! runs 10,000. The following command prints the history of seed 17, which lists all events in
+//! In the first seeds, each process has one task and uses a quorum. From [`CROWDED`] on, several
+//! tasks share the `Locks` of each process, and most runs have a single server. In those seeds,
+//! leases are renewed in batches, and are passed on inside a process.
+//!
+//! `cargo test -p simulation` runs a few hundred seeds of each kind. With `LOCKSET_SEEDS=10000`, it
+//! runs 10,000 of each. The following command prints the history of seed 17, which lists all events in
 //! order:
 //!
 //! ```console
@@ -51,9 +55,13 @@ mod plan;
 mod process;
 mod script;
 mod servers;
+mod store;
 mod world;
 
 use core::fmt;
+
+/// The first seed whose processes have several tasks.
+pub const CROWDED: u64 = 1_000_000;
 
 /// The result of one seed.
 #[derive(Debug)]
@@ -89,6 +97,12 @@ pub struct Reached {
     /// Steps in which two leases of one lock were valid at once. That is allowed after a master's
     /// clock has been set forward.
     pub excused: usize,
+    /// Leases that a task received from another task of its process, with a reserved fence.
+    pub passed_on: usize,
+    /// Late or repeated calls to pass a lease on, which the master ignored.
+    pub outdated: usize,
+    /// Calls that renewed several leases.
+    pub batches: usize,
 }
 
 impl core::ops::AddAssign for Reached {
@@ -101,6 +115,9 @@ impl core::ops::AddAssign for Reached {
         self.strangers += other.strangers;
         self.refused += other.refused;
         self.excused += other.excused;
+        self.passed_on += other.passed_on;
+        self.outdated += other.outdated;
+        self.batches += other.batches;
     }
 }
 

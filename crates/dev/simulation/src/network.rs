@@ -198,11 +198,15 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// to a master are named after the methods of `LeaseStore`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Question {
-    Attempt { id: String, lock: String, ttl: Duration, floor: u64, patience: Duration },
+    // `serial` rises with each attempt that a process sends to the master.
+    Attempt { id: String, lock: String, ttl: Duration, floor: u64, patience: Duration, serial: u64 },
     // The master answers when the lock is granted, or when the request is not in the queue.
     Wait { id: String, lock: String },
     Renew { id: String, lock: String, ttl: Duration },
+    // Each question is a `Renew`. `None` stands for a renewal that the master fails to make.
+    RenewMany(Vec<Option<Self>>),
     Release { id: String, lock: String },
+    PassOn { id: String, lock: String, ttl: Duration, latest: u64, successors: u32 },
     Raise { id: String, lock: String, fence: u64 },
     Recall,
     Enroll { abstinence: Duration, top: u64, longest: Duration },
@@ -222,18 +226,33 @@ pub(crate) enum Answer {
     No,
     Memory { top: u64, longest: Duration, is_outdated: bool },
     In(Duration),
+    Each(Vec<Option<Self>>),
+    Kept { top: u64 },
+    Released { was_held: bool, waiters: usize },
+    Outdated,
 }
 
 impl Question {
     /// Formats the question for the history, with short names for ids.
     pub(crate) fn describe(&self, name: &dyn Fn(&str) -> String) -> String {
         match self {
-            Self::Attempt { id, lock, ttl, floor, patience } => {
+            Self::Attempt { id, lock, ttl, floor, patience, .. } => {
                 let line = if patience.is_zero() { "" } else { " or wait" };
                 format!("{}: take {lock} for {ttl:?} from {floor}{line}", name(id))
             }
             Self::Wait { id, lock } => format!("{}: wait for {lock}", name(id)),
             Self::Renew { id, lock, ttl } => format!("{}: renew {lock} for {ttl:?}", name(id)),
+            Self::RenewMany(renewals) => {
+                let describe = |renewal: &Option<Self>| match renewal {
+                    Some(renewal) => renewal.describe(name),
+                    None => "fails".into(),
+                };
+                let renewals: Vec<_> = renewals.iter().map(describe).collect();
+                format!("batch [{}]", renewals.join("; "))
+            }
+            Self::PassOn { id, lock, latest, successors, .. } => {
+                format!("{}: pass {lock} on from {latest} to {successors}", name(id))
+            }
             Self::Release { id, lock } => format!("{}: release {lock}", name(id)),
             Self::Raise { id, lock, fence } => format!("{}: raise {lock} to {fence}", name(id)),
             Self::Recall => "recall".into(),

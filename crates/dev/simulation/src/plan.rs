@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use crate::CROWDED;
 use crate::servers::Clock;
 use crate::world::STEP;
 
@@ -30,6 +31,21 @@ pub(crate) struct Plan {
     pub(crate) ways: Vec<Vec<(Duration, Duration)>>,
     /// Whether the masters get some questions twice while faults happen.
     pub(crate) has_copies: bool,
+    /// Whether the run has no faults, so that no lease may be lost while it is being renewed.
+    pub(crate) is_faultless: bool,
+    /// `None` if each process has one task.
+    pub(crate) crowd: Option<Crowd>,
+}
+
+/// The tasks that share the `Locks` of each process, and what its store offers them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Crowd {
+    /// How many tasks take turns on one lock, mostly for a few milliseconds.
+    pub(crate) contenders: usize,
+    /// How many tasks keep other locks for long enough to renew them.
+    pub(crate) keepers: usize,
+    pub(crate) has_relay: bool,
+    pub(crate) renewals_per_call: usize,
 }
 
 /// A time of day: its value at the start, and whether it advances.
@@ -45,6 +61,11 @@ const EPOCH: Duration = Duration::from_secs(1);
 
 impl Plan {
     pub(crate) fn of(seed: u64) -> Self {
+        let plan = Self::with_quorum(seed);
+        if seed < CROWDED { plan } else { plan.crowded() }
+    }
+
+    fn with_quorum(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let masters = if rng.u8(..3) == 0 { 5 } else { 3 };
         let processes = rng.usize(2..=4);
@@ -82,8 +103,34 @@ impl Plan {
             trouble,
             ways,
             has_copies,
+            is_faultless: false,
+            crowd: None,
             rng,
         }
+    }
+
+    /// Gives each process several tasks. Most such plans have a single master, because a quorum
+    /// does not pass leases on.
+    fn crowded(mut self) -> Self {
+        let rng = &mut self.rng;
+        if rng.u8(..8) != 0 {
+            self.clocks.truncate(1);
+            self.ways.iter_mut().for_each(|ways| ways.truncate(1));
+            self.has_queues = true;
+            self.is_faultless = rng.u8(..8) == 0;
+        }
+        self.processes = self.processes.min(rng.usize(1..=3));
+        // A crowd makes many more exchanges in the same time.
+        self.ttl = self.ttl.min(Duration::from_millis(300));
+        self.trouble = self.ttl * rng.u32(4..=8);
+        self.has_copies = !self.is_faultless && rng.bool();
+        self.crowd = Some(Crowd {
+            contenders: rng.usize(2..=6),
+            keepers: rng.usize(..=5),
+            has_relay: rng.u8(..6) != 0,
+            renewals_per_call: [1, 2, 3, 64][rng.usize(..4)],
+        });
+        self
     }
 }
 
@@ -163,6 +210,9 @@ pub(crate) struct Link {
 /// Draws the faults in the order in which they happen, each with the simulation step at which it
 /// happens. Step 0 is the moment at which the quorum is ready.
 pub(crate) fn draw_faults(plan: &mut Plan) -> Vec<(u64, Fault)> {
+    if plan.is_faultless {
+        return Vec::new();
+    }
     let rng = &mut plan.rng;
     let steps = plan.trouble.div_duration_f64(STEP);
     let rounds = plan.trouble.div_duration_f64(plan.ttl);

@@ -1,24 +1,21 @@
-//! A simulated process that uses locks, and its connections to the *masters*, the servers that keep
-//! the locks.
+//! A simulated process, whose tasks use locks. The servers that keep the locks are called *masters*.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fastrand::Rng;
-use lockset_api::{Error, Fence, Name};
+use lockset_api::Error;
 use lockset_remote::redlock::{Redlock, Surroundings};
-use lockset_remote::{
-    Attempt, Enrolled, Grant, LeaseStore, Locks, Memory, Op, Raised, RemoteLease, Renewed, Request,
-    StoreError, Wake, Withdrawn,
-};
+use lockset_remote::{LeaseStore, Locks, RemoteLease};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
-use crate::history::History;
-use crate::network::{Answer, Broken, Card, Order, Question, Tray, line, parse};
-use crate::plan::Day;
-use crate::script::Script;
-use crate::world::{STEP, Steps, duration, now, pass};
+use crate::history::{History, What};
+use crate::network::{Card, Order, Question, Tray, parse};
+use crate::plan::{Crowd, Day};
+use crate::script::{Role, Script};
+use crate::store::Store;
+use crate::world::{STEP, Steps, duration, pass};
 
 /// A process that uses locks. It has its own runtime, which can be stopped, killed and restarted.
 pub(crate) struct Process {
@@ -45,18 +42,35 @@ pub(crate) struct Shared {
     pub(crate) day: Arc<Mutex<Day>>,
     /// Becomes nonzero once the simulation has stopped injecting faults.
     pub(crate) calm: Steps,
+    pub(crate) is_faultless: bool,
+    pub(crate) crowd: Option<Crowd>,
+}
+
+impl Shared {
+    /// Whether faults may happen at this time.
+    pub(crate) fn has_faults(&self) -> bool {
+        !self.is_faultless && self.calm.count() == 0
+    }
+
+    pub(crate) fn violate(&self, who: &str, what: String) {
+        self.history.add(who, What::Violation(what));
+    }
 }
 
 /// The state that a process has while it is alive, whether it is running or stopped. The state is
 /// dropped when the process is killed.
 struct Life {
-    held: Held,
+    tasks: Vec<Task>,
     tray: Tray,
-    work: JoinHandle<()>,
     runtime: Runtime,
 }
 
-/// The lease that a process holds, for the simulation to check.
+struct Task {
+    held: Held,
+    work: JoinHandle<()>,
+}
+
+/// The lease that a task holds, for the simulation to check.
 #[derive(Clone, Default)]
 pub(crate) struct Held(Arc<Mutex<Option<Holding>>>);
 
@@ -78,6 +92,8 @@ impl Held {
 pub(crate) struct Valid {
     pub(crate) lock: String,
     pub(crate) fence: u64,
+    /// For how much longer the holder considers it valid.
+    pub(crate) left: Duration,
     pub(crate) began: u64,
     pub(crate) granted: u64,
 }
@@ -95,28 +111,55 @@ impl Process {
         }
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime without I/O");
-        let (tray, held) = (Tray::default(), Held::default());
-        let store = |host: &String| -> Arc<dyn LeaseStore> {
-            let (host, tray) = (host.clone(), tray.clone());
-            Arc::new(Store { host, tray, has_queues: self.shared.has_queues })
-        };
-        let quorum = Redlock::new(self.shared.masters.iter().map(store).collect());
+        let tray = Tray::default();
+        let locks = self.open(&runtime, &tray);
+        let mut tasks = Vec::new();
+        for (name, role) in self.roles() {
+            let held = Held::default();
+            let script = Script {
+                name,
+                rng: self.rng.fork(),
+                locks: locks.clone(),
+                tray: tray.clone(),
+                held: held.clone(),
+                shared: self.shared.clone(),
+            };
+            tasks.push(Task { held, work: runtime.spawn(script.run(role)) });
+        }
+        self.life = Some(Life { tasks, tray, runtime });
+    }
+
+    fn open(&mut self, runtime: &Runtime, tray: &Tray) -> Locks {
+        let store = |host: &String| Store::new(host.clone(), tray.clone(), self.shared.clone());
+        if let [single] = &*self.shared.masters {
+            return Locks::on(runtime.handle(), store(single));
+        }
+        let stores = self.shared.masters.iter().map(store);
+        let stores = stores.map(|store| -> Arc<dyn LeaseStore> { Arc::new(store) });
+        let quorum = Redlock::new(stores.collect()).expect("three or five masters are a quorum");
         let outside = Outside {
             rng: Mutex::new(self.rng.fork()),
             day: Arc::clone(&self.shared.day),
             steps: self.shared.history.steps.clone(),
         };
-        let quorum = quorum.expect("three or five masters are a quorum").within(outside);
-        let script = Script {
-            name: self.name.clone(),
-            rng: self.rng.fork(),
-            locks: Locks::on(runtime.handle(), quorum),
-            tray: tray.clone(),
-            held: held.clone(),
-            shared: self.shared.clone(),
+        Locks::on(runtime.handle(), quorum.within(outside))
+    }
+
+    /// Returns the name and the role of each task.
+    fn roles(&mut self) -> Vec<(String, Role)> {
+        let Some(crowd) = self.shared.crowd else { return vec![(self.name.clone(), Role::Loner)] };
+        // Each process has a period of its own, so that at times only its tasks want the lock.
+        let period = self.shared.ttl.mul_f64(0.3 + self.rng.f64());
+        let role = |number| {
+            let name = format!("{}.{number}", self.name);
+            let role = if number < crowd.contenders {
+                Role::Contender { period }
+            } else {
+                Role::Keeper { period }
+            };
+            (name, role)
         };
-        let work = runtime.spawn(script.run());
-        self.life = Some(Life { held, tray, work, runtime });
+        (0..crowd.contenders + crowd.keepers).map(role).collect()
     }
 
     /// Kills the process, like `kill -9`. Cancels its unanswered requests (questions), in the order
@@ -177,21 +220,28 @@ impl Process {
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.life.as_ref().is_some_and(|life| life.work.is_finished())
+        self.life.as_ref().is_some_and(|life| life.tasks.iter().all(|task| task.work.is_finished()))
     }
 
-    /// Returns the lease that the process would consider valid if it checked at the end of this
+    /// Returns the leases that the process would consider valid if it checked at the end of this
     /// step.
-    pub(crate) fn valid(&self) -> Option<Valid> {
-        let life = self.life.as_ref()?;
+    pub(crate) fn valid(&self) -> Vec<Valid> {
+        let Some(life) = &self.life else { return Vec::new() };
         let behind = self.stopped.map_or(0, |since| self.shared.history.steps.count() + 1 - since);
-        let held = life.held.lock();
-        let Holding { lease, began, granted } = held.as_ref()?;
-        let entered = life.runtime.enter();
-        let is_valid = lease.remaining() > duration(behind);
-        drop(entered);
-        let (lock, fence) = (lease.name().to_string(), lease.fence().value());
-        is_valid.then_some(Valid { lock, fence, began: *began, granted: *granted })
+        let _entered = life.runtime.enter();
+        let valid = |task: &Task| {
+            let held = task.held.lock();
+            let Holding { lease, began, granted } = held.as_ref()?;
+            let left = lease.remaining().saturating_sub(duration(behind));
+            (!left.is_zero()).then(|| Valid {
+                lock: lease.name().to_string(),
+                fence: lease.fence().value(),
+                left,
+                began: *began,
+                granted: *granted,
+            })
+        };
+        life.tasks.iter().filter_map(valid).collect()
     }
 
     /// Sets the process's time of day, unless its wall clock is frozen.
@@ -229,130 +279,5 @@ impl Surroundings for Outside {
         let day = *self.day.lock().unwrap_or_else(PoisonError::into_inner);
         let since = if day.advances { duration(self.steps.count()) } else { Duration::ZERO };
         day.start + since
-    }
-}
-
-/// The connection from one process to one master. It implements [`LeaseStore`], the trait through
-/// which the lease engine uses a server.
-struct Store {
-    host: String,
-    tray: Tray,
-    has_queues: bool,
-}
-
-impl Store {
-    async fn ask(&self, question: Question) -> Result<Answer, StoreError> {
-        let reply = self.tray.ask(self.host.clone(), line(&question)).await;
-        let text = reply.map_err(|broken| match broken {
-            Broken::Unreachable => StoreError::unreachable("no connection"),
-            Broken::Interrupted => StoreError::interrupted("no answer"),
-        })?;
-        parse(&text).ok_or_else(|| StoreError::refused("it sent an invalid answer"))
-    }
-
-    /// Asks a question whose answer is `Yes` or `No`.
-    async fn choose<T>(&self, question: Question, yes: T, no: T) -> Result<T, StoreError> {
-        match self.ask(question).await? {
-            Answer::Yes => Ok(yes),
-            Answer::No => Ok(no),
-            answer => invalid(answer),
-        }
-    }
-}
-
-/// Returns the id of a request, and the name of its lock.
-fn parts(request: &Request) -> (String, String) {
-    (request.id.to_string(), request.names.iter().map(Name::as_str).collect())
-}
-
-fn invalid<T>(answer: Answer) -> Result<T, StoreError> {
-    Err(StoreError::refused(format!("{answer:?} is not a valid answer")))
-}
-
-impl LeaseStore for Store {
-    fn label(&self) -> &str {
-        &self.host
-    }
-
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        Box::pin(async move {
-            let floor = request.floor.map_or(0, Fence::value);
-            let (id, lock) = parts(request);
-            let question = Question::Attempt { id, lock, ttl: request.ttl, floor, patience };
-            Ok(match self.ask(question).await? {
-                Answer::Granted { fence } => Attempt::Granted(Fence::new(fence)),
-                Answer::Busy { held } => Attempt::Busy { held },
-                Answer::Queued { held } => Attempt::Queued { held },
-                Answer::Stranger => Attempt::Stranger,
-                answer => return invalid(answer),
-            })
-        })
-    }
-
-    fn wait<'a>(&'a self, request: &'a Request, _: u32, held: Duration) -> Op<'a, Wake> {
-        Box::pin(async move {
-            debug_assert!(self.has_queues, "this master has no queues");
-            let (id, lock) = parts(request);
-            let news = self.ask(Question::Wait { id: id.clone(), lock: lock.clone() });
-            let Ok(news) = tokio::time::timeout(held, news).await else { return Ok(Wake::Retry) };
-            match news? {
-                Answer::Granted { fence } => {
-                    let fence = Fence::new(fence);
-                    // The lease may have begun long ago, even before this wait. So renew it, and
-                    // count its time from the renewal.
-                    let renewed = now();
-                    let renewal = Question::Renew { id, lock, ttl: request.ttl };
-                    let answer = tokio::time::timeout(request.ttl / 5, self.ask(renewal)).await;
-                    Ok(match answer {
-                        Ok(Ok(Answer::Yes)) => Wake::Granted(Grant::new(fence, renewed)),
-                        _ => Wake::Retry,
-                    })
-                }
-                Answer::Retry => Ok(Wake::Retry),
-                answer => invalid(answer),
-            }
-        })
-    }
-
-    fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        let (id, lock) = parts(request);
-        let question = Question::Renew { id, lock, ttl: request.ttl };
-        Box::pin(self.choose(question, Renewed::Yes, Renewed::Gone))
-    }
-
-    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        let (id, lock) = parts(request);
-        let question = Question::Release { id, lock };
-        Box::pin(self.choose(question, Withdrawn::Freed, Withdrawn::NotHeld))
-    }
-
-    fn raise<'a>(&'a self, request: &'a Request, fence: Fence) -> Op<'a, Raised> {
-        let (id, lock) = parts(request);
-        let question = Question::Raise { id, lock, fence: fence.value() };
-        Box::pin(self.choose(question, Raised::Yes, Raised::No))
-    }
-
-    fn recall(&self) -> Op<'_, Option<Memory>> {
-        Box::pin(async move {
-            Ok(match self.ask(Question::Recall).await? {
-                Answer::Memory { top, longest, is_outdated } => {
-                    let memory = Memory::new(Fence::new(top), longest);
-                    Some(if is_outdated { memory.outdated() } else { memory })
-                }
-                Answer::Stranger => None,
-                answer => return invalid(answer),
-            })
-        })
-    }
-
-    fn enroll(&self, abstinence: Duration, memory: Memory) -> Op<'_, Enrolled> {
-        Box::pin(async move {
-            let (top, longest) = (memory.top.value(), memory.longest);
-            Ok(match self.ask(Question::Enroll { abstinence, top, longest }).await? {
-                Answer::Yes => Enrolled::Yes,
-                Answer::In(left) => Enrolled::In(left),
-                answer => return invalid(answer),
-            })
-        })
     }
 }

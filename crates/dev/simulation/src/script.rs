@@ -1,4 +1,4 @@
-//! The behaviour of a simulated process: it acquires locks, writes to the storage, and releases the
+//! The behaviour of a simulated task: it acquires locks, writes to the storage, and releases the
 //! locks. It chooses at random among several ways to acquire and to release.
 
 use std::time::{Duration, Instant};
@@ -23,6 +23,27 @@ pub(crate) struct Script {
     pub(crate) shared: Shared,
 }
 
+/// What a task does while faults happen. The tasks of a process that have a `period` all set to work
+/// at its multiples.
+#[derive(Clone, Copy)]
+pub(crate) enum Role {
+    /// The task is the only one of its process.
+    Loner,
+    /// The task takes a common lock several times in a row, so that leases are passed on.
+    Contender { period: Duration },
+    /// The task keeps a lock while other tasks keep theirs, so that leases are renewed in batches.
+    Keeper { period: Duration },
+}
+
+/// How a task gets rid of its lease.
+#[derive(Clone, Copy)]
+enum Ending {
+    Release,
+    Drop,
+    /// The lease goes into a ticket, is resumed, and is then dropped.
+    Ticket,
+}
+
 /// The TTL of the requests that are made after the simulated faults have ended. The TTL is long, so
 /// that a lease that is left behind still exists when the simulation looks for such leases.
 pub(crate) const LONG: Duration = Duration::from_secs(10);
@@ -30,18 +51,85 @@ pub(crate) const LONG: Duration = Duration::from_secs(10);
 const LATE: Duration = Duration::from_millis(4);
 
 impl Script {
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, role: Role) {
         while !self.is_calm() {
-            pass(self.within(self.shared.ttl / 6)).await;
-            let name = if self.rng.u8(..5) == 0 { "b" } else { "a" };
-            let lock = self.lock(name);
-            if let Some((lease, began)) = self.acquire(&lock).await {
-                self.take(lease, began);
-                self.hold().await;
-                self.end().await;
+            match role {
+                Role::Loner => {
+                    pass(self.within(self.shared.ttl / 6)).await;
+                    let name = if self.rng.u8(..5) == 0 { "b" } else { "a" };
+                    self.long_turn(name).await;
+                }
+                Role::Contender { period } => {
+                    self.await_multiple(period).await;
+                    for _ in 0..self.rng.u8(..12) {
+                        self.short_turn().await;
+                    }
+                }
+                Role::Keeper { period } => {
+                    self.await_multiple(period).await;
+                    let name = if self.rng.u8(..5) == 0 { "b".into() } else { self.name.clone() };
+                    self.long_turn(&name).await;
+                }
             }
         }
         self.last_turns().await;
+    }
+
+    async fn await_multiple(&self, period: Duration) {
+        let period = period.div_duration_f64(STEP) as u64;
+        pass(duration(period - self.step() % period)).await;
+    }
+
+    async fn long_turn(&mut self, name: &str) {
+        let (lock, renewal) = self.lock(name);
+        let Some((lease, began)) = self.acquire(&lock).await else { return };
+        self.take(lease, began);
+        self.hold().await;
+        let how = self.rng.u8(..10);
+        if how <= 1 {
+            // Keep the lease until it is lost or the faults have ended.
+            while !self.is_lost() && !self.is_calm() {
+                pass(self.shared.ttl / 10).await;
+            }
+        }
+        if self.shared.is_faultless && renewal == Renewal::WhileHeld && self.is_lost() {
+            self.violate("a lease was lost without a fault".into());
+        }
+        let how = match how {
+            2..=3 => Ending::Drop,
+            4 => Ending::Ticket,
+            _ => Ending::Release,
+        };
+        self.end(how).await;
+    }
+
+    /// Takes the common lock, usually for a section that is about as long as the engine lets the
+    /// other tasks of the process wait outside the server's queue.
+    async fn short_turn(&mut self) {
+        let usual = self.locks.mutex("a").and_then(|lock| lock.with_ttl(self.shared.ttl));
+        let usual = usual.expect("a good name and a good TTL");
+        let lock = if self.rng.u8(..8) == 0 { self.lock("a").0 } else { usual };
+        let Some((lease, began)) = self.contend(&lock).await else { return };
+        self.take(lease, began);
+        match self.rng.u8(..100) {
+            0 => self.hold().await,
+            1..=3 => self.write().await,
+            4..=7 => {
+                // The renewal is still in flight when the lease passes to the next holder.
+                let renewal = self.held.lock().as_ref().map(|held| held.lease.renew_async());
+                drop(renewal.map(tokio::spawn));
+                pass(STEP).await;
+            }
+            8..=14 => pass(self.within(STEP * 6)).await,
+            15..=69 => pass(STEP).await,
+            _ => {}
+        }
+        let how = match self.rng.u8(..40) {
+            0 => Ending::Ticket,
+            1..=19 => Ending::Drop,
+            _ => Ending::Release,
+        };
+        self.end(how).await;
     }
 
     /// Whether the faults have ended.
@@ -62,19 +150,48 @@ impl Script {
     }
 
     fn violate(&self, what: String) {
-        self.note(What::Violation(what));
+        self.shared.violate(&self.name, what);
     }
 
-    fn lock(&mut self, name: &str) -> RemoteLock {
+    fn lock(&mut self, name: &str) -> (RemoteLock, Renewal) {
         let ttl = self.shared.ttl;
         let ttl = if self.rng.u8(..6) == 0 { ttl / 2 } else { ttl };
         let lock = self.locks.mutex(name).and_then(|lock| lock.with_ttl(ttl));
         let lock = lock.expect("a good name and a good TTL");
-        match self.rng.u8(..6) {
-            0..=1 => lock.with_renewal(Renewal::Never),
-            2 => lock.with_renewal(Renewal::UpTo(ttl * 2)),
-            _ => lock,
-        }
+        let renewal = match self.rng.u8(..6) {
+            0..=1 => Renewal::Never,
+            2 => Renewal::UpTo(ttl * 2),
+            _ => Renewal::WhileHeld,
+        };
+        (lock.with_renewal(renewal), renewal)
+    }
+
+    /// Like [`acquire`](Self::acquire), but usually waits, and sometimes gives up within a few steps.
+    async fn contend(&mut self, lock: &RemoteLock) -> Option<(RemoteLease, u64)> {
+        let began = self.step();
+        let answer = match self.rng.u8(..100) {
+            0..=5 => return self.acquire(lock).await,
+            6..=13 => {
+                let patience = self.within(STEP * 12);
+                timeout(patience, lock.request(Deadline::NEVER)).await.unwrap_or(Ok(None))
+            }
+            14..=19 => {
+                let asked = now();
+                let missed = self.shared.missed.count();
+                let patience = self.within(STEP * 40);
+                let answer = lock.request(Deadline::at(asked + patience)).await;
+                self.check_duration("a wait", asked, missed, patience);
+                answer
+            }
+            20 => {
+                // The task comes late for its lease.
+                let request = lock.request(Deadline::NEVER);
+                pass(self.within(self.shared.ttl * 3 / 2)).await;
+                request.await
+            }
+            _ => lock.request(Deadline::NEVER).await,
+        };
+        self.note_result(answer).map(|lease| (lease, began))
     }
 
     /// Tries to get the lock in one of several ways. Returns the lease, and the simulation step in
@@ -174,19 +291,12 @@ impl Script {
         }
     }
 
-    async fn end(&mut self) {
-        let how = self.rng.u8(..10);
-        if how <= 1 {
-            // Keep the lease until it is lost or the faults have ended.
-            while !self.is_lost() && !self.is_calm() {
-                pass(self.shared.ttl / 10).await;
-            }
-        }
+    async fn end(&mut self, how: Ending) {
         let held = self.held.lock().take();
         let Some(Holding { lease, began, granted }) = held else { return };
         match how {
-            2..=3 => drop(lease),
-            4 => {
+            Ending::Drop => drop(lease),
+            Ending::Ticket => {
                 let resumed = self.locks.resume_async(lease.into_ticket()).await;
                 self.note(What::Note(format!("resumed: {:?}", resumed.as_ref().map(drop))));
                 if let Ok(lease) = resumed {
@@ -195,7 +305,7 @@ impl Script {
                     drop(self.held.lock().take());
                 }
             }
-            _ => drop(self.release(lease).await),
+            Ending::Release => drop(self.release(lease).await),
         }
     }
 
@@ -211,7 +321,7 @@ impl Script {
         released.ok()
     }
 
-    /// After the faults have ended, every process must get the lock, and nothing may stay locked.
+    /// After the faults have ended, every task must get the lock, and nothing may stay locked.
     async fn last_turns(&mut self) {
         let lock = self.locks.mutex("a").and_then(|lock| lock.with_ttl(LONG));
         let lock = lock.expect("a good name and a good TTL");

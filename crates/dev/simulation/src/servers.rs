@@ -2,7 +2,7 @@
 //! protect. Each master has a table of leases, and a clock.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use crate::history::{History, What};
 use crate::network::{Answer, PATIENCE, PORT, Question, line, parse};
-use crate::world::pass;
+use crate::process::Valid;
+use crate::world::{Steps, pass};
 
 type Stream = BufReader<TcpStream>;
 
@@ -120,6 +121,19 @@ pub(crate) struct Table {
     /// When the master began to abstain from granting locks.
     since: Option<Duration>,
     has_queues: bool,
+    /// `None` in a quorum.
+    single: Option<Single>,
+    steps: Steps,
+}
+
+/// What a master keeps if it is the only one. A quorum copes with late copies of an attempt, but
+/// the engine expects a single server to recognise them.
+#[derive(Clone, Debug, Default)]
+struct Single {
+    /// The serial number of each id's latest attempt, or `u64::MAX` once the id has been released.
+    serials: BTreeMap<String, u64>,
+    /// The fences that were reserved for successors, each with its lock.
+    reserved: BTreeSet<(String, u64)>,
 }
 
 /// What a master remembers of its quorum.
@@ -143,7 +157,10 @@ struct Lock {
 #[derive(Clone, Debug)]
 struct Holder {
     id: String,
+    ttl: Duration,
     until: Duration,
+    /// The fence of the grant. Successors have greater fences, up to the fence of the lock.
+    first_fence: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -158,6 +175,8 @@ struct Waiter {
     /// The time of the waiter's last attempt to get the lock, or the time when its connection
     /// closed, whichever is later.
     heard: Duration,
+    /// The step in which the waiter joined the queue.
+    arrived: u64,
 }
 
 impl Table {
@@ -167,15 +186,21 @@ impl Table {
         Self { has_queues, ..Self::default() }
     }
 
+    /// Creates the table of a master that is the only one, and never loses its data.
+    pub(crate) fn single(steps: Steps) -> Self {
+        let known = Some(Known { base: 0, top: 0, longest: Duration::ZERO });
+        Self { known, is_member: true, single: Some(Single::default()), steps, ..Self::new(true) }
+    }
+
     pub(crate) fn is_member(&self) -> bool {
         self.is_member
     }
 
-    /// Drops all waiters, because their connections have broken. The master cannot know whether its
-    /// stored data is complete, so it is not a member of the quorum until a client enrolls it
-    /// again.
+    /// Drops all waiters, because their connections have broken. A master in a quorum cannot know
+    /// whether its stored data is complete, so it is not a member until a client enrolls it again.
     pub(crate) fn restart(&mut self) {
-        (self.is_member, self.since) = (false, None);
+        self.is_member = self.single.is_some();
+        self.since = None;
         self.locks.values_mut().for_each(|lock| lock.queue.clear());
     }
 
@@ -194,20 +219,41 @@ impl Table {
         })
     }
 
+    /// Returns the time at which the grant expires that `lease` comes from, if the lock still has it.
+    pub(crate) fn end_of(&self, lease: &Valid) -> Option<Duration> {
+        let lock = self.locks.get(&lease.lock)?;
+        let holder = lock.holder.as_ref()?;
+        (holder.first_fence..=lock.fence).contains(&lease.fence).then_some(holder.until)
+    }
+
+    /// Returns a waiter that has been in the queue since before `lease` was requested.
+    pub(crate) fn overtaken_by(&self, lease: &Valid) -> Option<&str> {
+        let first = self.locks.get(&lease.lock)?.queue.first()?;
+        (first.arrived < lease.began).then_some(&first.id)
+    }
+
+    /// Returns whether this fence was reserved for a successor.
+    pub(crate) fn has_reserved(&self, lock: &str, fence: u64) -> bool {
+        self.single.as_ref().is_some_and(|single| single.reserved.contains(&(lock.into(), fence)))
+    }
+
     /// Returns the time at which the lease of a lock expires.
     fn ends(&self, lock: &str) -> Option<Duration> {
         self.locks.get(lock)?.holder.as_ref().map(|holder| holder.until)
     }
 
     /// Returns `Granted` if `id` was granted the lock, `Retry` if it is not in the queue, and
-    /// `None` while it waits.
+    /// `None` while it waits. A single master also renews the lease that it reports.
     fn news(&mut self, now: Duration, name: &str, id: &str) -> Option<Answer> {
         if !self.is_member {
             return Some(Answer::Retry);
         }
         self.serve(now, name);
         let Some(lock) = self.locks.get_mut(name) else { return Some(Answer::Retry) };
-        if lock.is_held_by(id) {
+        if let Some(holder) = lock.holder.as_mut().filter(|holder| holder.id == id) {
+            if self.single.is_some() {
+                holder.until = now + holder.ttl;
+            }
             return Some(Answer::Granted { fence: lock.fence });
         }
         match lock.queue.iter_mut().find(|waiter| waiter.id == id) {
@@ -229,7 +275,10 @@ impl Table {
 
     fn answer(&mut self, now: Duration, question: &Question) -> Answer {
         match question {
-            Question::Attempt { id, lock, ttl, floor, patience } => {
+            Question::Attempt { id, lock, ttl, floor, patience, serial } => {
+                if !self.is_latest(id, *serial) {
+                    return Answer::Busy { held: Duration::ZERO };
+                }
                 self.attempt(now, lock, *patience, id, *ttl, *floor)
             }
             Question::Renew { id, lock, ttl } => {
@@ -237,13 +286,19 @@ impl Table {
                 lock.extend(now + *ttl);
                 Answer::Yes
             }
+            Question::RenewMany(renewals) => {
+                let renew = |renewal: &Option<_>| Some(self.answer(now, renewal.as_ref()?));
+                Answer::Each(renewals.iter().map(renew).collect())
+            }
             Question::Release { id, lock } => {
-                let freed = self.held(now, lock, id).and_then(|lock| lock.holder.take());
-                if let Some(known) = self.locks.get_mut(lock) {
-                    known.queue.retain(|waiter| waiter.id != *id);
+                if self.release(now, lock, id) {
+                    Answer::Yes
+                } else {
+                    Answer::No
                 }
-                self.serve(now, lock);
-                if freed.is_some() { Answer::Yes } else { Answer::No }
+            }
+            Question::PassOn { id, lock, ttl, latest, successors } => {
+                self.pass_on(now, lock, id, *ttl, *latest, *successors)
             }
             Question::Raise { id, lock, fence } => self.raise(now, lock, id, *fence),
             Question::Recall => match self.known {
@@ -256,6 +311,58 @@ impl Table {
                 self.enroll(now, *abstinence, *top, *longest)
             }
             Question::Wait { .. } | Question::Write { .. } => Answer::No,
+        }
+    }
+
+    /// Records the serial number of an attempt. Returns false if the master has to ignore it.
+    fn is_latest(&mut self, id: &str, serial: u64) -> bool {
+        let Some(single) = &mut self.single else { return true };
+        let latest = single.serials.entry(id.into()).or_default();
+        let is_latest = serial > *latest;
+        *latest = serial.max(*latest);
+        is_latest
+    }
+
+    /// Returns whether `id` held the lock.
+    fn release(&mut self, now: Duration, name: &str, id: &str) -> bool {
+        if let Some(single) = &mut self.single {
+            single.serials.insert(id.into(), u64::MAX);
+        }
+        let freed = self.held(now, name, id).and_then(|lock| lock.holder.take());
+        if let Some(lock) = self.locks.get_mut(name) {
+            lock.queue.retain(|waiter| waiter.id != id);
+        }
+        self.serve(now, name);
+        freed.is_some()
+    }
+
+    fn pass_on(
+        &mut self,
+        now: Duration,
+        name: &str,
+        id: &str,
+        ttl: Duration,
+        latest: u64,
+        successors: u32,
+    ) -> Answer {
+        let successors = u64::from(successors);
+        match self.held(now, name, id) {
+            Some(lock) if lock.fence != latest => Answer::Outdated,
+            Some(lock) if lock.queue.is_empty() && successors > 0 => {
+                // A server may raise the fence further than it has to.
+                lock.fence += successors + latest % 2;
+                lock.extend(now + ttl);
+                let top = lock.fence;
+                let fences = (0..successors).map(|below| (name.into(), top - below));
+                if let Some(single) = &mut self.single {
+                    single.reserved.extend(fences);
+                }
+                Answer::Kept { top }
+            }
+            _ => {
+                let waiters = self.locks.get(name).map_or(0, |lock| lock.queue.len());
+                Answer::Released { was_held: self.release(now, name, id), waiters }
+            }
         }
     }
 
@@ -281,10 +388,15 @@ impl Table {
         let until = now.saturating_add(patience);
         match lock.queue.iter_mut().find(|waiter| waiter.id == id) {
             Some(waiter) => (waiter.heard, waiter.until) = (now, until),
-            None => {
-                let id = id.into();
-                lock.queue.push(Waiter { id, ttl, floor, until, listens: false, heard: now });
-            }
+            None => lock.queue.push(Waiter {
+                id: id.into(),
+                ttl,
+                floor,
+                until,
+                listens: false,
+                heard: now,
+                arrived: self.steps.count(),
+            }),
         }
         self.serve(now, name);
         let lock = self.locks.get_mut(name).expect("it was inserted above");
@@ -315,7 +427,8 @@ impl Table {
         }
         let next = lock.queue.remove(0);
         lock.fence = next.floor.max(lock.fence + 1);
-        lock.holder = Some(Holder { id: next.id, until: now + next.ttl });
+        let until = now + next.ttl;
+        lock.holder = Some(Holder { id: next.id, ttl: next.ttl, until, first_fence: lock.fence });
         known.top = known.top.max(lock.fence);
         known.longest = known.longest.max(next.ttl);
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use turmoil::Sim;
 
-use crate::history::{Entry, History, Holders, What, check_holders, first_violation};
+use crate::history::{Entry, History, Holders, What, check_holders, first_violation, sections};
 use crate::network::Card;
 use crate::plan::{Data, Fault, Link, Plan, draw_faults};
 use crate::process::{Process, Shared, Valid};
@@ -54,7 +54,9 @@ impl World {
             .build();
         let mut masters = Vec::new();
         for (number, clock) in plan.clocks.iter().enumerate() {
-            let table = Table::new(plan.has_queues);
+            let is_single = plan.clocks.len() == 1;
+            let table =
+                if is_single { Table::single(steps.clone()) } else { Table::new(plan.has_queues) };
             let name = format!("master-{number}");
             let master = Master::new(name.clone(), *clock, table, history.clone());
             masters.push(Rc::clone(&master));
@@ -75,6 +77,8 @@ impl World {
                 missed: Steps::default(),
                 day: Arc::new(Mutex::new(plan.days[number])),
                 calm: calm.clone(),
+                is_faultless: plan.is_faultless,
+                crowd: plan.crowd,
             };
             processes.push(Process::new(format!("client {number}"), card, shared, plan.rng.fork()));
         }
@@ -101,7 +105,8 @@ impl World {
         }
         let entries = self.history.entries().clone();
         let violation = violation.or_else(|| first_violation(&entries));
-        let reached = reached(&entries, self.excused);
+        let violation = violation.or_else(|| self.single().and(sections(&entries, &self.jumps)));
+        let reached = reached(&entries, &self.masters[0].table.borrow(), self.excused);
         Run { history: self.history.to_string(), violation, reached }
     }
 
@@ -123,6 +128,9 @@ impl World {
                 self.step()?;
             }
             self.strike(fault);
+        }
+        if self.plan.is_faultless {
+            self.pass_all(self.plan.trouble)?;
         }
         self.heal();
         // A killed holder blocks the lock for a TTL. A master that has restarted grants nothing for
@@ -176,15 +184,41 @@ impl World {
     fn step(&mut self) -> Result<(), String> {
         self.processes.iter_mut().for_each(Process::exchange);
         self.processes.iter_mut().for_each(Process::step);
-        let valid: Vec<Valid> = self.processes.iter().filter_map(Process::valid).collect();
+        let valid: Vec<Valid> = self.processes.iter().flat_map(Process::valid).collect();
         match check_holders(&valid, &self.jumps) {
             Holders::One => {}
             Holders::Excused => self.excused += 1,
             Holders::Two(violation) => return Err(violation),
         }
+        if let Some(master) = self.single() {
+            valid.iter().try_for_each(|lease| self.compare(lease, master))?;
+        }
         self.sim.step().map_err(|error| format!("the simulation: {error}"))?;
         self.history.steps.add(1);
         Ok(())
+    }
+
+    /// Returns the master, if it is the only one.
+    fn single(&self) -> Option<&Master> {
+        let [master] = &*self.masters else { return None };
+        Some(master)
+    }
+
+    /// Checks rules 7 and 9 of `history.rs`, which compare a lease with the table of a single master.
+    fn compare(&self, lease: &Valid, master: &Master) -> Result<(), String> {
+        let Valid { lock, fence, left, began, .. } = lease;
+        let table = master.table.borrow();
+        if let Some(waiter) = table.overtaken_by(lease) {
+            let waiter = self.history.name_of(waiter);
+            return Err(format!("the holder of {lock} with {fence} has overtaken {waiter}"));
+        }
+        // The processes have run this step, and the master has not.
+        let end = master.clock.get().read(duration(self.history.steps.count() + 1) + *left);
+        let is_backed = table.end_of(lease).is_some_and(|until| until >= end);
+        if is_backed || self.jumps.iter().any(|jump| jump >= began) {
+            return Ok(());
+        }
+        Err(format!("the master does not keep {lock} with {fence} for another {left:?}"))
     }
 
     fn links(&self) -> Vec<Link> {
@@ -322,7 +356,7 @@ impl World {
     }
 }
 
-fn reached(entries: &[Entry], excused: usize) -> Reached {
+fn reached(entries: &[Entry], table: &Table, excused: usize) -> Reached {
     let count = |is_so: &dyn Fn(&What) -> bool| {
         entries.iter().filter(|Entry { what, .. }| is_so(what)).count()
     };
@@ -341,6 +375,11 @@ fn reached(entries: &[Entry], excused: usize) -> Reached {
         strangers: answered("enroll", "In"),
         refused: count(&|what| matches!(what, What::Write { accepted: false, .. })),
         excused,
+        passed_on: count(
+            &|what| matches!(what, What::Granted { lock, fence, .. } if table.has_reserved(lock, *fence)),
+        ),
+        outdated: answered(": pass", "Outdated"),
+        batches: answered("; ", "Each"),
     }
 }
 

@@ -2,13 +2,14 @@
 //!
 //! The crate's documentation says how to choose the seeds.
 
+use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use simulation::{Reached, run};
+use simulation::{CROWDED, Reached, run};
 
-/// How many seeds run if `LOCKSET_SEEDS` is not set.
+/// How many seeds of each kind run if `LOCKSET_SEEDS` is not set.
 const USUAL: u64 = 300;
 
 fn number(variable: &str) -> Option<u64> {
@@ -16,16 +17,16 @@ fn number(variable: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} must be a number, not {text:?}")))
 }
 
-/// Runs the seeds below `count`, and returns how often the interesting cases occurred. If any seed
+/// Runs the seeds, and returns how often the interesting cases occurred. If any seed
 /// fails, panics with the report of the lowest failing seed.
-fn run_all(count: u64) -> Reached {
-    let (next, sum) = (AtomicU64::new(0), Mutex::new(Reached::default()));
+fn run_all(seeds: Range<u64>) -> Reached {
+    let (next, sum) = (AtomicU64::new(seeds.start), Mutex::new(Reached::default()));
     let failures = Mutex::new(Vec::new());
     let work = || {
         loop {
             // Relaxed: the numbers only have to be unique.
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= count || !failures.lock().unwrap().is_empty() {
+            if seed >= seeds.end || !failures.lock().unwrap().is_empty() {
                 break;
             }
             let run = run(seed);
@@ -48,7 +49,20 @@ fn run_all(count: u64) -> Reached {
 #[test]
 fn all_seeds_keep_the_rules() {
     let count = number("LOCKSET_SEEDS").unwrap_or(USUAL);
-    println!("{count} seeds: {:?}", run_all(count));
+    println!("{count} seeds: {:?}", run_all(0..count));
+}
+
+#[test]
+fn crowded_seeds_keep_the_rules() {
+    let count = number("LOCKSET_SEEDS").unwrap_or(USUAL);
+    let reached = run_all(CROWDED..CROWDED + count);
+    println!("{count} crowded seeds: {reached:?}");
+    // A single seed may lack these cases.
+    if count >= USUAL {
+        assert!(reached.passed_on as u64 > 10 * count, "too few leases were passed on");
+        assert!(reached.batches as u64 > count, "too few leases were renewed in batches");
+        assert!(reached.outdated > 0, "no call to pass a lease on came late");
+    }
 }
 
 /// Some known bugs are so rare that the usual seeds miss them. For each such bug, this test runs a
@@ -77,7 +91,7 @@ fn one_seed() {
 
 #[test]
 fn the_same_seed_gives_the_same_history() {
-    for seed in 0..60 {
+    for seed in (0..60).chain(CROWDED..CROWDED + 30) {
         assert!(run(seed).history == run(seed).history, "seed {seed} has two histories");
     }
 }
