@@ -18,7 +18,7 @@
 //! 5. *After the faults end*, every process gets the lock within a time limit and releases the lock
 //!    before the lease expires. Afterwards, no master has any of these last requests as a holder or
 //!    a waiter.
-//! 6. *No lease arrives almost expired.*
+//! 6. *No lease arrives almost expired*, and the release of a lost lease reports the loss.
 //!
 //! With a single master, a history must also satisfy these rules:
 //!
@@ -28,6 +28,7 @@
 //! 9. *No waiter is overtaken.* A request is not served while the master's queue has a waiter that
 //!    was there before the request was made.
 //! 10. *Without a fault, no lease is lost* while it is being renewed.
+//! 11. *Only a fresh lease is passed on.*
 //!
 //! Rules 7 and 8 do not apply to a request that was made before the master's clock was set forward.
 
@@ -37,6 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::process::Valid;
+use crate::servers::Table;
 use crate::world::{Steps, duration};
 
 /// One event.
@@ -55,6 +57,8 @@ pub(crate) enum What {
     Granted { lock: String, fence: u64, began: u64, left: Duration },
     /// The storage was asked to accept a write.
     Write { lock: String, fence: u64, accepted: bool },
+    /// A task that was ready for its lease received one that was not fresh.
+    Stale { lock: String, fence: u64 },
     /// A lease was lost.
     Lost,
     /// An attempt or a wait ended without a lease, and without an error.
@@ -119,6 +123,7 @@ impl fmt::Display for What {
             }
             Self::Write { lock, fence, accepted: true } => write!(f, "{lock} written by {fence}"),
             Self::Write { lock, fence, accepted: false } => write!(f, "{lock} refused to {fence}"),
+            Self::Stale { lock, fence } => write!(f, "gets {lock} with {fence} late"),
             Self::Lost => f.write_str("lost it"),
             Self::GaveUp => f.write_str("gave up"),
             Self::Answered { question, answer } => write!(f, "  {question} -> {answer}"),
@@ -184,6 +189,16 @@ pub(crate) fn sections(entries: &[Entry], jumps: &[u64]) -> Option<String> {
         }
     }
     None
+}
+
+/// Checks the eleventh rule.
+pub(crate) fn successors(entries: &[Entry], table: &Table) -> Option<String> {
+    entries.iter().find_map(|entry| match &entry.what {
+        What::Stale { lock, fence } if table.has_reserved(lock, *fence) => {
+            Some(format!("a stale lease of {lock} was passed on, with the fence {fence}"))
+        }
+        _ => None,
+    })
 }
 
 /// Checks the second rule.

@@ -14,8 +14,8 @@
 //! tasks share the `Locks` of each process, and most runs have a single server. In those seeds,
 //! leases are renewed in batches, and are passed on inside a process.
 //!
-//! `cargo test -p simulation` runs a few hundred seeds of each kind. With `LOCKSET_SEEDS=10000`, it
-//! runs 10,000 of each. The following command prints the history of seed 17, which lists all events in
+//! `cargo test -p simulation` runs a few hundred seeds. With `LOCKSET_SEEDS=10000`, it
+//! runs 10,000 of each kind. The following command prints the history of seed 17, which lists all events in
 //! order:
 //!
 //! ```console

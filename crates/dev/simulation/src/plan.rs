@@ -124,9 +124,12 @@ impl Plan {
         self.ttl = self.ttl.min(Duration::from_millis(300));
         self.trouble = self.ttl * rng.u32(4..=8);
         self.has_copies = !self.is_faultless && rng.bool();
+        let contenders = if self.clocks.len() == 1 { rng.usize(2..=7) } else { 2 };
+        // So many leases need more batches than the engine sends at once.
+        let is_throng = self.clocks.len() == 1 && self.processes == 1 && rng.u8(..4) == 0;
         self.crowd = Some(Crowd {
-            contenders: rng.usize(2..=6),
-            keepers: rng.usize(..=5),
+            contenders,
+            keepers: if is_throng { 40 } else { rng.usize(1..=5) },
             has_relay: rng.u8(..6) != 0,
             renewals_per_call: [1, 2, 3, 64][rng.usize(..4)],
         });

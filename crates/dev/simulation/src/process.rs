@@ -1,12 +1,13 @@
 //! A simulated process, whose tasks use locks. The servers that keep the locks are called *masters*.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fastrand::Rng;
 use lockset_api::Error;
 use lockset_remote::redlock::{Redlock, Surroundings};
-use lockset_remote::{LeaseStore, Locks, RemoteLease};
+use lockset_remote::{LeaseStore, Locks, LossNotice, RemoteLease};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
@@ -44,12 +45,20 @@ pub(crate) struct Shared {
     pub(crate) calm: Steps,
     pub(crate) is_faultless: bool,
     pub(crate) crowd: Option<Crowd>,
+    pub(crate) notices: Arc<Mutex<Notices>>,
 }
+
+/// For each lock, the store's way to report the loss of the process's latest lease.
+type Notices = BTreeMap<String, LossNotice>;
 
 impl Shared {
     /// Whether faults may happen at this time.
     pub(crate) fn has_faults(&self) -> bool {
         !self.is_faultless && self.calm.count() == 0
+    }
+
+    pub(crate) fn notices(&self) -> MutexGuard<'_, Notices> {
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn violate(&self, who: &str, what: String) {

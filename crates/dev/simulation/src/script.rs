@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use lockset_api::{Deadline, Error, Released};
-use lockset_remote::{Locks, RemoteLease, RemoteLock, Renewal};
+use lockset_remote::{Locks, LossNotice, RemoteLease, RemoteLock, Renewal};
 use tokio::time::timeout;
 
 use crate::history::What;
@@ -49,6 +49,8 @@ enum Ending {
 pub(crate) const LONG: Duration = Duration::from_secs(10);
 /// By how much a method may exceed its time limit. Timers fire a few simulation steps late.
 const LATE: Duration = Duration::from_millis(4);
+/// The share of its TTL that a fresh lease has left: three quarters, less the allowance for drift.
+const FRESH: f64 = 0.7;
 
 impl Script {
     pub(crate) async fn run(mut self, role: Role) {
@@ -106,10 +108,8 @@ impl Script {
     /// Takes the common lock, usually for a section that is about as long as the engine lets the
     /// other tasks of the process wait outside the server's queue.
     async fn short_turn(&mut self) {
-        let usual = self.locks.mutex("a").and_then(|lock| lock.with_ttl(self.shared.ttl));
-        let usual = usual.expect("a good name and a good TTL");
-        let lock = if self.rng.u8(..8) == 0 { self.lock("a").0 } else { usual };
-        let Some((lease, began)) = self.contend(&lock).await else { return };
+        let ttl = if self.rng.u8(..30) == 0 { self.shared.ttl / 2 } else { self.shared.ttl };
+        let Some((lease, began)) = self.contend(ttl).await else { return };
         self.take(lease, began);
         match self.rng.u8(..100) {
             0 => self.hold().await,
@@ -121,6 +121,11 @@ impl Script {
                 pass(STEP).await;
             }
             8..=14 => pass(self.within(STEP * 6)).await,
+            15..=17 if self.shared.has_faults() => {
+                // The store reports a loss, although the master still has the lease.
+                let notice = self.shared.notices().remove("a");
+                notice.into_iter().for_each(LossNotice::tell);
+            }
             15..=69 => pass(STEP).await,
             _ => {}
         }
@@ -167,8 +172,11 @@ impl Script {
     }
 
     /// Like [`acquire`](Self::acquire), but usually waits, and sometimes gives up within a few steps.
-    async fn contend(&mut self, lock: &RemoteLock) -> Option<(RemoteLease, u64)> {
+    async fn contend(&mut self, ttl: Duration) -> Option<(RemoteLease, u64)> {
+        let lock = self.locks.mutex("a").and_then(|lock| lock.with_ttl(ttl));
+        let lock = &lock.expect("a good name and a good TTL");
         let began = self.step();
+        let missed = self.shared.missed.count();
         let answer = match self.rng.u8(..100) {
             0..=5 => return self.acquire(lock).await,
             6..=13 => {
@@ -177,7 +185,6 @@ impl Script {
             }
             14..=19 => {
                 let asked = now();
-                let missed = self.shared.missed.count();
                 let patience = self.within(STEP * 40);
                 let answer = lock.request(Deadline::at(asked + patience)).await;
                 self.check_duration("a wait", asked, missed, patience);
@@ -189,7 +196,16 @@ impl Script {
                 pass(self.within(self.shared.ttl * 3 / 2)).await;
                 request.await
             }
-            _ => lock.request(Deadline::NEVER).await,
+            _ => {
+                let answer = lock.request(Deadline::NEVER).await;
+                if let Ok(Some(lease)) = &answer
+                    && missed == self.shared.missed.count()
+                    && lease.remaining() < ttl.mul_f64(FRESH)
+                {
+                    self.note(What::Stale { lock: "a".into(), fence: lease.fence().value() });
+                }
+                answer
+            }
         };
         self.note_result(answer).map(|lease| (lease, began))
     }
@@ -311,7 +327,11 @@ impl Script {
 
     async fn release(&self, lease: RemoteLease) -> Option<Released> {
         let (asked, missed) = (now(), self.shared.missed.count());
+        let was_lost = lease.lost().is_lost();
         let released = lease.release_async().await;
+        if was_lost && matches!(released, Ok(Released::InTime)) {
+            self.violate("the release of a lost lease was in time".into());
+        }
         self.check_duration("a release", asked, missed, self.shared.ttl);
         let said = match &released {
             Ok(released) => format!("released: {released:?}"),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use lockset_api::{Fence, Name};
 use lockset_remote::backend::{Relay, Relayed};
 use lockset_remote::{
-    Attempt, Enrolled, Grant, LeaseStore, Memory, Op, Raised, Renewed, Request, StoreError, Wake,
-    Withdrawn,
+    Attempt, Enrolled, Grant, LeaseStore, LossNotice, Memory, Op, Raised, Renewed, Request,
+    StoreError, Wake, Withdrawn,
 };
 
 use crate::network::{Answer, Broken, Question, Tray, line, parse};
@@ -153,6 +153,11 @@ impl LeaseStore for Store {
 
     fn renewals_per_call(&self) -> usize {
         self.shared.crowd.map_or(1, |crowd| crowd.renewals_per_call)
+    }
+
+    fn watch(&self, request: &Request, notice: LossNotice) {
+        let (_, lock) = parts(request);
+        self.shared.notices().insert(lock, notice);
     }
 
     fn relay(&self) -> Option<&dyn Relay> {

@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime};
 
 use turmoil::Sim;
 
-use crate::history::{Entry, History, Holders, What, check_holders, first_violation, sections};
+use crate::history::{
+    Entry, History, Holders, What, check_holders, first_violation, sections, successors,
+};
 use crate::network::Card;
 use crate::plan::{Data, Fault, Link, Plan, draw_faults};
 use crate::process::{Process, Shared, Valid};
@@ -79,6 +81,7 @@ impl World {
                 calm: calm.clone(),
                 is_faultless: plan.is_faultless,
                 crowd: plan.crowd,
+                notices: Arc::default(),
             };
             processes.push(Process::new(format!("client {number}"), card, shared, plan.rng.fork()));
         }
@@ -106,7 +109,9 @@ impl World {
         let entries = self.history.entries().clone();
         let violation = violation.or_else(|| first_violation(&entries));
         let violation = violation.or_else(|| self.single().and(sections(&entries, &self.jumps)));
-        let reached = reached(&entries, &self.masters[0].table.borrow(), self.excused);
+        let table = self.masters[0].table.borrow();
+        let violation = violation.or_else(|| successors(&entries, &table));
+        let reached = reached(&entries, &table, self.excused);
         Run { history: self.history.to_string(), violation, reached }
     }
 

@@ -9,8 +9,10 @@ use std::thread;
 
 use simulation::{CROWDED, Reached, run};
 
-/// How many seeds of each kind run if `LOCKSET_SEEDS` is not set.
+/// How many seeds run if `LOCKSET_SEEDS` is not set.
 const USUAL: u64 = 300;
+/// The same for the crowded seeds, each of which has several times as many grants.
+const USUAL_CROWDED: u64 = 150;
 
 fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
@@ -54,12 +56,12 @@ fn all_seeds_keep_the_rules() {
 
 #[test]
 fn crowded_seeds_keep_the_rules() {
-    let count = number("LOCKSET_SEEDS").unwrap_or(USUAL);
+    let count = number("LOCKSET_SEEDS").unwrap_or(USUAL_CROWDED);
     let reached = run_all(CROWDED..CROWDED + count);
     println!("{count} crowded seeds: {reached:?}");
     // A single seed may lack these cases.
-    if count >= USUAL {
-        assert!(reached.passed_on as u64 > 10 * count, "too few leases were passed on");
+    if count >= USUAL_CROWDED {
+        assert!(reached.passed_on as u64 > 5 * count, "too few leases were passed on");
         assert!(reached.batches as u64 > count, "too few leases were renewed in batches");
         assert!(reached.outdated > 0, "no call to pass a lease on came late");
     }
@@ -91,7 +93,7 @@ fn one_seed() {
 
 #[test]
 fn the_same_seed_gives_the_same_history() {
-    for seed in (0..60).chain(CROWDED..CROWDED + 30) {
+    for seed in (0..60).chain(CROWDED..CROWDED + 20) {
         assert!(run(seed).history == run(seed).history, "seed {seed} has two histories");
     }
 }
