@@ -27,7 +27,8 @@
 //! 8. *Fences rise in the order of the sections*, also among requests that have waited side by side.
 //! 9. *No waiter is overtaken.* A request is not served while the master's queue has a waiter that
 //!    was there before the request was made.
-//! 10. *Without a fault, no lease is lost* while it is being renewed.
+//! 10. *Without a fault, no lease is lost* while it is being renewed, and the lock that the
+//!     tasks contend for does not stay held without a holder.
 //! 11. *Only a fresh lease is passed on.*
 //!
 //! Rules 7 and 8 do not apply to a request that was made before the master's clock was set forward.

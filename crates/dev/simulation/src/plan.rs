@@ -117,7 +117,7 @@ impl Plan {
             self.clocks.truncate(1);
             self.ways.iter_mut().for_each(|ways| ways.truncate(1));
             self.has_queues = true;
-            self.is_faultless = rng.u8(..8) == 0;
+            self.is_faultless = rng.u8(..6) == 0;
         }
         self.processes = self.processes.min(rng.usize(1..=3));
         // A crowd makes many more exchanges in the same time.

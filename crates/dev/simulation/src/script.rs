@@ -121,7 +121,7 @@ impl Script {
                 pass(STEP).await;
             }
             8..=14 => pass(self.within(STEP * 6)).await,
-            15..=17 if self.shared.has_faults() => {
+            15..=22 if self.shared.has_faults() => {
                 // The store reports a loss, although the master still has the lease.
                 let notice = self.shared.notices().remove("a");
                 notice.into_iter().for_each(LossNotice::tell);
@@ -178,19 +178,19 @@ impl Script {
         let began = self.step();
         let missed = self.shared.missed.count();
         let answer = match self.rng.u8(..100) {
-            0..=5 => return self.acquire(lock).await,
-            6..=13 => {
+            0..=2 => return self.acquire(lock).await,
+            3..=13 => {
                 let patience = self.within(STEP * 12);
                 timeout(patience, lock.request(Deadline::NEVER)).await.unwrap_or(Ok(None))
             }
-            14..=19 => {
+            14..=17 => {
                 let asked = now();
                 let patience = self.within(STEP * 40);
                 let answer = lock.request(Deadline::at(asked + patience)).await;
                 self.check_duration("a wait", asked, missed, patience);
                 answer
             }
-            20 => {
+            18 if self.shared.has_faults() => {
                 // The task comes late for its lease.
                 let request = lock.request(Deadline::NEVER);
                 pass(self.within(self.shared.ttl * 3 / 2)).await;

@@ -226,6 +226,11 @@ impl Table {
         (holder.first_fence..=lock.fence).contains(&lease.fence).then_some(holder.until)
     }
 
+    /// Returns the fence of a lock, if the lock is held at `now`.
+    pub(crate) fn held_with(&self, now: Duration, lock: &str) -> Option<u64> {
+        self.ends(lock).filter(|ends| *ends > now).and(self.locks.get(lock).map(|lock| lock.fence))
+    }
+
     /// Returns a waiter that has been in the queue since before `lease` was requested.
     pub(crate) fn overtaken_by(&self, lease: &Valid) -> Option<&str> {
         let first = self.locks.get(&lease.lock)?.queue.first()?;

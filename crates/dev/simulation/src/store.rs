@@ -13,7 +13,7 @@ use lockset_remote::{
 
 use crate::network::{Answer, Broken, Question, Tray, line, parse};
 use crate::process::Shared;
-use crate::world::now;
+use crate::world::{now, pass};
 
 /// The connection from one process to one master. It implements [`LeaseStore`], the trait through
 /// which the lease engine uses a server.
@@ -21,12 +21,15 @@ pub(crate) struct Store {
     host: String,
     tray: Tray,
     shared: Shared,
-    /// Numbers the attempts, and the renewals in batches.
+    /// Numbers the attempts, and selects the calls that have a fault of their own.
     serial: AtomicU64,
 }
 
 /// Of the renewals in batches, one in this many fails by itself, while faults happen.
 const FAILING: u64 = 7;
+/// The same for the answers that keep a lease, which the store holds back. The network rarely does
+/// that, since such a call takes only a few steps.
+const DELAYED: u64 = 4;
 
 impl Store {
     pub(crate) fn new(host: String, tray: Tray, shared: Shared) -> Self {
@@ -213,7 +216,15 @@ impl Relay for Store {
             let latest = latest.value();
             let question = Question::PassOn { id, lock, ttl: request.ttl, latest, successors };
             Ok(match self.ask(question).await? {
-                Answer::Kept { top } => Relayed::Kept(Fence::new(top)),
+                Answer::Kept { top } => {
+                    let serial = self.next_serial();
+                    if self.shared.has_faults() && serial.is_multiple_of(DELAYED) {
+                        // The lease is then still fresh, too old to be passed on, or expired.
+                        let percent = [5, 15, 35, 60, 110][(serial % 5) as usize];
+                        pass(request.ttl * percent / 100).await;
+                    }
+                    Relayed::Kept(Fence::new(top))
+                }
                 Answer::Released { was_held, waiters } => {
                     let withdrawn = if was_held { Withdrawn::Freed } else { Withdrawn::NotHeld };
                     Relayed::Released { withdrawn, waiters }

@@ -34,6 +34,9 @@ pub(crate) struct World {
     jumps: Vec<u64>,
     /// The number of steps in which a lock had two holders because of such a jump.
     excused: usize,
+    /// The fence with which the master keeps the common lock although no task has a lease, and the
+    /// first step in which that was so.
+    unused: Option<(u64, u64)>,
 }
 
 /// The time within which all masters must join the new quorum.
@@ -41,6 +44,8 @@ const START: Duration = Duration::from_secs(2);
 /// The time within which all messages arrive if no fault delays them. After this time, no master
 /// may still have a lease that was released.
 const SETTLE: Duration = Duration::from_millis(200);
+/// The time within which a grant reaches its task or is undone, if no fault delays the messages.
+const LONGEST_UNUSED: Duration = Duration::from_millis(100);
 
 impl World {
     pub(crate) fn new(mut plan: Plan) -> Self {
@@ -96,6 +101,7 @@ impl World {
             plan,
             jumps: Vec::new(),
             excused: 0,
+            unused: None,
         };
         world.links().into_iter().for_each(|link| world.quick(link));
         world
@@ -198,6 +204,9 @@ impl World {
         if let Some(master) = self.single() {
             valid.iter().try_for_each(|lease| self.compare(lease, master))?;
         }
+        if self.plan.is_faultless {
+            self.check_use(&valid)?;
+        }
         self.sim.step().map_err(|error| format!("the simulation: {error}"))?;
         self.history.steps.add(1);
         Ok(())
@@ -224,6 +233,24 @@ impl World {
             return Ok(());
         }
         Err(format!("the master does not keep {lock} with {fence} for another {left:?}"))
+    }
+
+    /// Checks that the common lock does not stay held without a holder.
+    fn check_use(&mut self, valid: &[Valid]) -> Result<(), String> {
+        let step = self.history.steps.count();
+        let master = &self.masters[0];
+        let now = master.clock.get().read(duration(step));
+        let is_used = valid.iter().any(|lease| lease.lock == "a");
+        let Some(fence) = master.table.borrow().held_with(now, "a").filter(|_| !is_used) else {
+            self.unused = None;
+            return Ok(());
+        };
+        self.unused.take_if(|(earlier, _)| *earlier != fence);
+        let (_, since) = *self.unused.get_or_insert((fence, step));
+        if duration(step - since) > LONGEST_UNUSED {
+            return Err(format!("the master keeps a with {fence}, and no task has that lease"));
+        }
+        Ok(())
     }
 
     fn links(&self) -> Vec<Link> {
