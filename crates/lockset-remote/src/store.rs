@@ -371,7 +371,7 @@ pub enum Relayed {
     Released {
         /// Whether the request held the lock.
         withdrawn: Withdrawn,
-        /// The length of the lock's queue before the release.
+        /// The length of the lock's queue before the release, or more if places in it are empty.
         waiters: usize,
     },
     /// The lease has another fence than the call expected. Nothing has changed.

@@ -14,7 +14,7 @@ use tokio::time::{sleep, sleep_until};
 use super::backlog::{Backlog, Route, Unanswered};
 use super::contender::{Contender, Progress, Won};
 use super::driver::{Caller, Outcome, Work, answer};
-use super::line::{Entered, Seat};
+use super::line::Seat;
 use super::patience::Patience;
 use super::relay::Baton;
 use super::renewal::{Held, Terms};
@@ -68,8 +68,8 @@ impl Acquire {
                 reply,
             };
             let work = match engine.enter(waiter) {
-                Entered::Waits => Work::DONE,
-                Entered::Goes(waiter, seat) => waiter.start(caller, seat)?,
+                None => Work::DONE,
+                Some((waiter, seat)) => waiter.start(caller, seat)?,
             };
             Ok(Outcome::of(work, answer))
         });

@@ -38,25 +38,18 @@ const NEAREST_DEADLINE: Duration = Duration::from_millis(10);
 #[derive(Default)]
 pub(crate) struct Lines(Mutex<BTreeMap<Name, Line>>);
 
-/// What a request has to do after [`Engine::enter`].
-pub(super) enum Entered {
-    /// The line has taken care of it.
-    Waits,
-    /// It goes to the server. It has a seat unless its lease cannot be passed on.
-    Goes(Waiter, Option<Seat>),
-}
-
 impl Engine {
-    /// Puts a new request into the line of its lock, or lets it go to the server.
-    pub(super) fn enter(&self, waiter: Waiter) -> Entered {
+    /// Puts a new request into the line of its lock, or returns it if it has to go to the server. It
+    /// then has a seat, unless its lease cannot be passed on.
+    pub(super) fn enter(&self, waiter: Waiter) -> Option<(Waiter, Option<Seat>)> {
         if self.store.relay().is_none() {
-            return Entered::Goes(waiter, None);
+            return Some((waiter, None));
         }
         let Request { names, mode, .. } = &waiter.request;
         let ([name], Mode::Exclusive) = (&names[..], mode) else {
             // The waiters in these lines came first.
             names.iter().for_each(|name| self.spill(name));
-            return Entered::Goes(waiter, None);
+            return Some((waiter, None));
         };
         let name = name.clone();
         let mut lines = self.lines.0.lock();
@@ -64,7 +57,7 @@ impl Engine {
         let stays = line.keeps(&waiter, waiter.began);
         if !stays && line.waiters.is_empty() && !line.is_spilling {
             line.seats += 1;
-            return Entered::Goes(waiter, Some(Seat::new(self, name)));
+            return Some((waiter, Some(Seat::new(self, name))));
         }
         line.waiters.push_back(waiter);
         let needs_watch = stays && !mem::replace(&mut line.is_watched, true);
@@ -74,7 +67,7 @@ impl Engine {
         } else if needs_watch {
             self.watch(name);
         }
-        Entered::Waits
+        None
     }
 
     /// Starts a task that spills a line when its waiters have no reason to stay.
@@ -162,7 +155,10 @@ impl Seat {
         if line.seats == 1 && line.waiters.iter().all(Waiter::is_gone) {
             return None;
         }
-        let invited = line.waiters.iter().take_while(|waiter| may_succeed(waiter, lease));
+        // The other requests with a seat came first, even if they have not reached the server yet.
+        let is_alone = line.seats == 1;
+        let invited =
+            line.waiters.iter().take_while(|waiter| is_alone && may_succeed(waiter, lease));
         let successors = invited.clone().filter(|waiter| !waiter.is_gone()).count();
         line.invited = invited.count();
         line.moved = Some(engine.driver.clock()());

@@ -291,9 +291,10 @@ impl Held {
     }
 
     /// Renews leases of one store in one call, and schedules their next renewals. The leases are in
-    /// the order of their deadlines. Returns whether the first that was renewed was stale by then.
-    pub(super) async fn renew_together(leases: &[Arc<Self>]) -> bool {
-        let Some(Self { engine, .. }) = leases.first().map(Arc::as_ref) else { return false };
+    /// the order of their deadlines. Returns whether the first that was renewed was stale by then,
+    /// or `None` if none was renewed.
+    pub(super) async fn renew_together(leases: &[Arc<Self>]) -> Option<bool> {
+        let engine = &leases.first()?.engine;
         let suspended = engine.suspended();
         let asked = now();
         // An answer after the last deadline would be useless.
@@ -321,7 +322,7 @@ impl Held {
                 None => held.schedule_at(now() + held.terms.retry_after()),
             }
         }
-        was_late == Some(true)
+        was_late
     }
 
     fn unschedule(&self) {

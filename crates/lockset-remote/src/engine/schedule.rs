@@ -167,6 +167,8 @@ impl Schedule {
         let was_full = lane.calls == MOST_BATCHES;
         lane.calls -= 1;
         lane.under_way -= size;
+        // A call without an answer may mean an outage, or an even worse overload.
+        let was_late = was_late.unwrap_or(lane.is_behind);
         lane.is_behind = was_late && lane.waiting.len() + lane.under_way >= MANY;
         let is_overloaded = state.lanes.values().any(|lane| lane.is_behind);
         // Relaxed: see `admit`.

@@ -1,4 +1,8 @@
 //! Tests of renewals in batches, and of overload. The server and the time are simulated.
+//!
+//! # Notes about memory ordering
+//!
+//! Each test has a single thread, so `Relaxed` is enough.
 
 #![allow(clippy::disallowed_methods, reason = "time is simulated")]
 
@@ -100,6 +104,23 @@ fn overload_refuses_new_leases_and_loses_none() {
         let waiter = locks.mutex("later").unwrap().request(lockset_api::Deadline::NEVER);
         drop(leases);
         assert!(waiter.await.unwrap().is_some());
+    });
+}
+
+#[test]
+fn overload_lasts_while_calls_get_no_answer() {
+    simulate(Duration::from_millis(1), async |locks, server| {
+        let try_job = async |number: usize| {
+            locks.mutex(&format!("job-{number}")).unwrap().try_lock_async().await
+        };
+        let mut leases = Vec::new();
+        while let Ok(lease) = try_job(leases.len()).await {
+            leases.push(lease);
+            pass(Duration::from_millis(2)).await;
+        }
+        server.is_hung.store(true, Ordering::Relaxed);
+        pass(TTL * 2 / 5).await;
+        assert!(try_job(leases.len()).await.is_err());
     });
 }
 

@@ -21,6 +21,9 @@ use crate::simulated::{CERTAIN, now, pass};
 /// The time from a call to its answer. The server acts at the beginning of that time.
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
+/// The attempts of a request with this note never reach the server.
+const SLOW: &str = "slow";
+
 #[test]
 fn successors_need_one_exchange_and_get_rising_fences() {
     simulate(async |lock, server| {
@@ -114,6 +117,18 @@ fn waiter_with_another_note_gets_a_grant_of_its_own() {
         drop(lease);
         let _lease = granted(waiter).await;
         assert_ne!(server.state().holder, id);
+    });
+}
+
+#[test]
+fn lease_is_not_passed_on_while_an_earlier_request_is_on_its_way() {
+    simulate(async |lock, server| {
+        let first = wait(&lock);
+        let _earlier = wait(&lock.clone().with_note(SLOW));
+        let lease = granted(first).await;
+        let _later = wait(&lock);
+        lease.release_async().await.unwrap();
+        assert_eq!(server.state().holder, None);
     });
 }
 
@@ -276,6 +291,9 @@ impl LeaseStore for Server {
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+        if request.note.as_deref() == Some(SLOW) {
+            return Box::pin(pending());
+        }
         self.exchange(move |state| {
             let place = state.queue.iter().position(|waiter| waiter.id == request.id);
             if state.holder.is_none() && (state.queue.is_empty() || place == Some(0)) {

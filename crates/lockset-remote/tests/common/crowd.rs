@@ -83,9 +83,11 @@ pub(crate) fn threads_take_turns(open: impl Fn() -> Locks) {
         let lock = locks.mutex("hot").unwrap().with_ttl(LONG).unwrap();
         for section in 0..sections {
             let lease = lock.lock_until(super::soon()).unwrap().expect("a waiter is forgotten");
+            // SeqCst: the checks must not rely on the lock for their order.
             assert!(!is_held.swap(true, Ordering::SeqCst), "there are two holders");
             let fence = lease.fence().value();
             assert!(latest.swap(fence, Ordering::SeqCst) < fence, "the fence did not rise");
+            // SeqCst: as above.
             is_held.store(false, Ordering::SeqCst);
             if section % 3 != 0 {
                 assert_eq!(lease.release().unwrap(), Released::InTime);

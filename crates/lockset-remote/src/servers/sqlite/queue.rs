@@ -82,17 +82,19 @@ impl Ledger<'_> {
         )
     }
 
-    /// Returns how many waiters a lock has. First removes the waiters at the front that are gone,
-    /// so the result is zero if all are gone.
+    /// Returns how many waiters a lock has at most, without reading its whole queue. First removes
+    /// the waiters at the front that are gone, so the result is zero if all are gone.
     pub(super) fn length_of_queue(&mut self, name: &String) -> rusqlite::Result<usize> {
         if !self.has_waiters(slice::from_ref(name))? {
             return Ok(0);
         }
         let changed = self.dequeue_gone_waiters(name)?;
-        let count = "SELECT count(*) FROM lockset_waiter WHERE name = ?1 AND ends > ?2";
-        let length: u32 = self.value(count, params![name, self.now])?.unwrap_or(0);
+        let span = "SELECT coalesce(
+                        (SELECT max(place) FROM lockset_waiter WHERE name = ?1)
+                        - (SELECT min(place) FROM lockset_waiter WHERE name = ?1) + 1, 0)";
+        let length: i64 = self.value(span, [name])?.unwrap_or(0);
         self.serve(changed)?;
-        Ok(length as usize)
+        Ok(usize::try_from(length).unwrap_or(usize::MAX))
     }
 
     /// Removes the lock's first waiters as long as they are gone. Returns the names of all queues
