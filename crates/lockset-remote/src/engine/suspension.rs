@@ -24,9 +24,7 @@ impl Engine {
     /// Call this method before a request is sent. The time of any later suspension is then deducted
     /// from the request's lease.
     pub(crate) fn suspended(&self) -> Duration {
-        // The lease clock is read first. So a delay between the two readings makes the result
-        // smaller and the lease shorter, which is safe.
-        self.lease_clock()().saturating_duration_since(now())
+        if self.store.is_suspended_with_client() { Duration::ZERO } else { suspended() }
     }
 }
 
