@@ -33,11 +33,11 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("held leases, SQLite", held::in_sqlite),
     // Tasks and pairs in Redis.
     #[cfg(feature = "redis")]
-    ("redis-tasks", tasks::near),
+    ("64 tasks, Redis", tasks::near),
     #[cfg(feature = "redis")]
-    ("redis-tasks-quorum", tasks::quorum),
+    ("64 tasks, quorum", tasks::quorum),
     #[cfg(feature = "redis")]
-    ("redis-pairs", tasks::pairs),
+    ("a pair, Redis", tasks::pairs),
     // The mutex.
     #[cfg(feature = "mutex")]
     (programs::NAME, programs::run),

@@ -17,7 +17,7 @@ use crate::measure::{Figure, Result, median};
 use locks::{Kind, Lockset, ParkingLot, Std, Timed};
 use race::{Race, Sample};
 
-pub(crate) const NAME: &str = "mutex-programs";
+pub(crate) const NAME: &str = "programs, mutex";
 
 const PROCESSES: usize = 5;
 const THREADS: [usize; 4] = [2, 4, 8, 16];

@@ -34,7 +34,7 @@ pub(crate) fn near(_: &[String]) -> Result<Vec<Figure>> {
     let threads = Builder::new_multi_thread().enable_all().build()?;
     let shared = against_rslock(&threads, &servers, &urls, TASKS, 40)?;
     let mut figures = alone.speed("64 tasks in Redis", "rslock");
-    figures.push(Figure::new("the same on a multi-thread runtime", 1.0 / shared.ratio));
+    figures.insert(1, Figure::new("… on a multi-thread runtime", 1.0 / shared.ratio));
     Ok(figures)
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn pairs(_: &[String]) -> Result<Vec<Figure>> {
     let threads = Builder::new_multi_thread().enable_all().build()?;
     let shared = against_rslock(&threads, &servers, &urls, 1, PAIRS)?;
     let mut figures = alone.time("a pair in a task", "rslock");
-    figures.push(Figure::new("the same on a multi-thread runtime", shared.ratio));
+    figures.insert(1, Figure::new("… on a multi-thread runtime", shared.ratio));
 
     let lock = open(&urls)?.mutex("thread")?;
     let mut bare = Bare::open(&urls[0])?;
@@ -67,6 +67,13 @@ pub(crate) fn pairs(_: &[String]) -> Result<Vec<Figure>> {
         _ => (0..PAIRS).try_for_each(|_| bare.pair()),
     })?;
     figures.extend(blocking.time("a blocking pair", "redis-rs"));
+
+    let mut clients = [Bare::with_fence(&urls[0])?, bare];
+    let least = compare(&servers, PAIRS, |contestant| {
+        (0..PAIRS).try_for_each(|_| clients[contestant].pair())
+    })?;
+    let what = "… the least scripts for such a lock without Lockset, time of redis-rs";
+    figures.push(Figure::new(what, least.ratio));
     Ok(figures)
 }
 
@@ -148,7 +155,7 @@ async fn theirs(manager: LockManager, name: String, pairs: usize) -> Result<()> 
     Ok(())
 }
 
-/// The lock of Redis's documentation, through the blocking client.
+/// Two fixed commands through the blocking client.
 struct Bare {
     connection: redis::Connection,
     lock: redis::Cmd,
@@ -156,18 +163,41 @@ struct Bare {
 }
 
 impl Bare {
+    const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+
+    /// The lock of Redis's documentation.
     fn open(url: &str) -> Result<Self> {
-        const TOKEN: &str = "0123456789abcdef0123456789abcdef";
         const UNLOCK: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
                               return redis.call('DEL', KEYS[1]) end return 0";
 
         let mut connection = redis::Client::open(url)?.get_connection()?;
         let hash = redis::Script::new(UNLOCK).load(&mut connection)?;
         let mut lock = redis::cmd("SET");
-        lock.arg(&["bare", TOKEN, "NX", "PX"]).arg(TTL.as_millis().to_string());
+        lock.arg(&["bare", Self::TOKEN, "NX", "PX"]).arg(TTL.as_millis().to_string());
         let mut unlock = redis::cmd("EVALSHA");
-        unlock.arg(&[&hash, "1", "bare", TOKEN]);
+        unlock.arg(&[&hash, "1", "bare", Self::TOKEN]);
         Ok(Self { connection, lock, unlock })
+    }
+
+    /// The commands that a lock cannot do without if it has a queue, takes its fence from the
+    /// server's clock, and refuses a replica.
+    fn with_fence(url: &str) -> Result<Self> {
+        const BEGIN: &str = "if string.find(redis.call('INFO', 'replication'), 'role:slave', 1, true) \
+                             or redis.call('EXISTS', KEYS[2]) == 1 then return 0 end ";
+        const LOCK: &str = "if redis.call('HGETALL', KEYS[1])[3] then return 0 end \
+                            local time = redis.call('TIME') local fence = time[1] .. time[2] \
+                            redis.call('HSET', KEYS[1], 'fence', fence, ARGV[1], fence) \
+                            return redis.call('PEXPIRE', KEYS[1], '10000')";
+        const UNLOCK: &str = "return redis.call('HDEL', KEYS[1], ARGV[1])";
+
+        let mut connection = redis::Client::open(url)?.get_connection()?;
+        let mut call = |code| -> Result<redis::Cmd> {
+            let hash = redis::Script::new(&[BEGIN, code].concat()).load(&mut connection)?;
+            let mut call = redis::cmd("EVALSHA");
+            call.arg(&[&hash, "2", "fenced", "fenced:queue", Self::TOKEN]);
+            Ok(call)
+        };
+        Ok(Self { lock: call(LOCK)?, unlock: call(UNLOCK)?, connection })
     }
 
     fn pair(&mut self) -> Result<()> {

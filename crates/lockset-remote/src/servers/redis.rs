@@ -141,10 +141,10 @@
 //! The second connection saves time in two ways:
 //!
 //! - **The calling thread or task sends the script and reads the answer itself**, which saves two
-//!   thread switches. A task never blocks, and needs nothing of its runtime. If the server has
-//!   lately answered within about 150 µs, the caller polls for that long, which takes processor
-//!   time; a task lets the other tasks run meanwhile. After that, a thread blocks on the socket, and
-//!   a task is woken by the driver's thread.
+//!   thread switches. A task needs nothing of its runtime. If the server has lately answered within
+//!   about 150 µs, the caller polls for that long, which takes processor time. A task first lets
+//!   the other tasks run, and does so again for as long as they make calls. After the polling, a
+//!   thread blocks on the socket, and a task is woken by the driver's thread.
 //! - **Up to 32 attempts and releases share one script call**, if they come together and are for
 //!   exclusive locks with one name. They keep their order, and each gets its own answer or error.
 //!   There are no such batches with plain keys, on a server that divides its keys into slots, or for
@@ -272,6 +272,7 @@ mod master;
 mod member;
 mod parameters;
 mod pipe;
+mod polling;
 mod recent;
 mod relay;
 mod renew;

@@ -11,7 +11,7 @@
 //! | leader | between two polls | afterwards |
 //! |---|---|---|
 //! | a thread that blocks | spins | blocks on the socket, for at most [`BLOCKING`] |
-//! | a task of the user | lets the other tasks run | leaves the reading to the *keeper* |
+//! | a task of the user | lets the other tasks run; if its call stays alone, only once | leaves the reading to the *keeper* |
 //! | a task of the driver | does not poll | leaves the reading to the keeper |
 //!
 //! The keeper is a task of the driver. So a pipe uses neither the I/O nor the timers of a caller's
@@ -34,6 +34,7 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::batch::{self, Batch, Format};
+use super::polling::Polling;
 use super::resp::{self, Garbage};
 use super::step::Step;
 use crate::mutex::Mutex;
@@ -278,8 +279,11 @@ impl Pipe {
             return;
         }
         let Some(until) = self.state.lock().begin_polling() else { return };
+        let mut yields = true;
         loop {
-            yield_now().await;
+            if yields {
+                yield_now().await;
+            }
             if is_driver() {
                 return;
             }
@@ -292,6 +296,9 @@ impl Pipe {
             if now >= until {
                 return state.polling.missed();
             }
+            // The other tasks have had their turn, and have made no call. On a runtime with several
+            // threads, each further yield would wake one of them.
+            yields = state.calls - state.answered > 1;
         }
     }
 
@@ -587,45 +594,6 @@ enum Reader {
     /// A thread that blocks on the socket. No other thread may read.
     Thread,
     Keeper,
-}
-
-/// Decides whether a leader polls for its answer.
-///
-/// A server on the same machine answers in about the time that it takes to sleep and be woken. So a
-/// leader stays awake for that long, as a thread spins for a mutex. That is wasted if the server is
-/// far or busy, so each miss doubles the number of leaders that do not try it.
-#[derive(Default)]
-struct Polling {
-    /// How many leaders skip polling after the next miss.
-    penalty: u32,
-    /// How many leaders are still to skip it.
-    skips: u32,
-}
-
-impl Polling {
-    /// About twice what a server on the same machine takes for a call, and for each further entry.
-    const FIRST: Duration = Duration::from_micros(150);
-    const FURTHER: Duration = Duration::from_micros(15);
-    const MOST_SKIPS: u32 = 1023;
-
-    /// Returns how long to poll, with this many calls in flight.
-    fn begin(&mut self, calls: u64) -> Option<Duration> {
-        if let Some(skips) = self.skips.checked_sub(1) {
-            self.skips = skips;
-            return None;
-        }
-        let further = u32::try_from(calls.min(2 * batch::MOST as u64)).ok()?.saturating_sub(1);
-        Some(Self::FIRST + Self::FURTHER * further)
-    }
-
-    fn succeeded(&mut self) {
-        self.penalty /= 2;
-    }
-
-    fn missed(&mut self) {
-        self.skips = self.penalty;
-        self.penalty = (self.penalty * 2 + 1).min(Self::MOST_SKIPS);
-    }
 }
 
 fn broken() -> io::Error {
