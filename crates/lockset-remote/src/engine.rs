@@ -47,6 +47,7 @@ pub(crate) mod patience;
 pub(crate) mod relay;
 pub(crate) mod renewal;
 mod schedule;
+mod starts;
 mod suspension;
 mod telemetry;
 
@@ -68,6 +69,7 @@ use errand::Errands;
 use line::Lines;
 use renewal::Terms;
 use schedule::Schedule;
+use starts::Starts;
 
 /// How long the engine tries to record a slot. A failover takes less.
 const LONGEST_RECORDING: Duration = Duration::from_secs(30);
@@ -100,6 +102,8 @@ pub(crate) struct Parts {
     lines: Lines,
     /// The work that tasks do for themselves.
     errands: Arc<Errands>,
+    /// The work that the driver has yet to begin.
+    starts: Arc<Starts>,
     /// The process that owns these parts. A forked child uses `heir` instead.
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
@@ -123,6 +127,7 @@ impl Engine {
             schedule: Arc::default(),
             lines: Lines::default(),
             errands: Arc::default(),
+            starts: Arc::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
             heir: OnceLock::new(),

@@ -1,12 +1,11 @@
 //! Decides whether the caller or the driver makes a call's exchanges, so that no call overtakes
 //! another.
 //!
-//! The driver starts its work in the order of the calls. So if a thread drops a lease and then
-//! tries the lock, the release comes first. A caller that talks to the server itself ([`Direct`])
-//! could break that order. So it does that only while the driver has no *backlog*: no release to
-//! make on the same server, and no request for the same lock.
+//! The driver starts its work in the order of the calls ([`starts`](super::starts)). So if a thread
+//! drops a lease and then tries the lock, the release comes first. A caller that talks to the server
+//! itself ([`Direct`]) could break that order. So it does that only while the driver has no
+//! *backlog*: no release to make on the same server, and no request for the same lock.
 
-use core::future::poll_fn;
 use core::task::Waker;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -91,11 +90,7 @@ impl Engine {
             Route::Driver(Caller::Awaits, _) if matches!(self.driver, Driver::Given(_)) => {
                 return Ok(Work::of(driver, work));
             }
-            Route::Driver(_, mut backlog) => drop(driver.spawn(poll_fn(move |context| {
-                let polled = work.as_mut().poll(context);
-                drop(backlog.take());
-                polled
-            }))),
+            Route::Driver(_, backlog) => self.starts.spawn(driver, work, backlog),
         }
         Ok(Work::DONE)
     }

@@ -53,6 +53,24 @@ fn waiters_behind_a_long_section_join_the_queue_in_order() {
     });
 }
 
+/// A line may spill on the runtime's thread, while a caller on another thread makes the next request.
+/// The runtime has a queue of tasks for each, and this one prefers the tasks from other threads.
+#[test]
+fn request_from_another_thread_does_not_overtake() {
+    let mut builder = Builder::new_current_thread();
+    let runtime =
+        builder.enable_time().start_paused(true).global_queue_interval(1).build().unwrap();
+    runtime.block_on(async {
+        let server = Server::default();
+        let lock = server.connect();
+        let _lease = server.connect().lock_async().await.unwrap();
+        let _first = wait(&lock.clone().with_note("a"));
+        let _second = std::thread::spawn(move || wait(&lock.with_note("b"))).join().unwrap();
+        pass(Duration::from_millis(5)).await;
+        assert_eq!(server.notes_in_queue(), ["a", "b"]);
+    });
+}
+
 #[test]
 fn later_waiter_does_not_overtake_another_process() {
     simulate(async |lock, server| {
