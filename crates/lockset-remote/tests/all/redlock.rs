@@ -139,6 +139,29 @@ fn lost_release_is_repeated() {
     });
 }
 
+/// While the nodes hang, each caller that gives up leaves a release for each node. Only the first of
+/// these releases frees a vote.
+#[test]
+fn release_is_repeated_after_thousands_of_later_ones() {
+    simulate(async |nodes| {
+        let lock = lock(&nodes).with_ttl(TTL * 10).unwrap();
+        let lease = lock.lock_async().await.unwrap();
+        pass(Duration::from_secs(1)).await;
+        nodes[4].state().health = Health::Deaf;
+        release(lease).await;
+        pass(Duration::from_secs(3)).await;
+        nodes.iter().for_each(|node| node.state().health = Health::Deaf);
+        let soon = Deadline::at(now() + Duration::from_millis(100));
+        let waiters: Vec<_> = (0..3000).map(|_| lock.request(soon)).collect();
+        pass(Duration::from_secs(10)).await;
+        drop(waiters);
+        assert!(nodes[4].holder().is_some());
+        nodes.iter().for_each(|node| node.state().health = Health::Well);
+        pass(Duration::from_secs(3)).await;
+        assert!(nodes.iter().all(|node| node.holder().is_none()), "a vote was kept");
+    });
+}
+
 #[test]
 fn minority_votes_are_released() {
     simulate(async |nodes| {

@@ -316,8 +316,9 @@ const FIRST_GUESS: Duration = Duration::from_millis(2);
 
 /// The greatest number of unconfirmed releases that are kept for a node. This bounds the memory if
 /// the node is down for long. If a release is dropped from the list, other requests may have to
-/// wait until the vote expires.
-const MOST_PENDING: usize = 1000;
+/// wait until the vote expires. So the list has room for all leases of a large process, and for the
+/// requests that many callers give up while a node hangs.
+const MOST_PENDING: usize = 100_000;
 
 /// The pause before a release is repeated.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -377,7 +378,7 @@ impl Node {
         while let Some(request) = self.next_pending() {
             let freed = self.ask(&request, |store, request| store.release(request)).await;
             if freed.is_ok() {
-                self.pending.lock().list.retain(|release| release.request.id != request.id);
+                self.pending.lock().list.pop_front_if(|release| release.request.id == request.id);
             } else {
                 sleep(AGAIN).await;
             }
