@@ -22,7 +22,8 @@
 //!    polled again does not hold a lock for ever. The caller can also limit how long renewals
 //!    continue.
 //! 6. When a waiter gives up, the driver completes the attempt in the background and then undoes
-//!    the attempt, which also removes the waiter from the queue ([`acquire`]).
+//!    the attempt, which also removes the waiter from the queue ([`acquire`]). While much of that
+//!    work is unfinished, new requests wait ([`gate`]).
 //! 7. A lock that the server cannot provide is refused when the caller creates the lock object, not
 //!    when the caller acquires the lock ([`Locks`](crate::Locks)).
 //! 8. Before a process ends, it finishes the releases that have begun. A forked child has its own
@@ -41,6 +42,7 @@ mod backlog;
 mod contender;
 pub(crate) mod driver;
 mod errand;
+mod gate;
 mod line;
 mod passing;
 pub(crate) mod patience;
@@ -66,6 +68,7 @@ use crate::store::{LeaseStore, SlotState, Status};
 use crate::{Mode, Op, Request};
 use driver::{Answer, Driver, answer};
 use errand::Errands;
+use gate::Gate;
 use line::Lines;
 use renewal::Terms;
 use schedule::Schedule;
@@ -104,6 +107,8 @@ pub(crate) struct Parts {
     errands: Arc<Errands>,
     /// The work that the driver has yet to begin.
     starts: Arc<Starts>,
+    /// Counts the abandoned requests that are being undone.
+    gate: Arc<Gate>,
     /// The process that owns these parts. A forked child uses `heir` instead.
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
@@ -128,6 +133,7 @@ impl Engine {
             lines: Lines::default(),
             errands: Arc::default(),
             starts: Arc::default(),
+            gate: Arc::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
             heir: OnceLock::new(),
@@ -256,14 +262,14 @@ impl Engine {
     pub(crate) async fn withdraw(&self, request: &Request, terms: Terms) {
         let until = now() + terms.ttl * 2;
         // Later calls do not overtake the first try, but may overtake the retries.
-        let mut backlog = Some(self.backlog_of_release());
+        let mut first_try = Some((self.backlog_of_release(), self.gate.count()));
         while now() < until {
             let soon = now() + terms.patience();
             match limited(soon, self.store.release(request)).await {
                 Ok(_) => return,
                 // The server would only refuse again.
                 Err(error) if error.is_refusal() => return,
-                Err(_) => drop(backlog.take()),
+                Err(_) => drop(first_try.take()),
             }
             sleep(terms.retry_after()).await;
         }

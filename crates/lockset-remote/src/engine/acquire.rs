@@ -5,6 +5,7 @@ use core::fmt;
 use core::future::pending;
 use core::pin::{Pin, pin};
 use core::task::{Context, Poll, ready};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lockset_api::{End, Error, Loss};
@@ -195,6 +196,14 @@ const EXIT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Task {
     async fn run(mut self, mut client: Client) {
+        // A driver that is behind catches up only if it skips the callers that have gone.
+        if client.reply.is_closed() {
+            return client.refuse(None);
+        }
+        // Boxed, because it is rare and would enlarge the future of every acquisition.
+        if client.engine.gate.is_closed() && !Box::pin(client.passes_gate()).await {
+            return client.refuse(None);
+        }
         loop {
             match self.contend(client).await {
                 Ending::Won(client, won) => return self.grant(client, &won),
@@ -220,6 +229,7 @@ impl Task {
     async fn contend(&mut self, mut client: Client) -> Ending {
         let progress = Progress::new();
         let mut pursuit = pin!(self.contender.pursue(&progress));
+        let _abandoned;
         let ending = tokio::select! {
             biased;
             result = &mut pursuit => {
@@ -237,6 +247,7 @@ impl Task {
             () = client.gives_up() => {
                 // The driver takes over from a caller that has made the exchanges itself.
                 self.backlog.get_or_insert_with(|| client.engine.backlog_of(&client.request));
+                _abandoned = client.engine.gate.count();
                 client.refuse(progress.take_failure());
                 Ending::Answered
             }
@@ -298,6 +309,16 @@ impl Client {
             biased;
             () = self.reply.closed() => {}
             () = sleep_until(deadline.into()) => {}
+        }
+    }
+
+    /// Waits at the [gate](super::gate). Returns `false` if the caller gives up first.
+    async fn passes_gate(&mut self) -> bool {
+        let gate = Arc::clone(&self.engine.gate);
+        tokio::select! {
+            biased;
+            () = self.gives_up() => false,
+            () = gate.wait() => true,
         }
     }
 

@@ -7,6 +7,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod abandoned;
 mod batches;
 #[cfg(feature = "sqlite")]
 mod engine;
