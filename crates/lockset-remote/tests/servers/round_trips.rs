@@ -2,6 +2,7 @@
 //! messages; these servers report the numbers themselves. With PostgreSQL and MySQL, a proxy counts
 //! the round trips.
 
+use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use lockset_api::{Deadline, Released};
@@ -239,21 +240,24 @@ fn quorum_pair_is_ten_commands() {
             release(lock.lock().unwrap());
         }
         for (node, monitor) in monitors.iter_mut().enumerate() {
-            let mut calls = move || {
-                let sent = monitor.commands().unwrap().into_iter();
-                sent.filter(|line| line.contains("\"EVALSHA\""))
-            };
-            let mut sent: Vec<String> = Vec::new();
+            let mut mentions = HashMap::new();
             eventually("the last vote has come and is released", || {
-                sent.extend(calls());
-                // This counts the attempts: no other call names the channel on which the server
-                // pushes votes.
-                let votes = sent.iter().filter(|call| call.contains("\"lockset:push:")).count();
-                votes == PAIRS && masters.entries(node) == 0
+                count_ids(monitor, &mut mentions);
+                mentions.len() == PAIRS && masters.entries(node) == 0
             });
             // The last release may have come after the commands were read.
-            sent.extend(calls());
-            assert_eq!(sent.len(), 2 * PAIRS, "to {node}: {sent:#?}");
+            count_ids(monitor, &mut mentions);
+            assert!(mentions.values().all(|count| *count == 2), "to {node}: {mentions:#?}");
+        }
+    }
+}
+
+/// Counts how often the latest script calls name each request. Several requests may share a call.
+fn count_ids(monitor: &mut RedisMonitor, mentions: &mut HashMap<String, usize>) {
+    let is_id = |word: &&str| word.len() == 32 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    for call in monitor.commands().unwrap().iter().filter(|line| line.contains("\"EVALSHA\"")) {
+        for id in call.split('"').filter(is_id) {
+            *mentions.entry(id.to_owned()).or_default() += 1;
         }
     }
 }
