@@ -24,6 +24,10 @@ const EXPECTED: &[&str] = &[
     "all-kinds/uncontended/Lockset 4 RemoteLock in SQLite",
 ];
 
+/// The benchmark that is compared with its baseline. Brief samples are rounded to nanoseconds, so
+/// those of a mutex may all be equal, and criterion cannot compare samples that do not vary.
+const COMPARED: &str = "file/8 threads/Lockset FileLock";
+
 pub(crate) fn prove() -> Result<Tally> {
     let home = target_dir()?.join("criterion-proof");
     if home.exists() {
@@ -65,7 +69,7 @@ pub(crate) fn prove() -> Result<Tally> {
         }
     }
 
-    let output = bench(&["--exact", EXPECTED[0], "--baseline=proof"])?;
+    let output = bench(&["--exact", COMPARED, "--baseline=proof"])?;
     let changes = output.matches("change:").count();
     expect("a filter and a baseline give one change", (changes == 1).then_some(()));
     Ok(tally)
