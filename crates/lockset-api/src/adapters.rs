@@ -152,7 +152,8 @@ impl<L: Lock + Send + Sync + 'static> OnThread<L> {
     /// Runs `take` on a new thread, and waits for its answer.
     async fn wait(&self, take: Take<L>, deadline: Deadline) -> Answer<L::Error> {
         let reply = Arc::new(Reply::default());
-        let (lock, to) = (Arc::clone(&self.0), Arc::clone(&reply));
+        let lock = Arc::clone(&self.0);
+        let to = Arc::clone(&reply);
         thread::Builder::new()
             .name("lockset-wait".into())
             .spawn(move || take(&lock, deadline, &to))

@@ -275,7 +275,8 @@ impl Lease for DynLease<'_> {
 
 impl fmt::Debug for DynLease<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (fence, remaining) = (self.0.fence(), self.0.remaining());
+        let fence = self.0.fence();
+        let remaining = self.0.remaining();
         f.debug_struct("DynLease").field("fence", &fence).field("remaining", &remaining).finish()
     }
 }

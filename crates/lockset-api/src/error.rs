@@ -41,8 +41,13 @@ struct Inner {
 impl Error {
     /// Creates an error of this kind. `detail` says what happened and, if possible, what to do.
     pub fn new(kind: ErrorKind, detail: impl Into<String>) -> Self {
-        let (lock, waited, source) = (None, None, None);
-        Self(Box::new(Inner { kind, lock, waited, detail: detail.into(), source }))
+        Self(Box::new(Inner {
+            kind,
+            lock: None,
+            waited: None,
+            detail: detail.into(),
+            source: None,
+        }))
     }
 
     /// Names the lock.

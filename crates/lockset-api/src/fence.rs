@@ -73,7 +73,8 @@ impl fmt::Display for Fence {
 /// account.write(Fence::new(2), |cents| *cents += 5).unwrap();
 /// // The previous holder was paused until now, and writes too late.
 /// let stale = account.write(Fence::new(1), |cents| *cents = 0).unwrap_err();
-/// assert_eq!((stale.refused, stale.newest), (Fence::new(1), Fence::new(2)));
+/// assert_eq!(stale.refused, Fence::new(1));
+/// assert_eq!(stale.newest, Fence::new(2));
 /// assert_eq!(account.read(|cents| *cents), 105);
 /// ```
 pub struct Fenced<T> {

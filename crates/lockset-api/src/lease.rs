@@ -489,7 +489,8 @@ impl Name {
             return refuse("a lock's name cannot be empty".into());
         }
         if name.len() > Self::MAX_LEN {
-            let (has, most) = (name.len(), Self::MAX_LEN);
+            let has = name.len();
+            let most = Self::MAX_LEN;
             return refuse(format!("a lock's name has at most {most} bytes, this one has {has}"));
         }
         if let Some(at) = name.find(char::is_control) {

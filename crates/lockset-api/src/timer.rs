@@ -104,8 +104,12 @@ struct Timer {
 
 impl Timer {
     fn new() -> Self {
-        let (alarms, changed) = (Mutex::default(), Condvar::new());
-        Self { process: process::id(), alarms, changed, next: OnceLock::new() }
+        Self {
+            process: process::id(),
+            alarms: Mutex::default(),
+            changed: Condvar::new(),
+            next: OnceLock::new(),
+        }
     }
 
     fn current() -> &'static Self {

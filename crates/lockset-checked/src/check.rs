@@ -56,7 +56,8 @@ fn check_order(holder: &Arc<Holder>, hold: &Hold, wanted: &Wanted<'_>, gates: &B
         wanted: wanted.lock.to_string().into(),
         wanted_at: wanted.site,
     };
-    let (from, to) = (hold.lock.node(), wanted.lock.node());
+    let from = hold.lock.node();
+    let to = wanted.lock.node();
     if hold.lock.id == wanted.lock.id {
         // A reader that is also the upgradable reader has no waiting writer ahead of it.
         let reads_again = hold.claim == Claim::Shared && wanted.claim == Claim::Shared;

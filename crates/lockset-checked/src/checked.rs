@@ -38,7 +38,8 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 /// ```should_panic
 /// use lockset::{Checked, Mutex};
 ///
-/// let (a, b) = (Checked::new(Mutex::new(1)), Checked::new(Mutex::new(2)));
+/// let a = Checked::new(Mutex::new(1));
+/// let b = Checked::new(Mutex::new(2));
 /// {
 ///     let a = a.lock();
 ///     assert_eq!(*a + *b.lock(), 3);

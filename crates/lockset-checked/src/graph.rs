@@ -91,7 +91,8 @@ pub(crate) enum Added {
 /// Adds an edge between two nodes, unless it closes a cycle or is not needed: see [`Added`].
 pub(crate) fn add(from: End, to: End, edge: Edge) -> Added {
     let mut graph = lock();
-    let (tail, head) = (from.0, to.0);
+    let tail = from.0;
+    let head = to.0;
     let known = graph.nodes.get(&tail).and_then(|node| node.edges.get(&head));
     if known.is_some_and(|edges| edges.iter().any(|known| known.covers(&edge))) {
         return Added::Known;
@@ -203,7 +204,8 @@ fn find_cycle(graph: &Graph, tail: NodeId, head: NodeId, edge: &Edge) -> Option<
 
 /// Returns whether a path leads from one node to the other. Ignores how the locks are held.
 fn reaches(graph: &Graph, from: NodeId, to: NodeId) -> bool {
-    let (mut seen, mut next) = (BTreeSet::from([from]), vec![from]);
+    let mut seen = BTreeSet::from([from]);
+    let mut next = vec![from];
     while let Some(node) = next.pop() {
         if node == to {
             return true;

@@ -186,7 +186,8 @@ impl HeldEntry {
                 graph::forget_edges(&hold.edges);
             }
             let ticket = holder.add(Arc::clone(&hold.lock), hold.claim, hold.site);
-            (self.holder, self.ticket) = (holder, ticket);
+            self.holder = holder;
+            self.ticket = ticket;
         }
     }
 }

@@ -91,8 +91,7 @@ pub(crate) struct Holder {
 
 impl Holder {
     fn new(label: String) -> Arc<Self> {
-        let (count, held) = (AtomicUsize::new(0), Mutex::default());
-        Arc::new(Self { label: label.into(), count, held })
+        Arc::new(Self { label: label.into(), count: AtomicUsize::new(0), held: Mutex::default() })
     }
 
     fn of_thread() -> Arc<Self> {

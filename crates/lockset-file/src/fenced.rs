@@ -35,7 +35,8 @@ use crate::FileLock;
 /// assert_eq!(refused.kind(), ErrorKind::Lost);
 ///
 /// let content = report.read()?.unwrap();
-/// assert_eq!((content.fence, &content.bytes[..]), (Fence::new(34), &b"by the newer holder"[..]));
+/// assert_eq!(content.fence, Fence::new(34));
+/// assert_eq!(content.bytes, b"by the newer holder");
 /// # Ok::<(), lockset::Error>(())
 /// ```
 ///

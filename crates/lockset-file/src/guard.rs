@@ -100,7 +100,8 @@ impl FileGuard {
     /// forked child, where the guard has no effect.
     #[cfg(unix)]
     pub fn descriptor(&self) -> Result<std::os::fd::OwnedFd, Error> {
-        let (inode, path) = (self.inode(), self.path());
+        let inode = self.inode();
+        let path = self.path();
         let grant = if inode.is_foreign() { None } else { inode.lock().kernel };
         let Some(grant) = grant else {
             let why = "the lock belongs to the parent of this forked process";
@@ -126,7 +127,8 @@ impl FileGuard {
     /// # let dir = tempfile::tempdir().unwrap();
     /// # std::env::set_current_dir(&dir).unwrap();
     /// let lock = FileLock::open("ledger.lock")?;
-    /// let (one, other) = (lock.read()?, lock.read()?);
+    /// let one = lock.read()?;
+    /// let other = lock.read()?;
     /// let Upgrade::Shared(one) = one.try_upgrade()? else { panic!("there is another reader") };
     /// drop(other);
     /// let Upgrade::Upgraded(writer) = one.try_upgrade()? else { panic!("the lock is free") };
@@ -153,9 +155,11 @@ impl FileGuard {
             // The new state must be set before `change` wakes waiters: if a waker panics, this
             // guard is dropped, and its drop needs the new state.
             if matches!(converted, Ok(Answer::Granted)) {
-                (state.held, self.mode) = (Held::Writer, Mode::Exclusive);
+                state.held = Held::Writer;
+                self.mode = Mode::Exclusive;
             } else {
-                (state.held, self.on_drop) = (Held::Free, OnDrop::Nothing);
+                state.held = Held::Free;
+                self.on_drop = OnDrop::Nothing;
             }
             Some(converted)
         });
@@ -197,9 +201,11 @@ impl FileGuard {
             // The new state is set here for the same reason as in `try_upgrade`.
             if matches!(converted, Ok(Answer::Granted)) {
                 state.held = Held::Readers(1);
-                (self.mode, self.on_drop) = (Mode::Shared, OnDrop::Unlock);
+                self.mode = Mode::Shared;
+                self.on_drop = OnDrop::Unlock;
             } else {
-                (state.held, self.on_drop) = (Held::Free, OnDrop::Nothing);
+                state.held = Held::Free;
+                self.on_drop = OnDrop::Nothing;
             }
             converted
         });

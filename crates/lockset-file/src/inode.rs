@@ -52,8 +52,13 @@ pub(crate) struct Inode {
 
 impl Inode {
     fn new(identity: Identity, files: Files) -> Self {
-        let (state, task) = (Mutex::new(State::default()), Condvar::new());
-        Self { identity, files, process: Process::current(), state, task }
+        Self {
+            identity,
+            files,
+            process: Process::current(),
+            state: Mutex::new(State::default()),
+            task: Condvar::new(),
+        }
     }
 
     /// Returns whether this is a forked child, and the file belongs to its parent.
@@ -297,8 +302,11 @@ pub(crate) struct Hints {
 
 impl Hints {
     fn new() -> Self {
-        let (is_granted, is_available) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { is_granted, is_available, first: AtomicU64::new(0) }
+        Self {
+            is_granted: AtomicBool::new(false),
+            is_available: AtomicBool::new(false),
+            first: AtomicU64::new(0),
+        }
     }
 
     pub(crate) fn is_granted(&self) -> bool {

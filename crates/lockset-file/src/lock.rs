@@ -338,7 +338,8 @@ impl FileLock {
         if let Some(guard) = wait(&self.handle, mode, Deadline::after(timeout))? {
             return Ok(guard);
         }
-        let (path, waited) = (self.path().into(), start.elapsed());
+        let path = self.path().into();
+        let waited = start.elapsed();
         Err(WaitError::TimedOut(TimedOut { path, waited, status: self.status().ok() }))
     }
 

@@ -146,7 +146,8 @@ impl fmt::Display for Contender {
 /// Returns the status of a lock file.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn of(inode: &Inode, path: &Path) -> Result<Status, Error> {
-    let (this, grant) = (std::process::id(), inode.lock().kernel);
+    let this = std::process::id();
+    let grant = inode.lock().kernel;
     // The file is opened again. On Windows, a read through the lock's own handle would wait for a
     // thread that sleeps on that handle. A record that cannot be read is ignored.
     let file = crate::sys::open_again(&inode.files.main, path);
@@ -159,7 +160,8 @@ pub(crate) fn of(inode: &Inode, path: &Path) -> Result<Status, Error> {
         (None, Some(record)) if counts(record) => Some(Contender::new(record.pid, Mode::Exclusive)),
         (None, _) => None,
     };
-    let (holders, waiting) = (holder.into_iter().collect(), own_waiters(inode));
+    let holders = holder.into_iter().collect();
+    let waiting = own_waiters(inode);
     let mut status = Status { holders, waiting, scope: Scope::Recorded };
     if let Some(record) = record {
         status.add(record);
@@ -452,7 +454,8 @@ mod tests {
         let cut = text.find("report").expect("a part of the note");
         let closed = [&text.as_bytes()[..cut], b"\nend\n"].concat();
         let read = Record::parse(&closed).expect("a record");
-        assert_eq!((read.pid, read.note.as_str()), (4123, "the nightly "));
+        assert_eq!(read.pid, 4123);
+        assert_eq!(read.note, "the nightly ");
     }
 
     /// Parsing never panics, and each parsed record can be written and read again.

@@ -37,7 +37,8 @@ fn walk<R: RawMutex + Sync>(name: &str) {
     let taken = Mutex::<R, u64>::new(0);
     // A copy of the number of turns so far, which threads can read before they have the lock.
     let clock = AtomicU64::new(0);
-    let (start, shares) = (Barrier::new(THREADS), StdMutex::new(Vec::new()));
+    let start = Barrier::new(THREADS);
+    let shares = StdMutex::new(Vec::new());
     thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {

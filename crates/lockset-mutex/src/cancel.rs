@@ -19,7 +19,8 @@ use crate::{MutexGuardWith, MutexWith, Policy};
 /// use lockset::mutex::{Cancel, LockUnless};
 /// use lockset::Mutex;
 ///
-/// let (mutex, cancel) = (Mutex::new(0), Cancel::new());
+/// let mutex = Mutex::new(0);
+/// let cancel = Cancel::new();
 /// let guard = mutex.lock();
 /// std::thread::scope(|scope| {
 ///     let waiter = scope.spawn(|| mutex.lock_unless(&cancel).is_none());

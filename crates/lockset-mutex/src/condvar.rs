@@ -271,8 +271,8 @@ mod tests {
     /// Walks through every state that a few waiters can reach.
     #[test]
     fn due_waiters_are_certain_to_leave() {
-        let (mut seen, mut new) =
-            (BTreeSet::new(), vec![Situation { state: 0, waiting: 0, certain: 0 }]);
+        let mut seen = BTreeSet::new();
+        let mut new = vec![Situation { state: 0, waiting: 0, certain: 0 }];
         while let Some(situation) = new.pop() {
             if seen.insert(situation) {
                 assert_eq!(waiters(situation.state), situation.waiting, "{situation:?}");
@@ -287,7 +287,8 @@ mod tests {
 
     #[test]
     fn due_waiters_are_not_notified_again() {
-        assert_eq!((owe_one(0), owe_all(0)), (None, None));
+        assert_eq!(owe_one(0), None);
+        assert_eq!(owe_all(0), None);
         let three = 3 * WAITER;
         assert_eq!([0, 1, 2, 3].map(|due| owe_one(three + due)), {
             [Some(three + 1), Some(three + 2), Some(three + 3), None]

@@ -35,7 +35,8 @@
 //!
 //! ```
 //! let prices = lock_api::RwLock::<lockset::mutex::ladder::InTurn, _>::new([3, 4]);
-//! let (one, other) = (prices.read(), prices.read());
+//! let one = prices.read();
+//! let other = prices.read();
 //! assert_eq!(one[0] + other[1], 7);
 //! ```
 //!

@@ -245,7 +245,8 @@ pub type MutexGuardWith<'a, P, T> = lock_api::MutexGuard<'a, RawMutex<P>, T>;
 /// ```
 /// use lockset::{Condvar, Mutex};
 ///
-/// let (queue, filled) = (Mutex::new(vec![]), Condvar::new());
+/// let queue = Mutex::new(vec![]);
+/// let filled = Condvar::new();
 /// std::thread::scope(|scope| {
 ///     let consumer = scope.spawn(|| {
 ///         let mut queue = queue.lock();

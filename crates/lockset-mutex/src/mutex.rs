@@ -410,7 +410,9 @@ impl<P: Policy> RawMutex<P> {
 
     /// Waits as the contender, mostly awake, until this thread has taken the lock.
     fn contend(&self, limit: Limit<'_>) -> Result<(), GaveUp> {
-        let (mut pause, mut spent, mut has_asked) = (turns(CONTENDER_FIRST), 0, false);
+        let mut pause = turns(CONTENDER_FIRST);
+        let mut spent = 0;
+        let mut has_asked = false;
         loop {
             if !self.is_locked() && self.take() {
                 self.change(|state| Some(waiters::leave(state)));
@@ -426,7 +428,9 @@ impl<P: Policy> RawMutex<P> {
             } else if !has_asked && P::FAIRNESS.patience.is_some() {
                 // Relaxed: see the notes on the type.
                 self.waiters.fetch_or(RESERVED, Relaxed);
-                (pause, spent, has_asked) = (turns(RESERVED_PAUSE), 0, true);
+                pause = turns(RESERVED_PAUSE);
+                spent = 0;
+                has_asked = true;
             } else if spent < turns(LONGEST) {
                 spent += self.pause(pause);
             } else {

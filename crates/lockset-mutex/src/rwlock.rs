@@ -649,7 +649,8 @@ mod tests {
     fn leaked_guards_do_not_overflow_the_number_of_readers() {
         let lock = with_room_for_one_reader();
         let _last = lock.read();
-        assert!(lock.try_read().is_none() && lock.try_write().is_none());
+        assert!(lock.try_read().is_none());
+        assert!(lock.try_write().is_none());
         drop(lock.read());
     }
 

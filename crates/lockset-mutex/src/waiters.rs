@@ -251,7 +251,8 @@ mod tests {
     #[test]
     fn every_step_keeps_the_invariants() {
         for skips in [0, 2, 3] {
-            let (mut seen, mut new) = (BTreeSet::new(), vec![Situation::IDLE]);
+            let mut seen = BTreeSet::new();
+            let mut new = vec![Situation::IDLE];
             while let Some(situation) = new.pop() {
                 if seen.insert(situation) {
                     situation.require_the_invariants();
@@ -301,7 +302,8 @@ mod tests {
     #[test]
     fn a_token_is_for_the_woken_sleeper_unless_none_was_woken() {
         let token = (CONTENDER | TOKEN) + SLEEPER;
-        assert!(may_pick_up(token, true) && !may_pick_up(token, false));
+        assert!(may_pick_up(token, true));
+        assert!(!may_pick_up(token, false));
         assert!(may_pick_up(token | STRAY, false), "any sleeper must get a stray token");
         assert!(may_pick_up(token - SLEEPER, false), "the last sleeper must get the token");
         assert!(!may_pick_up(CONTENDER + SLEEPER, true), "picked up without a token");

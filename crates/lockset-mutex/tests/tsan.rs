@@ -147,7 +147,8 @@ fn counts<R: RawMutex + Send + Sync + 'static>(add_two: fn(&lock_api::Mutex<R, u
     let counter = Arc::new(lock_api::Mutex::<R, u64>::new(0));
     let arrived = Arc::new(AtomicU64::new(0));
     let start = |_| {
-        let (counter, arrived) = (Arc::clone(&counter), Arc::clone(&arrived));
+        let counter = Arc::clone(&counter);
+        let arrived = Arc::clone(&arrived);
         thread::spawn(move || {
             // All start at once. Relaxed: only the lock may order the accesses to the counter.
             arrived.fetch_add(1, Relaxed);

@@ -68,10 +68,8 @@ pub(crate) fn main() {
 
     let mut began = began.lock().expect("no thread panics").clone();
     began.sort();
-    let shortest = began.windows(CALLS_IN_A_WINDOW + 1).map(|calls| {
-        let (first, last) = (calls[0], calls[CALLS_IN_A_WINDOW]);
-        last - first
-    });
+    let shortest =
+        began.windows(CALLS_IN_A_WINDOW + 1).map(|calls| calls[CALLS_IN_A_WINDOW] - calls[0]);
     let shortest = shortest.min().unwrap_or(WINDOW);
     println!(
         "{} calls; no {} of them began within less than {shortest:?}; the limit is {WINDOW:?}",

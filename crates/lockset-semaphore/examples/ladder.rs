@@ -56,7 +56,8 @@ fn claims(stage: &str) -> Claims {
 
 /// Counts the system calls for acquiring and releasing [`PAIRS`] permits while no thread waits.
 fn calls_of_pairs<S: RawSemaphore>() -> u64 {
-    let (semaphore, calls) = (S::new(1), Calls::of_this_thread());
+    let semaphore = S::new(1);
+    let calls = Calls::of_this_thread();
     let before = calls.sleeps() + calls.wakes();
     (0..PAIRS).for_each(|_| drop(semaphore.acquire(1)));
     calls.sleeps() + calls.wakes() - before
@@ -65,11 +66,14 @@ fn calls_of_pairs<S: RawSemaphore>() -> u64 {
 /// Lets ten threads wait for one permit each, and counts how often they go to sleep. The permits
 /// are released one by one.
 fn sleeps_of_waiters<S: RawSemaphore>(wakes: Wakes) -> u64 {
-    let (semaphore, served) = (S::new(0), AtomicU32::new(0));
+    let semaphore = S::new(0);
+    let served = AtomicU32::new(0);
     thread::scope(|scope| {
         let (came, comers) = mpsc::channel();
         for _ in 0..WAITERS {
-            let (came, semaphore, served) = (came.clone(), &semaphore, &served);
+            let came = came.clone();
+            let semaphore = &semaphore;
+            let served = &served;
             scope.spawn(move || {
                 came.send(Calls::of_this_thread()).expect("the receiver waits");
                 // This permit is never released: the loop below adds a new permit for each thread.
@@ -140,7 +144,8 @@ fn walk<S: RawSemaphore>(name: &str) {
         Wakes::All => (u64::from(WAITERS * (WAITERS + 1) / 2), PASSES),
         Wakes::Served => (u64::from(WAITERS), 0),
     };
-    assert_eq!((calls, passes), (wanted_calls, wanted_passes));
+    assert_eq!(calls, wanted_calls);
+    assert_eq!(passes, wanted_passes);
     // A system may wake a thread spuriously.
     assert!(sleeps >= wanted_sleeps);
 }
@@ -163,9 +168,11 @@ fn a_deadline<S: TimedSemaphore>(name: &str) {
         assert_eq!(small.join().expect("the small request is served"), 1);
     });
     drop(held);
-    let (waiting, free) = (semaphore.waiting(), semaphore.available());
+    let waiting = semaphore.waiting();
+    let free = semaphore.available();
     println!("{name:<14} {waiting} waiters and {free} free permits after a waiter has given up");
-    assert_eq!((waiting, free), (0, 2));
+    assert_eq!(waiting, 0);
+    assert_eq!(free, 2);
 }
 
 /// Runs many tasks on one thread. If a waiting task blocked the thread, the tasks that hold the
@@ -174,13 +181,15 @@ fn many_tasks<S: AsyncSemaphore + 'static>(name: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .expect("a runtime without drivers starts");
-    let (semaphore, most) = (Arc::new(S::new(3)), Arc::new(AtomicU32::new(0)));
+    let semaphore = Arc::new(S::new(3));
+    let most = Arc::new(AtomicU32::new(0));
     let calls = Calls::of_this_thread();
     let before = calls.sleeps();
     let served = runtime.block_on(async {
         let mut tasks = Vec::new();
         for _ in 0..TASKS {
-            let (semaphore, most) = (Arc::clone(&semaphore), Arc::clone(&most));
+            let semaphore = Arc::clone(&semaphore);
+            let most = Arc::clone(&most);
             tasks.push(tokio::spawn(async move {
                 let held = semaphore.acquire_async(1).await;
                 // Relaxed: all tasks run on one thread.
@@ -196,9 +205,12 @@ fn many_tasks<S: AsyncSemaphore + 'static>(name: &str) {
         served
     });
     // Relaxed: as above.
-    let (most, sleeps) = (most.load(Ordering::Relaxed), calls.sleeps() - before);
+    let most = most.load(Ordering::Relaxed);
+    let sleeps = calls.sleeps() - before;
     println!("{name:<14} one thread ran {served} tasks, {most} at once, and slept {sleeps} times");
-    assert_eq!((served, most, sleeps), (TASKS, 3, 0));
+    assert_eq!(served, TASKS);
+    assert_eq!(most, 3);
+    assert_eq!(sleeps, 0);
 }
 
 pub(crate) fn main() {

@@ -29,7 +29,8 @@ struct Text {
 pub(crate) fn main() -> Result<(), AcquireError> {
     let desk = Semaphore::new(READERS);
     let text = Text::default();
-    let (now, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let now = AtomicUsize::new(0);
+    let most = AtomicUsize::new(0);
     let read = || -> Result<(), AcquireError> {
         for _ in 0..TIMES {
             let _permit = desk.acquire(1)?;

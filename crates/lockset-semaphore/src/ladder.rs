@@ -146,7 +146,8 @@ pub trait TimedSemaphore: QueuedSemaphore {
     /// let semaphore = GivingUp::new(1);
     /// let soon = Deadline::after(Duration::from_millis(1));
     /// assert!(semaphore.acquire_until(2, soon).is_none());
-    /// assert_eq!((semaphore.waiting(), semaphore.available()), (0, 1));
+    /// assert_eq!(semaphore.waiting(), 0);
+    /// assert_eq!(semaphore.available(), 1);
     /// ```
     fn acquire_until(&self, n: u32, deadline: Deadline) -> Option<Held<'_, Self>>;
 }
@@ -168,7 +169,8 @@ pub trait AsyncSemaphore: TimedSemaphore {
     ///
     /// let semaphore = Wakers::new(2);
     /// let held = lockset::block_on(semaphore.acquire_async(2));
-    /// assert_eq!((held.count(), semaphore.available()), (2, 0));
+    /// assert_eq!(held.count(), 2);
+    /// assert_eq!(semaphore.available(), 0);
     /// ```
     fn acquire_async(&self, n: u32) -> Self::Acquire<'_>;
 }
@@ -180,7 +182,8 @@ pub trait AsyncSemaphore: TimedSemaphore {
 ///
 /// let semaphore = MutexCondvar::new(2);
 /// let held = semaphore.acquire(2);
-/// assert_eq!((held.count(), semaphore.available()), (2, 0));
+/// assert_eq!(held.count(), 2);
+/// assert_eq!(semaphore.available(), 0);
 /// // Permits that are forgotten are never released.
 /// std::mem::forget(held);
 /// assert!(semaphore.try_acquire(1).is_none());
@@ -257,7 +260,8 @@ mod kernel {
     /// let calls = Calls::of_this_thread();
     /// drop(CountFutex::new(1).acquire(1));
     /// // No thread waited, but the release called the kernel anyway.
-    /// assert_eq!((calls.sleeps(), calls.wakes()), (0, 1));
+    /// assert_eq!(calls.sleeps(), 0);
+    /// assert_eq!(calls.wakes(), 1);
     /// ```
     #[derive(Clone, Debug)]
     pub struct Calls(Arc<Counts>);

@@ -26,7 +26,8 @@
 //!
 //! let gateway = Semaphore::new(3);
 //! let permit = lockset::block_on(async { gateway.acquire_async(2).await }).unwrap();
-//! assert_eq!((permit.count(), gateway.available()), (2, 1));
+//! assert_eq!(permit.count(), 2);
+//! assert_eq!(gateway.available(), 1);
 //! ```
 //!
 //! The examples import from the crate `lockset`, which has `lockset-semaphore` as

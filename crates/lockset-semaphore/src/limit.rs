@@ -45,7 +45,8 @@ impl<P: Policy> SemaphoreWith<P> {
     /// let mut held = semaphore.acquire(3).unwrap();
     /// assert_eq!(semaphore.set_limit(2), Ok(3));
     /// drop(held.split(1));
-    /// assert_eq!((semaphore.in_use(), semaphore.available()), (2, 0));
+    /// assert_eq!(semaphore.in_use(), 2);
+    /// assert_eq!(semaphore.available(), 0);
     /// drop(held);
     /// assert_eq!(semaphore.available(), 2);
     /// ```
@@ -95,7 +96,8 @@ impl<P: Policy> SemaphoreWith<P> {
     /// let semaphore = Semaphore::new(3);
     /// let held = semaphore.acquire(1).unwrap();
     /// assert_eq!(semaphore.forget_permits(5), 2);
-    /// assert_eq!((semaphore.limit(), semaphore.in_use()), (1, 1));
+    /// assert_eq!(semaphore.limit(), 1);
+    /// assert_eq!(semaphore.in_use(), 1);
     /// # drop(held);
     /// ```
     pub fn forget_permits(&self, n: usize) -> usize {

@@ -75,7 +75,8 @@ impl<S: Handle> Permit<S> {
     /// let mut all = semaphore.acquire(3)?;
     /// let one = all.split(1).unwrap();
     /// drop(all);
-    /// assert_eq!((one.count(), semaphore.available()), (1, 2));
+    /// assert_eq!(one.count(), 1);
+    /// assert_eq!(semaphore.available(), 2);
     /// # Ok::<(), lockset::AcquireError>(())
     /// ```
     pub fn split(&mut self, n: usize) -> Option<Self> {
@@ -92,8 +93,10 @@ impl<S: Handle> Permit<S> {
     /// ```
     /// use lockset::Semaphore;
     ///
-    /// let (semaphore, other) = (Semaphore::new(3), Semaphore::new(1));
-    /// let (mut one, two) = (semaphore.acquire(1)?, semaphore.acquire(2)?);
+    /// let semaphore = Semaphore::new(3);
+    /// let other = Semaphore::new(1);
+    /// let mut one = semaphore.acquire(1)?;
+    /// let two = semaphore.acquire(2)?;
     /// one.merge(two).unwrap();
     /// assert_eq!(one.count(), 3);
     /// assert!(one.merge(other.acquire(1)?).is_err());
@@ -119,7 +122,8 @@ impl<S: Handle> Permit<S> {
     ///
     /// let semaphore = Semaphore::new(3);
     /// semaphore.acquire(1)?.forget();
-    /// assert_eq!((semaphore.limit(), semaphore.available()), (2, 2));
+    /// assert_eq!(semaphore.limit(), 2);
+    /// assert_eq!(semaphore.available(), 2);
     /// # Ok::<(), lockset::AcquireError>(())
     /// ```
     pub fn forget(mut self) {

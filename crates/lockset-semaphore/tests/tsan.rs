@@ -217,7 +217,8 @@ fn counts<P: Policy>(permits: usize, add_two: fn(&Guarded<P>)) {
     let guarded = Guarded::<P>::new(permits);
     let arrived = Arc::new(AtomicU64::new(0));
     let start = |_| {
-        let (guarded, arrived) = (Arc::clone(&guarded), Arc::clone(&arrived));
+        let guarded = Arc::clone(&guarded);
+        let arrived = Arc::clone(&arrived);
         thread::spawn(move || {
             // Waits for all threads. Relaxed, so that only the semaphore orders accesses.
             arrived.fetch_add(1, Relaxed);
@@ -230,5 +231,6 @@ fn counts<P: Policy>(permits: usize, add_two: fn(&Guarded<P>)) {
     let threads: Vec<_> = (0..THREADS).map(start).collect();
     threads.into_iter().for_each(|thread| thread.join().expect("no thread panics"));
     assert_eq!(guarded.number(), THREADS * ROUNDS * 2);
-    assert_eq!((guarded.semaphore.available(), guarded.semaphore.waiting()), (permits, 0));
+    assert_eq!(guarded.semaphore.available(), permits);
+    assert_eq!(guarded.semaphore.waiting(), 0);
 }

@@ -45,11 +45,10 @@ fn a_future_that_is_dropped_while_it_waits_does_not_keep_the_lock() {
     drop(held);
     // The thread of `OnThread` still waits for the lock, gets it, and releases it at once. So there
     // are two releases: one by `held`, and one by that thread.
-    let (granted, given_back) = (&lock.granted, &lock.given_back);
-    let mut given = given_back.lock();
+    let mut given = lock.given_back.lock();
     while *given < 2 {
         let late = lock.changed.wait_for(&mut given, Duration::from_secs(30)).timed_out();
-        assert!(!late, "granted {} times, given back {given} times", *granted.lock());
+        assert!(!late, "granted {} times, given back {given} times", *lock.granted.lock());
     }
 }
 

@@ -100,7 +100,8 @@ fn a_guard_is_send_if_the_inner_guard_is() {
     fn sent<T: Send>(guard: T) -> T {
         guard
     }
-    let (dir, slots) = (Dir::new(), Checked::new(Semaphore::new(1)));
+    let dir = Dir::new();
+    let slots = Checked::new(Semaphore::new(1));
     drop(sent(slots.lock().unwrap()));
     drop(sent(Checked::new(dir.file("lock")).lock().unwrap()));
     drop(sent(Checked::new(dir.lease("job")).lock().unwrap()));
@@ -117,7 +118,8 @@ fn a_guard_is_send_if_the_inner_guard_is() {
 fn the_lease_of_a_checked_lock_is_a_lease() {
     fn fence<L: LeaseLock>(lock: &L) -> Result<Fence, Error> {
         let lease = lock.lease()?;
-        assert!(!lease.lost().is_lost() && !lease.remaining().is_zero());
+        assert!(!lease.lost().is_lost());
+        assert!(!lease.remaining().is_zero());
         let fence = lease.fence();
         assert_eq!(lease.release()?, Released::InTime);
         Ok(fence)

@@ -22,7 +22,9 @@ use crate::{Dir, in_order, mutex, report};
 
 #[test]
 fn opposite_orders_behind_a_gate() {
-    let (gate, a, b) = (mutex(), mutex(), mutex());
+    let gate = mutex();
+    let a = mutex();
+    let b = mutex();
     drop((gate.lock(), a.lock(), b.lock()));
     drop((gate.lock(), b.lock(), a.lock()));
     // If one of the two orders occurs without the gate, that is enough for a report.
@@ -31,7 +33,9 @@ fn opposite_orders_behind_a_gate() {
 
 #[test]
 fn only_an_exclusive_lock_is_a_gate() {
-    let (gate, a, b) = (Checked::new(RwLock::new(0)), mutex(), mutex());
+    let gate = Checked::new(RwLock::new(0));
+    let a = mutex();
+    let b = mutex();
     drop((gate.read(), a.lock(), b.lock()));
     report(|| drop((gate.read(), b.lock(), a.lock()))).expect("a read lock should be no gate");
 }
@@ -58,7 +62,8 @@ fn a_cycle_of_three_with_one_gate() {
 
 #[test]
 fn a_request_by_try_lock() {
-    let (a, b) = (mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
     in_order(&a, &b);
     let held = b.lock();
     assert!(a.try_lock().is_some());
@@ -68,7 +73,8 @@ fn a_request_by_try_lock() {
 
 #[test]
 fn a_request_with_a_deadline() {
-    let (a, b) = (mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
     in_order(&a, &b);
     let held = b.lock();
     let soon = Deadline::after(Duration::from_millis(10));
@@ -79,7 +85,8 @@ fn a_request_with_a_deadline() {
 
 #[test]
 fn a_waiter_that_gave_up() {
-    let (a, b) = (mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
     in_order(&b, &a);
     let held = a.lock();
     thread::scope(|scope| {
@@ -94,7 +101,8 @@ fn a_waiter_that_gave_up() {
 #[test]
 fn opposite_orders_of_readers() {
     let lock = || Checked::new(RwLock::new(0));
-    let (a, b) = (lock(), lock());
+    let a = lock();
+    let b = lock();
     drop((a.read(), b.read()));
     drop((b.read(), a.read()));
     drop((a.read(), a.read()));
@@ -128,7 +136,8 @@ fn permits_of_a_growing_semaphore() {
 #[test]
 fn two_locks_of_one_class() {
     let account = || mutex().class("account without an order");
-    let (a, b) = (account(), account());
+    let a = account();
+    let b = account();
     in_order(&a, &b);
     in_order(&b, &a);
     report(|| in_order(&a, &a)).expect("taking one lock twice should be reported");
@@ -139,7 +148,8 @@ fn new_locks_at_the_addresses_of_dropped_ones() {
     for _ in 0..100 {
         // The allocator probably gives the new locks the addresses of dropped ones. The new locks
         // must not inherit the lock orders that were recorded for the dropped locks.
-        let (a, b) = (Box::new(mutex()), Box::new(mutex()));
+        let a = Box::new(mutex());
+        let b = Box::new(mutex());
         in_order(&*a, &*b);
         drop(a);
         let a = Box::new(mutex());
@@ -149,7 +159,8 @@ fn new_locks_at_the_addresses_of_dropped_ones() {
 
 #[test]
 fn a_guard_that_was_detached_and_sent() {
-    let (a, b) = (mutex(), Checked::new(Semaphore::new(1)));
+    let a = mutex();
+    let b = Checked::new(Semaphore::new(1));
     in_order(&a, &b);
     let mut sent = b.lock().unwrap();
     CheckedGuard::detach(&mut sent);
@@ -169,7 +180,8 @@ fn a_guard_that_was_detached_and_sent() {
 
 #[test]
 fn a_guard_that_turned_out_to_be_sent() {
-    let (a, b) = (mutex(), Checked::new(Semaphore::new(1)));
+    let a = mutex();
+    let b = Checked::new(Semaphore::new(1));
     let held = b.lock().unwrap();
     // The graph of lock orders records this order: first `b`, then `a`.
     drop(a.lock());
@@ -186,7 +198,8 @@ fn a_guard_that_turned_out_to_be_sent() {
 
 #[test]
 fn guards_that_are_always_sent() {
-    let (a, b) = (mutex(), Checked::new(Semaphore::new(1)).guards_are_sent());
+    let a = mutex();
+    let b = Checked::new(Semaphore::new(1)).guards_are_sent();
     in_order(&a, &b);
     thread::scope(|scope| {
         for _ in 0..3 {
@@ -200,7 +213,8 @@ fn guards_that_are_always_sent() {
 
 #[test]
 fn futures_outside_of_any_task() {
-    let (a, b) = (Checked::new(Semaphore::new(1)), Checked::new(Semaphore::new(1)));
+    let a = Checked::new(Semaphore::new(1));
+    let b = Checked::new(Semaphore::new(1));
     let one = async |first: &Checked<Semaphore>, second: &Checked<Semaphore>| {
         let first = first.lock_async().await.unwrap();
         drop((second.lock_async().await.unwrap(), first));
@@ -222,7 +236,8 @@ fn futures_outside_of_any_task() {
 
 #[test]
 fn two_tasks_of_one_thread() {
-    let (a, b) = (Checked::new(Semaphore::new(1)), Checked::new(Semaphore::new(1)));
+    let a = Checked::new(Semaphore::new(1));
+    let b = Checked::new(Semaphore::new(1));
     in_order(&b, &a);
     let mut context = Context::from_waker(Waker::noop());
     let mut holds = Box::pin(task(async {
@@ -248,7 +263,8 @@ fn two_tasks_of_one_thread() {
 
 #[test]
 fn a_request_that_was_dropped() {
-    let (a, b) = (Checked::new(Semaphore::new(1)), mutex());
+    let a = Checked::new(Semaphore::new(1));
+    let b = mutex();
     in_order(&b, &a);
     let held = a.lock().unwrap();
     block_on(task(async {
@@ -264,7 +280,8 @@ fn a_request_that_was_dropped() {
 #[test]
 fn a_lease_that_was_released() {
     let dir = Dir::new();
-    let (lease, a) = (Checked::new(dir.lease("job")), mutex());
+    let lease = Checked::new(dir.lease("job"));
+    let a = mutex();
     in_order(&a, &lease);
     let held = lease.lock().unwrap();
     let _ = held.release().unwrap();
@@ -277,7 +294,8 @@ fn a_lease_that_was_released() {
 
 #[test]
 fn a_lock_that_a_panic_released() {
-    let (a, b) = (mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
     in_order(&a, &b);
     let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         let _held = b.lock();
@@ -319,7 +337,9 @@ fn random_reports(arrange: impl Fn(&mut Vec<usize>) + Sync) -> usize {
     let reports = AtomicUsize::new(0);
     thread::scope(|scope| {
         for seed in 1..=THREADS {
-            let (locks, reports, arrange) = (&locks, &reports, &arrange);
+            let locks = &locks;
+            let reports = &reports;
+            let arrange = &arrange;
             scope.spawn(move || {
                 let mut chance = Chance(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
                 for _ in 0..ROUNDS {

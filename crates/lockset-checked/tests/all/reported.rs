@@ -39,7 +39,8 @@ fn a_mutex_and_a_file_lock_in_one_run() {
 #[test]
 fn two_threads_in_a_real_deadlock() {
     let dir = Dir::new();
-    let (a, b) = (mutex(), Checked::new(dir.file("lock")));
+    let a = mutex();
+    let b = Checked::new(dir.file("lock"));
     let half_way = Barrier::new(2);
     let reports = thread::scope(|scope| {
         let one = scope.spawn(|| {
@@ -64,12 +65,14 @@ fn two_threads_in_a_real_deadlock() {
 #[test]
 fn a_lock_requested_by_its_own_holder() {
     let dir = Dir::new();
-    let (mutex, file) = (mutex(), Checked::new(dir.file("lock")));
+    let mutex = mutex();
+    let file = Checked::new(dir.file("lock"));
     let found = report(|| in_order(&mutex, &mutex)).expect("a lock held twice");
     assert!(found.starts_with("a lock requested by its own holder: thread `"), "{found}");
     report(|| in_order(&file, &file)).expect("a lock held twice");
     // After the reports, neither lock is still held.
-    assert!(mutex.try_lock().is_some() && file.try_lock().unwrap().is_some());
+    assert!(mutex.try_lock().is_some());
+    assert!(file.try_lock().unwrap().is_some());
 }
 
 #[test]
@@ -81,7 +84,9 @@ fn a_reader_that_writes_and_a_writer_that_reads() {
 
 #[test]
 fn a_cycle_of_three() {
-    let (a, b, c) = (mutex(), mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
+    let c = mutex();
     in_order(&a, &b);
     in_order(&b, &c);
     let found = report(|| in_order(&c, &a)).expect("a cycle");
@@ -91,7 +96,8 @@ fn a_cycle_of_three() {
 
 #[test]
 fn the_same_cycle_again() {
-    let (a, b) = (mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
     in_order(&a, &b);
     for _ in 0..3 {
         report(|| in_order(&b, &a)).expect("a cycle");
@@ -101,7 +107,8 @@ fn the_same_cycle_again() {
 
 #[test]
 fn a_lock_taken_by_try_lock_counts_as_held() {
-    let (a, b) = (mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
     drop((a.try_lock(), b.lock()));
     let past = Deadline::after(std::time::Duration::from_secs(60));
     report(|| drop((b.lock_until(past), a.lock()))).expect("a cycle");
@@ -109,7 +116,8 @@ fn a_lock_taken_by_try_lock_counts_as_held() {
 
 #[test]
 fn a_wait_until_never_is_a_wait() {
-    let (a, b) = (mutex(), mutex());
+    let a = mutex();
+    let b = mutex();
     in_order(&a, &b);
     report(|| drop((b.lock(), a.lock_until(Deadline::NEVER)))).expect("a cycle");
 }
@@ -130,7 +138,8 @@ fn permits_and_a_mutex() {
 
 #[test]
 fn two_locks_of_any_kind() {
-    let (dir, a) = (Dir::new(), mutex());
+    let dir = Dir::new();
+    let a = mutex();
     both_orders(&Checked::new(Semaphore::new(1)), &a);
     both_orders(&a, &Checked::new(Blocking::new(OnThread::new(Mutex::new(())))));
     both_orders(&Checked::new(dir.lease("job")), &Checked::new(dir.file("lock")));
@@ -159,10 +168,13 @@ fn leases_and_permits_of_tasks() {
 /// lock that it acquired on the first thread.
 #[test]
 fn a_task_that_moves_between_threads() {
-    let (a, b) = (Checked::new(Semaphore::new(1)), Checked::new(Semaphore::new(1)));
+    let a = Checked::new(Semaphore::new(1));
+    let b = Checked::new(Semaphore::new(1));
     in_order(&b, &a);
-    let (a, b) = (Arc::new(a), Arc::new(b));
-    let (moved_a, moved_b) = (Arc::clone(&a), Arc::clone(&b));
+    let a = Arc::new(a);
+    let b = Arc::new(b);
+    let moved_a = Arc::clone(&a);
+    let moved_b = Arc::clone(&b);
     let mut moved = Box::pin(task(async move {
         let held = moved_a.lock_async().await.unwrap();
         let mut first = true;
@@ -182,7 +194,8 @@ fn a_task_that_moves_between_threads() {
 /// as the locks of the task.
 #[test]
 fn a_blocking_method_inside_a_task() {
-    let (outer, inner) = (mutex(), mutex());
+    let outer = mutex();
+    let inner = mutex();
     in_order(&inner, &outer);
     let held = outer.lock();
     let found = report(|| block_on(task(async { drop(inner.lock()) })));
@@ -193,7 +206,8 @@ fn a_blocking_method_inside_a_task() {
 #[test]
 fn readers_where_writers_go_first() {
     let lock = || Checked::new(RwLock::new(0)).writers_first();
-    let (a, b) = (lock(), lock());
+    let a = lock();
+    let b = lock();
     drop((a.read(), b.read()));
     report(|| drop((b.read(), a.read()))).expect("a writer may wait in between");
     report(|| drop((a.read(), a.read()))).expect("a writer may wait in between");
@@ -221,7 +235,8 @@ fn two_handles_on_one_lock() {
 
 #[test]
 fn an_order_after_a_guard_was_adopted() {
-    let (a, b) = (mutex(), Checked::new(Semaphore::new(1)));
+    let a = mutex();
+    let b = Checked::new(Semaphore::new(1));
     in_order(&a, &b);
     let mut sent = b.lock().unwrap();
     thread::scope(|scope| {
@@ -239,7 +254,8 @@ fn an_order_after_a_guard_was_adopted() {
 
 #[test]
 fn an_order_that_was_forgotten_and_learnt_again() {
-    let (a, b) = (mutex(), Checked::new(Semaphore::new(1)));
+    let a = mutex();
+    let b = Checked::new(Semaphore::new(1));
     let mut sent = b.lock().unwrap();
     drop(a.lock());
     // Another thread adopts `sent`. It is unknown when the guard was sent: perhaps before this
@@ -257,7 +273,8 @@ fn an_order_that_was_forgotten_and_learnt_again() {
 /// The report names the location of the call, even if the lock is behind a pointer.
 #[test]
 fn behind_pointers() {
-    let (a, b) = (Arc::new(mutex()), Arc::new(mutex()));
+    let a = Arc::new(mutex());
+    let b = Arc::new(mutex());
     drop((Lock::lock(&a).unwrap(), Lock::lock(&b).unwrap()));
     let found = report(|| drop((Lock::lock(&b).unwrap(), Lock::lock(&a).unwrap())));
     let found = found.expect("a cycle");
@@ -279,7 +296,9 @@ fn a_hook_receives_the_cycle_instead_of_a_panic() {
             RECEIVED.lock().unwrap_or_else(PoisonError::into_inner).push(cycle.clone());
         });
 
-        let (first, (a, b)) = (line!(), (mutex(), mutex().named("b")));
+        let first = line!() + 1;
+        let a = mutex();
+        let b = mutex().named("b");
         let held = a.lock();
         drop(b.lock());
         drop(held);
@@ -291,10 +310,11 @@ fn a_hook_receives_the_cycle_instead_of_a_panic() {
         let [cycle] = cycles.as_slice() else { panic!("{cycles:?}") };
         let [now, before] = cycle.steps() else { panic!("{cycle}") };
         assert!(now.holder.contains("a_hook_receives_the_cycle"), "{}", now.holder);
-        assert_eq!((&*now.held, &now.wanted), ("`b`", &before.held));
+        assert_eq!(&*now.held, "`b`");
+        assert_eq!(now.wanted, before.held);
         assert!(now.wanted.contains(&format!("created at {}:{first}:", file!())), "{}", now.wanted);
         let sites = [before.held_at, before.wanted_at, now.held_at, now.wanted_at];
-        assert_eq!(sites.map(|site| site.line() - first), [1, 2, 4, 5]);
+        assert_eq!(sites.map(|site| site.line() - first), [2, 3, 5, 6]);
         assert!(sites.iter().all(|site| site.file() == file!()), "{sites:?}");
 
         // The same order is not reported again, not even for another thread.
@@ -303,19 +323,22 @@ fn a_hook_receives_the_cycle_instead_of_a_panic() {
         assert_eq!(received().len(), 0);
 
         // The locations are those of the calls, even if the locks are behind pointers.
-        let (a, b) = (Arc::new(mutex()), Box::new(mutex()));
+        let a = Arc::new(mutex());
+        let b = Box::new(mutex());
         drop((Lock::lock(&a), Lock::lock(&b)));
         let line = line!() + 1;
         drop((Lock::lock(&&b), Lock::lock(&a)));
         let cycles = received();
         let steps = cycles[0].steps();
         assert!(steps.iter().all(|step| step.wanted_at.file() == file!()), "{steps:?}");
-        assert_eq!([steps[0].held_at, steps[0].wanted_at].map(|site| site.line()), [line; 2]);
+        assert_eq!(steps[0].held_at.line(), line);
+        assert_eq!(steps[0].wanted_at.line(), line);
 
         // If a thread is already panicking, a cycle does not make it panic again. A second panic
         // would abort the process.
         on_cycle(panic_with);
-        let (a, b) = (mutex(), mutex());
+        let a = mutex();
+        let b = mutex();
         in_order(&a, &b);
         struct InOrder<'a>(&'a Checked<Mutex<i32>>, &'a Checked<Mutex<i32>>);
         impl Drop for InOrder<'_> {
@@ -329,7 +352,8 @@ fn a_hook_receives_the_cycle_instead_of_a_panic() {
         }));
         assert_eq!(panicked.unwrap_err().downcast_ref::<&str>(), Some(&"on purpose"));
         // With the default hook, a cycle is a panic.
-        let (a, b) = (mutex(), mutex());
+        let a = mutex();
+        let b = mutex();
         both_orders(&a, &b);
     });
 }

@@ -88,8 +88,10 @@ pub(crate) fn locks(name: &Name) -> io::Result<Vec<Line>> {
 
 /// Reads the list once, in parts that overlap.
 fn pass(file: &File, name: &Name) -> io::Result<Vec<Line>> {
-    let (mut found, mut part) = (Vec::new(), [0; 1 << 14]);
-    let (mut start, mut end) = (0, 0);
+    let mut found = Vec::new();
+    let mut part = [0; 1 << 14];
+    let mut start = 0;
+    let mut end = 0;
     loop {
         let length = match file.read_at(&mut part, start as u64) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -179,7 +181,11 @@ fn parse(line: &str, name: &Name) -> Option<Line> {
     let mut words = line.split_whitespace().skip(1).peekable();
     let waits = if words.next_if_eq(&"->").is_some() { Waits::Yes } else { Waits::No };
     let mut next = || words.next();
-    let (kind, _, mode, pid, file) = (next()?, next()?, next()?, next()?, next()?);
+    let kind = next()?;
+    let _advisory = next()?;
+    let mode = next()?;
+    let pid = next()?;
+    let file = next()?;
     if kind != "FLOCK" || file != name.0 {
         return None;
     }

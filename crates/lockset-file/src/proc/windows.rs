@@ -14,7 +14,8 @@ use windows_sys::Win32::System::Threading::{
 /// Returns the name of a process's program. Returns `None` if there is no such process, or if this
 /// user may not inspect it.
 pub(crate) fn command(pid: u32) -> Option<String> {
-    let (process, mut path) = (running(pid)?, [0; 1024]);
+    let process = running(pid)?;
+    let mut path = [0; 1024];
     let mut length = path.len() as u32;
     // SAFETY: the handle is open, and the call writes at most `length` characters to `path`.
     let done = unsafe {
@@ -27,7 +28,8 @@ pub(crate) fn command(pid: u32) -> Option<String> {
 
 /// Returns when a running process started, in tenths of microseconds since 1601.
 pub(crate) fn start(pid: u32) -> Option<u64> {
-    let (process, mut times) = (running(pid)?, [FILETIME::default(); 4]);
+    let process = running(pid)?;
+    let mut times = [FILETIME::default(); 4];
     let [start, end, kernel, user] = &mut times;
     // SAFETY: the handle is open, and the call writes one time to each of the four places.
     let done = unsafe { GetProcessTimes(process.as_raw_handle(), start, end, kernel, user) };

@@ -37,18 +37,18 @@ impl Bytes {
         };
         let length =
             end.map_or(Some(0), |end| end.checked_sub(start).filter(|length| *length > 0))?;
-        let (start, length) = (start.try_into().ok()?, length.try_into().ok()?);
+        let start = start.try_into().ok()?;
+        let length = length.try_into().ok()?;
         libc::off_t::checked_add(start, length)?;
         Some(Self { start, length })
     }
 
     fn request(self, kind: libc::c_int) -> libc::flock {
-        let (l_start, l_len) = (self.start, self.length);
         libc::flock {
             l_type: short(kind),
             l_whence: short(libc::SEEK_SET),
-            l_start,
-            l_len,
+            l_start: self.start,
+            l_len: self.length,
             l_pid: 0,
         }
     }

@@ -16,11 +16,14 @@ fn a_holder_is_known_by_its_record_until_it_is_killed() {
     let mut peer = Peer::start(&path, "record");
     assert_eq!(peer.ask("lock"), "held");
     let waiter = queued(lock.read_async());
-    let (held, program) = (status(), std::env::current_exe().unwrap());
+    let held = status();
+    let program = std::env::current_exe().unwrap();
     let [holder] = &held.holders[..] else { panic!("{held}") };
-    assert_eq!((holder.pid, holder.note.as_deref()), (peer.id(), Some("a peer")));
+    assert_eq!(holder.pid, peer.id());
+    assert_eq!(holder.note.as_deref(), Some("a peer"));
     assert_eq!(holder.command, program.file_name().unwrap().to_string_lossy());
-    assert_eq!((held.scope, held.waiting[0].mode), (Scope::Recorded, Mode::Shared));
+    assert_eq!(held.scope, Scope::Recorded);
+    assert_eq!(held.waiting[0].mode, Mode::Shared);
 
     // The record of an earlier process with the same id does not count.
     let record = fs::read_to_string(&path).expect("a locked file should be readable");
@@ -33,7 +36,9 @@ fn a_holder_is_known_by_its_record_until_it_is_killed() {
     assert!(status().holders.iter().all(|holder| holder.pid != peer.id()));
     let _guard = lockset_api::block_on(waiter).expect("locks");
     let own = status().holders.remove(0);
-    assert_eq!((own.pid, own.mode, own.note), (std::process::id(), Mode::Shared, None));
+    assert_eq!(own.pid, std::process::id());
+    assert_eq!(own.mode, Mode::Shared);
+    assert_eq!(own.note, None);
 }
 
 #[test]
@@ -65,8 +70,10 @@ fn std_and_a_hard_link_are_excluded() {
     let (dir, path, lock) = new_lock();
     fs::hard_link(&path, dir.path().join("link")).expect("links");
     let linked = lockset_file::FileLock::open(dir.path().join("link")).expect("opens");
-    let (other, guard) = (fs::File::open(&path).expect("opens"), lock.lock().expect("locks"));
-    assert!(other.try_lock_shared().is_err() && linked.try_read().expect("no error").is_none());
+    let other = fs::File::open(&path).expect("opens");
+    let guard = lock.lock().expect("locks");
+    assert!(other.try_lock_shared().is_err());
+    assert!(linked.try_read().expect("no error").is_none());
     drop(guard);
     other.try_lock().expect("it should be free");
     assert!(lock.try_read().expect("no error").is_none());

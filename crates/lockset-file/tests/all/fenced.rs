@@ -82,7 +82,8 @@ fn the_first_line_is_the_fence_and_the_rest_is_what_was_written() {
         assert_eq!(whole, [line.as_bytes(), bytes].concat());
         assert_eq!(line.len(), 37);
         let content = kept.open().read().unwrap().unwrap();
-        assert_eq!((content.fence, &content.bytes[..]), (Fence::new(fence), bytes));
+        assert_eq!(content.fence, Fence::new(fence));
+        assert_eq!(content.bytes, bytes);
     }
     assert_eq!(kept.names(), ["kept", "kept.lock"]);
 }
@@ -94,7 +95,8 @@ fn a_file_without_a_fence_is_not_overwritten() {
     let long = "x".repeat(100);
     let mut others = vec!["", "hello\n", "lockset-fence-1 \n", &long, &whole[..36]];
     let too_high = whole.replace("00000000000000000001", "18446744073709551616");
-    let (signed, next) = (whole.replace(" 0", " +"), whole.replace("-1", "-2"));
+    let signed = whole.replace(" 0", " +");
+    let next = whole.replace("-1", "-2");
     others.extend([&too_high[..], &signed, &next]);
     for other in others {
         let kept = Kept::new();
@@ -191,7 +193,8 @@ pub(crate) fn content(fence: u64) -> Vec<u8> {
 fn a_killed_writer_leaves_one_complete_version_and_undoes_none() {
     let kept = Kept::new();
     let (_dir, path) = lock_file();
-    let (mut newest, mut unfinished) = (0, 0);
+    let mut newest = 0;
+    let mut unfinished = 0;
     for round in 0.. {
         // Runs at least 40 rounds. On a fast disk, these rounds may never kill a writer during a
         // write. The test then continues until a writer is killed during a write, for up to 1,000
@@ -243,5 +246,6 @@ fn an_update_that_fails_or_is_stale_changes_nothing() {
     let stale = kept.open().update(Fence::new(1), |_| unreachable!("the fence is stale"));
     assert_eq!(stale.unwrap_err().kind(), ErrorKind::Lost);
     let content = kept.open().read().unwrap().unwrap();
-    assert_eq!((content.fence, &content.bytes[..]), (Fence::new(2), &b"before"[..]));
+    assert_eq!(content.fence, Fence::new(2));
+    assert_eq!(content.bytes, b"before");
 }

@@ -212,7 +212,8 @@ fn a_lock_follows_its_path_after_the_file_was_removed() {
 #[test]
 fn a_waiter_for_a_removed_file_waits_for_both_files() {
     let (_dir, path) = lock_file();
-    let (mut old, lock) = (Peer::start(&path, ""), FileLock::open(&path).expect("opens"));
+    let mut old = Peer::start(&path, "");
+    let lock = FileLock::open(&path).expect("opens");
     assert_eq!(old.ask("lock"), "held");
     thread::scope(|scope| {
         let waiter = scope.spawn(|| lock.lock().expect("locks"));
@@ -285,7 +286,8 @@ fn a_file_that_replaced_the_locked_one_is_not_removed() {
 fn readers_do_not_remove_the_file() {
     let (_dir, path) = lock_file();
     let lock = Options::new().remove_on_release().open(&path).expect("opens");
-    let (one, other) = (lock.read().expect("locks"), lock.read().expect("locks"));
+    let one = lock.read().expect("locks");
+    let other = lock.read().expect("locks");
     drop(one);
     assert!(lock.try_lock().expect("no error").is_none());
     drop(other);
@@ -320,7 +322,8 @@ mod other_programs {
         assert!(lock.try_lock().expect("no error").is_none(), "both hold the lock");
         assert!(lock.try_read().expect("no error").is_none(), "both hold the lock");
         let holders = lock.status().expect("a readable status").holders;
-        assert!(!holders.is_empty() && holders[0].pid != std::process::id(), "{holders:?}");
+        assert!(!holders.is_empty(), "{holders:?}");
+        assert_ne!(holders[0].pid, std::process::id(), "{holders:?}");
         writeln!(other.stdin.take().expect("a pipe"), "done").expect("the write should succeed");
         assert!(other.wait().expect("the program should end").success());
         assert!(lock.try_lock().expect("no error").is_some());

@@ -136,7 +136,9 @@ fn peer() {
     let lock = options(&env::var(OPTIONS).unwrap_or_default()).open(&path).expect("opens");
     let mut guard = None;
     #[cfg(target_os = "linux")]
-    let (ranges, mut range) = (RangeLock::open(&path).expect("opens"), None);
+    let ranges = RangeLock::open(&path).expect("opens");
+    #[cfg(target_os = "linux")]
+    let mut range = None;
     say("ready");
     for order in io::stdin().lines() {
         let order = order.expect("the test still writes");

@@ -23,7 +23,8 @@ fn threads_and_tasks_are_served_in_the_order_of_their_arrival() {
     let guard = lock.lock().expect("locks");
     thread::scope(|scope| {
         for nth in 0..9 {
-            let (lock, order) = (&lock, &order);
+            let lock = &lock;
+            let order = &order;
             scope.spawn(move || {
                 let _guard = match nth % 3 {
                     0 => lock.lock().expect("locks"),
@@ -152,7 +153,8 @@ fn an_upgrade_reports_whether_the_lock_is_still_held() {
     let Upgrade::Upgraded(writer) = reader.try_upgrade().expect("no error") else { panic!("free") };
     assert_eq!(peer.ask("try_read"), "busy");
     let reader = writer.downgrade().expect("no error").expect("it should still be held");
-    assert_eq!((reader.mode(), peer.ask("try_read").as_str()), (Mode::Shared, "held"));
+    assert_eq!(reader.mode(), Mode::Shared);
+    assert_eq!(peer.ask("try_read"), "held");
     drop(reader);
     assert_eq!(peer.ask("release"), "released");
     assert!(lock.try_lock().expect("no error").is_some());

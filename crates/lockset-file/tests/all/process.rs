@@ -284,7 +284,8 @@ fn ghosts(path: &Path, mut relock: impl FnMut()) -> usize {
         children.fetch_add(1, Ordering::Relaxed);
     };
     meanwhile(2, start_child, || {
-        let (mut times, mut ghosts) = (0, 0);
+        let mut times = 0;
+        let mut ghosts = 0;
         // Relaxed: as above.
         while times < TIMES || children.load(Ordering::Relaxed) < CHILDREN {
             relock();
@@ -495,7 +496,8 @@ fn waiting_works(lock: &FileLock, held: &File) {
 /// Opens a lock on the file, and locks the file through another descriptor. Returns the `FileLock`
 /// and that descriptor.
 fn held(path: &Path) -> (FileLock, File) {
-    let (lock, other) = (FileLock::open(path).expect("opens"), File::open(path).expect("opens"));
+    let lock = FileLock::open(path).expect("opens");
+    let other = File::open(path).expect("opens");
     other.lock().expect("it is free");
     (lock, other)
 }

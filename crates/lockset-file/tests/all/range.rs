@@ -24,8 +24,12 @@ fn only_overlapping_ranges_exclude_each_other() {
     let is_free = |range: std::ops::Range<u64>| {
         file.try_lock(range, Mode::Exclusive).expect("no error").is_some()
     };
-    assert!(is_free(0..10) && is_free(20..30));
-    assert!(!is_free(0..11) && !is_free(19..20) && !is_free(12..13) && !is_free(0..100));
+    assert!(is_free(0..10));
+    assert!(is_free(20..30));
+    assert!(!is_free(0..11));
+    assert!(!is_free(19..20));
+    assert!(!is_free(12..13));
+    assert!(!is_free(0..100));
     assert!(file.try_lock(.., Mode::Shared).expect("no error").is_none());
     assert!(file.try_lock(..=9, Mode::Shared).expect("no error").is_some());
     drop(held);
@@ -47,9 +51,13 @@ fn readers_share_bytes_until_the_last_one_unlocks_them() {
     };
     let [first, second, overlapping] = readers;
     drop(first);
-    assert!(!is_free(0..10) && !is_free(0..1) && !is_free(14..15) && is_free(15..16));
+    assert!(!is_free(0..10));
+    assert!(!is_free(0..1));
+    assert!(!is_free(14..15));
+    assert!(is_free(15..16));
     drop(second);
-    assert!(is_free(0..5) && !is_free(0..10));
+    assert!(is_free(0..5));
+    assert!(!is_free(0..10));
     drop(overlapping);
     assert!(is_free(0..10));
 }
@@ -73,7 +81,8 @@ fn debug_output_shows_the_range() {
     let (_dir, path) = lock_file();
     let region = RangeLock::open(&path).expect("opens").range(10..=19).expect("a range");
     let guard = region.lock().expect("locks");
-    assert_eq!((region.path(), guard.mode()), (path.as_path(), Mode::Exclusive));
+    assert_eq!(region.path(), path.as_path());
+    assert_eq!(guard.mode(), Mode::Exclusive);
     for shown in [format!("{region:?}"), format!("{guard:?}")] {
         assert!(shown.contains("start: 10, length: 10"), "{shown}");
     }

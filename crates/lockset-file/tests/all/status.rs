@@ -44,7 +44,8 @@ fn the_status_lists_holders_and_waiters() {
         assert!(why.waited >= Duration::from_millis(10));
         let status = why.status.as_ref().expect("a readable status");
         let [held] = &status.holders[..] else { panic!("{status}") };
-        assert_eq!((held.pid, held.mode), (holder.id(), Mode::Exclusive));
+        assert_eq!(held.pid, holder.id());
+        assert_eq!(held.mode, Mode::Exclusive);
         assert!(held.command.contains("--exact peer"), "{}", held.command);
         assert_eq!(held.note.as_deref(), Some("a peer"));
         assert!(held.since.is_some());
@@ -52,9 +53,11 @@ fn the_status_lists_holders_and_waiters() {
         let own = (std::process::id(), Mode::Shared);
         assert_eq!(queue, [(other.id(), Mode::Exclusive), own]);
         let said = why.to_string();
-        let (holder_id, other_id, own) = (holder.id(), other.id(), own.0);
+        let holder_id = holder.id();
+        let other_id = other.id();
+        let own_id = own.0;
         assert!(said.contains(&format!("lock: held by {holder_id} (")), "{said}");
-        assert!(said.contains(&format!("2 waiting ({other_id}, {own}); gave up")), "{said}");
+        assert!(said.contains(&format!("2 waiting ({other_id}, {own_id}); gave up")), "{said}");
 
         assert_eq!(holder.ask("release"), "released");
         assert_eq!(other.answer(), "held");
@@ -164,8 +167,8 @@ fn killed_holders_leave_the_lock_free_and_their_records_are_ignored() {
         assert_eq!(status.holders, [], "a dead process holds the lock");
         let guard = lock.try_lock().expect("no error").expect("it is free");
         let holder = &lock.status().expect("a readable status").holders[0];
-        let own = (std::process::id(), &None);
-        assert_eq!((holder.pid, &holder.note), own, "the record of a dead holder was used");
+        assert_eq!(holder.pid, std::process::id());
+        assert_eq!(holder.note, None, "the record of a dead holder was used");
         drop(guard);
     }
     assert!(left_behind > 0, "no process was killed while it held the lock");

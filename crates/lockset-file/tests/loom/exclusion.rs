@@ -107,7 +107,8 @@ fn a_task_that_moves_is_served() {
 fn a_thread_and_a_task_wait_for_another_process() {
     model(Some(3), Options::new(), |guarded| {
         let process = Outsider::lock(Mode::Exclusive);
-        let (thread, task) = (patient(&guarded, 1), task(&guarded));
+        let thread = patient(&guarded, 1);
+        let task = task(&guarded);
         visit(&guarded, process);
         thread.join().unwrap();
         task.join().unwrap();
@@ -164,7 +165,8 @@ fn another_process_gets_its_turn(hand_overs: u32) {
                 guarded.add_one();
             }
         };
-        let (first, second) = (start(&guarded, lock_twice), start(&guarded, lock_twice));
+        let first = start(&guarded, lock_twice);
+        let second = start(&guarded, lock_twice);
         let process = Outsider::lock(Mode::Exclusive);
         let passed = PASSED.load(Relaxed); // Relaxed: as above.
         assert!(passed <= hand_overs as usize + 1, "{passed} critical sections went first");

@@ -114,7 +114,8 @@ fn a_waiter_gives_up_while_another_process_holds_the_lock() {
 fn a_waiter_that_gives_up_takes_no_wake_up_with_it() {
     model(Some(3), Options::new(), |guarded| {
         let held = guarded.lock.lock().expect("locks");
-        let (timed, patient) = (timed(&guarded), patient(&guarded, 1));
+        let timed = timed(&guarded);
+        let patient = patient(&guarded, 1);
         expire_deadlines();
         drop(held);
         let served = timed.join().unwrap();
@@ -127,7 +128,8 @@ fn a_waiter_that_gives_up_takes_no_wake_up_with_it() {
 fn a_dropped_future_takes_no_wake_up_with_it() {
     model(Some(3), Options::new(), |guarded| {
         let held = guarded.lock.lock().expect("locks");
-        let (dropped, task) = (dropped(&guarded), task(&guarded));
+        let dropped = dropped(&guarded);
+        let task = task(&guarded);
         drop(held);
         let served = dropped.join().unwrap();
         task.join().unwrap();
@@ -143,7 +145,8 @@ fn a_thread_is_served_after_the_waiter_before_it_gave_up() {
     // minutes.
     model(Some(2), Options::new(), |guarded| {
         let process = Outsider::lock(Mode::Exclusive);
-        let (timed, patient) = (timed(&guarded), patient(&guarded, 1));
+        let timed = timed(&guarded);
+        let patient = patient(&guarded, 1);
         expire_deadlines();
         visit(&guarded, process);
         let served = timed.join().unwrap();
@@ -159,7 +162,8 @@ fn a_thread_is_served_after_the_waiter_before_it_gave_up() {
 fn a_task_is_served_after_the_waiter_before_it_gave_up() {
     model(Some(3), Options::new(), |guarded| {
         let process = Outsider::lock(Mode::Exclusive);
-        let (dropped, task) = (dropped(&guarded), task(&guarded));
+        let dropped = dropped(&guarded);
+        let task = task(&guarded);
         visit(&guarded, process);
         let served = dropped.join().unwrap();
         task.join().unwrap();

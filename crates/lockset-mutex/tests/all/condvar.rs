@@ -64,7 +64,8 @@ fn every_item_arrives_once<P: Policy>() {
 fn all_threads_meet_in_each_round<P: Policy>() {
     const THREADS: usize = 8;
     const ROUNDS: usize = 50;
-    let (arrived, all_here) = (MutexWith::<P, _>::new(0), CondvarWith::<P>::new());
+    let arrived = MutexWith::<P, _>::new(0);
+    let all_here = CondvarWith::<P>::new();
     thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {
@@ -109,7 +110,8 @@ fn a_condvar_takes_8_bytes_and_can_be_static() {
 
 #[test]
 fn a_notification_without_waiters_is_not_remembered() {
-    let (mutex, condvar) = (Mutex::new(()), Condvar::new());
+    let mutex = Mutex::new(());
+    let condvar = Condvar::new();
     condvar.notify_one();
     condvar.notify_all();
     let mut guard = mutex.lock();
@@ -120,7 +122,8 @@ fn a_notification_without_waiters_is_not_remembered() {
 
 #[test]
 fn no_wait_times_out_before_its_deadline() {
-    let (mutex, condvar) = (Mutex::new(()), Condvar::new());
+    let mutex = Mutex::new(());
+    let condvar = Condvar::new();
     let mut guard = mutex.lock();
     let deadline = Instant::now() + Duration::from_millis(3);
     while !condvar.wait_until(&mut guard, deadline).timed_out() {}
@@ -129,11 +132,13 @@ fn no_wait_times_out_before_its_deadline() {
 
 #[test]
 fn a_waiter_that_is_notified_in_time_has_not_timed_out() {
-    let (mutex, condvar) = (Mutex::new(false), Condvar::new());
+    let mutex = Mutex::new(false);
+    let condvar = Condvar::new();
     thread::scope(|scope| {
         let (is_waiting, waiting) = mpsc::channel();
         let waiter = scope.spawn({
-            let (mutex, condvar) = (&mutex, &condvar);
+            let mutex = &mutex;
+            let condvar = &condvar;
             move || {
                 let mut is_done = mutex.lock();
                 is_waiting.send(()).unwrap();
@@ -155,7 +160,8 @@ fn a_waiter_that_is_notified_in_time_has_not_timed_out() {
 #[test]
 fn timeouts_do_not_consume_notifications() {
     const PASSES: u64 = 2_000;
-    let (passes, changed) = (Mutex::new(0), Condvar::new());
+    let passes = Mutex::new(0);
+    let changed = Condvar::new();
     thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
@@ -186,7 +192,8 @@ fn timeouts_do_not_consume_notifications() {
 
 #[test]
 fn waiters_may_use_different_mutexes() {
-    let (mutexes, condvar) = ([Mutex::new(false), Mutex::new(false)], Condvar::new());
+    let mutexes = [Mutex::new(false), Mutex::new(false)];
+    let condvar = Condvar::new();
     thread::scope(|scope| {
         for mutex in &mutexes {
             let condvar = &condvar;

@@ -247,13 +247,15 @@ fn a_wait_is_counted() {
     });
     let counts = mutex.counts();
     assert_eq!(counts.waits, 1);
-    assert!(counts.parks >= 1 && counts.spins > 0, "it did not spin and then sleep: {counts:?}");
+    assert!(counts.parks >= 1, "it did not sleep: {counts:?}");
+    assert!(counts.spins > 0, "it did not spin: {counts:?}");
     assert!(counts.longest_wait > Duration::ZERO);
 }
 
 #[test]
 fn a_wait_can_be_cancelled() {
-    let (mutex, cancel) = (CountedMutex::new(()), Cancel::new());
+    let mutex = CountedMutex::new(());
+    let cancel = Cancel::new();
     let guard = mutex.lock();
     thread::scope(|scope| {
         let waiter = scope.spawn(|| mutex.lock_unless(&cancel).is_none());
@@ -267,7 +269,8 @@ fn a_wait_can_be_cancelled() {
 
 #[test]
 fn a_waiter_may_get_the_lock_before_it_is_cancelled() {
-    let (mutex, cancel) = (CountedMutex::new(()), Cancel::new());
+    let mutex = CountedMutex::new(());
+    let cancel = Cancel::new();
     let guard = mutex.lock();
     thread::scope(|scope| {
         let waiter = scope.spawn(|| mutex.lock_unless(&cancel).is_some());
@@ -280,7 +283,8 @@ fn a_waiter_may_get_the_lock_before_it_is_cancelled() {
 
 #[test]
 fn after_a_cancellation_only_a_free_lock_is_taken() {
-    let (mutex, cancel) = (Mutex::new(()), Cancel::new());
+    let mutex = Mutex::new(());
+    let cancel = Cancel::new();
     cancel.cancel();
     let guard = mutex.lock_unless(&cancel).expect("a free lock was refused");
     assert!(mutex.lock_unless(&cancel).is_none());
@@ -292,7 +296,8 @@ fn after_a_cancellation_only_a_free_lock_is_taken() {
 #[test]
 fn cancelled_waiters_do_not_cost_others_their_turn() {
     const EACH: u64 = 3;
-    let (mutexes, cancel) = ([CountedMutex::new(0), CountedMutex::new(0)], Cancel::new());
+    let mutexes = [CountedMutex::new(0), CountedMutex::new(0)];
+    let cancel = Cancel::new();
     thread::scope(|scope| {
         let guards = mutexes.each_ref().map(|mutex| mutex.lock());
         let mut cancelled = vec![];

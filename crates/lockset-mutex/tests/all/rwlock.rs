@@ -31,17 +31,24 @@ fn readers_never_see_half_a_write<R: Raw + Sync>() {
                 for _ in 0..100 {
                     let mut written = pair.write();
                     written.0 += 1;
-                    assert!(pair.is_locked_exclusive() && pair.try_read().is_none());
+                    assert!(pair.is_locked_exclusive());
+                    assert!(pair.try_read().is_none());
                     written.1 += 1;
                     drop(written);
                     let read = pair.read();
-                    assert!(read.0 == read.1 && pair.is_locked() && pair.try_write().is_none());
+                    assert_eq!(read.0, read.1);
+                    assert!(pair.is_locked());
+                    assert!(pair.try_write().is_none());
                 }
             });
         }
     });
-    assert!(!pair.is_locked() && !pair.is_locked_exclusive());
-    assert_eq!((*pair.read(), *pair.read()), ((400, 400), (400, 400)));
+    assert!(!pair.is_locked());
+    assert!(!pair.is_locked_exclusive());
+    let first_reader = pair.read();
+    let second_reader = pair.read();
+    assert_eq!(*first_reader, (400, 400));
+    assert_eq!(*second_reader, (400, 400));
 }
 
 fn a_waiting_writer_keeps_new_readers_out<R: Raw + Sync>() {
@@ -79,17 +86,21 @@ fn a_writer_that_gives_up_lets_readers_in_again() {
 #[test]
 fn a_failed_upgrade_keeps_the_lock_and_lets_readers_in_again() {
     let lock = RwLock::new(());
-    let (reader, upgradable) = (lock.read(), lock.upgradable_read());
+    let reader = lock.read();
+    let upgradable = lock.upgradable_read();
     let upgradable = RwLockUpgradableReadGuard::try_upgrade(upgradable).unwrap_err();
     let upgradable = RwLockUpgradableReadGuard::try_upgrade_for(upgradable, BRIEF).unwrap_err();
-    assert!(lock.try_read().is_some() && lock.try_upgradable_read_for(BRIEF).is_none());
+    assert!(lock.try_read().is_some());
+    assert!(lock.try_upgradable_read_for(BRIEF).is_none());
     drop(reader);
     let writer = RwLockUpgradableReadGuard::try_upgrade(upgradable).unwrap();
     assert!(lock.try_read().is_none());
     let upgradable = RwLockWriteGuard::downgrade_to_upgradable(writer);
-    assert!(lock.try_read().is_some() && lock.try_upgradable_read().is_none());
+    assert!(lock.try_read().is_some());
+    assert!(lock.try_upgradable_read().is_none());
     let _reader = RwLockUpgradableReadGuard::downgrade(upgradable);
-    assert!(lock.try_upgradable_read().is_some() && lock.try_write().is_none());
+    assert!(lock.try_upgradable_read().is_some());
+    assert!(lock.try_write().is_none());
 }
 
 #[test]

@@ -26,11 +26,13 @@ fn a_try_lock_takes_only_a_free_lock<R: RawMutex>() {
     for _ in 0..2 {
         assert!(!lock.is_locked());
         let first = lock.try_lock();
-        assert!(first.is_some() && lock.is_locked());
+        assert!(first.is_some());
+        assert!(lock.is_locked());
         assert!(lock.try_lock().is_none());
         drop(first);
         let second = lock.lock();
-        assert!(lock.is_locked() && lock.try_lock().is_none());
+        assert!(lock.is_locked());
+        assert!(lock.try_lock().is_none());
         drop(second);
     }
 }
@@ -140,8 +142,10 @@ fn mcs_reuses_its_node() {
 /// model unlocks one lock and waits for that lock's sleeper. If the unlock wakes the other sleeper
 /// instead, the model deadlocks.
 fn an_unlock_wakes_a_sleeper_of_the_same_lock<R: RawMutex + 'static>() {
-    let (kept, freed) = (counter::<R>(), counter::<R>());
-    let (held, guard) = (kept.lock(), freed.lock());
+    let kept = counter::<R>();
+    let freed = counter::<R>();
+    let held = kept.lock();
+    let guard = freed.lock();
     let patient = lock_times(&kept, 1);
     let served = lock_times(&freed, 1);
     // Gives both waiters enough turns to fall asleep.

@@ -98,7 +98,8 @@ fn lock_unless<P: Policy>(
     counter: &Arc<Counter<RawMutex<P>>>,
     cancel: &Arc<Cancel>,
 ) -> JoinHandle<bool> {
-    let (counter, cancel) = (Arc::clone(counter), Arc::clone(cancel));
+    let counter = Arc::clone(counter);
+    let cancel = Arc::clone(cancel);
     thread::spawn(move || counter.lock_unless(&cancel).map(|c| add_one(&c)).is_some())
 }
 
@@ -159,7 +160,8 @@ fn a_newcomer_beside_a_waiter_is_excluded<R: Raw + 'static>() {
 /// In this model, all deadlines have passed and `cancel` is cancelled, so a caller that has to wait
 /// gives up.
 fn every_method_takes_only_a_free_lock<P: Policy>() {
-    let (counter, cancel) = (counter::<RawMutex<P>>(), cancel());
+    let counter = counter::<RawMutex<P>>();
+    let cancel = cancel();
     expire_deadlines();
     cancel.cancel();
     assert!(cancel.is_cancelled());
@@ -170,9 +172,13 @@ fn every_method_takes_only_a_free_lock<P: Policy>() {
         &|| counter.lock_unless(&cancel).is_some(),
     ];
     for is_had in ways {
-        assert!(!counter.is_locked() && is_had() && !counter.is_locked());
+        assert!(!counter.is_locked());
+        assert!(is_had());
+        assert!(!counter.is_locked());
         let held = counter.lock();
-        assert!(counter.is_locked() && !is_had() && counter.is_locked());
+        assert!(counter.is_locked());
+        assert!(!is_had());
+        assert!(counter.is_locked());
         drop(held);
     }
     MutexGuard::unlock_fair(counter.lock());
@@ -198,12 +204,14 @@ fn a_timed_wait_gets_the_lock_or_changes_nothing<P: Policy>() {
 
 /// In this model, no deadline expires and nothing is cancelled.
 fn a_waiter_with_time_left_gets_the_lock<P: Policy>() {
-    let (counter, cancel) = (counter::<RawMutex<P>>(), cancel());
+    let counter = counter::<RawMutex<P>>();
+    let cancel = cancel();
     let held = counter.lock();
     let timed = lock_in_time(&counter);
     let cancellable = lock_unless(&counter, &cancel);
     drop(held);
-    assert!(timed.join().unwrap() && cancellable.join().unwrap());
+    assert!(timed.join().unwrap());
+    assert!(cancellable.join().unwrap());
     assert_eq!(count(&counter), 2);
 }
 
@@ -250,12 +258,14 @@ fn a_fair_unlock_serves_the_waiter_behind_one_that_gives_up<P: Policy>() {
 /// No thread unlocks while the waiter waits, so a missed cancellation shows as a deadlock. The
 /// waiter also sees what the other thread did before the cancellation.
 fn a_cancelled_waiter_returns_while_the_lock_is_held<P: Policy>() {
-    let (counter, cancel) = (counter::<RawMutex<P>>(), cancel());
+    let counter = counter::<RawMutex<P>>();
+    let cancel = cancel();
     #[allow(clippy::arc_with_non_send_sync, reason = "loom watches who shares it")]
     let reason = Arc::new(UnsafeCell::new(0));
     let held = counter.lock();
     let waiter = {
-        let (counter, cancel) = (Arc::clone(&counter), Arc::clone(&cancel));
+        let counter = Arc::clone(&counter);
+        let cancel = Arc::clone(&cancel);
         let reason = Arc::clone(&reason);
         thread::spawn(move || {
             assert!(counter.lock_unless(&cancel).is_none());
@@ -271,7 +281,8 @@ fn a_cancelled_waiter_returns_while_the_lock_is_held<P: Policy>() {
 
 /// Like the model above, for a waiter that sleeps behind the contender.
 fn a_cancelled_sleeper_returns_while_the_lock_is_held<P: Policy>() {
-    let (counter, cancel) = (counter::<RawMutex<P>>(), cancel());
+    let counter = counter::<RawMutex<P>>();
+    let cancel = cancel();
     let held = counter.lock();
     let contender = lock_times(&counter, 1);
     thread::yield_now();
@@ -285,7 +296,8 @@ fn a_cancelled_sleeper_returns_while_the_lock_is_held<P: Policy>() {
 }
 
 fn a_cancelled_wait_gets_the_lock_or_changes_nothing<P: Policy>() {
-    let (counter, cancel) = (counter::<RawMutex<P>>(), cancel());
+    let counter = counter::<RawMutex<P>>();
+    let cancel = cancel();
     let held = counter.lock();
     let waiter = lock_unless(&counter, &cancel);
     let canceller = thread::spawn(move || cancel.cancel());
@@ -298,7 +310,8 @@ fn a_cancelled_wait_gets_the_lock_or_changes_nothing<P: Policy>() {
 
 /// The cancelled waiter may be the contender or a sleeper.
 fn a_cancelled_waiter_takes_no_turn_from_others<P: Policy>() {
-    let (counter, cancel) = (counter::<RawMutex<P>>(), cancel());
+    let counter = counter::<RawMutex<P>>();
+    let cancel = cancel();
     let held = counter.lock();
     let cancelled = lock_unless(&counter, &cancel);
     let patient = lock_times(&counter, 1);
@@ -312,8 +325,11 @@ fn a_cancelled_waiter_takes_no_turn_from_others<P: Policy>() {
 /// Two threads wait for two locks, with the same `Cancel`, which keeps a list of their waits. When
 /// one wait ends, it is removed from the list. The other wait must stay in the list.
 fn a_switch_still_cancels_after_another_wait_has_ended<P: Policy>() {
-    let (freed, kept, cancel) = (counter::<RawMutex<P>>(), counter::<RawMutex<P>>(), cancel());
-    let (guard, held) = (freed.lock(), kept.lock());
+    let freed = counter::<RawMutex<P>>();
+    let kept = counter::<RawMutex<P>>();
+    let cancel = cancel();
+    let guard = freed.lock();
+    let held = kept.lock();
     let served = lock_unless(&freed, &cancel);
     let cancelled = lock_unless(&kept, &cancel);
     drop(guard);

@@ -236,7 +236,8 @@ fn a_downgrade_lets_a_waiting_reader_in() {
 fn an_upgrade_that_gives_up_lets_a_waiting_reader_in() {
     model(Some(2), || {
         let counter = counter::<RawRwLock>();
-        let (_reader, upgradable) = (counter.read(), counter.upgradable_read());
+        let _reader = counter.read();
+        let upgradable = counter.upgradable_read();
         let other = spawn(&counter, |counter| read(&counter.read()));
         let clock = thread::spawn(expire_deadlines);
         let upgraded = RwLockUpgradableReadGuard::try_upgrade_until(upgradable, Instant::now());
@@ -258,7 +259,8 @@ fn a_waiting_upgradable_reader_does_not_hold_up_plain_readers() {
         let upgradable = RwLockWriteGuard::downgrade_to_upgradable(writer);
         drop(counter.read());
         drop(upgradable);
-        assert_eq!((other.join().unwrap(), count(&counter)), (1, 1));
+        assert_eq!(other.join().unwrap(), 1);
+        assert_eq!(count(&counter), 1);
     });
 }
 

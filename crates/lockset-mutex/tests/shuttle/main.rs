@@ -178,7 +178,8 @@ fn three_state_waiter_that_gives_up_leaves_no_trace() {
 #[test]
 fn each_of_many_waiters_is_notified() {
     explore(SCHEDULES, || {
-        let (passes, changed) = (Mutex::new(0), Condvar::new());
+        let passes = Mutex::new(0);
+        let changed = Condvar::new();
         // Uses every atomic before it is shared, as `lockset-sync` requires under a model checker.
         // Printing the condition variable reads its atomics.
         drop(passes.lock());

@@ -42,9 +42,11 @@
 //! ```
 //! use lockset::semaphore::ladder::{Calls, RawSemaphore, WaitersFlag};
 //!
-//! let (semaphore, calls) = (WaitersFlag::new(1), Calls::of_this_thread());
+//! let semaphore = WaitersFlag::new(1);
+//! let calls = Calls::of_this_thread();
 //! drop(semaphore.acquire(1));
-//! assert_eq!((calls.sleeps(), calls.wakes()), (0, 0));
+//! assert_eq!(calls.sleeps(), 0);
+//! assert_eq!(calls.wakes(), 0);
 //! ```
 
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};

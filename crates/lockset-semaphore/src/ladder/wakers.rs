@@ -147,7 +147,8 @@ impl<'a> Future for Acquire<'a> {
     ///
     /// If polled again after completion.
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let (semaphore, wants) = (self.semaphore, self.wants);
+        let semaphore = self.semaphore;
+        let wants = self.wants;
         assert!(!matches!(self.progress, Progress::Done), "polled again after it was ready");
         let waker = context.waker().clone();
         let (progress, _spare) = semaphore.state.lock().advance(self.progress, wants, waker);

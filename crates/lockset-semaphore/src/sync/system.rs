@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn failed_spins_become_rare_until_one_succeeds() {
-        let (skips, mut spins) = (Cell::new(Skips::NONE), Vec::new());
+        let skips = Cell::new(Skips::NONE);
+        let mut spins = Vec::new();
         for wait in 0..260 {
             let is_over = Skips::attempt(&skips, || {
                 spins.push(wait);

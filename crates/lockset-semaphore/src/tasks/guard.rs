@@ -311,7 +311,8 @@ impl<H: Handle, T: ?Sized> ReadGuard<H, T> {
     /// Wraps a permit of a reader-writer lock.
     #[inline]
     pub(super) fn of<L: DataHandle<Data = T, ForPart = H>>(permit: Permit<L>) -> Self {
-        let (data, handle) = (permit.handle().data(), permit.handle().for_part(Key(())));
+        let data = permit.handle().data();
+        let handle = permit.handle().for_part(Key(()));
         Self { permit: permit.move_to(handle), data }
     }
 }

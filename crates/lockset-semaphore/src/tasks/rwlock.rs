@@ -27,8 +27,10 @@ use crate::{MAX_PERMITS, Permit, Semaphore};
 ///
 /// lockset::block_on(async {
 ///     let names = RwLock::new(vec!["ada"]);
-///     let (one, other) = (names.read().await, names.read().await);
-///     assert_eq!((one.len(), other.len()), (1, 1));
+///     let one = names.read().await;
+///     let other = names.read().await;
+///     assert_eq!(one.len(), 1);
+///     assert_eq!(other.len(), 1);
 ///     drop((one, other));
 ///
 ///     // No writer can get in between the check and the change.

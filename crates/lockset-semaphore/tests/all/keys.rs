@@ -72,7 +72,8 @@ impl Hash for Collides {
 
 impl PartialEq for Collides {
     fn eq(&self, other: &Self) -> bool {
-        assert!(self.0 != 13 && other.0 != 13, "unlucky");
+        assert!(self.0 != 13, "unlucky");
+        assert!(other.0 != 13, "unlucky");
         self.0 == other.0
     }
 }

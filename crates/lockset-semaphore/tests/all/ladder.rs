@@ -25,7 +25,8 @@ const ROUNDS: u32 = 50;
 const PERMITS: u32 = 3;
 
 fn held_permits_never_exceed_the_total<S: RawSemaphore>() {
-    let (semaphore, held) = (S::new(PERMITS), AtomicU32::new(0));
+    let semaphore = S::new(PERMITS);
+    let held = AtomicU32::new(0);
     let work = &|n| {
         for _ in 0..ROUNDS {
             let _permits = semaphore.acquire(n);
@@ -47,17 +48,20 @@ fn a_try_acquire_takes_all_or_nothing<S: RawSemaphore>() {
     let semaphore = S::new(PERMITS);
     let two = semaphore.try_acquire(2).expect("two of three free permits must be granted");
     assert!(semaphore.try_acquire(2).is_none());
-    assert_eq!((two.count(), semaphore.available()), (2, 1));
+    assert_eq!(two.count(), 2);
+    assert_eq!(semaphore.available(), 1);
     drop(two);
     assert!(semaphore.try_acquire(PERMITS).is_some());
     assert!(semaphore.try_acquire(PERMITS + 1).is_none());
 }
 
 fn an_acquire_waits_for_enough_permits<S: RawSemaphore>() {
-    let (semaphore, released) = (S::new(0), AtomicU32::new(0));
+    let semaphore = S::new(0);
+    let released = AtomicU32::new(0);
     thread::scope(|scope| {
         let (started, starts) = mpsc::channel();
-        let (semaphore, released) = (&semaphore, &released);
+        let semaphore = &semaphore;
+        let released = &released;
         let waiter = scope.spawn(move || {
             started.send(()).unwrap();
             let _held = semaphore.acquire(2);
@@ -94,7 +98,8 @@ fn row<'a>(page: &'a str, name: &str) -> &'a str {
 }
 
 fn the_system_calls_are_as_documented<S: RawSemaphore>(page: &str) {
-    let (semaphore, calls) = (S::new(1), Calls::of_this_thread());
+    let semaphore = S::new(1);
+    let calls = Calls::of_this_thread();
     let before = calls.wakes() + calls.sleeps();
     drop(semaphore.acquire(1));
     let row = row(page, "system calls for an uncontended acquire and release");
@@ -111,7 +116,8 @@ fn the_overtaking_is_as_documented<S: RawSemaphore>(page: &str) {
         let semaphore = &semaphore;
         scope.spawn(move || {
             let calls = Calls::of_this_thread();
-            assert_eq!((calls.sleeps(), calls.wakes()), (0, 0), "a new thread must have no calls");
+            assert_eq!(calls.sleeps(), 0, "a new thread must have no calls");
+            assert_eq!(calls.wakes(), 0, "a new thread must have no calls");
             asleep.send(calls).unwrap();
             drop(semaphore.acquire(2));
         });
@@ -162,11 +168,13 @@ fn wait_for_waiting<S: QueuedSemaphore>(semaphore: &S, count: usize) {
 }
 
 fn requests_are_served_in_order<S: QueuedSemaphore>() {
-    let (semaphore, order) = (S::new(0), Mutex::new(Vec::new()));
+    let semaphore = S::new(0);
+    let order = Mutex::new(Vec::new());
     thread::scope(|scope| {
         for n in [2, 1, 3] {
             let before = semaphore.waiting();
-            let (semaphore, order) = (&semaphore, &order);
+            let semaphore = &semaphore;
+            let order = &order;
             scope.spawn(move || {
                 std::mem::forget(semaphore.acquire(n));
                 order.lock().unwrap().push(n);
@@ -201,10 +209,12 @@ fn a_waiter_that_gives_up_leaves_the_queue<S: TimedSemaphore>() {
     thread::scope(|scope| {
         let large = scope.spawn(|| semaphore.acquire_until(2, soon).is_none());
         let small = scope.spawn(|| semaphore.acquire(1).count());
-        assert_eq!((large.join().unwrap(), small.join().unwrap()), (true, 1));
+        assert!(large.join().unwrap());
+        assert_eq!(small.join().unwrap(), 1);
     });
     drop(held);
-    assert_eq!((semaphore.available(), semaphore.waiting()), (2, 0));
+    assert_eq!(semaphore.available(), 2);
+    assert_eq!(semaphore.waiting(), 0);
 }
 
 #[test]
@@ -240,11 +250,8 @@ fn a_dropped_future_releases_its_permit() {
     };
     assert!(is_pending(dropped.as_mut()));
     drop(held);
-    assert_eq!(
-        (semaphore.available(), semaphore.waiting()),
-        (0, 0),
-        "the permit was not granted to the future"
-    );
+    assert_eq!(semaphore.available(), 0, "the permit was not granted to the future");
+    assert_eq!(semaphore.waiting(), 0, "the future still waits");
     drop(dropped);
     assert!(semaphore.try_acquire(1).is_some());
 }

@@ -115,7 +115,8 @@ fn a_cancelled_writer_or_upgrade_lets_readers_in_again() {
     let _held = lock.blocking_read();
     assert!(block_on(lock.write_until(soon())).is_none());
     let mut upgrade = Box::pin(block_on(lock.upgradable_read()).upgrade());
-    assert!(poll(upgrade.as_mut()).is_none() && lock.try_read().is_err());
+    assert!(poll(upgrade.as_mut()).is_none());
+    assert!(lock.try_read().is_err());
     drop(upgrade);
     assert!(block_on(lock.read_until(soon())).is_some());
     assert!(poll(pin!(lock.upgradable_read())).is_some());
@@ -127,7 +128,8 @@ fn a_lock_with_one_reader_can_be_upgraded_and_downgraded() {
     let mut writer = block_on(block_on(lock.upgradable_read()).upgrade());
     *writer += 1;
     let reader = writer.downgrade();
-    assert!(*reader == 1 && lock.try_read().is_err());
+    assert_eq!(*reader, 1);
+    assert!(lock.try_read().is_err());
     drop(reader);
     assert!(lock.try_write().is_ok());
 }
@@ -151,11 +153,14 @@ fn mapped_guards_keep_their_lock_until_they_are_dropped() {
     assert!(lock.try_read().is_err());
     let second = RwLockWriteGuard::downgrade_map(writer.unwrap_err(), |pair| &pair.1);
     let first = RwLockReadGuard::map(lock.try_read().unwrap(), |pair| &pair.0);
-    assert!((*first, *second) == (1, 2) && lock.try_write().is_err());
+    assert_eq!(*first, 1);
+    assert_eq!(*second, 2);
+    assert!(lock.try_write().is_err());
     drop((first, second));
     let owned = block_on(Arc::clone(&lock).write_owned()).downgrade();
     let owned = OwnedRwLockReadGuard::map(owned, |pair| &pair.1);
-    assert!(Arc::clone(&lock).try_write_owned().is_err() && *owned == 2);
+    assert!(Arc::clone(&lock).try_write_owned().is_err());
+    assert_eq!(*owned, 2);
     drop(owned);
     assert!(lock.try_write_owned().is_ok());
 }
@@ -164,11 +169,14 @@ fn mapped_guards_keep_their_lock_until_they_are_dropped() {
 #[test]
 fn spawned_tasks_hold_guards_across_an_await() {
     type Data = Box<dyn Debug + Send + Sync>;
-    let (mutex, lock) = (Mutex::<Data>::new(Box::new(1)), RwLock::<Data>::new(Box::new(2)));
-    let (shared, keyed) = (Arc::new((mutex, lock)), Keyed::<&str>::new());
+    let mutex = Mutex::<Data>::new(Box::new(1));
+    let lock = RwLock::<Data>::new(Box::new(2));
+    let shared = Arc::new((mutex, lock));
+    let keyed = Keyed::<&str>::new();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().unwrap();
     let task = |_| {
-        let (shared, keyed) = (Arc::clone(&shared), keyed.clone());
+        let shared = Arc::clone(&shared);
+        let keyed = keyed.clone();
         runtime.spawn(async move {
             let _key = keyed.lock_until_async("ada", Deadline::NEVER).await;
             let one = shared.0.lock_until(Deadline::NEVER).await.unwrap();
@@ -195,7 +203,8 @@ fn keys_are_independent_and_leave_nothing_behind() {
     let mut waiter = Box::pin(locks.lock_async("ada".to_owned()));
     assert!(poll(waiter.as_mut()).is_none());
     drop(ada);
-    assert!(locks.len() == 1 && locks.try_lock("ada".to_owned()).is_none());
+    assert_eq!(locks.len(), 1);
+    assert!(locks.try_lock("ada".to_owned()).is_none());
     drop(waiter);
     assert!(locks.is_empty());
 }
@@ -213,7 +222,8 @@ fn a_semaphore_with_tokios_methods_grows_and_closes() {
     drop(three);
     let mut both = semaphore.blocking_acquire().unwrap();
     both.merge(semaphore.try_acquire().unwrap());
-    assert_eq!((both.num_permits(), semaphore.available_permits()), (2, 0));
+    assert_eq!(both.num_permits(), 2);
+    assert_eq!(semaphore.available_permits(), 0);
     semaphore.close();
     assert_eq!(semaphore.try_acquire().err(), Some(TryAcquireError::Closed));
     assert!(block_on(semaphore.acquire()).is_err());

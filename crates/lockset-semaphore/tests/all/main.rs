@@ -128,7 +128,8 @@ fn owned_permits_keep_the_semaphore_alive() {
     assert!(semaphore.acquire_owned_until(1, now()).unwrap().is_none());
     assert_eq!(Arc::strong_count(&semaphore), 3);
     drop((one, two));
-    assert_eq!((Arc::strong_count(&semaphore), semaphore.available()), (1, 2));
+    assert_eq!(Arc::strong_count(&semaphore), 1);
+    assert_eq!(semaphore.available(), 2);
 }
 
 #[test]
@@ -142,7 +143,8 @@ fn a_split_permit_is_released_in_parts() {
     drop((nothing, all));
     assert_eq!(semaphore.available(), 1);
     two.merge(semaphore.acquire(1).unwrap()).unwrap();
-    assert_eq!((two.count(), semaphore.available()), (3, 0));
+    assert_eq!(two.count(), 3);
+    assert_eq!(semaphore.available(), 0);
     drop(two);
     assert_eq!(semaphore.available(), 3);
 }
@@ -283,10 +285,12 @@ fn requests_beyond_the_maximum_are_refused() {
     }
     let all = semaphore.acquire(MAX_PERMITS).unwrap();
     assert_eq!(semaphore.set_limit(0), Ok(MAX_PERMITS));
-    assert_eq!((semaphore.available(), semaphore.in_use()), (0, MAX_PERMITS));
+    assert_eq!(semaphore.available(), 0);
+    assert_eq!(semaphore.in_use(), MAX_PERMITS);
     assert_eq!(semaphore.set_limit(MAX_PERMITS), Ok(0));
     drop(all);
-    assert_eq!((semaphore.available(), semaphore.in_use()), (MAX_PERMITS, 0));
+    assert_eq!(semaphore.available(), MAX_PERMITS);
+    assert_eq!(semaphore.in_use(), 0);
 }
 
 /// tokio #8405: a permit stored its count in a narrower type than the semaphore, so the count of
@@ -296,7 +300,8 @@ fn a_request_may_be_as_large_as_the_semaphore() {
     let large = u32::MAX as usize + 2;
     let semaphore = Semaphore::new(large);
     let permit = semaphore.acquire(large).unwrap();
-    assert_eq!((permit.count(), semaphore.available()), (large, 0));
+    assert_eq!(permit.count(), large);
+    assert_eq!(semaphore.available(), 0);
 }
 
 // The remaining tests check that acquiring permits does not allocate, with or without waiting.
@@ -385,5 +390,6 @@ fn threads_that_wait_allocate_nothing() {
             workers.into_iter().map(|worker| worker.join().unwrap()).sum()
         })
     }
-    assert_eq!((case::<Fifo>(), case::<Barging>()), (0, 0));
+    assert_eq!(case::<Fifo>(), 0);
+    assert_eq!(case::<Barging>(), 0);
 }

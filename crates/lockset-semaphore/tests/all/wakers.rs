@@ -55,7 +55,8 @@ fn tasks_never_hold_more_permits_than_exist() {
                 task.await.unwrap();
             }
         });
-        assert_eq!((semaphore.available(), semaphore.waiting()), (3, 0));
+        assert_eq!(semaphore.available(), 3);
+        assert_eq!(semaphore.waiting(), 0);
     }
 }
 
@@ -97,7 +98,8 @@ fn threads_and_tasks_are_served_in_order_of_arrival() {
     let mut threads = Vec::new();
     let mut tasks = Vec::new();
     for number in 0..6 {
-        let (semaphore, order) = (Arc::clone(&semaphore), Arc::clone(&order));
+        let semaphore = Arc::clone(&semaphore);
+        let order = Arc::clone(&order);
         let queue = Arc::clone(&semaphore);
         if number % 2 == 0 {
             threads.push(thread::spawn(move || {

@@ -39,7 +39,8 @@ fn two_threads_exclude_each_other<S: RawSemaphore + 'static>() {
     let other = spawn(&guarded, add_one);
     add_one(&guarded);
     other.join().unwrap();
-    assert_eq!((guarded.number(), guarded.semaphore.available()), (2, 1));
+    assert_eq!(guarded.number(), 2);
+    assert_eq!(guarded.semaphore.available(), 1);
 }
 
 fn a_try_gets_the_permit_or_leaves_it<S: RawSemaphore + 'static>() {
@@ -51,7 +52,8 @@ fn a_try_gets_the_permit_or_leaves_it<S: RawSemaphore + 'static>() {
         expected += 1;
     }
     other.join().unwrap();
-    assert_eq!((guarded.number(), guarded.semaphore.available()), (expected, 1));
+    assert_eq!(guarded.number(), expected);
+    assert_eq!(guarded.semaphore.available(), 1);
 }
 
 /// A reader takes one permit and a writer takes both permits, so no thread writes while another
@@ -87,7 +89,8 @@ fn a_release_of_two_serves_both<S: RawSemaphore + 'static>() {
 /// large request waits.
 fn a_small_request_is_served_beside_a_large_one<S: RawSemaphore + 'static>() {
     let guarded = guarded::<S>(2);
-    let [one, other] = [guarded.semaphore.acquire(1), guarded.semaphore.acquire(1)];
+    let one = guarded.semaphore.acquire(1);
+    let other = guarded.semaphore.acquire(1);
     let large = spawn(&guarded, |guarded| drop(guarded.semaphore.acquire(2)));
     let small = spawn(&guarded, |guarded| drop(guarded.semaphore.acquire(1)));
     drop(one);
@@ -104,7 +107,8 @@ fn waiters_are_counted<S: QueuedSemaphore + 'static>() {
     while guarded.semaphore.waiting() == 0 {
         thread::yield_now();
     }
-    assert_eq!((guarded.semaphore.available(), guarded.semaphore.waiting()), (0, 1));
+    assert_eq!(guarded.semaphore.available(), 0);
+    assert_eq!(guarded.semaphore.waiting(), 1);
     drop(held);
     assert_eq!(guarded.semaphore.waiting(), 0);
     waiter.join().unwrap();
@@ -120,7 +124,8 @@ fn no_request_passes_a_large_one<S: QueuedSemaphore + 'static>() {
     }
     drop(held);
     large.join().unwrap();
-    assert_eq!((guarded.semaphore.available(), guarded.semaphore.waiting()), (2, 0));
+    assert_eq!(guarded.semaphore.available(), 2);
+    assert_eq!(guarded.semaphore.waiting(), 0);
 }
 
 /// A release races with a deadline. Either the waiter gets the permit, or the permit stays free.
@@ -137,7 +142,8 @@ fn a_grant_at_the_deadline_is_not_lost<S: TimedSemaphore + 'static>() {
     drop(held);
     timed.join().unwrap();
     clock.join().unwrap();
-    assert_eq!((guarded.semaphore.available(), guarded.semaphore.waiting()), (1, 0));
+    assert_eq!(guarded.semaphore.available(), 1);
+    assert_eq!(guarded.semaphore.waiting(), 0);
 }
 
 /// The large request cannot be served, and gives up. Then the small request is served, even if it
@@ -153,7 +159,8 @@ fn a_waiter_that_gives_up_takes_no_wake_up_with_it<S: TimedSemaphore + 'static>(
     large.join().unwrap();
     small.join().unwrap();
     drop(held);
-    assert_eq!((guarded.semaphore.available(), guarded.semaphore.waiting()), (2, 0));
+    assert_eq!(guarded.semaphore.available(), 2);
+    assert_eq!(guarded.semaphore.waiting(), 0);
 }
 
 /// One of two waiters gives up. The other waiter still has to wait until the holder releases the
@@ -167,7 +174,8 @@ fn a_waiter_that_gives_up_releases_nothing<S: TimedSemaphore + 'static>() {
     guarded.add_one();
     drop(held);
     patient.join().unwrap();
-    assert_eq!((guarded.number(), guarded.semaphore.available()), (2, 1));
+    assert_eq!(guarded.number(), 2);
+    assert_eq!(guarded.semaphore.available(), 1);
     assert_eq!(guarded.semaphore.waiting(), 0);
 }
 
@@ -179,7 +187,8 @@ fn a_thread_and_a_task_exclude_each_other<S: AsyncSemaphore + 'static>() {
         guarded.add_one();
     });
     thread.join().unwrap();
-    assert_eq!((guarded.number(), guarded.semaphore.available()), (2, 1));
+    assert_eq!(guarded.number(), 2);
+    assert_eq!(guarded.semaphore.available(), 1);
 }
 
 fn poll_once<F: Future + Unpin>(future: &mut F) -> Poll<F::Output> {
@@ -202,7 +211,8 @@ where
     drop(dropped);
     giver.join().unwrap();
     patient.join().unwrap();
-    assert_eq!((guarded.semaphore.available(), guarded.semaphore.waiting()), (1, 0));
+    assert_eq!(guarded.semaphore.available(), 1);
+    assert_eq!(guarded.semaphore.waiting(), 0);
 }
 
 /// A task is polled again with another waker. The grant has to call the new waker.
@@ -219,7 +229,8 @@ where
         guarded.semaphore.release(1);
     });
     let held = block_on(moved);
-    assert_eq!((guarded.number(), held.count()), (1, 1));
+    assert_eq!(guarded.number(), 1);
+    assert_eq!(held.count(), 1);
     giver.join().unwrap();
 }
 

@@ -162,7 +162,9 @@ fn all_requests_beyond_the_limit_are_refused<P: Policy>() {
     waiting.iter_mut().for_each(|acquire| assert!(poll(acquire).is_pending()));
     assert_eq!(semaphore.waiting(), 3);
     semaphore.set_limit(1).unwrap();
-    assert_eq!((semaphore.waiting(), semaphore.in_use(), semaphore.available()), (1, 3, 0));
+    assert_eq!(semaphore.waiting(), 1);
+    assert_eq!(semaphore.in_use(), 3);
+    assert_eq!(semaphore.available(), 0);
     let [first, second, third] = waiting.each_mut().map(poll);
     assert!(matches!(first, Poll::Ready(answer) if refused(answer, 3, 1)), "{first:?}");
     assert!(matches!(third, Poll::Ready(answer) if refused(answer, 2, 1)), "{third:?}");
@@ -183,13 +185,15 @@ fn a_debt_is_paid_before_waiters_are_served<P: Policy>() {
     let mut waiter = Box::pin(semaphore.acquire_async(1));
     for in_use in [3, 2] {
         drop(held.split(1));
-        assert_eq!((semaphore.in_use(), semaphore.available()), (in_use, 0));
+        assert_eq!(semaphore.in_use(), in_use);
+        assert_eq!(semaphore.available(), 0);
         assert_eq!(poll(&mut waiter), Poll::Pending);
     }
     drop(held.split(1));
     assert_eq!(poll(&mut waiter), Poll::Ready(Ok(())));
     drop(waiter);
-    assert_eq!((semaphore.in_use(), semaphore.available()), (1, 1));
+    assert_eq!(semaphore.in_use(), 1);
+    assert_eq!(semaphore.available(), 1);
     // Hold one permit more than the limit allows, and forget two. One of them pays the debt, and
     // the other lowers the limit.
     held.merge(semaphore.acquire(1).unwrap()).unwrap();
@@ -197,7 +201,9 @@ fn a_debt_is_paid_before_waiters_are_served<P: Policy>() {
     held.merge(semaphore.acquire(1).unwrap()).unwrap();
     semaphore.set_limit(2).unwrap();
     held.split(2).unwrap().forget();
-    assert_eq!((semaphore.limit(), semaphore.in_use(), semaphore.available()), (1, 1, 0));
+    assert_eq!(semaphore.limit(), 1);
+    assert_eq!(semaphore.in_use(), 1);
+    assert_eq!(semaphore.available(), 0);
     assert!(semaphore.try_acquire(1).unwrap().is_none(), "a held permit was granted again");
     drop(held);
     require_idle(&semaphore, 1);
@@ -232,7 +238,8 @@ fn adding_permits_publishes_earlier_changes<P: Policy>() {
     raising_publishes_earlier_changes::<P>(|semaphore| semaphore.add_permits(1).unwrap());
     let semaphore = shared::<P>(2);
     let asked = semaphore.add_permits(MAX_PERMITS - 1).unwrap_err().asked;
-    assert_eq!((asked, semaphore.limit()), (MAX_PERMITS + 1, 2));
+    assert_eq!(asked, MAX_PERMITS + 1);
+    assert_eq!(semaphore.limit(), 2);
     semaphore.add_permits(MAX_PERMITS - 2).unwrap();
     assert_eq!(semaphore.available(), MAX_PERMITS);
 }
@@ -268,12 +275,15 @@ fn more_than_the_limit_is_refused_at_once<P: Policy>() {
     assert_eq!(MAX_PERMITS, usize::MAX >> 3, "three bits: two flags and the sign");
     let most = SemaphoreWith::<P>::new(MAX_PERMITS);
     assert_eq!(most.set_limit(MAX_PERMITS + 1).unwrap_err().asked, MAX_PERMITS + 1);
-    assert_eq!((most.limit(), most.available()), (MAX_PERMITS, MAX_PERMITS));
+    assert_eq!(most.limit(), MAX_PERMITS);
+    assert_eq!(most.available(), MAX_PERMITS);
     assert_eq!(most.set_limit(MAX_PERMITS), Ok(MAX_PERMITS));
     let all = most.acquire(MAX_PERMITS).unwrap();
-    assert_eq!((most.set_limit(0), most.in_use()), (Ok(MAX_PERMITS), MAX_PERMITS));
+    assert_eq!(most.set_limit(0), Ok(MAX_PERMITS));
+    assert_eq!(most.in_use(), MAX_PERMITS);
     drop(all);
-    assert_eq!((most.available(), most.in_use()), (0, 0));
+    assert_eq!(most.available(), 0);
+    assert_eq!(most.in_use(), 0);
 }
 
 // The next models close the semaphore. All waiters then fail, but permits that were granted earlier
@@ -405,7 +415,8 @@ fn what_is_closed_stays_closed<P: Policy>() {
     // The limit is lowered below the number of held permits, and a release pays off that debt. Then
     // the last permit is forgotten, and the original limit is set again.
     semaphore.set_limit(1).unwrap();
-    assert!(debt.split(1).is_some() && semaphore.is_closed());
+    assert!(debt.split(1).is_some());
+    assert!(semaphore.is_closed());
     debt.forget();
     semaphore.set_limit(3).unwrap();
     assert!(semaphore.is_closed(), "a new limit reopened the semaphore");

@@ -222,7 +222,8 @@ fn a_key_that_comes_and_goes_has_one_holder() {
             shared.add_one();
         }
         other.join().unwrap();
-        assert_eq!((shared.number(), shared.semaphore.len()), (3, 0));
+        assert_eq!(shared.number(), 3);
+        assert_eq!(shared.semaphore.len(), 0);
     });
 }
 

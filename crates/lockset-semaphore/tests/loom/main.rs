@@ -101,12 +101,10 @@ fn used<P: Policy>(semaphore: SemaphoreWith<P>) -> SemaphoreWith<P> {
 
 /// Checks at the end of a model that no permit is held or lost, and that no request waits.
 fn require_idle<P: Policy>(semaphore: &SemaphoreWith<P>, permits: usize) {
-    assert_eq!((semaphore.available(), semaphore.limit()), (permits, permits), "permits got lost");
-    assert_eq!(
-        (semaphore.in_use(), semaphore.waiting()),
-        (0, 0),
-        "a permit is held, or a request waits"
-    );
+    assert_eq!(semaphore.available(), permits, "permits got lost");
+    assert_eq!(semaphore.limit(), permits);
+    assert_eq!(semaphore.in_use(), 0, "a permit is held");
+    assert_eq!(semaphore.waiting(), 0, "a request waits");
     if !semaphore.is_closed() && permits > 0 {
         let all = semaphore.try_acquire(permits).unwrap();
         assert!(all.is_some(), "free permits cannot be acquired");
@@ -221,7 +219,8 @@ fn two_tasks_exclude_each_other<P: Policy>() {
 }
 
 fn a_thread_and_two_tasks_exclude_each_other<P: Policy>() {
-    let (task, thread) = (Guarded::add_as_task, Guarded::add_as_thread);
+    let task = Guarded::add_as_task;
+    let thread = Guarded::add_as_thread;
     exclude_each_other::<P, 3>([task, task, thread]);
 }
 
@@ -360,8 +359,10 @@ fn owned_permits_can_be_released_by_other_threads<P: Policy>() {
     permits.merge(semaphore.try_acquire_owned(1).unwrap().unwrap()).unwrap();
     permits.merge(block_on(semaphore.acquire_owned_async(1)).unwrap()).unwrap();
     let two = permits.split(2).unwrap();
-    assert_eq!((permits.count(), two.count()), (1, 2));
-    assert!(permits.split(2).is_none() && permits.count() == 1);
+    assert_eq!(permits.count(), 1);
+    assert_eq!(two.count(), 2);
+    assert!(permits.split(2).is_none());
+    assert_eq!(permits.count(), 1);
     assert!(semaphore.try_acquire_owned(1).unwrap().is_none(), "all permits should be held");
     let others = [permits, two].map(|permits| thread::spawn(move || drop(permits)));
     drop(semaphore.acquire_owned(3).unwrap());
@@ -379,10 +380,13 @@ fn a_waiter_may_be_the_last_owner<P: Policy>() {
 }
 
 fn permits_of_two_semaphores_are_not_merged<P: Policy>() {
-    let (one, other) = (shared::<P>(1), shared::<P>(1));
+    let one = shared::<P>(1);
+    let other = shared::<P>(1);
     let mut permit = one.acquire(1).unwrap();
     let refused = permit.merge(other.acquire(1).unwrap()).unwrap_err();
-    assert_eq!((permit.count(), refused.count(), other.available()), (1, 1, 0));
+    assert_eq!(permit.count(), 1);
+    assert_eq!(refused.count(), 1);
+    assert_eq!(other.available(), 0);
     assert!(std::ptr::eq(permit.semaphore(), &*one), "the permit should belong to `one`");
     assert!(std::ptr::eq(refused.semaphore(), &*other), "`refused` should belong to `other`");
     drop((permit, refused));
@@ -398,30 +402,39 @@ fn the_traits_behave_like_the_methods<P: Policy>() {
 
     let semaphore = &*shared::<P>(2);
     let two = Permits::acquire(semaphore, 2).unwrap();
-    assert_eq!((two.count(), semaphore.available()), (2, 0));
+    assert_eq!(two.count(), 2);
+    assert_eq!(semaphore.available(), 0);
     assert!(Permits::try_acquire(semaphore, 1).unwrap().is_none());
     assert!(Lock::try_lock(semaphore).unwrap().is_none());
     assert!(block_on(AsyncLock::try_lock_async(semaphore)).unwrap().is_none());
     drop(two);
     let two = Permits::try_acquire(semaphore, 2).unwrap().unwrap();
-    assert_eq!((two.count(), semaphore.available()), (2, 0));
+    assert_eq!(two.count(), 2);
+    assert_eq!(semaphore.available(), 0);
     drop(two);
     let two = Permits::acquire_until(semaphore, 2, deadline()).unwrap().unwrap();
-    assert_eq!((two.count(), semaphore.available()), (2, 0));
+    assert_eq!(two.count(), 2);
+    assert_eq!(semaphore.available(), 0);
     drop(two);
     let two = block_on(AsyncPermits::acquire_async(semaphore, 2)).unwrap();
-    assert_eq!((two.count(), semaphore.available()), (2, 0));
+    assert_eq!(two.count(), 2);
+    assert_eq!(semaphore.available(), 0);
     drop(two);
     let one = Lock::lock(semaphore).unwrap();
     let other = Lock::try_lock(semaphore).unwrap().unwrap();
-    assert_eq!((one.count(), other.count(), semaphore.available()), (1, 1, 0));
+    assert_eq!(one.count(), 1);
+    assert_eq!(other.count(), 1);
+    assert_eq!(semaphore.available(), 0);
     drop((one, other));
     let one = Lock::lock_until(semaphore, deadline()).unwrap().unwrap();
     let other = block_on(AsyncLock::lock_async(semaphore)).unwrap();
-    assert_eq!((one.count(), other.count(), semaphore.available()), (1, 1, 0));
+    assert_eq!(one.count(), 1);
+    assert_eq!(other.count(), 1);
+    assert_eq!(semaphore.available(), 0);
     drop(one);
     let one = block_on(AsyncLock::try_lock_async(semaphore)).unwrap().unwrap();
-    assert_eq!((one.count(), semaphore.available()), (1, 0));
+    assert_eq!(one.count(), 1);
+    assert_eq!(semaphore.available(), 0);
     expire_deadlines();
     assert!(Permits::acquire_until(semaphore, 1, deadline()).unwrap().is_none());
     assert!(Lock::lock_until(semaphore, deadline()).unwrap().is_none());

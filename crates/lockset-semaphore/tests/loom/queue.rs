@@ -96,7 +96,8 @@ fn no_newcomer_comes_between_two_served_waiters<P: Policy>() {
     // Relaxed: as above.
     assert_eq!(newcomer.granted.load(Relaxed), 0, "a waiter was overtaken");
     assert_eq!(semaphore.available(), 0);
-    assert_eq!((poll(&mut first), poll(&mut second)), (GRANTED, GRANTED));
+    assert_eq!(poll(&mut first), GRANTED);
+    assert_eq!(poll(&mut second), GRANTED);
     require_idle(&semaphore, 2);
 }
 
@@ -114,8 +115,11 @@ fn the_queue_is_first_come_first_served<P: Policy>() {
     let held = semaphore.acquire(2).unwrap();
     let [first, second, third] = &mut queue(&semaphore, [2, 1, 1]);
     drop(held);
-    assert_eq!((poll(second), poll(third)), (PENDING, PENDING));
-    assert_eq!((poll(first), poll(third), poll(second)), (GRANTED, GRANTED, GRANTED));
+    assert_eq!(poll(second), PENDING);
+    assert_eq!(poll(third), PENDING);
+    assert_eq!(poll(first), GRANTED);
+    assert_eq!(poll(third), GRANTED);
+    assert_eq!(poll(second), GRANTED);
 }
 
 /// One permit is free, but the first waiter requests two, so no other request gets the free permit.
@@ -150,10 +154,12 @@ fn a_bounded_request_is_passed_by_a_newcomer_once() {
         let passed = semaphore.acquire(1).unwrap();
         let [mut second] = queue_behind(&semaphore, [1]);
         drop(passed);
-        assert_eq!((semaphore.available(), semaphore.waiting()), (1, 2));
+        assert_eq!(semaphore.available(), 1);
+        assert_eq!(semaphore.waiting(), 2);
         assert_eq!(poll(&mut second), PENDING);
         drop(held);
-        assert_eq!((poll(&mut second), poll(&mut large)), (PENDING, GRANTED));
+        assert_eq!(poll(&mut second), PENDING);
+        assert_eq!(poll(&mut large), GRANTED);
         assert_eq!(poll(&mut second), GRANTED);
         require_idle(&semaphore, 2);
     });
@@ -168,13 +174,16 @@ fn a_bounded_request_is_passed_by_those_behind_it_once() {
         let mut held = semaphore.acquire(2).unwrap();
         let [mut large, mut second, mut third] = queue(&semaphore, [2, 1, 1]);
         drop(held.split(1));
-        assert_eq!((semaphore.available(), semaphore.waiting()), (0, 2));
+        assert_eq!(semaphore.available(), 0);
+        assert_eq!(semaphore.waiting(), 2);
         // `poll` releases the permit at once.
         assert_eq!(poll(&mut second), GRANTED);
         assert_eq!(poll(&mut third), PENDING);
-        assert_eq!((semaphore.available(), semaphore.waiting()), (1, 2));
+        assert_eq!(semaphore.available(), 1);
+        assert_eq!(semaphore.waiting(), 2);
         drop(held);
-        assert_eq!((poll(&mut third), poll(&mut large)), (PENDING, GRANTED));
+        assert_eq!(poll(&mut third), PENDING);
+        assert_eq!(poll(&mut large), GRANTED);
         assert_eq!(poll(&mut third), GRANTED);
         require_idle(&semaphore, 2);
     });
@@ -253,10 +262,12 @@ fn a_barging_waiter_is_called_again_if_a_newcomer_is_faster() {
         let held = semaphore.acquire(1).unwrap();
         let ([mut first], counts) = queue_counted(&semaphore, [1]);
         drop(held);
-        assert_eq!((woken(&counts), semaphore.available()), ([1], 1));
+        assert_eq!(woken(&counts), [1]);
+        assert_eq!(semaphore.available(), 1);
         let newcomer = semaphore.try_acquire(1).unwrap().expect("the newcomer was refused");
         assert!(!poll_counted(&mut first, &counts[0]));
-        assert_eq!((woken(&counts), semaphore.waiting()), ([1], 1));
+        assert_eq!(woken(&counts), [1]);
+        assert_eq!(semaphore.waiting(), 1);
         drop(newcomer);
         assert_eq!(woken(&counts), [2]);
         // A second release does not call a waiter that is awake already.
@@ -279,7 +290,8 @@ fn one_barging_waiter_is_called_at_a_time() {
         drop(held);
         assert_eq!(woken(&counts), [1, 0]);
         drop(other);
-        assert_eq!((woken(&counts), semaphore.available()), ([1, 0], 3));
+        assert_eq!(woken(&counts), [1, 0]);
+        assert_eq!(semaphore.available(), 3);
         assert!(poll_counted(&mut waiting[0], &counts[0]));
         assert_eq!(woken(&counts), [1, 1]);
         assert!(poll_counted(&mut waiting[1], &counts[1]));
@@ -340,13 +352,15 @@ fn a_barging_queue_calls_the_first_waiter_that_can_be_served() {
         let [mut large, mut small, mut last] = queue(&semaphore, [2, 1, 1]);
         drop(held.split(1));
         drop(semaphore.acquire(1).expect("the newcomer was refused"));
-        assert_eq!((poll(&mut large), poll(&mut last)), (PENDING, PENDING));
+        assert_eq!(poll(&mut large), PENDING);
+        assert_eq!(poll(&mut last), PENDING);
         assert_eq!(poll(&mut small), GRANTED);
         // `poll` released the permit of the small request, and the last waiter was called for it.
         // Only one waiter is called at a time. So the large request is called only after the last
         // waiter has been served, although two permits are free.
         drop(held);
-        assert_eq!((poll(&mut large), poll(&mut last)), (PENDING, GRANTED));
+        assert_eq!(poll(&mut large), PENDING);
+        assert_eq!(poll(&mut last), GRANTED);
         assert_eq!(poll(&mut large), GRANTED);
         require_idle(&semaphore, 2);
     });
@@ -519,7 +533,8 @@ fn a_waker_that_panics_strands_no_waiter<P: Policy>() {
     assert_eq!(poll(&mut second), Poll::Pending);
     assert!(catch_unwind(AssertUnwindSafe(|| drop(held))).is_err());
     assert_eq!(semaphore.waiting(), 0, "the second waiter was not served");
-    assert_eq!([poll(&mut first), poll(&mut second)], [Poll::Ready(Ok(())); 2]);
+    assert_eq!(poll(&mut first), GRANTED);
+    assert_eq!(poll(&mut second), GRANTED);
     require_idle(&semaphore, 2);
 }
 

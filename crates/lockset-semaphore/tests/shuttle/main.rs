@@ -53,7 +53,8 @@ impl<P: Policy> Room<P> {
     fn new(permits: usize, most: usize) -> Arc<Self> {
         let semaphore = SemaphoreWith::new(permits);
         // Uses every atomic and mutex before it is shared, as the model checker requires.
-        assert_eq!((semaphore.available(), semaphore.limit()), (permits, permits));
+        assert_eq!(semaphore.available(), permits);
+        assert_eq!(semaphore.limit(), permits);
         assert_eq!(semaphore.waiting(), 0);
         Arc::new(Self { semaphore, in_use: AtomicUsize::new(0), most })
     }
@@ -100,8 +101,10 @@ impl<P: Policy> Room<P> {
 
     fn require_idle(&self, permits: usize) {
         let semaphore = &self.semaphore;
-        assert_eq!((semaphore.available(), semaphore.in_use()), (permits, 0), "permits got lost");
-        assert_eq!((semaphore.limit(), semaphore.waiting()), (permits, 0));
+        assert_eq!(semaphore.available(), permits, "permits got lost");
+        assert_eq!(semaphore.in_use(), 0, "a permit is held");
+        assert_eq!(semaphore.limit(), permits);
+        assert_eq!(semaphore.waiting(), 0);
         if !semaphore.is_closed() {
             let all = semaphore.try_acquire(permits).unwrap();
             assert!(all.is_some(), "free permits cannot be acquired");

@@ -26,7 +26,8 @@ use crate::Waited;
 /// times out has not consumed a wake-up.
 pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -> Waited {
     let Some(calls) = &*CALLS else { return portable::wait(word, expected, deadline) };
-    let (address, value) = (word.as_ptr().cast(), expected.into());
+    let address = word.as_ptr().cast();
+    let value = expected.into();
     let flags = OS_SYNC_WAIT_ON_ADDRESS_NONE;
     match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
         // SAFETY: the address is that of four aligned bytes that outlive the call, which only reads
@@ -36,7 +37,8 @@ pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -
         Some(left) if left.is_zero() => return Waited::TimedOut,
         Some(left) => {
             // This is the clock of `Instant`.
-            let (clock, nanos) = (OS_CLOCK_MACH_ABSOLUTE_TIME, left.as_nanos().min(DAY) as u64);
+            let clock = OS_CLOCK_MACH_ABSOLUTE_TIME;
+            let nanos = left.as_nanos().min(DAY) as u64;
             // SAFETY: as above.
             unsafe { (calls.wait_for)(address, value, SIZE, flags, clock, nanos) }
         }
