@@ -101,15 +101,15 @@ fn three_state_timed_lock_takes_only_a_free_lock() {
         let lock = Mutex::<ThreeState, ()>::new(());
         assert!(!lock.is_locked());
         expire_deadlines();
-        let ways: [&dyn Fn() -> bool; 3] = [
+        let attempts: [&dyn Fn() -> bool; 3] = [
             &|| lock.try_lock_for(Duration::from_secs(1)).is_some(),
             &|| lock.try_lock_until(Instant::now()).is_some(),
             &|| lock.try_lock().is_some(),
         ];
-        for is_had in ways {
-            assert!(is_had());
+        for try_lock in attempts {
+            assert!(try_lock());
             let held = lock.lock();
-            assert!(!is_had());
+            assert!(!try_lock());
             drop(held);
         }
         // A free lock is taken even if the timeout is beyond the range of the clock.
@@ -142,15 +142,15 @@ fn mcs_reuses_its_node() {
 /// model unlocks one lock and waits for that lock's sleeper. If the unlock wakes the other sleeper
 /// instead, the model deadlocks.
 fn an_unlock_wakes_a_sleeper_of_the_same_lock<R: RawMutex + 'static>() {
-    let kept = counter::<R>();
-    let freed = counter::<R>();
-    let held = kept.lock();
-    let guard = freed.lock();
-    let patient = lock_times(&kept, 1);
-    let served = lock_times(&freed, 1);
+    let stays_locked = counter::<R>();
+    let gets_unlocked = counter::<R>();
+    let held = stays_locked.lock();
+    let released = gets_unlocked.lock();
+    let patient = lock_times(&stays_locked, 1);
+    let served = lock_times(&gets_unlocked, 1);
     // Gives both waiters enough turns to fall asleep.
     (0..3).for_each(|_| thread::yield_now());
-    drop(guard);
+    drop(released);
     served.join().unwrap();
     assert_eq!(read(&held), 0, "the waiter took a held lock");
     drop(held);

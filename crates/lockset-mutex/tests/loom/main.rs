@@ -165,19 +165,19 @@ fn every_method_takes_only_a_free_lock<P: Policy>() {
     expire_deadlines();
     cancel.cancel();
     assert!(cancel.is_cancelled());
-    let ways: [&dyn Fn() -> bool; 4] = [
+    let attempts: [&dyn Fn() -> bool; 4] = [
         &|| counter.try_lock().is_some(),
         &|| counter.try_lock_for(Duration::from_secs(1)).is_some(),
         &|| counter.try_lock_until(Instant::now()).is_some(),
         &|| counter.lock_unless(&cancel).is_some(),
     ];
-    for is_had in ways {
+    for try_lock in attempts {
         assert!(!counter.is_locked());
-        assert!(is_had());
+        assert!(try_lock());
         assert!(!counter.is_locked());
         let held = counter.lock();
         assert!(counter.is_locked());
-        assert!(!is_had());
+        assert!(!try_lock());
         assert!(counter.is_locked());
         drop(held);
     }
@@ -325,14 +325,14 @@ fn a_cancelled_waiter_takes_no_turn_from_others<P: Policy>() {
 /// Two threads wait for two locks, with the same `Cancel`, which keeps a list of their waits. When
 /// one wait ends, it is removed from the list. The other wait must stay in the list.
 fn a_switch_still_cancels_after_another_wait_has_ended<P: Policy>() {
-    let freed = counter::<RawMutex<P>>();
-    let kept = counter::<RawMutex<P>>();
+    let gets_unlocked = counter::<RawMutex<P>>();
+    let stays_locked = counter::<RawMutex<P>>();
     let cancel = cancel();
-    let guard = freed.lock();
-    let held = kept.lock();
-    let served = lock_unless(&freed, &cancel);
-    let cancelled = lock_unless(&kept, &cancel);
-    drop(guard);
+    let released = gets_unlocked.lock();
+    let held = stays_locked.lock();
+    let served = lock_unless(&gets_unlocked, &cancel);
+    let cancelled = lock_unless(&stays_locked, &cancel);
+    drop(released);
     assert!(served.join().unwrap(), "the wait gave up without a cancellation");
     cancel.cancel();
     assert!(!cancelled.join().unwrap(), "the waiter took a held lock");
