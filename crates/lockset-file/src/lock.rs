@@ -16,7 +16,7 @@ use crate::options::Options;
 use crate::request::{Request, try_now, wait};
 use crate::status::{self, Status};
 use crate::sys::{Extent, Mode};
-use crate::waiter::Patience;
+use crate::waiter::WaitKind;
 
 /// A lock on a file, which excludes threads, tasks and processes alike.
 ///
@@ -362,7 +362,7 @@ impl FileLock {
     }
 
     fn request(&self, mode: Mode) -> Request {
-        Request::new(Arc::clone(&self.handle), mode, Patience::Async)
+        Request::new(Arc::clone(&self.handle), mode, WaitKind::Async)
     }
 }
 

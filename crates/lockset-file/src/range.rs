@@ -15,7 +15,7 @@ use crate::network::NetworkFs;
 use crate::options::Options;
 use crate::request::{Request, try_now, wait};
 use crate::sys::{self, Bytes, Extent, Mode, explain};
-use crate::waiter::Patience;
+use crate::waiter::WaitKind;
 
 /// Locks ranges of a file's bytes, so that several holders can work on different parts. On
 /// systems other than Linux, [`open`](Self::open) fails with `Unsupported`.
@@ -357,7 +357,7 @@ impl Region {
     }
 
     async fn wait_async(&self, mode: Mode) -> Result<RangeGuard, Error> {
-        let request = Request::new(Arc::clone(&self.handle), mode, Patience::Async);
+        let request = Request::new(Arc::clone(&self.handle), mode, WaitKind::Async);
         Ok(self.guard(request.await?))
     }
 }

@@ -13,7 +13,7 @@ use crate::inode::Inode;
 use crate::state::Deferred;
 use crate::sync::{has_passed, park, spin};
 use crate::sys::{Answer, Mode, explain};
-use crate::waiter::{Fate, Patience, Waiter, Wake};
+use crate::waiter::{Fate, WaitKind, Waiter, Wake};
 
 /// Blocks this thread until the lock is granted, or returns `None` when `deadline` has passed.
 pub(crate) fn wait(
@@ -32,8 +32,8 @@ pub(crate) fn wait(
     {
         return Ok(Some(guard));
     }
-    let patience = if deadline == Deadline::NEVER { Patience::Endless } else { Patience::Timed };
-    let mut request = Request::new(Arc::clone(handle), mode, patience);
+    let kind = if deadline == Deadline::NEVER { WaitKind::Endless } else { WaitKind::Timed };
+    let mut request = Request::new(Arc::clone(handle), mode, kind);
     loop {
         if let Poll::Ready(answer) = request.step(None) {
             return answer.map(Some);
@@ -103,15 +103,15 @@ const SPIN_BEFORE_QUEUEING: Duration = Duration::from_micros(5);
 pub(crate) struct Request {
     handle: Arc<Handle>,
     mode: Mode,
-    patience: Patience,
+    kind: WaitKind,
     /// The file, and this request's waiter in the file's queue; `None` before the request joins the
     /// queue.
     place: Option<(Arc<Inode>, Arc<Waiter>)>,
 }
 
 impl Request {
-    pub(crate) const fn new(handle: Arc<Handle>, mode: Mode, patience: Patience) -> Self {
-        Self { handle, mode, patience, place: None }
+    pub(crate) const fn new(handle: Arc<Handle>, mode: Mode, kind: WaitKind) -> Self {
+        Self { handle, mode, kind, place: None }
     }
 
     /// Advances the request until it is granted, is refused, or has to wait for a wake-up. Returns
@@ -191,7 +191,7 @@ impl Request {
                 return Poll::Ready(Err(explain(&self.handle.path, "lock", error)));
             }
         }
-        let waiter = state.join(self.mode, self.patience, wake);
+        let waiter = state.join(self.mode, self.kind, wake);
         state.serve(&inode.files, &mut deferred);
         drop(state);
         self.place = Some((Arc::clone(&inode), waiter));

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use crate::inode::{By, Files};
 use crate::sync::{few, now};
 use crate::sys::{Answer, Mode};
-use crate::waiter::{Fate, Patience, Waiter, Wake};
+use crate::waiter::{Fate, WaitKind, Waiter, Wake};
 
 /// How often running threads may overtake the first waiter while it wakes up.
 ///
@@ -170,9 +170,9 @@ impl State {
     }
 
     /// Appends a waiter to the queue. The caller has to call [`serve`](Self::serve).
-    pub(crate) fn join(&mut self, mode: Mode, patience: Patience, wake: Wake) -> Arc<Waiter> {
+    pub(crate) fn join(&mut self, mode: Mode, kind: WaitKind, wake: Wake) -> Arc<Waiter> {
         self.next_ticket += 1;
-        let waiter = Arc::new(Waiter::new(mode, patience, self.next_ticket, wake));
+        let waiter = Arc::new(Waiter::new(mode, kind, self.next_ticket, wake));
         self.queue.push_back(Arc::clone(&waiter));
         waiter
     }
@@ -267,7 +267,7 @@ impl State {
     /// Whether the helper has to request the lock from the kernel on behalf of the first waiter.
     pub(crate) fn needs_helper(&self) -> bool {
         let is_asked = self.kernel.is_some() || self.is_asking;
-        !is_asked && self.queue.front().is_some_and(|first| first.patience != Patience::Endless)
+        !is_asked && self.queue.front().is_some_and(|first| first.kind != WaitKind::Endless)
     }
 
     /// Makes the first waiter or the helper request the lock from the kernel.
@@ -275,7 +275,7 @@ impl State {
         if self.is_asking {
             return Step::Done;
         }
-        if first.patience == Patience::Endless {
+        if first.kind == WaitKind::Endless {
             if first.fate() != Fate::Asks {
                 first.decide(Fate::Asks);
                 deferred.wake.push(Arc::clone(first));

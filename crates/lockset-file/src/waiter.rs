@@ -20,7 +20,7 @@ use crate::sys::Mode;
 #[derive(Debug)]
 pub(crate) struct Waiter {
     pub(crate) mode: Mode,
-    pub(crate) patience: Patience,
+    pub(crate) kind: WaitKind,
     /// When the waiter joined the queue.
     pub(crate) since: Instant,
     /// The waiter's number, counted from 1. Later waiters have higher numbers.
@@ -31,10 +31,10 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    pub(crate) fn new(mode: Mode, patience: Patience, ticket: u64, wake: Wake) -> Self {
+    pub(crate) fn new(mode: Mode, kind: WaitKind, ticket: u64, wake: Wake) -> Self {
         Self {
             mode,
-            patience,
+            kind,
             since: now(),
             ticket,
             fate: AtomicU8::new(Fate::Waits as u8),
@@ -97,7 +97,7 @@ impl Waiter {
 /// The kind of a waiter. Only an `Endless` waiter sleeps in the kernel's blocking lock call. That
 /// call cannot be interrupted, and waiters of the other kinds may give up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum WaitKind {
     /// A thread without a deadline.
     Endless,
     /// A thread with a deadline.
@@ -116,7 +116,7 @@ pub(crate) enum Fate {
     /// first.
     Called,
     /// The waiter is first in the queue, and has to make the kernel's blocking lock call itself.
-    /// Only a waiter with `Patience::Endless` gets this fate.
+    /// Only a waiter with `WaitKind::Endless` gets this fate.
     Asks,
     /// The waiter holds the lock and has left the queue.
     Granted,

@@ -248,8 +248,7 @@ const NEWCOMER_PAUSE: u32 = 100;
 /// the lock's data takes to move to a distant processor.
 const AWAY: u32 = 16_000;
 /// The contender's first pause between two checks of the lock. Each further pause is twice as long
-/// as the one before, until the contender's *patience* is over. Its patience is the time for which
-/// it lets others overtake it.
+/// as the one before, for as long as the contender lets others overtake it.
 const CONTENDER_FIRST: u32 = 400;
 /// The contender's longest pause. Each check takes the lock's cache line away from the thread that
 /// uses the lock, so a contender checks a busy lock rarely.
@@ -257,8 +256,8 @@ const CONTENDER_LONGEST: u32 = 6_600;
 /// The pause of a contender for which the lock is reserved. No other thread can take the lock, so
 /// each delay holds up all threads.
 const RESERVED_PAUSE: u32 = 50;
-/// How long a contender stays awake once its patience is over. If it has not got the lock by then,
-/// the holder is asleep, or its critical section is long.
+/// How long a contender stays awake after it has reserved the lock, or if it never reserves it. If
+/// it has not got the lock by then, the holder is asleep, or its critical section is long.
 const LONGEST: u32 = 20_000;
 
 // Waiting for the lock: as a newcomer, as a sleeper, and as the contender.
@@ -422,10 +421,10 @@ impl<P: Policy> RawMutex<P> {
                 self.resign();
                 return Err(GaveUp);
             }
-            if !has_asked && spent < self.patience() {
+            if !has_asked && spent < self.turns_before_reserving() {
                 spent += self.pause(pause);
                 pause = (2 * pause).min(turns(CONTENDER_LONGEST));
-            } else if !has_asked && P::FAIRNESS.patience.is_some() {
+            } else if !has_asked && P::FAIRNESS.reserve_after.is_some() {
                 // Relaxed: see the notes on the type.
                 self.waiters.fetch_or(RESERVED, Relaxed);
                 pause = turns(RESERVED_PAUSE);
@@ -441,13 +440,13 @@ impl<P: Policy> RawMutex<P> {
     }
 
     /// Returns how many turns of the spin loop the contender waits before it reserves the lock.
-    fn patience(&self) -> u32 {
-        let patience = P::FAIRNESS.patience.map_or(0, |patience| {
+    fn turns_before_reserving(&self) -> u32 {
+        let nanoseconds = P::FAIRNESS.reserve_after.map_or(0, |time| {
             // Relaxed: an estimate is enough.
             let has_sleepers = self.waiters.load(Relaxed) >= SLEEPER;
-            if has_sleepers { patience.with_sleepers } else { patience.alone }
+            if has_sleepers { time.with_sleepers } else { time.alone }
         });
-        turns(patience)
+        turns(nanoseconds)
     }
 
     /// Puts the contender to sleep until the next unlock.

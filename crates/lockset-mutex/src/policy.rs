@@ -143,15 +143,19 @@ macro_rules! policy {
 policy!(
     Bounded,
     Fairness {
-        patience: Some(Patience { alone: 8_000, with_sleepers: 24_000 }),
+        reserve_after: Some(SpinTime { alone: 8_000, with_sleepers: 24_000 }),
         skips: 2,
         is_strict: false,
     }
 );
-policy!(Barging, Fairness { patience: None, skips: 3, is_strict: false });
+policy!(Barging, Fairness { reserve_after: None, skips: 3, is_strict: false });
 policy!(
     Fifo,
-    Fairness { patience: Some(Patience { alone: 0, with_sleepers: 0 }), skips: 0, is_strict: true }
+    Fairness {
+        reserve_after: Some(SpinTime { alone: 0, with_sleepers: 0 }),
+        skips: 0,
+        is_strict: true
+    }
 );
 
 impl<P: Policy> Policy for Sendable<P> {
@@ -182,7 +186,7 @@ impl<P: Policy> Policy for Counted<P> {
 pub struct Fairness {
     /// How long the contender lets others overtake it before it reserves the lock; `None` if the
     /// contender never reserves the lock.
-    pub(crate) patience: Option<Patience>,
+    pub(crate) reserve_after: Option<SpinTime>,
     /// How many newcomers in a row may become the contender while others sleep.
     pub(crate) skips: u32,
     /// Whether a free lock always goes to a waiter before a newcomer.
@@ -191,7 +195,7 @@ pub struct Fairness {
 
 /// How long a contender waits before it reserves the lock, in nanoseconds of spinning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Patience {
+pub(crate) struct SpinTime {
     /// While no other waiter sleeps.
     pub(crate) alone: u32,
     /// While other waiters sleep.

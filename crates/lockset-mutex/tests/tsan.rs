@@ -96,8 +96,8 @@ where
     R: RawMutexTimed<Duration = Duration> + Send + Sync + 'static,
 {
     counts::<R>(|counter| {
-        for patience in [Duration::ZERO, Duration::MAX] {
-            match counter.try_lock_for(patience) {
+        for timeout in [Duration::ZERO, Duration::MAX] {
+            match counter.try_lock_for(timeout) {
                 Some(mut count) => *count += 1,
                 None => *counter.lock() += 1,
             }

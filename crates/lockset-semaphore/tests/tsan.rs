@@ -154,8 +154,8 @@ fn tasks<P: Policy>() {
 
 fn timed<P: Policy>() {
     counts::<P>(1, |guarded| {
-        for patience in [Duration::ZERO, Duration::MAX] {
-            let deadline = Deadline::after(patience);
+        for timeout in [Duration::ZERO, Duration::MAX] {
+            let deadline = Deadline::after(timeout);
             let timed = guarded.semaphore.acquire_until(1, deadline).expect("open");
             let _permit = timed.unwrap_or_else(|| guarded.semaphore.acquire(1).expect("open"));
             guarded.add_one();

@@ -25,19 +25,19 @@ use tempfile::TempDir;
 
 /// Runs `work`, and returns the text of the report if a checked lock reports a cycle.
 fn report(work: impl FnOnce()) -> Option<String> {
-    let _patience = Patience::starts();
+    let _watchdog = Watchdog::start();
     let panic = catch_unwind(AssertUnwindSafe(work)).err()?;
     Some(*panic.downcast::<String>().expect("a report is a text"))
 }
 
 /// Aborts the process unless this value is dropped within a minute. If the checker misses a cycle,
 /// the test may really deadlock.
-struct Patience {
+struct Watchdog {
     _ends: Sender<()>,
 }
 
-impl Patience {
-    fn starts() -> Self {
+impl Watchdog {
+    fn start() -> Self {
         let (ends, ended) = mpsc::channel::<()>();
         let test = thread::current().name().unwrap_or("a test").to_owned();
         thread::spawn(move || {

@@ -13,12 +13,12 @@ use std::task::{Context, Poll, Waker};
 use lockset_file::sync::{Outsider, is_awaited};
 use lockset_file::{Mode, Options, Upgrade};
 
-use crate::{Guarded, model, patient, start, task, visit};
+use crate::{Guarded, endless, model, start, task, visit};
 
 #[test]
 fn two_threads_exclude_each_other() {
     model(None, Options::new(), |guarded| {
-        let other = patient(&guarded, 1);
+        let other = endless(&guarded, 1);
         guarded.lock_and_add();
         other.join().unwrap();
         assert_eq!(guarded.number(), 2);
@@ -29,7 +29,7 @@ fn two_threads_exclude_each_other() {
 #[ignore = "slow: cargo xtask prove"]
 fn two_threads_that_lock_twice_exclude_each_other() {
     model(Some(5), Options::new(), |guarded| {
-        let other = patient(&guarded, 2);
+        let other = endless(&guarded, 2);
         (0..2).for_each(|_| guarded.lock_and_add());
         other.join().unwrap();
         assert_eq!(guarded.number(), 4);
@@ -39,7 +39,7 @@ fn two_threads_that_lock_twice_exclude_each_other() {
 #[test]
 fn three_threads_exclude_each_other() {
     model(Some(3), Options::new(), |guarded| {
-        let others = [patient(&guarded, 1), patient(&guarded, 1)];
+        let others = [endless(&guarded, 1), endless(&guarded, 1)];
         guarded.lock_and_add();
         others.into_iter().for_each(|other| other.join().unwrap());
         assert_eq!(guarded.number(), 3);
@@ -59,7 +59,7 @@ fn a_thread_and_a_task_exclude_each_other() {
 #[test]
 fn a_thread_and_another_process_exclude_each_other() {
     model(None, Options::new(), |guarded| {
-        let thread = patient(&guarded, 1);
+        let thread = endless(&guarded, 1);
         visit(&guarded, Outsider::lock(Mode::Exclusive));
         thread.join().unwrap();
         assert_eq!(guarded.number(), 2);
@@ -107,7 +107,7 @@ fn a_task_that_moves_is_served() {
 fn a_thread_and_a_task_wait_for_another_process() {
     model(Some(3), Options::new(), |guarded| {
         let process = Outsider::lock(Mode::Exclusive);
-        let thread = patient(&guarded, 1);
+        let thread = endless(&guarded, 1);
         let task = task(&guarded);
         visit(&guarded, process);
         thread.join().unwrap();
@@ -123,7 +123,7 @@ fn readers_and_a_writer_exclude_each_other() {
             let _guard = guarded.lock.read().expect("should lock");
             guarded.number()
         });
-        let writer = patient(&guarded, 1);
+        let writer = endless(&guarded, 1);
         {
             let _guard = guarded.lock.read().expect("should lock");
             assert!(guarded.number() < 2);
@@ -137,7 +137,7 @@ fn readers_and_a_writer_exclude_each_other() {
 #[test]
 fn try_lock_does_not_admit_a_second_holder() {
     model(None, Options::new(), |guarded| {
-        let other = patient(&guarded, 1);
+        let other = endless(&guarded, 1);
         let mut expected = 1;
         if let Some(_guard) = guarded.lock.try_lock().expect("should not fail") {
             guarded.add_one();
@@ -215,7 +215,7 @@ fn a_sleeping_task_is_overtaken_only_once() {
 #[test]
 fn a_change_of_mode_keeps_a_waiter_excluded() {
     model(Some(3), Options::new(), |guarded| {
-        let other = patient(&guarded, 1);
+        let other = endless(&guarded, 1);
         let reader = guarded.lock.read().expect("should lock");
         let before = guarded.number();
         let mut expected = 1;

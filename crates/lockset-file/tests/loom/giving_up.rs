@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use lockset_file::sync::{Outsider, expire_deadlines, join_helpers, refuse_the_helper};
 use lockset_file::{Mode, Options};
 
-use crate::{deadline, dropped, model, patient, start, task, timed, visit};
+use crate::{deadline, dropped, endless, model, start, task, timed, visit};
 
 /// If a waiter is granted the lock while it gives up, the lock goes to the next waiter, or back to
 /// the kernel.
@@ -50,7 +50,7 @@ fn an_error_for_a_dropped_future_does_not_reach_the_next_waiter() {
         // The task waits, or has already received the helper's error.
         let is_granted = matches!(polled, Poll::Ready(Ok(_)));
         assert!(!is_granted, "the task was granted the lock of another process");
-        let next = patient(&guarded, 1);
+        let next = endless(&guarded, 1);
         loom::thread::yield_now();
         drop(task);
         visit(&guarded, process);
@@ -115,11 +115,11 @@ fn a_waiter_that_gives_up_takes_no_wake_up_with_it() {
     model(Some(3), Options::new(), |guarded| {
         let held = guarded.lock.lock().expect("locks");
         let timed = timed(&guarded);
-        let patient = patient(&guarded, 1);
+        let endless = endless(&guarded, 1);
         expire_deadlines();
         drop(held);
         let served = timed.join().unwrap();
-        patient.join().unwrap();
+        endless.join().unwrap();
         assert_eq!(guarded.number(), 1 + usize::from(served));
     });
 }
@@ -146,11 +146,11 @@ fn a_thread_is_served_after_the_waiter_before_it_gave_up() {
     model(Some(2), Options::new(), |guarded| {
         let process = Outsider::lock(Mode::Exclusive);
         let timed = timed(&guarded);
-        let patient = patient(&guarded, 1);
+        let endless = endless(&guarded, 1);
         expire_deadlines();
         visit(&guarded, process);
         let served = timed.join().unwrap();
-        patient.join().unwrap();
+        endless.join().unwrap();
         assert_eq!(guarded.number(), 2 + usize::from(served));
     });
 }
@@ -198,7 +198,7 @@ fn a_reader_that_gives_up_does_not_block_a_writer() {
             let guard = guarded.lock.read_until(deadline()).expect("locks");
             guard.map(|_guard| guarded.number())
         });
-        let writer = patient(&guarded, 1);
+        let writer = endless(&guarded, 1);
         expire_deadlines();
         drop(held);
         reader.join().unwrap();

@@ -98,7 +98,7 @@ fn start<T: 'static>(
 }
 
 /// Starts a thread that locks without a deadline, `times` times.
-fn patient(guarded: &Arc<Guarded>, times: usize) -> JoinHandle<()> {
+fn endless(guarded: &Arc<Guarded>, times: usize) -> JoinHandle<()> {
     start(guarded, move |guarded| (0..times).for_each(|_| guarded.lock_and_add()))
 }
 

@@ -74,7 +74,7 @@ impl Room {
     }
 
     /// Starts four waiters that never give up: a writer and a reader, each as a thread and a task.
-    fn patient(self: &Arc<Self>) -> [JoinHandle<()>; 4] {
+    fn start_endless(self: &Arc<Self>) -> [JoinHandle<()>; 4] {
         [
             self.start(|room| room.write(&room.lock.lock().expect("locks"))),
             self.start(|room| room.write(&block_on(room.lock.lock_async()).expect("locks"))),
@@ -84,7 +84,7 @@ impl Room {
     }
 
     /// Starts four waiters that may give up: a writer and a reader, each as a thread and a task.
-    fn impatient(self: &Arc<Self>) -> [JoinHandle<()>; 4] {
+    fn start_giving_up(self: &Arc<Self>) -> [JoinHandle<()>; 4] {
         let late = || Deadline::after(Duration::from_secs(1));
         [
             self.start(move |room| {
@@ -143,7 +143,7 @@ fn poll_twice<T>(future: impl Future<Output = T>) -> Poll<T> {
 fn threads_tasks_and_processes_exclude_each_other() {
     explore(SCHEDULES, || {
         let room = Room::new("exclude", 4096);
-        let workers = [room.patient(), room.patient()].into_iter().flatten();
+        let workers = [room.start_endless(), room.start_endless()].into_iter().flatten();
         room.require_idle(workers.chain(room.processes()).collect::<Vec<_>>());
     });
 }
@@ -152,7 +152,7 @@ fn threads_tasks_and_processes_exclude_each_other() {
 fn holders_exclude_each_other_without_hand_overs() {
     explore(SCHEDULES, || {
         let room = Room::new("strict", 0);
-        let workers = [room.patient(), room.patient()].into_iter().flatten();
+        let workers = [room.start_endless(), room.start_endless()].into_iter().flatten();
         room.require_idle(workers.chain(room.processes()).collect::<Vec<_>>());
     });
 }
@@ -162,7 +162,7 @@ fn waiters_that_give_up_leave_nothing_behind() {
     explore(SCHEDULES, || {
         let room = Room::new("give-up", 1);
         let clock = [thread::spawn(expire_deadlines)];
-        let workers = room.patient().into_iter().chain(room.impatient()).chain(clock);
+        let workers = room.start_endless().into_iter().chain(room.start_giving_up()).chain(clock);
         room.require_idle(workers.chain(room.processes()).collect::<Vec<_>>());
     });
 }
@@ -174,7 +174,7 @@ fn the_helper_ends_after_all_waiters_gave_up() {
     explore(SCHEDULES, || {
         let room = Room::new("abandoned", 1);
         let process = Outsider::lock(Mode::Exclusive);
-        let workers = [room.impatient(), room.impatient()].into_iter().flatten();
+        let workers = [room.start_giving_up(), room.start_giving_up()].into_iter().flatten();
         let workers: Vec<_> = workers.chain([thread::spawn(expire_deadlines)]).collect();
         drop(process);
         room.require_idle(workers);
@@ -196,7 +196,8 @@ fn writers_stay_alone_while_modes_change() {
                 _ => {}
             }
         };
-        let workers = [room.start(change), room.start(change)].into_iter().chain(room.patient());
+        let workers =
+            [room.start(change), room.start(change)].into_iter().chain(room.start_endless());
         room.require_idle(workers.chain(room.processes()).collect::<Vec<_>>());
     });
 }

@@ -207,7 +207,7 @@ fn a_notification_without_waiters_changes_nothing() {
 fn a_waiter_that_gives_up_consumes_no_notification() {
     model(Some(1), || {
         let gate = Gate::new();
-        let patient = gate.start(Gate::pass);
+        let staying = gate.start(Gate::pass);
         let notifier = gate.start(|gate| {
             *gate.passes.lock() += 1;
             expire_deadlines();
@@ -220,7 +220,7 @@ fn a_waiter_that_gives_up_consumes_no_notification() {
             // This wait may have consumed the wake-up that the other waiter needs.
             gate.changed.notify_one();
         }
-        patient.join().unwrap();
+        staying.join().unwrap();
         notifier.join().unwrap();
     });
 }

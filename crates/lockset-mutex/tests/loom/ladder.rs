@@ -82,11 +82,11 @@ fn three_state_timed_wait_leaves_no_trace() {
     model(Some(3), || {
         let counter = counter::<ThreeState>();
         let held = counter.lock();
-        let patient = lock_times(&counter, 1);
+        let staying = lock_times(&counter, 1);
         let timed = lock_in_time(&counter);
         let clock = thread::spawn(expire_deadlines);
         drop(held);
-        patient.join().unwrap();
+        staying.join().unwrap();
         let granted = timed.join().unwrap();
         clock.join().unwrap();
         assert_eq!(count(&counter), 1 + usize::from(granted));
@@ -146,7 +146,7 @@ fn an_unlock_wakes_a_sleeper_of_the_same_lock<R: RawMutex + 'static>() {
     let gets_unlocked = counter::<R>();
     let held = stays_locked.lock();
     let released = gets_unlocked.lock();
-    let patient = lock_times(&stays_locked, 1);
+    let staying = lock_times(&stays_locked, 1);
     let served = lock_times(&gets_unlocked, 1);
     // Gives both waiters enough turns to fall asleep.
     (0..3).for_each(|_| thread::yield_now());
@@ -154,7 +154,7 @@ fn an_unlock_wakes_a_sleeper_of_the_same_lock<R: RawMutex + 'static>() {
     served.join().unwrap();
     assert_eq!(read(&held), 0, "the waiter took a held lock");
     drop(held);
-    patient.join().unwrap();
+    staying.join().unwrap();
 }
 
 /// One thread sleeps, and another thread overtakes the sleeper as often as the lock allows.

@@ -221,10 +221,10 @@ fn a_waiter_that_gives_up_takes_no_turn_from_others<P: Policy>() {
     let counter = counter::<RawMutex<P>>();
     let held = counter.lock();
     let timed = lock_in_time(&counter);
-    let patient = lock_times(&counter, 1);
+    let staying = lock_times(&counter, 1);
     expire_deadlines();
     drop(held);
-    patient.join().unwrap();
+    staying.join().unwrap();
     let granted = timed.join().unwrap();
     assert_eq!(count(&counter), 1 + usize::from(granted));
 }
@@ -246,11 +246,11 @@ fn a_fair_unlock_serves_the_waiter_behind_one_that_gives_up<P: Policy>() {
     let counter = counter::<RawMutex<P>>();
     let held = counter.lock();
     let timed = lock_in_time(&counter);
-    let patient = lock_times(&counter, 1);
+    let staying = lock_times(&counter, 1);
     expire_deadlines();
     MutexGuard::unlock_fair(held);
     let granted = timed.join().unwrap();
-    patient.join().unwrap();
+    staying.join().unwrap();
     assert!(counter.try_lock().is_some(), "the lock is still reserved");
     assert_eq!(count(&counter), 1 + usize::from(granted));
 }
@@ -314,10 +314,10 @@ fn a_cancelled_waiter_takes_no_turn_from_others<P: Policy>() {
     let cancel = cancel();
     let held = counter.lock();
     let cancelled = lock_unless(&counter, &cancel);
-    let patient = lock_times(&counter, 1);
+    let staying = lock_times(&counter, 1);
     cancel.cancel();
     drop(held);
-    patient.join().unwrap();
+    staying.join().unwrap();
     let granted = cancelled.join().unwrap();
     assert_eq!(count(&counter), 1 + usize::from(granted));
 }

@@ -169,11 +169,11 @@ fn a_waiter_that_gives_up_releases_nothing<S: TimedSemaphore + 'static>() {
     let guarded = guarded::<S>(1);
     expire_deadlines();
     let held = guarded.semaphore.acquire(1);
-    let patient = spawn(&guarded, add_one);
+    let staying = spawn(&guarded, add_one);
     assert!(guarded.semaphore.acquire_until(1, deadline()).is_none());
     guarded.add_one();
     drop(held);
-    patient.join().unwrap();
+    staying.join().unwrap();
     assert_eq!(guarded.number(), 2);
     assert_eq!(guarded.semaphore.available(), 1);
     assert_eq!(guarded.semaphore.waiting(), 0);
@@ -207,10 +207,10 @@ where
     assert!(poll_once(&mut dropped).is_pending());
     std::mem::forget(held);
     let giver = spawn(&guarded, |guarded| guarded.semaphore.release(1));
-    let patient = spawn(&guarded, |guarded| drop(guarded.semaphore.acquire(1)));
+    let staying = spawn(&guarded, |guarded| drop(guarded.semaphore.acquire(1)));
     drop(dropped);
     giver.join().unwrap();
-    patient.join().unwrap();
+    staying.join().unwrap();
     assert_eq!(guarded.semaphore.available(), 1);
     assert_eq!(guarded.semaphore.waiting(), 0);
 }

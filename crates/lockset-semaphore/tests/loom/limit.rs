@@ -254,11 +254,11 @@ fn a_growing_semaphore_waits_for_more_permits<P: Policy>() {
     semaphore.add_permits(1).unwrap();
     waiter.join().unwrap().unwrap();
     semaphore.set_limit(1).unwrap();
-    let mut patient = Box::pin(semaphore.acquire_async(2));
-    assert_eq!(poll(&mut patient), Poll::Pending);
+    let mut request = Box::pin(semaphore.acquire_async(2));
+    assert_eq!(poll(&mut request), Poll::Pending);
     semaphore.set_limit(0).unwrap();
-    assert_eq!(poll(&mut patient), Poll::Pending);
-    drop(patient);
+    assert_eq!(poll(&mut request), Poll::Pending);
+    drop(request);
     require_idle(&semaphore, 0);
 }
 

@@ -429,10 +429,10 @@ fn a_waiter_that_gives_up_takes_no_wake_up_with_it<P: Policy>() {
     let semaphore = shared::<P>(1);
     let held = semaphore.acquire(1).unwrap();
     let timed = acquire_in_time(&semaphore, 1);
-    let patient = acquire(&semaphore, 1);
+    let staying = acquire(&semaphore, 1);
     expire_deadlines();
     drop(held);
-    patient.join().unwrap().unwrap();
+    staying.join().unwrap().unwrap();
     timed.join().unwrap().unwrap();
     require_idle(&semaphore, 1);
 }
@@ -450,9 +450,9 @@ fn a_dropped_future_takes_no_wake_up_with_it<P: Policy>() {
     let semaphore = shared::<P>(1);
     let held = semaphore.acquire(1).unwrap();
     let task = poll_and_drop(&semaphore, 1);
-    let patient = acquire(&semaphore, 1);
+    let staying = acquire(&semaphore, 1);
     drop(held);
-    patient.join().unwrap().unwrap();
+    staying.join().unwrap().unwrap();
     task.join().unwrap();
     require_idle(&semaphore, 1);
 }
