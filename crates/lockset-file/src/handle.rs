@@ -121,7 +121,7 @@ impl Handle {
         }
         let place = match self.place_of(inode)? {
             Place::Kept => Place::Kept,
-            Place::Lost => self.renew(inode)?,
+            Place::Lost => self.reopen(inode)?,
         };
         // With `remove_on_release`, any holder may remove the file, so each request checks the
         // path.
@@ -133,7 +133,7 @@ impl Handle {
     }
 
     #[cold]
-    fn renew(&self, old: &Arc<Inode>) -> Result<Place, Error> {
+    fn reopen(&self, old: &Arc<Inode>) -> Result<Place, Error> {
         let inode = admitted(&self.options, &self.path, self.first.files.extent)?;
         // A file system may report different inode numbers for a path and for the open file. The
         // file then looks replaced at every check. Without this comparison, a request would retry

@@ -47,7 +47,7 @@ pub(crate) struct Inode {
     state: Mutex<State>,
     /// Wakes the helper when the lock has to be requested from the kernel, or when no waiter is
     /// left.
-    task: Condvar,
+    wakes_helper: Condvar,
 }
 
 impl Inode {
@@ -57,7 +57,7 @@ impl Inode {
             files,
             process: Process::current(),
             state: Mutex::new(State::default()),
-            task: Condvar::new(),
+            wakes_helper: Condvar::new(),
         }
     }
 
@@ -106,7 +106,7 @@ impl Inode {
             state.serve(&self.files, &mut deferred);
         }
         if deferred.notify_helper {
-            self.task.notify_all();
+            self.wakes_helper.notify_all();
         }
         // Waking comes last, since wakers run the user's code and may panic.
         deferred.wake();
@@ -154,7 +154,7 @@ impl Inode {
         // is dropped at once, even while this thread sleeps in the kernel.
         while let Some(mode) = state.queue.front().map(|first| first.mode) {
             if !state.needs_helper() {
-                state = self.task.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = self.wakes_helper.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
             state.helper = Helper::Asks(mode);

@@ -56,7 +56,7 @@ pub(crate) fn admit(files: &Files, path: &Path, policy: NetworkFs) -> Result<(),
 
 /// Returns whether the file is known to be on a network file system.
 #[cfg(target_os = "linux")]
-pub(crate) fn is_remote(files: &Files) -> bool {
+pub(crate) fn is_on_network(files: &Files) -> bool {
     matches!(network_fs(files), Ok(Some(_)))
 }
 

@@ -106,12 +106,12 @@ pub(crate) struct Request {
     kind: WaitKind,
     /// The file, and this request's waiter in the file's queue; `None` before the request joins the
     /// queue.
-    place: Option<(Arc<Inode>, Arc<Waiter>)>,
+    queued: Option<(Arc<Inode>, Arc<Waiter>)>,
 }
 
 impl Request {
     pub(crate) const fn new(handle: Arc<Handle>, mode: Mode, kind: WaitKind) -> Self {
-        Self { handle, mode, kind, place: None }
+        Self { handle, mode, kind, queued: None }
     }
 
     /// Advances the request until it is granted, is refused, or has to wait for a wake-up. Returns
@@ -131,8 +131,8 @@ impl Request {
     fn one_step(&mut self, waker: Option<&Waker>) -> Poll<Result<FileGuard, Error>> {
         // In a forked child, the request's place in the queue belongs to the parent, and so does
         // any lock that was granted to the request. So the child starts anew.
-        self.place.take_if(|(inode, _)| inode.is_foreign());
-        let Some((inode, waiter)) = self.place.clone() else {
+        self.queued.take_if(|(inode, _)| inode.is_foreign());
+        let Some((inode, waiter)) = self.queued.clone() else {
             let inode = match self.handle.inode()? {
                 Some(later) => later,
                 None => Arc::clone(&self.handle.first),
@@ -146,7 +146,7 @@ impl Request {
                     // another thread may change the waiter's fate and call the old waker. So check
                     // the waiter's `Fate` again.
                     Some(waker) => {
-                        waiter.renew(waker);
+                        waiter.set_waker(waker);
                         if waiter.fate() == Fate::Waits {
                             return Poll::Pending;
                         }
@@ -161,11 +161,11 @@ impl Request {
                 }
                 Fate::Asks => inode.ask_and_wait(&waiter),
                 Fate::Granted => {
-                    self.place = None;
+                    self.queued = None;
                     return Poll::Ready(Ok(self.guard(inode)));
                 }
                 Fate::Failed => {
-                    self.place = None;
+                    self.queued = None;
                     let error = explain(&self.handle.path, "lock", waiter.take_error());
                     return Poll::Ready(Err(error));
                 }
@@ -194,7 +194,7 @@ impl Request {
         let waiter = state.join(self.mode, self.kind, wake);
         state.serve(&inode.files, &mut deferred);
         drop(state);
-        self.place = Some((Arc::clone(&inode), waiter));
+        self.queued = Some((Arc::clone(&inode), waiter));
         inode.run(deferred);
         self.one_step(waker)
     }
@@ -207,7 +207,7 @@ impl Request {
     /// Spins for a while before the thread sleeps, in case the lock is granted soon. Only the first
     /// waiter spins, so that it does not compete with other waiters for processor time.
     fn spin_while_first(&self) {
-        let Some((inode, waiter)) = &self.place else { return };
+        let Some((inode, waiter)) = &self.queued else { return };
         let hints = &inode.files.hints;
         let may_be_served = || waiter.fate() == Fate::Waits && hints.is_first(waiter.ticket);
         spin(SPIN, || {
@@ -222,7 +222,7 @@ impl Request {
     }
 
     fn is_waiting(&self) -> bool {
-        self.place.as_ref().is_some_and(|(_, waiter)| waiter.fate() == Fate::Waits)
+        self.queued.as_ref().is_some_and(|(_, waiter)| waiter.fate() == Fate::Waits)
     }
 }
 
@@ -236,7 +236,7 @@ impl Future for Request {
 
 impl Drop for Request {
     fn drop(&mut self) {
-        let Some((inode, waiter)) = self.place.take() else { return };
+        let Some((inode, waiter)) = self.queued.take() else { return };
         if inode.is_foreign() {
             return;
         }

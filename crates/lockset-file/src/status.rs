@@ -175,8 +175,8 @@ pub(crate) fn of(inode: &Inode, path: &Path) -> Result<Status, Error> {
     let explained = |error| crate::sys::explain(path, "read the status of", error);
     let name = Name::of(&inode.identity, &inode.files);
     let mut own = own_waiters(inode);
-    let is_remote = crate::network::is_remote(&inode.files);
-    let scope = if is_remote { Scope::Namespace } else { proc::scope() };
+    let is_on_network = crate::network::is_on_network(&inode.files);
+    let scope = if is_on_network { Scope::Namespace } else { proc::scope() };
     let mut status = Status { holders: Vec::new(), waiting: Vec::new(), scope };
     let this = std::process::id();
     for line in proc::locks(&name).map_err(explained)? {

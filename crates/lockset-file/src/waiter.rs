@@ -66,7 +66,7 @@ impl Waiter {
     }
 
     /// Replaces the stored waker with the waker of the current poll.
-    pub(crate) fn renew(&self, waker: &Waker) {
+    pub(crate) fn set_waker(&self, waker: &Waker) {
         // Wakers run the user's code, so they are cloned and dropped while no mutex is locked.
         let renewed = Some(Wake::Task(waker.clone()));
         let mut wake = self.wake.lock().unwrap_or_else(PoisonError::into_inner);

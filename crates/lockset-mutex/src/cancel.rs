@@ -82,7 +82,7 @@ impl Cancel {
     }
 
     /// Adds `word`, on which the caller may sleep, to the list, for as long as the result lives.
-    pub(crate) fn attend<'a>(&'a self, word: &'a Word) -> Waiting<'a> {
+    pub(crate) fn register<'a>(&'a self, word: &'a Word) -> Waiting<'a> {
         let mut waits = self.waits.lock();
         *waits.entry(Wait(NonNull::from(word))).or_default() += 1;
         // Relaxed: the count of waits carries no data.
@@ -139,7 +139,7 @@ impl Drop for Waiting<'_> {
             }
         }
         drop(waits);
-        // Relaxed: as in `attend`.
+        // Relaxed: as in `register`.
         if self.cancel.state.fetch_sub(WAIT, Relaxed) == WAIT | CANCELLED {
             self.cancel.state.wake(u32::MAX);
         }
@@ -160,7 +160,7 @@ mod tests {
         let cancel = Cancel::new();
         let word = Word::new(0);
         thread::scope(|scope| {
-            let _waiting = cancel.attend(&word);
+            let _waiting = cancel.register(&word);
             let (send, receive) = mpsc::channel();
             let cancel = &cancel;
             scope.spawn(move || {

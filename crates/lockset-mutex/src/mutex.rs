@@ -194,7 +194,7 @@ impl<P: Policy> RawMutex<P> {
         if guard.is_some() || cancel.is_cancelled() {
             return guard;
         }
-        let waiting = cancel.attend(&self.waiters);
+        let waiting = cancel.register(&self.waiters);
         let taken = self.lock_contended(Limit::cancel(cancel));
         drop(waiting);
         taken.then_some(P::Guard::NEW)
@@ -286,7 +286,7 @@ impl<P: Policy> RawMutex<P> {
     /// Waits as a newcomer that may overtake the waiters, and then as one of them.
     fn arrive(&self, limit: Limit<'_>) -> bool {
         // Relaxed: it only decides how to wait.
-        if held::heat(self.held.load(Relaxed)) == 0 && History::skip() && self.spin() {
+        if held::heat(self.held.load(Relaxed)) == 0 && History::goes_unrecorded() && self.spin() {
             return true;
         }
         let mut history = History::recall(ptr::from_ref(self).addr());

@@ -369,17 +369,17 @@ impl RawRwLock {
         if let Some(guard) = self.try_for_a_moment(WRITE, deadline) {
             return Some(guard);
         }
-        let mut turn = match self.state.load(Relaxed) & (UPGRADABLE | FOR_SUCCESSOR) {
+        let mut outcome = match self.state.load(Relaxed) & (UPGRADABLE | FOR_SUCCESSOR) {
             0 => self.write_in_line(deadline)?,
-            _ => Turn::Lost,
+            _ => Outcome::Lost,
         };
-        if turn == Turn::Lost {
+        if outcome == Outcome::Lost {
             // The writers that wait for one upgradable reader return to `line` together, so that
             // they do not each have to wait for new readers.
-            self.as_successor(deadline, || Some(Turn::Won))?;
-            turn = self.write_in_line(deadline)?;
+            self.as_successor(deadline, || Some(Outcome::Won))?;
+            outcome = self.write_in_line(deadline)?;
         }
-        if turn == Turn::Lost {
+        if outcome == Outcome::Lost {
             self.as_successor(deadline, || self.write_in_line(deadline))?;
         }
         Some(GuardNoSend::new())
@@ -395,11 +395,11 @@ impl RawRwLock {
             let promote = |state| (state & UPGRADABLE == 0).then(|| state - READER + UPGRADABLE);
             let Ok(before) = self.exchange(promote) else {
                 self.leave_as_reader();
-                return Some(Turn::Lost);
+                return Some(Outcome::Lost);
             };
             // The head may be a writer by now, and has to resign.
             self.wake_if_asleep(before);
-            Some(Turn::Won)
+            Some(Outcome::Won)
         })?;
         Some(GuardNoSend::new())
     }
@@ -442,7 +442,7 @@ impl RawRwLock {
     }
 
     /// Waits in `line` as a writer, unless an upgradable reader gets the lock first.
-    fn write_in_line(&self, deadline: Option<Instant>) -> Option<Turn> {
+    fn write_in_line(&self, deadline: Option<Instant>) -> Option<Outcome> {
         let _head = line_up(&self.line, deadline)?;
         self.state.fetch_or(FOR_WRITER, Relaxed);
         let enter_or_resign = |state| match state & WRITE.obstacles {
@@ -454,7 +454,7 @@ impl RawRwLock {
             self.state.fetch_and(!FOR_WRITER, Relaxed);
             return None;
         };
-        Some(if before & UPGRADABLE == 0 { Turn::Won } else { Turn::Lost })
+        Some(if before & UPGRADABLE == 0 { Outcome::Won } else { Outcome::Lost })
     }
 
     /// Waits in `aside`. Then, until `take` wins, waits for the upgradable reader to leave and
@@ -462,17 +462,17 @@ impl RawRwLock {
     fn as_successor(
         &self,
         deadline: Option<Instant>,
-        take: impl Fn() -> Option<Turn>,
+        take: impl Fn() -> Option<Outcome>,
     ) -> Option<()> {
         let _successor = line_up(&self.aside, deadline)?;
         self.state.fetch_or(FOR_SUCCESSOR, Relaxed);
-        let mut turn = Some(Turn::Lost);
-        while turn == Some(Turn::Lost) {
+        let mut outcome = Some(Outcome::Lost);
+        while outcome == Some(Outcome::Lost) {
             let has_left = |state| (state & UPGRADABLE == 0).then_some(state);
-            turn = self.wait(has_left, deadline).and_then(|_| take());
+            outcome = self.wait(has_left, deadline).and_then(|_| take());
         }
         self.state.fetch_and(!FOR_SUCCESSOR, Relaxed);
-        turn.map(drop)
+        outcome.map(drop)
     }
 
     #[inline]
@@ -528,7 +528,7 @@ impl RawRwLock {
 
 /// How a waiter's attempt has ended, if not at its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum Outcome {
     Won,
     /// Another thread holds the lock as an upgradable reader.
     Lost,

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use lockset_api::{AsyncLock, Deadline, Lock};
 
-use self::table::{Place, Table};
-use crate::permit::sealed::{Key, Sealed};
+use self::table::{Slot, Table};
+use crate::permit::sealed::{Seal, Sealed};
 use crate::tasks::{take, take_blocking, take_until, try_take};
 use crate::{Fifo, Handle, Permit, Semaphore, sync};
 
@@ -123,30 +123,30 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     }
 
     /// Counts the caller as a user of `key`, and returns the key's lock.
-    fn join(&self, key: K) -> (Joined<K>, Arc<Entry<K>>) {
+    fn join(&self, key: K) -> (KeyUser<K>, Arc<Entry<K>>) {
         let hash = self.shared.hasher.hash_one(&key);
         let copy = key.clone();
         // The entries with this hash are compared in the order of their creation, so an entry that
         // is created during a comparison is not missed.
-        let mut untried = Place { hash, id: 0 };
+        let mut untried = Slot { hash, id: 0 };
         loop {
             let mut table = self.shared.table.lock();
-            let Some((place, row)) = table.first_from(untried) else {
+            let Some((slot, row)) = table.first_from(untried) else {
                 let entry = Entry::new(copy);
-                let place = table.add(hash, Row { entry: Arc::clone(&entry), users: 1 });
+                let slot = table.add(hash, Row { entry: Arc::clone(&entry), users: 1 });
                 drop(table);
-                return (Joined { _user: User { locks: self.clone(), place }, key }, entry);
+                return (KeyUser { _user: User { locks: self.clone(), slot }, key }, entry);
             };
             row.users += 1;
             let entry = Arc::clone(&row.entry);
             drop(table);
-            let user = User { locks: self.clone(), place };
+            let user = User { locks: self.clone(), slot };
             if *entry.key.lock() == key {
                 // If this panicked during the return, it would leak the user.
                 drop(copy);
-                return (Joined { _user: user, key }, entry);
+                return (KeyUser { _user: user, key }, entry);
             }
-            untried.id = place.id + 1;
+            untried.id = slot.id + 1;
         }
     }
 }
@@ -182,7 +182,7 @@ impl<K> fmt::Debug for Keyed<K> {
 #[must_use = "a dropped guard unlocks at once"]
 pub struct KeyedGuard<K: Hash + Eq> {
     _permit: Permit<Arc<Entry<K>>>,
-    user: Joined<K>,
+    user: KeyUser<K>,
 }
 
 impl<K: Hash + Eq> KeyedGuard<K> {
@@ -275,13 +275,13 @@ impl<K> Handle for Arc<Entry<K>> {
     type Policy = Fifo;
 
     #[inline]
-    fn semaphore_with(&self, _: Key) -> &Semaphore {
+    fn semaphore_with(&self, _: Seal) -> &Semaphore {
         &self.lock
     }
 }
 
 /// A holder or a waiter, and its own copy of the key.
-struct Joined<K> {
+struct KeyUser<K> {
     _user: User<K>,
     key: K,
 }
@@ -289,18 +289,18 @@ struct Joined<K> {
 /// A user of a row. The last user that is dropped removes the row from the table.
 struct User<K> {
     locks: Keyed<K>,
-    place: Place,
+    slot: Slot,
 }
 
 impl<K> Drop for User<K> {
     fn drop(&mut self) {
         let mut table = self.locks.shared.table.lock();
-        let Some(row) = table.get_mut(self.place) else { return };
+        let Some(row) = table.get_mut(self.slot) else { return };
         row.users -= 1;
         if row.users > 0 {
             return;
         }
-        let removed = table.remove(self.place);
+        let removed = table.remove(self.slot);
         // The key's destructor is foreign code, and runs with the table unlocked.
         drop(table);
         drop(removed);

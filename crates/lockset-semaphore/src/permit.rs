@@ -4,7 +4,7 @@ use core::fmt;
 use core::mem;
 use std::sync::Arc;
 
-use self::sealed::Key;
+use self::sealed::Seal;
 use crate::{Policy, SemaphoreWith};
 
 /// Permits of a semaphore, released when dropped.
@@ -156,14 +156,14 @@ pub trait Handle: Clone + sealed::Sealed {
     type Policy: Policy;
 
     #[doc(hidden)]
-    fn semaphore_with(&self, _: Key) -> &SemaphoreWith<Self::Policy>;
+    fn semaphore_with(&self, _: Seal) -> &SemaphoreWith<Self::Policy>;
 }
 
 /// Gives this crate the semaphore of a handle.
 pub(crate) trait Reach: Handle {
     #[inline]
     fn semaphore(&self) -> &SemaphoreWith<Self::Policy> {
-        self.semaphore_with(Key(()))
+        self.semaphore_with(Seal(()))
     }
 }
 
@@ -173,7 +173,7 @@ impl<P: Policy> Handle for &SemaphoreWith<P> {
     type Policy = P;
 
     #[inline]
-    fn semaphore_with(&self, _: Key) -> &SemaphoreWith<P> {
+    fn semaphore_with(&self, _: Seal) -> &SemaphoreWith<P> {
         self
     }
 }
@@ -182,7 +182,7 @@ impl<P: Policy> Handle for Arc<SemaphoreWith<P>> {
     type Policy = P;
 
     #[inline]
-    fn semaphore_with(&self, _: Key) -> &SemaphoreWith<P> {
+    fn semaphore_with(&self, _: Seal) -> &SemaphoreWith<P> {
         self
     }
 }
@@ -194,7 +194,7 @@ pub(crate) mod sealed {
 
     /// An argument that only this crate can create. Other crates must not reach the semaphore of a
     /// mutex, because a permit that they added would admit a second holder.
-    pub struct Key(pub(crate) ());
+    pub struct Seal(pub(crate) ());
 
     impl<P: Policy> Sealed for &SemaphoreWith<P> {}
     impl<P: Policy> Sealed for Arc<SemaphoreWith<P>> {}

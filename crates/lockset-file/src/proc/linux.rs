@@ -73,9 +73,9 @@ const PASSES: usize = 5;
 /// unlocked.
 pub(crate) fn locks(name: &Name) -> io::Result<Vec<Line>> {
     let file = File::open("/proc/locks")?;
-    let mut found = pass(&file, name)?;
+    let mut found = read_once(&file, name)?;
     for _ in 1..PASSES {
-        let again = pass(&file, name)?;
+        let again = read_once(&file, name)?;
         if again == found && !found.is_empty() {
             break;
         }
@@ -87,7 +87,7 @@ pub(crate) fn locks(name: &Name) -> io::Result<Vec<Line>> {
 }
 
 /// Reads the list once, in parts that overlap.
-fn pass(file: &File, name: &Name) -> io::Result<Vec<Line>> {
+fn read_once(file: &File, name: &Name) -> io::Result<Vec<Line>> {
     let mut found = Vec::new();
     let mut part = [0; 1 << 14];
     let mut start = 0;

@@ -60,10 +60,10 @@ pub(super) fn try_lock(file: &File, mode: Mode) -> io::Result<Answer> {
 
 /// Does nothing if the file is not locked.
 pub(super) fn unlock(file: &File) -> io::Result<()> {
-    let mut place = place();
+    let mut overlapped = overlapped();
     // SAFETY: the handle is open, since `file` is borrowed. The call accesses `place` only until it
     // returns, and `place` outlives the call.
-    let done = unsafe { UnlockFileEx(file.as_raw_handle(), 0, LENGTH, 0, &raw mut place) };
+    let done = unsafe { UnlockFileEx(file.as_raw_handle(), 0, LENGTH, 0, &raw mut overlapped) };
     match outcome(done) {
         // Windows reports the first error, and Wine the second.
         Err(error) if is(&error, ERROR_NOT_LOCKED) || is(&error, ERROR_LOCK_VIOLATION) => Ok(()),
@@ -86,10 +86,10 @@ pub(crate) fn is_busy(error: &io::Error) -> bool {
 }
 
 fn call_lock(file: &File, flags: LOCK_FILE_FLAGS) -> io::Result<()> {
-    let mut place = place();
+    let mut overlapped = overlapped();
     // SAFETY: as above. The call returns only when it is complete, as the file was not opened for
     // overlapped I/O.
-    outcome(unsafe { LockFileEx(file.as_raw_handle(), flags, 0, LENGTH, 0, &raw mut place) })
+    outcome(unsafe { LockFileEx(file.as_raw_handle(), flags, 0, LENGTH, 0, &raw mut overlapped) })
 }
 
 const fn flags(mode: Mode) -> LOCK_FILE_FLAGS {
@@ -101,7 +101,7 @@ const fn flags(mode: Mode) -> LOCK_FILE_FLAGS {
 
 /// Returns [`OFFSET`] in the form that the calls take. The structure has no event handle, since no
 /// thread waits for an event.
-const fn place() -> OVERLAPPED {
+const fn overlapped() -> OVERLAPPED {
     #[allow(clippy::cast_possible_truncation, reason = "`Offset` is the lower half")]
     let halves = OVERLAPPED_0_0 { Offset: OFFSET as u32, OffsetHigh: (OFFSET >> 32) as u32 };
     OVERLAPPED {

@@ -63,15 +63,15 @@ const REST: u32 = 256;
 thread_local! {
     static HISTORY: Cell<Option<History>> = const { Cell::new(None) };
     /// How many of the next waits need not be recorded.
-    static TO_SKIP: Cell<u32> = const { Cell::new(0) };
+    static UNRECORDED_LEFT: Cell<u32> = const { Cell::new(0) };
 }
 
 impl History {
     /// Returns whether the wait that begins now may go unrecorded.
     #[inline]
-    pub(crate) fn skip() -> bool {
-        let skip = |left: &Cell<u32>| left.replace(left.get().saturating_sub(1)) > 0;
-        TO_SKIP.try_with(skip).unwrap_or(false)
+    pub(crate) fn goes_unrecorded() -> bool {
+        let count_down = |left: &Cell<u32>| left.replace(left.get().saturating_sub(1)) > 0;
+        UNRECORDED_LEFT.try_with(count_down).unwrap_or(false)
     }
 
     /// Returns the thread's history, for a wait that begins now for the lock at this address.
@@ -151,7 +151,7 @@ impl History {
     pub(crate) fn keep(self) {
         // A thread that is ending has no thread-locals any more, but may still wait.
         let _ = HISTORY.try_with(|history| history.set(Some(self)));
-        let _ = TO_SKIP.try_with(|left| left.set(self.unrecorded));
+        let _ = UNRECORDED_LEFT.try_with(|left| left.set(self.unrecorded));
     }
 }
 
@@ -212,7 +212,7 @@ mod tests {
         assert_eq!(close(100).unrecorded, UNRECORDED);
         assert_eq!(after(close(100), CLOSE).unrecorded, 0);
         close(2).keep();
-        assert_eq!([(); 4].map(|()| History::skip()), [true, true, false, false]);
+        assert_eq!([(); 4].map(|()| History::goes_unrecorded()), [true, true, false, false]);
     }
 
     #[test]

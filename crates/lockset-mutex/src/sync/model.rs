@@ -37,7 +37,7 @@ pub fn hot<P: Policy>() -> RawMutex<P> {
 pub(crate) struct History;
 
 impl History {
-    pub(crate) fn skip() -> bool {
+    pub(crate) fn goes_unrecorded() -> bool {
         false
     }
 

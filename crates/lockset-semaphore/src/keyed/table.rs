@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap, hash_map};
 
 /// Says where a value is. Later values have higher ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct Slot {
     pub(super) hash: u64,
     pub(super) id: u64,
 }
@@ -15,7 +15,7 @@ pub(super) struct Table<V> {
     /// At most one value for each hash, with its id.
     values: HashMap<u64, (u64, V), BuildHasherDefault<Unchanged>>,
     /// The values that found their hash taken. With a proper `Hash`, there are none.
-    collided: BTreeMap<Place, V>,
+    collided: BTreeMap<Slot, V>,
     next_id: u64,
 }
 
@@ -32,36 +32,36 @@ impl<V> Table<V> {
     }
 
     /// Returns the oldest value that has the hash of `from`, and at least its id.
-    pub(super) fn first_from(&mut self, from: Place) -> Option<(Place, &mut V)> {
+    pub(super) fn first_from(&mut self, from: Slot) -> Option<(Slot, &mut V)> {
         let hash = from.hash;
-        let usual = self.values.get_mut(&hash).map(|(id, value)| (Place { hash, id: *id }, value));
-        let collided = self.collided.range_mut(from..).next().map(|(place, value)| (*place, value));
+        let usual = self.values.get_mut(&hash).map(|(id, value)| (Slot { hash, id: *id }, value));
+        let collided = self.collided.range_mut(from..).next().map(|(slot, value)| (*slot, value));
         let fitting = [usual, collided].into_iter().flatten();
-        let fitting = fitting.filter(|(place, _)| place.hash == hash && place.id >= from.id);
-        fitting.min_by_key(|(place, _)| place.id)
+        let fitting = fitting.filter(|(slot, _)| slot.hash == hash && slot.id >= from.id);
+        fitting.min_by_key(|(slot, _)| slot.id)
     }
 
-    pub(super) fn add(&mut self, hash: u64, value: V) -> Place {
-        let place = Place { hash, id: self.next_id };
+    pub(super) fn add(&mut self, hash: u64, value: V) -> Slot {
+        let slot = Slot { hash, id: self.next_id };
         self.next_id += 1;
         match self.values.entry(hash) {
-            hash_map::Entry::Vacant(vacant) => _ = vacant.insert((place.id, value)),
-            hash_map::Entry::Occupied(_) => _ = self.collided.insert(place, value),
+            hash_map::Entry::Vacant(vacant) => _ = vacant.insert((slot.id, value)),
+            hash_map::Entry::Occupied(_) => _ = self.collided.insert(slot, value),
         }
-        place
+        slot
     }
 
-    pub(super) fn get_mut(&mut self, place: Place) -> Option<&mut V> {
-        match self.values.get_mut(&place.hash) {
-            Some((id, value)) if *id == place.id => Some(value),
-            _ => self.collided.get_mut(&place),
+    pub(super) fn get_mut(&mut self, slot: Slot) -> Option<&mut V> {
+        match self.values.get_mut(&slot.hash) {
+            Some((id, value)) if *id == slot.id => Some(value),
+            _ => self.collided.get_mut(&slot),
         }
     }
 
-    /// Removes the value at `place`, which must exist.
-    pub(super) fn remove(&mut self, place: Place) -> Option<V> {
-        let removed = self.collided.remove(&place);
-        let removed = removed.or_else(|| Some(self.values.remove(&place.hash)?.1));
+    /// Removes the value at `slot`, which must exist.
+    pub(super) fn remove(&mut self, slot: Slot) -> Option<V> {
+        let removed = self.collided.remove(&slot);
+        let removed = removed.or_else(|| Some(self.values.remove(&slot.hash)?.1));
         // Gives back the memory of a burst of values. Half of the room stays free, so that values
         // that come and go do not resize the table each time.
         let len = self.values.len();
@@ -94,14 +94,14 @@ impl Hasher for Unchanged {
 mod tests {
     use std::iter;
 
-    use super::{Place, SMALL, Table};
+    use super::{SMALL, Slot, Table};
 
     #[test]
     fn the_table_shrinks_after_a_burst() {
         let mut table = Table::new();
         let stays = table.add(0, ());
         let burst: Vec<_> = (1..10_000).map(|hash| table.add(hash, ())).collect();
-        burst.into_iter().for_each(|place| table.remove(place).unwrap());
+        burst.into_iter().for_each(|slot| table.remove(slot).unwrap());
         assert!(table.values.capacity() <= 2 * SMALL);
         assert!(table.get_mut(stays).is_some());
     }
@@ -113,10 +113,10 @@ mod tests {
         assert_eq!(table.remove(removed), Some('a'));
         table.add(7, 'c');
         table.add(7, 'd');
-        let mut from = Place { hash: 7, id: 0 };
+        let mut from = Slot { hash: 7, id: 0 };
         let found = iter::from_fn(|| {
-            let (place, value) = table.first_from(from)?;
-            from.id = place.id + 1;
+            let (slot, value) = table.first_from(from)?;
+            from.id = slot.id + 1;
             Some(*value)
         });
         assert_eq!(found.collect::<String>(), "bcd");

@@ -12,7 +12,7 @@ use core::ptr::NonNull;
 use std::sync::Arc;
 
 use super::{Mutex, RwLock};
-use crate::permit::sealed::{Key, Sealed};
+use crate::permit::sealed::{Seal, Sealed};
 use crate::{Fifo, Handle, Permit, Semaphore};
 
 /// How a guard refers to its [`Mutex`] or [`RwLock`]: by a reference or an `Arc`. This trait is
@@ -32,7 +32,7 @@ pub trait DataHandle: Handle {
     #[doc(hidden)]
     fn data(&self) -> NonNull<Self::Data>;
     #[doc(hidden)]
-    fn for_part(&self, _: Key) -> Self::ForPart;
+    fn for_part(&self, _: Seal) -> Self::ForPart;
 }
 
 /// Types that live at least as long as the handle `H`: as long as its borrow, or forever if it is
@@ -107,7 +107,7 @@ impl<H: DataHandle> WriteGuard<H> {
     }
 
     fn into_permit_for_part(self) -> Permit<H::ForPart> {
-        let handle = self.0.handle().for_part(Key(()));
+        let handle = self.0.handle().for_part(Seal(()));
         self.0.move_to(handle)
     }
 }
@@ -312,7 +312,7 @@ impl<H: Handle, T: ?Sized> ReadGuard<H, T> {
     #[inline]
     pub(super) fn of<L: DataHandle<Data = T, ForPart = H>>(permit: Permit<L>) -> Self {
         let data = permit.handle().data();
-        let handle = permit.handle().for_part(Key(()));
+        let handle = permit.handle().for_part(Seal(()));
         Self { permit: permit.move_to(handle), data }
     }
 }
@@ -368,7 +368,7 @@ macro_rules! handle {
             type Policy = Fifo;
 
             #[inline]
-            fn semaphore_with(&self, _: Key) -> &Semaphore {
+            fn semaphore_with(&self, _: Seal) -> &Semaphore {
                 &self.permits
             }
         }
@@ -384,7 +384,7 @@ macro_rules! handle {
             }
 
             #[inline]
-            fn for_part(&self, _: Key) -> $ForPart {
+            fn for_part(&self, _: Seal) -> $ForPart {
                 let $lock = self;
                 $part
             }

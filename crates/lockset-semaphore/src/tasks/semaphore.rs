@@ -8,7 +8,7 @@ use lockset_api::AsyncPermits;
 use super::{OwnedSemaphorePermit, SemaphorePermit};
 use crate::limit::Try;
 use crate::permit::Reach;
-use crate::permit::sealed::{Key, Sealed};
+use crate::permit::sealed::{Seal, Sealed};
 use crate::{Acquire, AcquireError, Deadline, Fifo, Handle, Permit, acquire};
 
 /// A semaphore with the methods of tokio's: `acquire` is async and takes one permit.
@@ -260,7 +260,7 @@ impl Sealed for Arc<Semaphore> {}
 impl Handle for &Semaphore {
     type Policy = Fifo;
 
-    fn semaphore_with(&self, _: Key) -> &crate::Semaphore {
+    fn semaphore_with(&self, _: Seal) -> &crate::Semaphore {
         &self.0
     }
 }
@@ -268,7 +268,7 @@ impl Handle for &Semaphore {
 impl Handle for Arc<Semaphore> {
     type Policy = Fifo;
 
-    fn semaphore_with(&self, _: Key) -> &crate::Semaphore {
+    fn semaphore_with(&self, _: Seal) -> &crate::Semaphore {
         &self.0
     }
 }
