@@ -52,7 +52,7 @@ pub(crate) const SLEEPER: u32 = 1 << 13;
 
 /// Whether the word describes the threads of another process, from which this one was forked.
 pub(crate) const fn is_inherited(state: u32, generation: u32) -> bool {
-    state != 0 && state % SLEEPER / GENERATION != generation
+    state != 0 && state / GENERATION % GENERATIONS != generation
 }
 
 /// Returns the value in which a thread of this `generation` announces itself: `state`, or a value
