@@ -16,17 +16,25 @@ pub mod tour;
 pub mod windows;
 
 use std::env;
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Parser;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use error::{Result, USAGE, complain};
 
 /// Reads the command line. For `--help`, `--version` or an error, prints the corresponding text and
 /// returns the exit code.
 pub fn parse<P: Parser>() -> std::result::Result<P, ExitCode> {
-    P::try_parse().map_err(|error| print(&error))
+    let words: Vec<_> = env::args_os().collect();
+    P::try_parse_from(&words).map_err(|error| match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => print_help(&error),
+        _ => {
+            complain(&explanation(error));
+            usage_code(words.get(1)).into()
+        }
+    })
 }
 
 /// Returns a URL from the command line, without the whitespace around it. If the argument has only
@@ -44,30 +52,46 @@ pub fn setting(url: &str) -> Result<String> {
     }
 }
 
-/// Prints the help or the version. Prints an error as one line, whereas clap would print a
-/// paragraph.
-fn print(error: &clap::Error) -> ExitCode {
-    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
-        return match error.print().and_then(|()| io::stdout().flush()) {
-            // It is no error if the reader has closed the pipe.
-            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                complain(&format!("cannot write to stdout: {error}"));
-                ExitCode::FAILURE
-            }
-            _ => ExitCode::SUCCESS,
-        };
+/// Prints the help or the version, which clap returns as an error.
+fn print_help(help: &clap::Error) -> ExitCode {
+    match help.print().and_then(|()| io::stdout().flush()) {
+        // It is no error if the reader has closed the pipe.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            complain(&format!("cannot write to stdout: {error}"));
+            ExitCode::FAILURE
+        }
+        _ => ExitCode::SUCCESS,
     }
-    let text = error.to_string();
-    let lines = text.lines().map(str::trim);
-    let explanation = lines
-        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"))
-        .filter(|line| !line.is_empty() && !line.starts_with("tip:"));
-    let line = explanation.collect::<Vec<_>>().join(" ");
-    complain(line.trim_start_matches("error: "));
-    // The subcommands for scripts report a usage error with the same exit code as flock(1). The
-    // usual code, 2, would be ambiguous: these subcommands run other programs, and many programs
-    // also exit with 2.
-    let is_for_scripts =
-        |verb| ["run", "once", "lead", "status", "unlock", "list"].iter().any(|v| verb == *v);
-    ExitCode::from(if env::args_os().nth(1).is_some_and(is_for_scripts) { USAGE } else { 2 })
+}
+
+/// Returns what is wrong with the command line, in one line and without clap's advice.
+fn explanation(mut error: clap::Error) -> String {
+    const ADVICE: [ContextKind; 5] = [
+        ContextKind::Suggested,
+        ContextKind::SuggestedArg,
+        ContextKind::SuggestedSubcommand,
+        ContextKind::SuggestedValue,
+        ContextKind::Usage,
+    ];
+
+    for advice in ADVICE {
+        error.remove(advice);
+    }
+    // clap refers to `--help` only if the error's command has that option.
+    let without_help = clap::Command::new("lockset").disable_help_flag(true);
+    let text = error.with_cmd(&without_help).to_string();
+    // clap puts each item of a list on a line of its own.
+    let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    lines.join(" ").trim_start_matches("error: ").to_owned()
+}
+
+/// Returns the exit code for wrong arguments of a subcommand.
+///
+/// The subcommands for scripts use the same code as flock(1). The usual code, 2, would be
+/// ambiguous: these subcommands run other programs, and many programs also exit with 2.
+fn usage_code(subcommand: Option<&OsString>) -> u8 {
+    match subcommand.and_then(|name| name.to_str()) {
+        Some("run" | "once" | "lead" | "status" | "unlock" | "list") => USAGE,
+        _ => 2,
+    }
 }
