@@ -74,8 +74,10 @@ pub(crate) fn cells(runs: &[Report]) -> String {
     );
     for cell in &CELLS {
         let of = |lock, figure: Figure| {
-            let all = runs.iter().filter_map(|run| Some(median(figure.of(row(run, lock, cell)?))));
-            figure.show(all.clone().next().map_or(f64::NAN, |_| median(all)))
+            let rows = runs.iter().filter_map(|run| row(run, lock, cell));
+            let of_runs: Vec<f64> = rows.map(|row| median(figure.of(row))).collect();
+            // The median of nothing is 0, which would read as a measurement.
+            figure.show(if of_runs.is_empty() { f64::NAN } else { median(of_runs) })
         };
         let both = |figure| format!("**{}**, {}", of(MUTEX, figure), of(PARKING_LOT, figure));
         let floor = runs.first().map_or(f64::NAN, |run| least_time(run, cell));
