@@ -293,7 +293,7 @@ fn while_held(mut holder: Contender, give_up: &mut dyn FnMut() -> Outcome) -> Ou
 
 /// How much longer than planned a measurement may take before its lock counts as stuck. The slowest
 /// of the compared locks need seconds under contention.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MOST_OVERTIME: Duration = Duration::from_secs(30);
 
 /// Runs a measurement on a separate thread, and waits for the outcome with a timeout.
 ///
@@ -301,7 +301,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// soon, because each process runs only one round.
 pub(crate) fn with_time_limit(measure: fn(&Task) -> Outcome, task: Task) -> Outcome {
     let (answer, answers) = channel();
-    let limit = task.span + PATIENCE;
+    let limit = task.span + MOST_OVERTIME;
     thread::spawn(move || {
         let outcome = catch_unwind(AssertUnwindSafe(|| measure(&task)));
         // Fails if the outcome comes too late, when the receiver is gone.

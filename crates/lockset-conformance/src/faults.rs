@@ -183,12 +183,12 @@ pub fn waiters_that_give_up_in_a_fault_leave_no_trace<S: FaultSubject>(
     subject: &S,
 ) -> Result<(), String> {
     for (start, end) in outages::<S>() {
-        for patience in [1, 20, 200].map(Duration::from_millis) {
+        for timeout in [1, 20, 200].map(Duration::from_millis) {
             let outage = Outage::begin(subject, start, end);
             let lock = subject.open_renewed(BRIEF);
             let asked = Instant::now();
-            let answer = lock.lease_until(by(patience));
-            ensure(asked.elapsed() < patience + SOON, "a waiter still waits after its deadline")?;
+            let answer = lock.lease_until(by(timeout));
+            ensure(asked.elapsed() < timeout + SOON, "a waiter still waits after its deadline")?;
             match answer {
                 Ok(None) => {}
                 Err(error) if is_honest(&error) => {}

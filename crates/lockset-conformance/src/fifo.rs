@@ -47,26 +47,26 @@ pub fn whoever_gives_up_leaves_the_queue_to_the_others<S: QueueSubject>(
     // On most machines, all waiters arrive before this deadline. If some arrive later, the check
     // can still pass, but proves less.
     let brief = Deadline::after(Duration::from_millis(500));
-    let mut patience = [Deadline::NEVER; WAITERS];
+    let mut deadlines = [Deadline::NEVER; WAITERS];
     // The first waiter, the last waiter, and two adjacent waiters in the middle give up.
     for hasty in [0, 2, 3, WAITERS - 1] {
-        patience[hasty] = brief;
+        deadlines[hasty] = brief;
     }
-    served(subject, &patience)
+    served(subject, &deadlines)
 }
 
 /// Starts waiters one after another, and waits until the waiters with a deadline have given up. The
 /// other waiters must then be served in order.
-fn served<S: QueueSubject>(subject: &S, patience: &[Deadline]) -> Result<(), String> {
+fn served<S: QueueSubject>(subject: &S, deadlines: &[Deadline]) -> Result<(), String> {
     let order = Mutex::new(Vec::new());
-    let stays = |n: &usize| patience[*n].instant().is_none();
-    let staying: Vec<_> = (0..patience.len()).filter(stays).collect();
+    let stays = |n: &usize| deadlines[*n].instant().is_none();
+    let staying: Vec<_> = (0..deadlines.len()).filter(stays).collect();
     let lock = subject.open();
     let guard = lock.lock().map_err(|error| error.to_string())?;
     thread::scope(|scope| {
         let mut waiters = Vec::new();
         let mut queue = || -> Result<(), String> {
-            for (n, deadline) in patience.iter().enumerate() {
+            for (n, deadline) in deadlines.iter().enumerate() {
                 let order = &order;
                 waiters.push(scope.spawn(move || {
                     let lock = subject.open();
@@ -78,7 +78,7 @@ fn served<S: QueueSubject>(subject: &S, patience: &[Deadline]) -> Result<(), Str
                 }));
                 // A waiter whose deadline has passed may have left the queue, so it is not
                 // expected there.
-                let here = || (0..=n).filter(|n| !patience[*n].has_passed()).count();
+                let here = || (0..=n).filter(|n| !deadlines[*n].has_passed()).count();
                 until(subject, |waiting| waiting >= here())?;
             }
             until(subject, |waiting| waiting == staying.len())

@@ -153,10 +153,10 @@ pub(crate) fn granted<L: LeaseLock>(lock: &L) -> Result<L::Lease<'_>, String> {
 /// Makes a request, and repeats it if the answer came too late. On a busy machine, a short lease
 /// may expire before the answer arrives. The lock then returns an error.
 pub(crate) fn in_time<T>(request: impl Fn() -> Result<T, Error>) -> Result<T, String> {
-    let patience = Deadline::after(SOON * 4);
+    let deadline = Deadline::after(SOON * 4);
     loop {
         match request() {
-            Err(error) if is_late(&error) && !patience.has_passed() => {}
+            Err(error) if is_late(&error) && !deadline.has_passed() => {}
             answer => return answer.map_err(|error| format!("{error:?}")),
         }
     }

@@ -117,14 +117,14 @@ pub fn a_deadline_in_the_past_is_a_try<S: Subject>(subject: &S) -> Result<(), St
 /// Once the lock is free, it is granted to a waiter, whether or not the waiter has a deadline.
 pub fn a_waiter_is_granted_what_is_released<S: Subject>(subject: &S) -> Result<(), String> {
     let lock = subject.open();
-    for patience in [Deadline::NEVER, Deadline::after(Duration::from_secs(3600))] {
+    for deadline in [Deadline::NEVER, Deadline::after(Duration::from_secs(3600))] {
         let guard = lock.lock().map_err(|error| error.to_string())?;
         thread::scope(|scope| {
             let (asks, asked) = mpsc::channel();
             let waiter = scope.spawn(move || {
                 let lock = subject.open();
                 let _ = asks.send(());
-                lock.lock_until(patience)
+                lock.lock_until(deadline)
                     .map(|guard| guard.map(drop))
                     .map_err(|error| error.to_string())
             });
@@ -144,8 +144,8 @@ pub fn abandoned_waiters_leave_no_trace<S: Subject>(subject: &S) -> Result<(), S
     let guard = lock.lock().map_err(|error| error.to_string())?;
     thread::scope(|scope| {
         for id in 1..8 {
-            let patience = Duration::from_millis(id * 5);
-            scope.spawn(move || until_elsewhere(subject, Deadline::after(patience)));
+            let timeout = Duration::from_millis(id * 5);
+            scope.spawn(move || until_elsewhere(subject, Deadline::after(timeout)));
         }
         gives_up(subject, Deadline::after(Duration::from_millis(40)), guard)
     })?;

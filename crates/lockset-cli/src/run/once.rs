@@ -29,7 +29,7 @@ use crate::history::note::{Job, Run, Stage, abridged};
 use crate::history::store::{Store, persist};
 use crate::lock::refuse;
 use schedule::{Schedule, Slot};
-use turn::{PATIENCE, Turn};
+use turn::{RETRY_TIMEOUT, Turn};
 use verdict::{Others, Settled, Verdict, Wish};
 
 /// The text at the end of `lockset once --help`.
@@ -178,7 +178,7 @@ impl<'w> Call<'w> {
     }
 
     fn with_lock(&self, held: Held) -> Result<u32, Stop> {
-        let history = persist(PATIENCE, || block_on(self.store.read()))?;
+        let history = persist(RETRY_TIMEOUT, || block_on(self.store.read()))?;
         let attempt = match self.wish.verdict(&history, Others::HaveEnded) {
             Verdict::Due(attempt) => attempt,
             Verdict::Settled(why) => {
@@ -234,8 +234,8 @@ impl<'w> Call<'w> {
     }
 
     /// Returns the history, if it can be read in time.
-    fn look(&self, patience: Duration) -> Result<Option<History>, Signal> {
-        let read = self.wrapper.signals.run(within(patience, self.store.read()))?;
+    fn look(&self, timeout: Duration) -> Result<Option<History>, Signal> {
+        let read = self.wrapper.signals.run(within(timeout, self.store.read()))?;
         Ok(read.and_then(Result::ok))
     }
 

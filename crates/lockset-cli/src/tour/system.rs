@@ -27,11 +27,11 @@ mod imp {
 
     /// Sends SIGSTOP, and returns once the process has stopped. Checks repeatedly, because a
     /// blocking `waitpid` has no time limit.
-    pub(crate) fn pause(child: &Child, patience: Duration) -> io::Result<()> {
+    pub(crate) fn pause(child: &Child, timeout: Duration) -> io::Result<()> {
         const LOOK_EVERY: Duration = Duration::from_millis(1);
         let pid = Pid::from_child(child);
         kill_process(pid, Signal::STOP)?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             match waitpid(Some(pid), WaitOptions::UNTRACED | WaitOptions::NOHANG)? {
                 Some((_, status)) if status.stopped() => return Ok(()),
@@ -67,7 +67,7 @@ mod imp {
         Group::start(command)
     }
 
-    pub(crate) fn pause(child: &Child, _patience: Duration) -> io::Result<()> {
+    pub(crate) fn pause(child: &Child, _timeout: Duration) -> io::Result<()> {
         suspend(child)
     }
 

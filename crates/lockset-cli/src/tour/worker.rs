@@ -74,7 +74,7 @@ impl Worker {
 
     /// Pauses the worker, and returns once it has stopped.
     pub(crate) fn pause(&self) -> Result<()> {
-        system::pause(&self.process, PATIENCE).context(format!("cannot pause {}", self.name))
+        system::pause(&self.process, TIMEOUT).context(format!("cannot pause {}", self.name))
     }
 
     /// Lets the worker continue.
@@ -90,7 +90,7 @@ impl Worker {
     fn news(&self) -> Result<News> {
         let name = &self.name;
         let mut silent = Duration::ZERO;
-        while silent < PATIENCE {
+        while silent < TIMEOUT {
             match self.news.recv_timeout(PIECE) {
                 Ok(News::Booked(_)) => silent = Duration::ZERO,
                 Ok(News::Failed(why)) => return Err(format!("{name}: {why}").into()),
@@ -101,7 +101,7 @@ impl Worker {
                 }
             }
         }
-        Err(format!("{name} has sent nothing for {} s", PATIENCE.as_secs()).into())
+        Err(format!("{name} has sent nothing for {} s", TIMEOUT.as_secs()).into())
     }
 
     fn unexpected<T>(&self, news: &News) -> Result<T> {
@@ -127,7 +127,7 @@ pub(crate) fn together<T: DeserializeOwned>(mut workers: Vec<Worker>) -> Result<
 
 /// A worker counts as stuck if it sends nothing for this long, or if it takes this long to stop.
 /// This is far longer than a worker needs, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The tour waits for a worker's message in intervals of this length, and counts the intervals. So
 /// if the tour itself is stopped, for example by Ctrl-Z, the whole stop counts as only one

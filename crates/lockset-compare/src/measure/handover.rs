@@ -85,7 +85,7 @@ const LEAST: u32 = 3;
 /// The time limit of a measurement, as a multiple of its planned time. At the limit, the remaining
 /// repetitions are skipped. Repetitions are slow if there are more spinning waiters than
 /// processors, since each hand-over then waits for the scheduler.
-const PATIENCE: u32 = 8;
+const MOST_SPANS: u32 = 8;
 
 /// Returns how many times the holder locks in one measurement. Each time, it hands the lock over to
 /// all waiters, one after the other.
@@ -156,7 +156,7 @@ fn hand_over(
     let (mut pause, mut waits) = (random_pauses(task), Histogram::new());
     let (before, begin) = (process_time(), Instant::now());
     for nth in 0..repetitions(task) {
-        if nth >= LEAST && begin.elapsed() > task.span * PATIENCE {
+        if nth >= LEAST && begin.elapsed() > task.span * MOST_SPANS {
             break;
         }
         let pause = pause();

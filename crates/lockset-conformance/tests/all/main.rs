@@ -32,20 +32,20 @@ use lockset_conformance::{
 use lockset_mutex::MutexGuard;
 
 /// The time limit for a check, since a broken lock may hang.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the names of the checks that fail.
 fn broken<S, const N: usize>(checks: [Check<S>; N], subject: impl Fn() -> S) -> Vec<&'static str>
 where
     S: Send + Sync + 'static,
 {
-    let failures = failures(checks, subject, PATIENCE);
+    let failures = failures(checks, subject, TIMEOUT);
     failures.iter().for_each(|failure| println!("found: {failure}"));
     failures.into_iter().map(|failure| failure.check).collect()
 }
 
 /// Like [`broken`], but runs all checks concurrently. This saves time if the checks mostly wait.
-/// Each check may take one and a half times `PATIENCE`.
+/// Each check may take one and a half times `TIMEOUT`.
 fn broken_at_once<S, const N: usize>(
     checks: [Check<S>; N],
     subject: impl Fn() -> S,
@@ -55,7 +55,7 @@ where
 {
     let running = checks.map(|check| {
         let subject = subject();
-        thread::spawn(move || run(check, subject, PATIENCE * 3 / 2))
+        thread::spawn(move || run(check, subject, TIMEOUT * 3 / 2))
     });
     let ended = running.map(|check| check.join().expect("`run` should catch a check's panic"));
     let failures: Vec<_> = ended.into_iter().filter_map(Result::err).collect();
@@ -107,7 +107,7 @@ fn a_mutex_whose_try_lock_always_succeeds() {
 /// happens.
 #[test]
 fn a_lock_that_changes_the_order_of_its_two_mutexes() {
-    let failures = failures(lock::checks(), threads::shared::<EitherOrder>, PATIENCE);
+    let failures = failures(lock::checks(), threads::shared::<EitherOrder>, TIMEOUT);
     let contended = failures.iter().find(|it| it.check == "excludes_under_contention");
     assert!(contended.is_some_and(|it| it.seen.contains("panicked")), "{failures:?}");
 }

@@ -28,7 +28,7 @@ use crate::run::supervise::{Observer, Outcome};
 
 /// How long each step is repeated while the server does not answer. With the default TTL, the lease
 /// is lost by then.
-pub(super) const PATIENCE: Duration = Duration::from_secs(7);
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(7);
 
 pub(super) struct Turn<'s> {
     store: &'s Store,
@@ -80,16 +80,17 @@ impl<'s> Turn<'s> {
         let mut removed = self.history.outdated_by(&note);
         removed.extend(earlier.iter().map(String::as_str));
         // After a loss, the server has been silent for long already.
-        let patience = if stage == Stage::Lost { Duration::ZERO } else { PATIENCE };
-        self.failure
-            .replace(persist(patience, || self.store.note(&note.to_text(), &removed)).err());
+        let timeout = if stage == Stage::Lost { Duration::ZERO } else { RETRY_TIMEOUT };
+        self.failure.replace(persist(timeout, || self.store.note(&note.to_text(), &removed)).err());
     }
 
     /// Notes the claim, and checks that it is the only one.
     fn announce(&self) -> Result<(), Error> {
         let claim = Note::Run(self.run.clone());
-        persist(PATIENCE, || self.store.note(&claim.to_text(), &self.history.outdated_by(&claim)))?;
-        let history = persist(PATIENCE, || block_on(self.store.read()))?;
+        persist(RETRY_TIMEOUT, || {
+            self.store.note(&claim.to_text(), &self.history.outdated_by(&claim))
+        })?;
+        let history = persist(RETRY_TIMEOUT, || block_on(self.store.read()))?;
         let is_rival = |other: &Run| {
             other.id != self.run.id
                 && other.attempt >= self.run.attempt
@@ -119,7 +120,7 @@ impl Observer for Turn<'_> {
         let started = self.text(Stage::Started);
         let claimed = self.text(Stage::Claimed);
         // Without this note, other calls wait for the last one.
-        let note = move || drop(persist(PATIENCE, || store.note(&started, &[&claimed])));
+        let note = move || drop(persist(RETRY_TIMEOUT, || store.note(&started, &[&claimed])));
         self.noting.set(thread::Builder::new().spawn(note).ok());
     }
 
