@@ -36,8 +36,8 @@ impl AnyLock {
         }
     }
 
-    /// Like [`open`](Self::open), but creates no lock file and no SQLite database. Returns `None`
-    /// if the file is missing. A file on a network file system is opened with a warning.
+    /// Like [`open`](Self::open), but creates no lock file. Returns `None` if the file is missing.
+    /// A file on a network file system is opened with a warning.
     pub(crate) fn open_existing(argument: &OsStr) -> Result<Option<Self>, Error> {
         static WARNING: Once = Once::new();
 
@@ -145,15 +145,13 @@ fn is_windows_path(text: &str) -> bool {
     matches!(first, Some(Component::Prefix(_) | Component::RootDir))
 }
 
-/// Returns the file that a `file:` or `sqlite:` URL names.
+/// Returns the file that a `file:` URL names, or `None` for any other URL.
 fn file_of(url: &str) -> Result<Option<PathBuf>, Error> {
-    let (server, host) = match &*url::scheme(url)? {
-        "file" => (url, "//localhost"),
-        "sqlite" => (url::split(url)?.0, "//"),
-        _ => return Ok(None),
-    };
-    let (path, _) = url::path(server)?;
-    Ok(Some(path.strip_prefix(host).unwrap_or(&path).into()))
+    if url::scheme(url)? != "file" {
+        return Ok(None);
+    }
+    let (path, _) = url::path(url)?;
+    Ok(Some(path.strip_prefix("//localhost").unwrap_or(&path).into()))
 }
 
 pub(crate) fn refuse(why: impl Into<String>) -> Error {

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::server::{SILENCE, within};
 use super::signals::Signal;
+use super::timing::OnLost;
 use super::{Run, Wrapper};
 use crate::lock::{AnyLock, refuse};
 use crate::state::{State, roughly, seconds};
@@ -149,17 +150,15 @@ impl Wrapper<'_> {
         deadline: Deadline,
     ) -> Result<Option<RemoteLease>, Error> {
         let timing = &self.job.timing;
-        let grace = (timing.on_lost != super::timing::OnLost::Ignore).then(|| timing.grace());
+        let grace = (timing.on_lost != OnLost::Ignore).then(|| timing.grace());
         let holder = crate::holder::describe(&self.job.program(), timing.ttl(), grace);
         let locks = lock.locks().clone().with_holder(&holder);
         let names: Vec<_> = lock.names().iter().map(lockset::Name::as_str).collect();
-        let (ttl, margin, note) =
-            (self.job.timing.ttl(), self.job.timing.margin(), self.job.note.as_deref());
         // The three kinds of lock have the same methods for these settings, but no common trait.
         macro_rules! with_settings {
             ($lock:expr) => {{
-                let lock = $lock?.with_ttl(ttl)?.with_margin(margin)?;
-                if let Some(note) = note { lock.with_note(note) } else { lock }
+                let lock = $lock?.with_ttl(timing.ttl())?.with_margin(timing.margin())?;
+                if let Some(note) = &self.job.note { lock.with_note(note) } else { lock }
             }};
         }
         let request = match share {

@@ -39,15 +39,18 @@ pub(in crate::run) fn run(
     }
     let (group, mut child) = Group::start(&mut command)?;
     on_start();
-    let ((sender, ended), waker) = (mpsc::channel(), signals.waker.clone());
+    let (sender, ended) = mpsc::channel();
+    let waker = signals.waker.clone();
     thread::Builder::new().spawn(move || {
         drop(sender.send(child.wait()));
         waker.wake();
     })?;
-    let (mut lost, mut loss) = (lease.map(Lease::lost), None);
+    let mut lost = lease.map(Lease::lost);
+    let mut loss = None;
     let status = loop {
         if let Some(End::Lost(why)) = lost.as_mut().and_then(|lost| signals.poll(Pin::new(lost))) {
-            (lost, loss) = (None, Some(why));
+            lost = None;
+            loss = Some(why);
             if is_guarded {
                 // The command has survived any earlier event, as a JVM survives Ctrl-Break.
                 signals.take();
