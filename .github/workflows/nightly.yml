@@ -11,7 +11,7 @@ permissions:
 jobs:
   prove:
     runs-on: ubuntu-latest
-    # The book's instruction counts are those of this compiler and this Debian.
+    # The counts in benches/instructions are those of this compiler and this Debian.
     container:
       image: rust:1.95-bookworm
       # The small Debian with Wine needs namespaces and mounts.

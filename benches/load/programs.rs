@@ -9,11 +9,10 @@ mod locks;
 mod race;
 mod tuning;
 
-use std::env;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::measure::{Figure, Result, median};
+use crate::run_apart;
 use locks::{Kind, Lockset, ParkingLot, Std, Timed};
 use race::{Race, Sample};
 
@@ -113,16 +112,8 @@ fn measure(process: usize) -> Result<Vec<Figure>> {
 
 /// Runs [`measure`] in a new process.
 fn measure_apart(process: usize) -> Result<Vec<Sample>> {
-    let mut command = Command::new(env::current_exe()?);
-    command.args(["once", NAME, &process.to_string()]).stderr(Stdio::inherit());
-    let output = command.output()?;
-    if !output.status.success() {
-        return Err(format!("a process of {NAME} has failed: {}", output.status).into());
-    }
-    let mut fields = Vec::new();
-    for field in String::from_utf8(output.stdout)?.split_whitespace() {
-        fields.push(field.parse()?);
-    }
+    let figures = run_apart(NAME, &[&process.to_string()])?;
+    let fields: Vec<f64> = figures.iter().map(|figure| figure.value).collect();
     Ok(fields.as_chunks().0.iter().copied().map(from_fields).collect())
 }
 

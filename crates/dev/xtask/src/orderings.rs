@@ -25,14 +25,14 @@ struct Row {
     outcome: String,
 }
 
-/// What to do with the book's table of orderings.
+/// What to do with the table of orderings.
 pub(crate) enum Table {
     Compare,
     Write,
 }
 
 /// Weakens every ordering in files whose path contains `only`. Then compares the outcome with the
-/// table in the book, or updates the table.
+/// table in [`PAGE`], or updates the table.
 pub(crate) fn run(only: &str, table: Table) -> Result<Tally> {
     let copy = Copy::new(0)?;
     let reviews = Reviews::read("orderings", PACKAGES, only)?;
@@ -70,9 +70,21 @@ pub(crate) fn run(only: &str, table: Table) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Checks that the book's table has a row for every ordering of the code, without running a model.
+/// Checks that the table lists exactly the orderings of the code, without running a model.
 pub(crate) fn page_is_complete() -> Result<Tally> {
-    require_rows(&all_weakenings()?)
+    let all = all_weakenings()?;
+    let (_, kept) = read_page()?;
+    let mut wanted: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for weakening in &all {
+        wanted.entry(&weakening.file).or_default().push(subject(weakening));
+    }
+    let has_rows = |(file, subjects): (&&str, &Vec<String>)| {
+        let rows = kept.get(*file).map_or("", |section| section);
+        let rows: Vec<_> = rows.lines().skip(2).filter(|row| !row.is_empty()).collect();
+        rows.len() == subjects.len() && rows.iter().zip(subjects).all(|(row, s)| row.starts_with(s))
+    };
+    let is_complete = wanted.len() == kept.len() && wanted.iter().all(has_rows);
+    Ok(verdict(is_complete, "does not list the orderings of the code"))
 }
 
 fn all_weakenings() -> Result<Vec<Weakening>> {
@@ -400,25 +412,8 @@ fn write_page(rows: &[Row], all: &[Weakening]) -> Result<Tally> {
 /// Fails if the page differs from the results of this run.
 fn compare_page(rows: &[Row]) -> Result<Tally> {
     let (_, kept) = read_page()?;
-    let new = sections(rows);
-    let differing: Vec<_> = new.iter().filter(|(file, new)| kept.get(*file) != Some(new)).collect();
-    Ok(verdict(differing.is_empty(), "differs from this run"))
-}
-
-/// Fails if the page lacks an ordering of the code, or lists an ordering that is not in the code.
-fn require_rows(all: &[Weakening]) -> Result<Tally> {
-    let (_, kept) = read_page()?;
-    let mut wanted: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for weakening in all {
-        wanted.entry(&weakening.file).or_default().push(subject(weakening));
-    }
-    let has_rows = |(file, subjects): (&&str, &Vec<String>)| {
-        let rows = kept.get(*file).map_or("", |section| section);
-        let rows: Vec<_> = rows.lines().skip(2).filter(|row| !row.is_empty()).collect();
-        rows.len() == subjects.len() && rows.iter().zip(subjects).all(|(row, s)| row.starts_with(s))
-    };
-    let is_complete = wanted.len() == kept.len() && wanted.iter().all(has_rows);
-    Ok(verdict(is_complete, "does not list the orderings of the code"))
+    let is_same = sections(rows).iter().all(|(file, new)| kept.get(file) == Some(new));
+    Ok(verdict(is_same, "differs from this run"))
 }
 
 #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]

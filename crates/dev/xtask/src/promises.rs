@@ -105,10 +105,7 @@ fn check(program: &mut Command) -> Result<Tally> {
 
 /// Writes the files of [`RELEASE`] into `folder`. Fails in a clone that lacks that commit.
 fn unpack_release(folder: &Path) -> Result<()> {
-    if folder.exists() {
-        fs::remove_dir_all(folder)?;
-    }
-    fs::create_dir_all(folder)?;
+    empty_dir(folder.to_owned())?;
     let archive = folder.with_extension("tar");
     let mut git = Command::new("git");
     git.args(["archive", "--output"]).arg(&archive).arg(RELEASE).stderr(Stdio::null());

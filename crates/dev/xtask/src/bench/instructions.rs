@@ -135,10 +135,10 @@ pub(super) fn planted() -> Result<Tally> {
     let healthy = build()?;
     let mut patches = Vec::new();
     for entry in fs::read_dir(REGRESSIONS)? {
-        let (patch, name) = (entry?.path(), MORE_ON);
+        let patch = entry?.path();
         let text = fs::read_to_string(&patch)?;
-        let path = text.lines().find_map(|line| line.strip_prefix(name));
-        let path = path.ok_or_else(|| format!("{}: no line `{name}PATH`", patch.display()))?;
+        let path = text.lines().find_map(|line| line.strip_prefix(MORE_ON));
+        let path = path.ok_or_else(|| format!("{}: no line `{MORE_ON}PATH`", patch.display()))?;
         let before = healthy.count(path, 0)?;
         patches.push((patch, path.to_owned(), before));
     }
