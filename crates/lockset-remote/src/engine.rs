@@ -228,7 +228,7 @@ impl Engine {
         exchange: Op<'_, T>,
     ) -> Result<T, Error> {
         self.store.check(std::slice::from_ref(name), Mode::Exclusive)?;
-        let answer = limited(now() + Terms::default().patience(), exchange).await;
+        let answer = limited(now() + Terms::default().time_limit(), exchange).await;
         answer.map_err(|error| error.explain(&*self.store, doing).with_lock(name))
     }
 
@@ -239,7 +239,7 @@ impl Engine {
     pub(crate) async fn record_slot(&self, name: &Name, slot: u64) -> Result<SlotState, Error> {
         self.store.check(std::slice::from_ref(name), Mode::Exclusive)?;
         let until = now() + LONGEST_RECORDING;
-        let pause = Terms::default().retry_after();
+        let pause = Terms::default().backoff();
         let error = loop {
             match limited(until, self.store.record_slot(name, slot)).await {
                 Ok(state) => return Ok(state),
@@ -262,16 +262,16 @@ impl Engine {
     pub(crate) async fn withdraw(&self, request: &Request, terms: Terms) {
         let until = now() + terms.ttl * 2;
         // Later calls do not overtake the first try, but may overtake the retries.
-        let mut first_try = Some((self.backlog_of_release(), self.gate.count()));
+        let mut first_try = Some((self.backlog_of_release(), self.gate.abandon()));
         while now() < until {
-            let soon = now() + terms.patience();
+            let soon = now() + terms.time_limit();
             match limited(soon, self.store.release(request)).await {
                 Ok(_) => return,
                 // The server would only refuse again.
                 Err(error) if error.is_refusal() => return,
                 Err(_) => drop(first_try.take()),
             }
-            sleep(terms.retry_after()).await;
+            sleep(terms.backoff()).await;
         }
     }
 }

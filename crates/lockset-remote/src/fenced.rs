@@ -152,7 +152,9 @@ impl FencedTable {
         let mut set = |column: &String| format!("{column} = {}", self.dialect.parameter(&mut next));
         let sets: Vec<_> = columns.iter().map(&mut set).collect();
         let key = self.key_is(&mut next);
-        let (path, sets, fence) = (self.path(), sets.join(", "), self.of_row(&self.fence));
+        let path = self.path();
+        let sets = sets.join(", ");
+        let fence = self.of_row(&self.fence);
         let newest = self.dialect.parameter(&mut next);
         Ok(format!("UPDATE {path} SET {sets} WHERE {key} AND {fence} <= {newest}"))
     }
@@ -182,8 +184,10 @@ impl FencedTable {
         let mut next = 0;
         let values = written.iter().map(|_| self.dialect.parameter(&mut next));
         let values = values.collect::<Vec<_>>().join(", ");
-        let (path, all) = (self.path(), written.join(", "));
-        let (kept, fence) = (self.of_row(&self.fence), &self.fence);
+        let path = self.path();
+        let all = written.join(", ");
+        let kept = self.of_row(&self.fence);
+        let fence = &self.fence;
         Ok(format!(
             "INSERT INTO {path} ({all}) VALUES ({values}) ON CONFLICT ({key}) \
              DO UPDATE SET {sets} WHERE {kept} <= excluded.{fence}"
@@ -194,7 +198,9 @@ impl FencedTable {
     /// messages: the fence may change before your next write.
     #[must_use]
     pub fn newest(&self) -> String {
-        let (fence, path, key) = (self.of_row(&self.fence), self.path(), self.key_is(&mut 0));
+        let fence = self.of_row(&self.fence);
+        let path = self.path();
+        let key = self.key_is(&mut 0);
         format!("SELECT {fence} FROM {path} WHERE {key}")
     }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Lost, Name, Released};
 
 use crate::engine::driver::{Caller, Outcome, Work, answer};
-use crate::engine::relay::Exit;
+use crate::engine::relay::Departure;
 use crate::engine::renewal::Held;
 use crate::{Mode, Request, RequestId};
 
@@ -149,7 +149,8 @@ impl RemoteLease {
     /// The [`Loss`], if the lease was lost before the work ended. `?` converts it into an
     /// [`Error`].
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Loss> {
-        let (mut work, mut lost) = (pin!(work), pin!(self.held.term.lost()));
+        let mut work = pin!(work);
+        let mut lost = pin!(self.held.term.lost());
         poll_fn(|context| match lost.as_mut().poll(context) {
             Poll::Ready(End::Lost(loss)) => Poll::Ready(Err(loss)),
             // The lease is borrowed here, so it cannot be released.
@@ -226,20 +227,22 @@ impl RemoteLease {
         async move { outcome?.await.flatten() }
     }
 
+    /// Passes the lease on or starts its release, and gives the outcome to `report`. Returns the
+    /// work that is left to the caller, which is none for [`Caller::GoesOn`].
     fn give_back(
         &self,
         caller: Caller,
-        told: impl FnOnce(Result<Released, Error>) + Send + 'static,
+        report: impl FnOnce(Result<Released, Error>) + Send + 'static,
     ) -> Work {
         self.held.stop_renewal();
         let held = Arc::clone(&self.held);
-        let question = match held.exit() {
-            Exit::Passed => {
-                told(Ok(Released::InTime));
+        let question = match held.depart() {
+            Departure::Passed => {
+                report(Ok(Released::InTime));
                 return Work::DONE;
             }
-            Exit::Ask(question) => Some(question),
-            Exit::Release => None,
+            Departure::Ask(question) => Some(question),
+            Departure::Release => None,
         };
         // If the lease is lost, the server has ended it or is about to. So the process need not
         // wait for the release before it exits. After a loss, a process should exit promptly.
@@ -248,12 +251,13 @@ impl RemoteLease {
         let engine = &self.held.engine;
         let (route, backlog) = engine.route(caller, &held.request, || engine.backlog_of_release());
         let caller = route.caller();
-        let told = |outcome| {
+        let on_outcome = |outcome| {
+            // The caller's next call must not find this release in the backlog.
             drop(backlog);
-            told(outcome);
+            report(outcome);
         };
         let release = Box::pin(async move {
-            held.release(caller, question, told).await;
+            held.release(caller, question, on_outcome).await;
             drop(unfinished);
         });
         // The driver runs, because it started this lease.
@@ -269,8 +273,8 @@ impl Drop for RemoteLease {
         }
         // The lease may have been released already, or be in a ticket.
         if !self.held.is_stopped() {
-            // The driver makes the release, so no work is left to this thread.
-            drop(self.give_back(Caller::GoesOn, drop));
+            let ignore_outcome = |_| {};
+            self.give_back(Caller::GoesOn, ignore_outcome);
         }
     }
 }

@@ -142,7 +142,7 @@ impl Listing {
         let engine = self.engine.here()?;
         let prefix = Arc::clone(&self.prefix);
         let ask = async move {
-            let until = now() + Terms::default().patience();
+            let until = now() + Terms::default().time_limit();
             let page = limited(until, engine.store.list(&prefix, cursor.as_ref())).await;
             page.map_err(|error| error.explain(&*engine.store, "list the locks"))
         };

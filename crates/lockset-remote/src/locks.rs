@@ -294,11 +294,12 @@ impl Locks {
         let engine = self.engine.here();
         let resumed = self.engine.on_driver(async move {
             let engine = engine?;
-            let (suspended, asked) = (engine.suspended(), now());
+            let suspended = engine.suspended();
+            let asked = now();
             let terms = Terms::default().with_ttl(ticket.ttl)?;
             let Ticket { id, names, mode, fence, .. } = ticket;
             let request = Request { id, ..Request::of(names, mode, terms.ttl)? };
-            let until = asked + terms.patience();
+            let until = asked + terms.time_limit();
             let lock = request.display_names().to_string();
             match limited(until, engine.store.resume(&request)).await {
                 Ok(Renewed::Yes) => {
@@ -340,7 +341,8 @@ impl Locks {
         &self,
         name: &str,
     ) -> impl Future<Output = Result<Status, Error>> + Send + 'static {
-        let (engine, name) = (self.engine.here(), Name::new(name));
+        let engine = self.engine.here();
+        let name = Name::new(name);
         self.engine.on_driver(async move { engine?.inspect(&name?).await })
     }
 
@@ -582,7 +584,8 @@ pub struct Observer {
 
 impl Observer {
     pub(crate) fn new(engine: &Engine, name: &Name, every: Duration) -> Self {
-        let (engine, name) = (engine.clone(), name.clone());
+        let engine = engine.clone();
+        let name = name.clone();
         Self { engine, name, every, next: None, poll: None, seen: None }
     }
 
@@ -610,7 +613,8 @@ impl Observer {
                 None => {
                     // Call `here` before the sleep: a forked child may not have a runtime to sleep
                     // on.
-                    let (engine, name) = (self.engine.here()?, self.name.clone());
+                    let engine = self.engine.here()?;
+                    let name = self.name.clone();
                     if let Some(at) = self.next {
                         self.sleep_until(at).await?;
                     }

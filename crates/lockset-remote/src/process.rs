@@ -61,10 +61,17 @@ pub(crate) struct Home {
 
 impl Home {
     fn new() -> Self {
-        let (process, ending) = (Process::current(), Semaphore::const_new(0));
-        let (driver, holder, backlog, next) = Default::default();
-        let (unfinished, finished, is_over) = Default::default();
-        Self { process, driver, holder, backlog, unfinished, finished, ending, is_over, next }
+        Self {
+            process: Process::current(),
+            driver: OnceLock::new(),
+            holder: OnceLock::new(),
+            backlog: Counters::default(),
+            unfinished: Mutex::new(0),
+            finished: Condvar::new(),
+            ending: Semaphore::const_new(0),
+            is_over: AtomicBool::new(false),
+            next: OnceLock::new(),
+        }
     }
 
     pub(crate) fn current() -> &'static Self {

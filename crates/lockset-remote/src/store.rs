@@ -73,13 +73,14 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// Takes the lock if it is free, in one atomic step on the server.
     ///
     /// If the lock is taken, a server with queues adds the request to the lock's queue, for at most
-    /// `patience`. A request with zero patience does not join the queue.
+    /// `time_left`, the time until the caller's deadline. With no time left, the request does not
+    /// join the queue.
     ///
     /// The engine repeats the attempt whenever [`wait`](Self::wait) returns [`Wake::Retry`], and
     /// may repeat it after an error. The request then keeps its place in the queue. If the request
     /// has been granted the lock meanwhile, the repeated attempt also renews the lease, because the
     /// engine counts the lease from the latest attempt.
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt>;
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt>;
 
     /// Waits until the server grants the lock, or until there is a reason to attempt again. If the
     /// server sends no notifications, this is only a pause.
@@ -318,9 +319,10 @@ pub trait LeaseStore: Send + Sync + 'static {
 /// The caller calls these two methods and makes the *first* poll, so both may block briefly. Later
 /// polls must not block, because the engine's thread finishes an exchange that the caller has given up.
 pub trait Direct: Sync {
-    /// Like [`LeaseStore::attempt`]. `patience` is the time until the caller's deadline, or zero if
-    /// the caller only tries the lock. If the deadline is near, this method should not block.
-    fn attempt_blocking<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt>;
+    /// Like [`LeaseStore::attempt`]. `time_left` is the time until the caller's deadline, or zero
+    /// if the caller only tries the lock. If the deadline is near, this method should not block.
+    fn attempt_blocking<'a>(&'a self, request: &'a Request, time_left: Duration)
+    -> Op<'a, Attempt>;
 
     /// Like [`LeaseStore::release`].
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn>;

@@ -235,8 +235,11 @@ impl Rows {
     /// Selects all rows of a table with all their columns, to be locked exclusively.
     #[must_use]
     pub fn of(table: Table) -> Self {
-        let (columns, conditions, order) = (Vec::new(), Vec::new(), Vec::new());
-        let (strength, contention) = (Strength::Exclusive, Contention::Wait);
+        let columns = Vec::new();
+        let conditions = Vec::new();
+        let order = Vec::new();
+        let strength = Strength::Exclusive;
+        let contention = Contention::Wait;
         Self { table, columns, conditions, order, limit: None, strength, contention }
     }
 

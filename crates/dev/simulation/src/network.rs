@@ -192,26 +192,60 @@ pub(crate) const PORT: u16 = 1;
 /// How long a master (a server that keeps locks) waits for the next question on a connection before
 /// it closes the connection. This is also the longest time between two checks of a lock that has
 /// waiters but no holder.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// Either a question to a master, or a write to the storage that the locks protect. The questions
 /// to a master are named after the methods of `LeaseStore`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Question {
     // `serial` rises with each attempt that a process sends to the master.
-    Attempt { id: String, lock: String, ttl: Duration, floor: u64, patience: Duration, serial: u64 },
+    Attempt {
+        id: String,
+        lock: String,
+        ttl: Duration,
+        floor: u64,
+        time_left: Duration,
+        serial: u64,
+    },
     // The master answers when the lock is granted, or when the request is not in the queue.
-    Wait { id: String, lock: String },
-    Renew { id: String, lock: String, ttl: Duration },
+    Wait {
+        id: String,
+        lock: String,
+    },
+    Renew {
+        id: String,
+        lock: String,
+        ttl: Duration,
+    },
     // Each question is a `Renew`. `None` stands for a renewal that the master fails to make.
     RenewMany(Vec<Option<Self>>),
-    Release { id: String, lock: String },
-    PassOn { id: String, lock: String, ttl: Duration, latest: u64, successors: u32 },
-    Raise { id: String, lock: String, fence: u64 },
+    Release {
+        id: String,
+        lock: String,
+    },
+    PassOn {
+        id: String,
+        lock: String,
+        ttl: Duration,
+        latest: u64,
+        successors: u32,
+    },
+    Raise {
+        id: String,
+        lock: String,
+        fence: u64,
+    },
     Recall,
-    Enroll { abstinence: Duration, top: u64, longest: Duration },
+    Enroll {
+        abstinence: Duration,
+        top: u64,
+        longest: Duration,
+    },
     // This question goes to the storage, not to a master.
-    Write { lock: String, fence: u64 },
+    Write {
+        lock: String,
+        fence: u64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -236,8 +270,8 @@ impl Question {
     /// Formats the question for the history, with short names for ids.
     pub(crate) fn describe(&self, name: &dyn Fn(&str) -> String) -> String {
         match self {
-            Self::Attempt { id, lock, ttl, floor, patience, .. } => {
-                let line = if patience.is_zero() { "" } else { " or wait" };
+            Self::Attempt { id, lock, ttl, floor, time_left, .. } => {
+                let line = if time_left.is_zero() { "" } else { " or wait" };
                 format!("{}: take {lock} for {ttl:?} from {floor}{line}", name(id))
             }
             Self::Wait { id, lock } => format!("{}: wait for {lock}", name(id)),

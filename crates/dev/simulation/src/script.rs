@@ -180,14 +180,14 @@ impl Script {
         let answer = match self.rng.u8(..100) {
             0..=2 => return self.acquire(lock).await,
             3..=13 => {
-                let patience = self.within(STEP * 12);
-                timeout(patience, lock.request(Deadline::NEVER)).await.unwrap_or(Ok(None))
+                let time_limit = self.within(STEP * 12);
+                timeout(time_limit, lock.request(Deadline::NEVER)).await.unwrap_or(Ok(None))
             }
             14..=17 => {
                 let asked = now();
-                let patience = self.within(STEP * 40);
-                let answer = lock.request(Deadline::at(asked + patience)).await;
-                self.check_duration("a wait", asked, missed, patience);
+                let time_limit = self.within(STEP * 40);
+                let answer = lock.request(Deadline::at(asked + time_limit)).await;
+                self.check_duration("a wait", asked, missed, time_limit);
                 answer
             }
             18 if self.shared.has_faults() => {
@@ -214,19 +214,19 @@ impl Script {
     /// which the lease was requested.
     async fn acquire(&mut self, lock: &RemoteLock) -> Option<(RemoteLease, u64)> {
         let (began, asked, missed) = (self.step(), now(), self.shared.missed.count());
-        let patience = self.within(self.shared.ttl * 3);
+        let time_limit = self.within(self.shared.ttl * 3);
         // A single attempt may be followed by a renewal.
         let one_try = self.shared.ttl * 3 / 2;
         let (limit, answer) = match self.rng.u8(..10) {
             0..=1 => (one_try, lock.try_lock_async().await),
             2..=5 => {
-                let deadline = Deadline::at(asked + patience);
-                (patience.max(one_try), lock.lock_until_async(deadline).await)
+                let deadline = Deadline::at(asked + time_limit);
+                (time_limit.max(one_try), lock.lock_until_async(deadline).await)
             }
             6 => {
                 // The future is dropped if the lock is not granted in time.
-                let answer = timeout(patience, lock.request(Deadline::NEVER)).await;
-                (patience, answer.unwrap_or(Ok(None)))
+                let answer = timeout(time_limit, lock.request(Deadline::NEVER)).await;
+                (time_limit, answer.unwrap_or(Ok(None)))
             }
             // This wait has no time limit, but it cannot last long once the faults have ended.
             _ => (Duration::MAX, lock.request(Deadline::NEVER).await),
@@ -346,8 +346,8 @@ impl Script {
         let lock = self.locks.mutex("a").and_then(|lock| lock.with_ttl(LONG));
         let lock = lock.expect("a good name and a good TTL");
         // The first request may time out. In that case it must leave nothing behind.
-        let patience = self.within(Duration::from_millis(50));
-        if let Ok(Ok(Some(lease))) = timeout(patience, lock.request(Deadline::NEVER)).await {
+        let time_limit = self.within(Duration::from_millis(50));
+        if let Ok(Ok(Some(lease))) = timeout(time_limit, lock.request(Deadline::NEVER)).await {
             drop(lease);
         }
         loop {

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use turmoil::net::{TcpListener, TcpStream};
 
 use crate::history::{History, What};
-use crate::network::{Answer, PATIENCE, PORT, Question, line, parse};
+use crate::network::{Answer, PORT, Question, TIME_LIMIT, line, parse};
 use crate::process::Valid;
 use crate::world::{Steps, pass};
 
@@ -60,7 +60,7 @@ impl Master {
         let mut stream = BufReader::new(stream);
         loop {
             let mut text = String::new();
-            timeout(PATIENCE, stream.read_line(&mut text)).await.ok()?.ok()?;
+            timeout(TIME_LIMIT, stream.read_line(&mut text)).await.ok()?.ok()?;
             let answer = self.answer(&mut stream, &parse(&text)?).await?;
             stream.write_all(line(&answer).as_bytes()).await.ok()?;
         }
@@ -89,7 +89,7 @@ impl Master {
             if news.is_some() {
                 return news;
             }
-            let ends = self.table.borrow().ends(lock).unwrap_or(now + PATIENCE);
+            let ends = self.table.borrow().ends(lock).unwrap_or(now + TIME_LIMIT);
             let ended = self.clock.get().until(ends.saturating_sub(now));
             let mut gone = String::new();
             tokio::select! {
@@ -280,11 +280,11 @@ impl Table {
 
     fn answer(&mut self, now: Duration, question: &Question) -> Answer {
         match question {
-            Question::Attempt { id, lock, ttl, floor, patience, serial } => {
+            Question::Attempt { id, lock, ttl, floor, time_left, serial } => {
                 if !self.is_latest(id, *serial) {
                     return Answer::Busy { held: Duration::ZERO };
                 }
-                self.attempt(now, lock, *patience, id, *ttl, *floor)
+                self.attempt(now, lock, *time_left, id, *ttl, *floor)
             }
             Question::Renew { id, lock, ttl } => {
                 let Some(lock) = self.held(now, lock, id) else { return Answer::No };
@@ -375,7 +375,7 @@ impl Table {
         &mut self,
         now: Duration,
         name: &str,
-        patience: Duration,
+        time_left: Duration,
         id: &str,
         ttl: Duration,
         floor: u64,
@@ -390,7 +390,7 @@ impl Table {
             lock.extend(now + ttl);
             return Answer::Granted { fence: lock.fence };
         }
-        let until = now.saturating_add(patience);
+        let until = now.saturating_add(time_left);
         match lock.queue.iter_mut().find(|waiter| waiter.id == id) {
             Some(waiter) => (waiter.heard, waiter.until) = (now, until),
             None => lock.queue.push(Waiter {
@@ -409,7 +409,7 @@ impl Table {
             return Answer::Granted { fence: lock.fence };
         }
         let held = lock.holder.as_ref().map_or(Duration::ZERO, |holder| holder.until - now);
-        let stays = self.has_queues && !patience.is_zero();
+        let stays = self.has_queues && !time_left.is_zero();
         if !stays {
             lock.queue.retain(|waiter| waiter.id != id);
             return Answer::Busy { held };

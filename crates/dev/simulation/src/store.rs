@@ -79,13 +79,13 @@ impl LeaseStore for Store {
         &self.host
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
         Box::pin(async move {
             let floor = request.floor.map_or(0, Fence::value);
             let (id, lock) = parts(request);
             let serial = self.next_serial();
             let question =
-                Question::Attempt { id, lock, ttl: request.ttl, floor, patience, serial };
+                Question::Attempt { id, lock, ttl: request.ttl, floor, time_left, serial };
             Ok(match self.ask(question).await? {
                 Answer::Granted { fence } => Attempt::Granted(Fence::new(fence)),
                 Answer::Busy { held } => Attempt::Busy { held },

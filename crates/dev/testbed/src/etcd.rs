@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::files::make_certificates;
 use crate::port::on_free_ports;
 use crate::supervised::{
-    GLANCE, NODES, PATIENCE, Program, Supervised, faults_of_a_process, methods_of_a_server,
+    GLANCE, NODES, Program, Supervised, TIME_LIMIT, faults_of_a_process, methods_of_a_server,
     nodes_of_a_cluster, poll,
 };
 use crate::{Error, Proxy, Tls};
@@ -98,7 +98,7 @@ impl Etcd {
     ///
     /// If the server does not answer within five seconds, or refuses the request.
     pub fn post(&self, path: &str, json: &str) -> io::Result<String> {
-        ask(self.addr, path, Some(json), PATIENCE)
+        ask(self.addr, path, Some(json), TIME_LIMIT)
     }
 
     /// Returns the server's metrics, in the text format of Prometheus.
@@ -107,7 +107,7 @@ impl Etcd {
     ///
     /// If the server does not answer within five seconds.
     pub fn metrics(&self) -> io::Result<String> {
-        ask(self.health, "/metrics", None, PATIENCE)
+        ask(self.health, "/metrics", None, TIME_LIMIT)
     }
 
     /// Creates the user `root` with all permissions, and makes the server require a login.
@@ -359,9 +359,14 @@ impl Member {
 
 /// Sends a GET request, or a POST request if there is a `body`, and returns the answer's body. The
 /// testbed needs nothing more, so it uses no client library for etcd.
-fn ask(addr: SocketAddr, path: &str, body: Option<&str>, patience: Duration) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&addr, patience)?;
-    stream.set_read_timeout(Some(patience))?;
+fn ask(
+    addr: SocketAddr,
+    path: &str,
+    body: Option<&str>,
+    time_limit: Duration,
+) -> io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&addr, time_limit)?;
+    stream.set_read_timeout(Some(time_limit))?;
     let (method, body) = body.map_or(("GET", ""), |body| ("POST", body));
     let length = body.len();
     // The request uses HTTP 1.0, so that the answer is not split into chunks.

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use crate::files::{fill, make_certificates, run};
 use crate::port::on_free_ports;
 use crate::supervised::{
-    PATIENCE, Program, Supervised, find, has_ended, methods_of_a_server, poll, state,
+    Program, Supervised, TIME_LIMIT, find, has_ended, methods_of_a_server, poll, state,
 };
 use crate::{Error, Tls};
 
@@ -457,7 +457,7 @@ fn run_initdb(mut command: Command, data: &Path) -> Result<(), Error> {
 /// only the few messages of PostgreSQL's protocol (version 3) that a query needs.
 fn ask(addr: SocketAddr, sql: &str) -> io::Result<Vec<Vec<String>>> {
     let mut stream = TcpStream::connect(addr)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIME_LIMIT))?;
     let startup = b"\0\x03\0\0user\0postgres\0database\0postgres\0\0";
     let length = u32::try_from(startup.len() + 4).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes()[..], startup].concat())?;

@@ -11,7 +11,9 @@ use std::path::Path;
 
 use crate::files::make_certificates;
 use crate::port::on_free_ports;
-use crate::supervised::{PATIENCE, Program, Supervised, faults_of_a_process, methods_of_a_server};
+use crate::supervised::{
+    Program, Supervised, TIME_LIMIT, faults_of_a_process, methods_of_a_server,
+};
 use crate::{Error, Tls};
 pub use cluster::RedisCluster;
 pub use endpoint::RedisEndpoint;
@@ -220,8 +222,8 @@ pub struct RedisMonitor {
 
 impl RedisMonitor {
     fn start(addr: SocketAddr) -> io::Result<Self> {
-        let mut stream = TcpStream::connect_timeout(&addr, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let mut stream = TcpStream::connect_timeout(&addr, TIME_LIMIT)?;
+        stream.set_read_timeout(Some(TIME_LIMIT))?;
         stream.write_all(b"MONITOR\r\n")?;
         let mut monitor = Self { addr, lines: BufReader::new(stream) };
         match &*monitor.line()? {
@@ -266,8 +268,8 @@ const PROGRAM: Program = Program { name: "redis-server", package: "redis-server"
 /// Sends one command on a new connection. Returns the raw reply, or an error if Redis replies with
 /// an error. Thanks to this function, the testbed needs no client library.
 fn ask(addr: SocketAddr, words: &[&str]) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&addr, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut stream = TcpStream::connect_timeout(&addr, TIME_LIMIT)?;
+    stream.set_read_timeout(Some(TIME_LIMIT))?;
     let mut request = format!("*{}\r\n", words.len());
     for word in words {
         request += &format!("${}\r\n{word}\r\n", word.len());

@@ -213,7 +213,7 @@ enum Life {
 const LOG_TAIL_LINES: usize = 20;
 
 /// The time limit of one exchange: far longer than a working server needs, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// A shorter time limit, for an exchange that is repeated if it fails. A paused server does not
 /// answer, so each attempt to reach such a server takes this long.

@@ -1,5 +1,7 @@
 //! A ZooKeeper server: alone, with TLS, or in an ensemble.
 
+mod log;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{self, Read, Write};
@@ -10,7 +12,7 @@ use std::time::Duration;
 use crate::files::make_certificates;
 use crate::port::on_free_ports;
 use crate::supervised::{
-    GLANCE, NODES, PATIENCE, Program, Supervised, faults_of_a_process, methods_of_a_server,
+    GLANCE, NODES, Program, Supervised, TIME_LIMIT, faults_of_a_process, methods_of_a_server,
     nodes_of_a_cluster,
 };
 use crate::{Error, Tls};
@@ -113,12 +115,26 @@ impl ZooKeeper {
     ///
     /// If the server does not answer within five seconds.
     pub fn ask(&self, command: &str) -> io::Result<String> {
-        self.ask_within(command, PATIENCE)
+        self.ask_within(command, TIME_LIMIT)
     }
 
-    fn ask_within(&self, command: &str, patience: Duration) -> io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&self.addr, patience)?;
-        stream.set_read_timeout(Some(patience))?;
+    /// Makes `number` the number of the next sequential child of `parent`, which must have exactly
+    /// one child so far. The server has to be stopped, because this edits its transaction log.
+    ///
+    /// # Errors
+    ///
+    /// If the log cannot be read or written, or has no child of `parent`.
+    pub fn set_next_number(&self, parent: &str, number: i32) -> io::Result<()> {
+        let path = self.dir().join("data/version-2/log.1");
+        let mut bytes = fs::read(&path)?;
+        log::set_next_number(&mut bytes, parent, number)
+            .ok_or_else(|| io::Error::other(format!("the log has no child of {parent}")))?;
+        fs::write(path, bytes)
+    }
+
+    fn ask_within(&self, command: &str, time_limit: Duration) -> io::Result<String> {
+        let mut stream = TcpStream::connect_timeout(&self.addr, time_limit)?;
+        stream.set_read_timeout(Some(time_limit))?;
         stream.write_all(command.as_bytes())?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer)?;

@@ -26,7 +26,8 @@ use crate::process::Unfinished;
 use crate::store::StoreError;
 use crate::{Request, RequestId};
 
-type Answer = Result<Option<RemoteLease>, Error>;
+/// How a wait ends: with a lease, without one, or with an error.
+type Acquired = Result<Option<RemoteLease>, Error>;
 
 /// A wait for a lease, as a future. It resolves to `Ok(None)` if the lock was not granted in time.
 ///
@@ -86,9 +87,9 @@ impl Acquire {
 }
 
 impl Future for Acquire {
-    type Output = Answer;
+    type Output = Acquired;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Answer> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Acquired> {
         loop {
             let answer = match &mut self.state {
                 State::Waiting(outcome) | State::Renewing(outcome) => {
@@ -119,15 +120,15 @@ impl fmt::Debug for Acquire {
 }
 
 enum State {
-    Waiting(Outcome<Answer>),
+    Waiting(Outcome<Acquired>),
     /// The caller came late for its lease.
-    Renewing(Outcome<Answer>),
+    Renewing(Outcome<Acquired>),
     /// The wait could not be started.
     Failed(Option<Error>),
 }
 
 /// Renews a lease that the caller has not received yet. If that fails, the lease counts as lost.
-fn renew(lease: RemoteLease) -> Result<Outcome<Answer>, Error> {
+fn renew(lease: RemoteLease) -> Result<Outcome<Acquired>, Error> {
     let (reply, answer) = answer();
     let engine = lease.held().engine.clone();
     let work = Box::pin(async move {
@@ -146,7 +147,7 @@ pub(super) struct Waiter {
     terms: Terms,
     pub(super) patience: Patience,
     pub(super) began: Instant,
-    reply: oneshot::Sender<Answer>,
+    reply: oneshot::Sender<Acquired>,
     span: telemetry::Wait,
 }
 
@@ -247,7 +248,7 @@ impl Task {
             () = client.gives_up() => {
                 // The driver takes over from a caller that has made the exchanges itself.
                 self.backlog.get_or_insert_with(|| client.engine.backlog_of(&client.request));
-                _abandoned = client.engine.gate.count();
+                _abandoned = client.engine.gate.abandon();
                 client.refuse(progress.take_failure());
                 Ending::Answered
             }
@@ -294,7 +295,7 @@ async fn process_ends(unfinished: Option<&Unfinished>) {
 
 /// The caller of an acquisition, as its task sees it.
 struct Client {
-    reply: oneshot::Sender<Answer>,
+    reply: oneshot::Sender<Acquired>,
     deadline: Option<Instant>,
     began: Instant,
     engine: Engine,
@@ -332,7 +333,7 @@ impl Client {
         self.answer("failed", Err(error));
     }
 
-    fn answer(self, outcome: &str, answer: Answer) {
+    fn answer(self, outcome: &str, answer: Acquired) {
         telemetry::acquired(&*self.engine.store, &self.request, outcome, self.began);
         // The caller may drop the store as soon as it has the answer.
         drop(self.engine);

@@ -98,9 +98,10 @@ impl Engine {
     /// Returns whether a caller may talk to the server about `request` itself.
     fn allows_direct(&self, request: &Request) -> bool {
         // Relaxed: see `count`.
-        let is_zero = |name| self.counter(name).load(Ordering::Relaxed) == 0;
+        let is_idle = |kind| self.counter(kind).load(Ordering::Relaxed) == 0;
         self.direct().is_some()
-            && request.names.iter().map(Some).chain([None]).all(is_zero)
+            && is_idle(Kind::Releases)
+            && request.names.iter().map(Kind::Requests).all(is_idle)
             // While the process ends, the driver undoes new requests instead of granting them.
             && !Home::current().is_ending()
             // A thread that is ending cannot enter the driver's runtime, whose timers the work needs.
@@ -109,29 +110,42 @@ impl Engine {
 
     /// Records that the driver has to make `request`.
     pub(crate) fn backlog_of(&self, request: &Request) -> Backlog {
-        self.count(request.names.iter().map(Some))
+        self.count(request.names.iter().map(Kind::Requests))
     }
 
     /// Records that the driver has to release a lease, or to undo a request.
     pub(crate) fn backlog_of_release(&self) -> Backlog {
-        self.count([None].into_iter())
+        self.count([Kind::Releases])
     }
 
-    fn count<'a>(&self, names: impl Iterator<Item = Option<&'a Name>>) -> Backlog {
-        let names = names.filter(|_| self.direct().is_some());
-        let counters: Vec<_> = names.map(|name| self.counter(name)).collect();
-        // Relaxed: the counters guard no memory. A call that happens after this one sees the count.
-        counters.iter().for_each(|counter| _ = counter.fetch_add(1, Ordering::Relaxed));
+    fn count<'a>(&self, kinds: impl IntoIterator<Item = Kind<'a>>) -> Backlog {
+        if self.direct().is_none() {
+            return Backlog(Vec::new());
+        }
+        let counters: Vec<_> = kinds.into_iter().map(|kind| self.counter(kind)).collect();
+        for counter in &counters {
+            // Relaxed: the counters guard no memory. A call that happens after this one sees the
+            // count.
+            counter.fetch_add(1, Ordering::Relaxed);
+        }
         Backlog(counters)
     }
 
-    /// Returns the counter of a lock's requests, or without a name that of the server's releases.
-    /// Two stores for one server have the same counters.
-    fn counter(&self, name: Option<&Name>) -> &'static AtomicU32 {
+    /// Returns the counter of this kind of work. Two stores for one server have the same counters.
+    fn counter(&self, kind: Kind<'_>) -> &'static AtomicU32 {
         let mut hasher = DefaultHasher::new();
-        (self.store.label(), name).hash(&mut hasher);
+        (self.store.label(), kind).hash(&mut hasher);
         &Home::current().backlog.0[hasher.finish() as usize % COUNTERS]
     }
+}
+
+/// The work that one counter counts.
+#[derive(Clone, Copy, Hash)]
+enum Kind<'a> {
+    /// The requests for one lock.
+    Requests(&'a Name),
+    /// The releases of all locks of a server.
+    Releases,
 }
 
 /// A request whose caller has no answer yet. If this is dropped, the caller has given up, and its
@@ -163,7 +177,9 @@ impl Drop for Unanswered {
 
 impl Drop for Backlog {
     fn drop(&mut self) {
-        // Relaxed: see `Engine::count`.
-        self.0.iter().for_each(|counter| _ = counter.fetch_sub(1, Ordering::Relaxed));
+        for counter in &self.0 {
+            // Relaxed: see `Engine::count`.
+            counter.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }

@@ -97,7 +97,7 @@ impl Contender {
     async fn round(&mut self, progress: &Progress) -> Result<Round, StoreError> {
         self.rounds = self.rounds.saturating_add(1);
         if self.trace == Trace::Spoiled {
-            let until = now() + self.terms.patience();
+            let until = now() + self.terms.time_limit();
             limited(until, self.engine.store.release(&self.request)).await?;
             self.change_id()?;
             return Ok(Round::Again);
@@ -120,10 +120,10 @@ impl Contender {
             Attempt::Busy { .. } | Attempt::Queued { .. } if self.patience.is_try() => {
                 return Ok(Round::Taken);
             }
-            Attempt::Busy { held } | Attempt::Queued { held } => {
+            Attempt::Busy { held: retry_after } | Attempt::Queued { held: retry_after } => {
                 self.failures.accepted();
                 progress.take_failure();
-                match progress.unless_stopped(self.wait(held)).await.transpose()? {
+                match progress.unless_stopped(self.wait(retry_after)).await.transpose()? {
                     Some(Wake::Granted(grant)) => grant,
                     Some(Wake::Retry) | None => return Ok(Round::Again),
                 }
@@ -137,8 +137,8 @@ impl Contender {
 
     async fn attempt(&self, asked: Instant) -> Result<Attempt, StoreError> {
         // A grant is useless if it arrives after its lease has expired, so stop waiting by then.
-        let until = self.terms.deadline(asked).min(asked + self.terms.patience());
-        let time_left = self.patience.left();
+        let until = self.terms.deadline(asked).min(asked + self.terms.time_limit());
+        let time_left = self.patience.time_left();
         // With no time left, the store takes the attempt for a try, which may block the caller. But
         // a caller that has reached its deadline must not be blocked.
         let may_block = !time_left.is_zero() || self.patience.is_try();
@@ -152,8 +152,8 @@ impl Contender {
     }
 
     /// Waits until the lock is granted or another attempt is due.
-    async fn wait(&mut self, held: Duration) -> Result<Wake, StoreError> {
-        let mut news = self.engine.store.wait(&self.request, self.rounds, held);
+    async fn wait(&mut self, retry_after: Duration) -> Result<Wake, StoreError> {
+        let mut news = self.engine.store.wait(&self.request, self.rounds, retry_after);
         if self.request.names.len() == 1 || self.trace == Trace::None {
             return news.await;
         }
@@ -161,7 +161,7 @@ impl Contender {
         loop {
             let let_pass = async {
                 sleep_until(passing.due.into()).await;
-                let until = now() + self.terms.patience();
+                let until = now() + self.terms.time_limit();
                 limited(until, self.engine.store.let_pass(&self.request)).await
             };
             tokio::select! {
@@ -181,7 +181,7 @@ impl Contender {
         if age <= self.terms.fresh_for() {
             return Ok(Round::Won(won));
         }
-        let until = asked + self.terms.stale_after().min(self.terms.patience());
+        let until = asked + self.terms.stale_after().min(self.terms.time_limit());
         match limited(until, self.engine.store.renew(&self.request)).await? {
             Renewed::Yes => Ok(Round::Won(Won { since: asked, suspended, ..won })),
             Renewed::Gone if self.patience.is_try() => {
@@ -206,7 +206,7 @@ impl Contender {
             Verdict::GiveUp => return Err(error),
         }
         *progress.failure.lock() = Some(error);
-        progress.unless_stopped(sleep(self.terms.retry_after())).await;
+        progress.unless_stopped(sleep(self.terms.backoff())).await;
         Ok(())
     }
 }

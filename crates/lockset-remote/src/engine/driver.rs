@@ -115,7 +115,8 @@ pub(crate) enum Caller {
 /// Returns whether the clock of the current runtime is paused. tokio has no function for this, so
 /// this function checks whether that clock stands still while the system's clock advances.
 fn is_paused() -> bool {
-    let (before, system) = (now(), Instant::now());
+    let before = now();
+    let system = Instant::now();
     while Instant::now() == system {
         spin_loop();
     }

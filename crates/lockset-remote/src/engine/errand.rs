@@ -23,7 +23,7 @@ use crate::mutex::Mutex;
 
 /// The driver adopts an errand after one to two times this long. Beside a longer wait, two thread
 /// switches hardly count.
-const ROUND: Duration = Duration::from_millis(5);
+const PERIOD: Duration = Duration::from_millis(5);
 
 /// The errands of a store's tasks.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct Errands(Mutex<Recent>);
 
 #[derive(Default)]
 struct Recent {
-    /// The errands that have begun in this round, in their order.
+    /// The errands that have begun in this period, in their order.
     errands: Vec<Arc<Errand>>,
     /// Whether the task that adopts them runs.
     is_watched: bool,
@@ -61,11 +61,11 @@ impl Errands {
         }))
     }
 
-    /// Adopts each errand that is left after a whole round. Ends when there are no errands.
+    /// Adopts each errand that is left after a whole period. Ends when there are no errands.
     async fn adopt(self: Arc<Self>) {
         let mut old = Vec::new();
         loop {
-            sleep(ROUND).await;
+            sleep(PERIOD).await;
             old.retain(|errand: &Arc<Errand>| !errand.adopt());
             let mut recent = self.0.lock();
             old.append(&mut recent.errands);
@@ -105,7 +105,8 @@ impl Errand {
     fn proceed(self: &Arc<Self>) {
         let mut state = self.0.lock();
         let Stage::Parked(mut work) = mem::replace(&mut state.stage, Stage::Polled) else {
-            return state.stage = Stage::Over;
+            state.stage = Stage::Over;
+            return;
         };
         let task = state.task.take();
         state.is_woken = false;
@@ -116,7 +117,9 @@ impl Errand {
         let polled = catch_unwind(AssertUnwindSafe(|| poll_once(&mut work, &waker)));
         let is_pending = matches!(polled, Ok(Poll::Pending));
         self.0.lock().stage = if is_pending { Stage::Parked(work) } else { Stage::Over };
-        polled.map_or_else(|panic| resume_unwind(panic), drop);
+        if let Err(panic) = polled {
+            resume_unwind(panic);
+        }
     }
 
     fn wait(&self, context: &Context<'_>) -> Poll<()> {

@@ -40,7 +40,7 @@ impl Gate {
     }
 
     /// Records that an exchange runs for a request whose caller has gone.
-    pub(super) fn count(self: &Arc<Self>) -> Abandoned {
+    pub(super) fn abandon(self: &Arc<Self>) -> Abandoned {
         // Relaxed: the count guards no other data.
         self.abandoned.fetch_add(1, Ordering::Relaxed);
         Abandoned(Arc::clone(self))

@@ -46,12 +46,12 @@ impl Engine {
             return Some((waiter, None));
         }
         let Request { names, mode, .. } = &waiter.request;
-        let ([name], Mode::Exclusive) = (&names[..], mode) else {
+        if names.len() > 1 || *mode != Mode::Exclusive {
             // The waiters in these lines came first.
             names.iter().for_each(|name| self.spill(name));
             return Some((waiter, None));
-        };
-        let name = name.clone();
+        }
+        let name = names[0].clone();
         let mut lines = self.lines.0.lock();
         let line = lines.entry(name.clone()).or_default();
         let stays = line.keeps(&waiter, waiter.began);
@@ -225,7 +225,7 @@ impl Drop for Seat {
         line.questions -= u32::from(self.is_asking);
         if line.seats == 0 && line.waiters.is_empty() && !line.is_spilling {
             lines.remove(&self.name);
-        } else if line.seats == 0 || self.is_asking && line.must_spill(self.now()) {
+        } else if line.seats == 0 || (self.is_asking && line.must_spill(self.now())) {
             drop(lines);
             self.engine.spill(&self.name);
         }
@@ -308,7 +308,10 @@ impl Watch {
         let Some(engine) = self.engine() else { return };
         let now = engine.driver.clock()();
         let mut lines = engine.lines.0.lock();
-        let Some(line) = lines.get_mut(&self.name) else { return self.parts = Weak::new() };
+        let Some(line) = lines.get_mut(&self.name) else {
+            self.parts = Weak::new();
+            return;
+        };
         if line.waiters.is_empty() {
             line.is_watched = false;
             self.parts = Weak::new();

@@ -8,6 +8,7 @@ use super::renewal::Terms;
 use crate::clock::now;
 use crate::store::{Fault, StoreError};
 
+/// Whether the caller waits for a lock that is taken, and until when.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Patience {
     Try,
@@ -29,7 +30,7 @@ impl Patience {
 
     /// Returns the time until the deadline. The server may keep the request in its queue for that
     /// long.
-    pub(super) fn left(self) -> Duration {
+    pub(super) fn time_left(self) -> Duration {
         match self.deadline() {
             Some(deadline) => deadline.saturating_duration_since(now()),
             None if self.is_try() => Duration::ZERO,
@@ -42,7 +43,7 @@ impl Patience {
 pub(super) struct Failures {
     patience: Patience,
     /// The time limit of one exchange.
-    limit: Duration,
+    time_limit: Duration,
     contact: Contact,
     /// The kind of the latest failure, and the end of the first such failure in a row.
     streak: Option<(Fault, Instant)>,
@@ -63,7 +64,7 @@ const LONGEST_REFUSAL: Duration = Duration::from_secs(60);
 
 impl Failures {
     pub(super) fn new(patience: Patience, terms: Terms) -> Self {
-        Self { patience, limit: terms.patience(), contact: Contact::None, streak: None }
+        Self { patience, time_limit: terms.time_limit(), contact: Contact::None, streak: None }
     }
 
     /// Records that the server has answered an attempt.
@@ -82,9 +83,12 @@ impl Failures {
     pub(super) fn judge(&mut self, error: &StoreError) -> Verdict {
         let fault = error.fault();
         let now = now();
-        self.streak.take_if(|(before, _)| *before != fault);
-        let (_, since) = *self.streak.get_or_insert((fault, now));
-        let is_lasting = now - since > self.limit;
+        let failing_since = match self.streak {
+            Some((before, since)) if before == fault => since,
+            _ => now,
+        };
+        self.streak = Some((fault, failing_since));
+        let is_lasting = now - failing_since > self.time_limit;
         if fault == Fault::NotNow && self.contact == Contact::None {
             self.contact = Contact::PutOff(now);
         }

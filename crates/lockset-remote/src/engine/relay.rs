@@ -32,7 +32,7 @@ pub(crate) struct Baton {
 }
 
 /// How a lease leaves its holder.
-pub(crate) enum Exit {
+pub(crate) enum Departure {
     /// A successor has the lease.
     Passed,
     /// The holder has to [ask](Question::ask) the server.
@@ -49,20 +49,20 @@ impl Baton {
     }
 
     /// Passes the lease on if that needs no exchange. Never blocks.
-    pub(super) fn exit(mut self, held: &Held) -> Exit {
+    pub(super) fn depart(mut self, held: &Held) -> Departure {
         if held.term.ended().is_some() {
-            return Exit::Release;
+            return Departure::Release;
         }
         if held.fence < self.top
             && let Some(successor) = self.take_successor(held)
         {
             held.term.end(End::Released);
             self.pass(held, successor, Fence::new(held.fence.value() + 1));
-            return Exit::Passed;
+            return Departure::Passed;
         }
         match self.seat.invite(&held.request) {
-            Some(rivals) => Exit::Ask(Question { baton: self, rivals }),
-            None => Exit::Release,
+            Some(rivals) => Departure::Ask(Question { baton: self, rivals }),
+            None => Departure::Release,
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Released, Term};
 
 use super::driver::Caller;
-use super::relay::{Baton, Exit, Question};
+use super::relay::{Baton, Departure, Question};
 use super::schedule::Due;
 use super::{Engine, telemetry};
 use crate::Request;
@@ -96,9 +96,10 @@ impl Terms {
         let most = self.ttl / 3;
         if margin > most {
             let ttl = self.ttl;
-            let why =
-                format!("a margin can be at most a third of the TTL, {most:?} of {ttl:?}, not");
-            return Err(Error::new(ErrorKind::Config, format!("{why} {margin:?}")));
+            let why = format!(
+                "a margin can be at most a third of the TTL, {most:?} of {ttl:?}, not {margin:?}"
+            );
+            return Err(Error::new(ErrorKind::Config, why));
         }
         Ok(Self { margin, ..self })
     }
@@ -135,18 +136,18 @@ impl Terms {
     ///
     /// A healthy server answers within milliseconds. A server that has not answered in this time
     /// has probably been stopped or cut off, and the caller should learn of it.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn time_limit(&self) -> Duration {
         self.ttl.min(LONGEST_EXCHANGE)
     }
 
     /// Returns the time limit of one renewal. If the first try times out, there is still time for a
     /// second try and part of a third try before the lease expires.
-    pub(crate) fn renewal_patience(&self) -> Duration {
+    pub(crate) fn renewal_time_limit(&self) -> Duration {
         self.ttl / 4
     }
 
     /// Returns the pause before a failed exchange is repeated.
-    pub(crate) fn retry_after(&self) -> Duration {
+    pub(crate) fn backoff(&self) -> Duration {
         (self.ttl / 20).clamp(Duration::from_millis(5), Duration::from_secs(1))
     }
 
@@ -169,7 +170,7 @@ const SHORTEST_TTL: Duration = Duration::from_millis(20);
 /// A longer TTL is usually a mistake in units, and a dead holder would keep the lock that long.
 const LONGEST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The longest time limit of one exchange, whatever the TTL: see [`Terms::patience`].
+/// The longest time limit of one exchange, whatever the TTL: see [`Terms::time_limit`].
 const LONGEST_EXCHANGE: Duration = Duration::from_secs(5);
 
 /// The state of one lease, shared by its holder and the driver, which runs renewals in the
@@ -299,8 +300,8 @@ impl Held {
         let asked = now();
         // An answer after the last deadline would be useless.
         let useful = leases.last().map(|held| held.term.remaining());
-        let patience = leases.iter().map(|held| held.terms.renewal_patience()).min();
-        let until = asked + useful.min(patience).unwrap_or_default();
+        let time_limit = leases.iter().map(|held| held.terms.renewal_time_limit()).min();
+        let until = asked + useful.min(time_limit).unwrap_or_default();
         let answers = if let [held] = leases {
             vec![limited(until, engine.store.renew(&held.request)).await]
         } else {
@@ -319,7 +320,7 @@ impl Held {
                 Some(Renewed::Gone) => held.unschedule(),
                 // A connection error does not mean that the lease is lost, and a failed renewal
                 // never releases the lease.
-                None => held.schedule_at(now() + held.terms.retry_after()),
+                None => held.schedule_at(now() + held.terms.backoff()),
             }
         }
         was_late
@@ -352,7 +353,7 @@ impl Held {
         let store = &*self.engine.store;
         let suspended = self.engine.suspended();
         let asked = now();
-        let answer = limited(asked + self.terms.patience(), store.renew(&self.request)).await;
+        let answer = limited(asked + self.terms.time_limit(), store.renew(&self.request)).await;
         telemetry::renewed(store, &self.request, asked, answer.as_ref().ok().copied());
         match answer.map(|answer| self.apply(answer, asked + suspended)) {
             Ok(Renewed::Yes) => Ok(()),
@@ -365,24 +366,24 @@ impl Held {
     }
 
     /// Passes the lease on if that needs no exchange, and otherwise says what the holder has to do.
-    pub(crate) fn exit(&self) -> Exit {
+    pub(crate) fn depart(&self) -> Departure {
         let baton = self.baton.lock().take();
-        let exit = baton.map_or(Exit::Release, |baton| baton.exit(self));
-        if matches!(exit, Exit::Passed) {
+        let departure = baton.map_or(Departure::Release, |baton| baton.depart(self));
+        if matches!(departure, Departure::Passed) {
             telemetry::ended(&*self.engine.store, &self.request, self.since, self.term.ended());
         }
-        exit
+        departure
     }
 
-    /// Releases the lock, and reports the outcome to `told` as soon as it is known.
+    /// Releases the lock, and gives the outcome to `report` as soon as it is known.
     pub(crate) async fn release(
         &self,
         caller: Caller,
         question: Option<Question>,
-        told: impl FnOnce(Result<Released, Error>),
+        report: impl FnOnce(Result<Released, Error>),
     ) {
         let lost_before = self.term.ended();
-        let until = now() + self.terms.patience();
+        let until = now() + self.terms.time_limit();
         let release = |caller| match self.engine.direct() {
             Some(store) if caller == Caller::Blocks => store.release_blocking(&self.request),
             _ => self.engine.store.release(&self.request),
@@ -393,7 +394,7 @@ impl Held {
             Some(question) => Box::pin(question.ask(self, until, || release(Caller::Awaits))).await,
             None => limited(until, release(caller)).await,
         };
-        let again = freed.is_err();
+        let must_retry = freed.is_err();
         let answer = match (lost_before, freed) {
             (Some(_), _) => Ok(self.term.end(End::Released)),
             (None, Ok(Withdrawn::NotHeld)) => Ok(self.term.end(End::Lost(Loss::Revoked))),
@@ -409,11 +410,11 @@ impl Held {
             }
         };
         telemetry::ended(&*self.engine.store, &self.request, self.since, self.term.ended());
-        told(answer.map(|end| match end {
+        report(answer.map(|end| match end {
             End::Lost(loss) => Released::AlreadyLost(loss),
             _ => Released::InTime,
         }));
-        if again {
+        if must_retry {
             self.engine.withdraw(&self.request, self.terms).await;
         }
     }

@@ -186,7 +186,7 @@ struct State {
     /// By the number that [`lane_of`] returns.
     lanes: BTreeMap<u32, Lane>,
     /// Distinguishes leases that are due at the same instant.
-    next: u64,
+    serial: u64,
     /// When the timer's task wakes next; `None` if the task is not running.
     ///
     /// A release does not change this time, so the task does not wake for each of many short
@@ -196,8 +196,8 @@ struct State {
 
 impl State {
     const fn key(&mut self, at: Instant) -> Due {
-        self.next += 1;
-        (at, self.next)
+        self.serial += 1;
+        (at, self.serial)
     }
 }
 

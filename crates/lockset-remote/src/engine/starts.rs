@@ -26,9 +26,9 @@ impl Starts {
         backlog: Option<Backlog>,
     ) {
         self.0.lock().push_back((work, backlog));
-        let mut turn = Turn(Some(Arc::clone(self)));
+        let mut pickup = Pickup(Some(Arc::clone(self)));
         driver.spawn(async move {
-            let Some((mut work, mut backlog)) = turn.take() else { return };
+            let Some((mut work, mut backlog)) = pickup.take() else { return };
             poll_fn(|context| {
                 let polled = work.as_mut().poll(context);
                 drop(backlog.take());
@@ -40,15 +40,16 @@ impl Starts {
 }
 
 /// A task's right to take one piece of work.
-struct Turn(Option<Arc<Starts>>);
+struct Pickup(Option<Arc<Starts>>);
 
-impl Turn {
+impl Pickup {
     fn take(&mut self) -> Option<(BoxedWork, Option<Backlog>)> {
-        self.0.take()?.0.lock().pop_front()
+        let starts = self.0.take()?;
+        starts.0.lock().pop_front()
     }
 }
 
-impl Drop for Turn {
+impl Drop for Pickup {
     /// Lets no caller hang if the runtime is shut down before it polls the task.
     fn drop(&mut self) {
         drop(self.take());

@@ -121,7 +121,8 @@ fn report(
     began: Instant,
 ) {
     let took = (now() - began).as_secs_f64();
-    let (store, outcome) = (store.label(), outcome.to_owned());
+    let store = store.label();
+    let outcome = outcome.to_owned();
     #[cfg(feature = "tracing")]
     tracing::event!(
         target: "lockset",

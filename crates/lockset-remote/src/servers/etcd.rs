@@ -387,8 +387,8 @@ impl LeaseStore for Etcd {
         }
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        Box::pin(acquire::attempt(&self.inner, request, patience))
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        Box::pin(acquire::attempt(&self.inner, request, time_left))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, _: Duration) -> Op<'a, Wake> {

@@ -33,7 +33,8 @@ use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 /// use lockset::Locks;
 ///
 /// let store = InMemory::new();
-/// let (one, other) = (Locks::new(store.clone()), Locks::new(store));
+/// let one = Locks::new(store.clone());
+/// let other = Locks::new(store);
 /// let lease = one.mutex("report")?.lock()?;
 /// assert!(other.mutex("report")?.try_lock()?.is_none());
 /// # drop(lease);
@@ -94,8 +95,8 @@ impl LeaseStore for InMemory {
         self.model.as_ref().map_or(Ok(()), |model| model.check(names, mode))
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        Box::pin(async move { Ok(self.with(|state, now| state.attempt(request, patience, now))) })
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        Box::pin(async move { Ok(self.with(|state, now| state.attempt(request, time_left, now))) })
     }
 
     /// Always ends with another attempt, which finds the grant if there is one.
@@ -251,7 +252,7 @@ struct Record {
 }
 
 impl State {
-    fn attempt(&mut self, request: &Request, patience: Duration, now: Instant) -> Attempt {
+    fn attempt(&mut self, request: &Request, time_left: Duration, now: Instant) -> Attempt {
         if !self.entries.contains_key(&request.id) {
             self.enqueue(request, now);
             self.grant_in_turn(request.id, now);
@@ -261,11 +262,11 @@ impl State {
         }
         let holders = request.names.iter().flat_map(|name| self.locks[name].holders.values());
         let held = holders.map(|id| self.entries[id].until - now).min().unwrap_or(RETRY);
-        if patience.is_zero() {
+        if time_left.is_zero() {
             self.release(request.id, now);
             return Attempt::Busy { held };
         }
-        self.extend(request.id, now + patience.min(LONGEST_STAY));
+        self.extend(request.id, now + time_left.min(LONGEST_STAY));
         Attempt::Queued { held }
     }
 
@@ -276,12 +277,21 @@ impl State {
             self.in_use = self.locks.len();
         }
         self.arrivals += 1;
-        let (id, arrival) = (request.id, self.arrivals);
+        let id = request.id;
+        let arrival = self.arrivals;
         for name in request.names.iter() {
             self.locks.entry(name.clone()).or_default().queue.insert(arrival, id);
         }
-        let (request, (fence, news, notice)) = (request.clone(), Default::default());
-        let entry = Entry { request, arrival, fence, since: now, until: now, news, notice };
+        let request = request.clone();
+        let entry = Entry {
+            request,
+            arrival,
+            fence: Default::default(),
+            since: now,
+            until: now,
+            news: Default::default(),
+            notice: Default::default(),
+        };
         self.entries.insert(id, entry);
         self.ends.insert((now, id));
     }
@@ -318,12 +328,14 @@ impl State {
     fn grant(&mut self, id: RequestId, now: Instant) -> Option<Fence> {
         let entry = self.entries.get_mut(&id).filter(|entry| entry.fence.is_none())?;
         let Request { names, mode, ttl, .. } = &entry.request;
-        let (weight, limit) = (u64::from(mode.weight()), u64::from(mode.limit()));
+        let weight = u64::from(mode.weight());
+        let limit = u64::from(mode.limit());
         if names.iter().any(|name| self.locks[name].taken + weight > limit) {
             return None;
         }
         self.fence += 1;
-        let (fence, until) = (Some(Fence::new(self.fence)), now + *ttl);
+        let fence = Some(Fence::new(self.fence));
+        let until = now + *ttl;
         for name in names.iter() {
             let lock = self.locks.get_mut(name).expect("invariant 1");
             lock.queue.remove(&entry.arrival);
@@ -416,7 +428,8 @@ impl State {
         let Some(lock) = self.locks.get(name) else { return Status::default() };
         let party = |id: &RequestId| {
             let Entry { request, since, until, .. } = &self.entries[id];
-            let (holder, weight) = (request.holder.to_string(), request.mode.weight());
+            let holder = request.holder.to_string();
+            let weight = request.mode.weight();
             Party::new(*id, holder, weight, now - *since, *until - now)
                 .with_note(request.note.as_deref().map(String::from))
         };
@@ -440,7 +453,8 @@ mod tests {
 
     #[test]
     fn names_that_come_and_go_are_forgotten() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let now = Instant::now();
         let request = |name: &str| Request::new(name.parse().unwrap(), RETRY).unwrap();
         state.attempt(&request("kept"), Duration::ZERO, now);
         for user in (0..3 * REMEMBERED).map(|user| request(&user.to_string())) {
@@ -448,7 +462,8 @@ mod tests {
             state.release(user.id, now);
         }
         assert!(state.locks.len() <= REMEMBERED + 1, "{} names", state.locks.len());
-        assert_eq!((state.entries.len(), state.ends.len()), (1, 1));
+        assert_eq!(state.entries.len(), 1);
+        assert_eq!(state.ends.len(), 1);
         let mut attempt = |name| state.attempt(&request(name), Duration::ZERO, now);
         assert_eq!(attempt("kept"), Attempt::Busy { held: RETRY });
         assert!(matches!(attempt("0"), Attempt::Granted(fence) if fence > Fence::new(2)));

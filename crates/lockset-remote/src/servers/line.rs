@@ -74,15 +74,15 @@ impl Lines {
     pub(crate) async fn attempt<F>(
         &self,
         request: &Request,
-        patience: Duration,
+        time_left: Duration,
         ask: impl FnOnce(Duration) -> F,
     ) -> Result<Attempt, StoreError>
     where
         F: Future<Output = Result<Attempt, StoreError>>,
     {
-        if patience.is_zero() {
+        if time_left.is_zero() {
             // The request does not wait, or its deadline has come.
-            let answer = ask(patience).await;
+            let answer = ask(time_left).await;
             if matches!(answer, Ok(Attempt::Granted(_) | Attempt::GrantedAs(..))) {
                 self.granted(request);
             }
@@ -107,7 +107,7 @@ impl Lines {
                     answer => break answer?,
                 },
                 Turn::Now => {
-                    let left = patience.saturating_sub(now().saturating_duration_since(began));
+                    let left = time_left.saturating_sub(now().saturating_duration_since(began));
                     asking.is_on_server = true;
                     let answer = ask(left.max(Duration::from_millis(1))).await;
                     asking.is_on_server = false;
@@ -179,7 +179,8 @@ impl Lines {
         let waiters = lines.get(name).into_iter().flat_map(|line| line.waiters.values());
         let here = waiters.filter(|waiter| !waiter.has_asked);
         here.map(|Waiter { request, since, .. }| {
-            let (holder, weight) = (request.holder.to_string(), request.mode.weight());
+            let holder = request.holder.to_string();
+            let weight = request.mode.weight();
             let waited = now().saturating_duration_since(*since);
             let party = Party::new(request.id, holder, weight, waited, Duration::MAX);
             party.with_note(request.note.as_deref().map(Into::into))
@@ -408,7 +409,8 @@ mod tests {
 
     #[test]
     fn only_first_waiter_asks_server() {
-        let (lines, [a, b, c]) = (Lines::default(), [(); 3].map(|()| request(Mode::Exclusive)));
+        let lines = Lines::default();
+        let [a, b, c] = [(); 3].map(|()| request(Mode::Exclusive));
         assert_eq!(attempt(&lines, &a, Some(BUSY)).unwrap(), QUEUED);
         assert_eq!(attempt(&lines, &b, Some(GRANTED)).unwrap(), QUEUED, "`b` overtook `a`");
         assert_eq!(attempt(&lines, &c, None).unwrap(), QUEUED);
@@ -425,7 +427,8 @@ mod tests {
     /// waiter would learn very late that the server is gone.
     #[test]
     fn all_learn_of_failure() {
-        let (lines, [a, b, c]) = (Lines::default(), [(); 3].map(|()| request(Mode::Exclusive)));
+        let lines = Lines::default();
+        let [a, b, c] = [(); 3].map(|()| request(Mode::Exclusive));
         for request in [&a, &b, &c] {
             assert_eq!(attempt(&lines, request, Some(QUEUED)).unwrap(), QUEUED);
         }
@@ -480,7 +483,8 @@ mod tests {
     /// waiters would wait forever.
     #[test]
     fn forgotten_future_blocks_no_other() {
-        let (lines, [a, b]) = (Lines::default(), [(); 2].map(|()| request(Mode::Exclusive)));
+        let lines = Lines::default();
+        let [a, b] = [(); 2].map(|()| request(Mode::Exclusive));
         for request in [&a, &b] {
             assert_eq!(attempt(&lines, request, Some(QUEUED)).unwrap(), QUEUED);
         }
@@ -490,7 +494,8 @@ mod tests {
 
     #[test]
     fn readers_ask_together() {
-        let (lines, readers) = (Lines::default(), [(); 3].map(|()| request(Mode::Shared)));
+        let lines = Lines::default();
+        let readers = [(); 3].map(|()| request(Mode::Shared));
         for reader in &readers {
             assert_eq!(attempt(&lines, reader, Some(BUSY)).unwrap(), QUEUED);
         }

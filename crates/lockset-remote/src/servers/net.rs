@@ -153,11 +153,11 @@ impl<C: Connection> Idle<C> {
 const MOST_IDLE: usize = 16;
 
 /// Returns how long a reused idle session may take to answer before it counts as broken. A limit is
-/// needed because a router may have forgotten the connection without reporting an error. `patience`
-/// is how long the caller waits in total. At least half of that time is left to repeat the exchange
-/// in a new session.
-pub(crate) fn longest_silence(patience: Duration) -> Duration {
-    (patience / 2).min(Duration::from_secs(2))
+/// needed because a router may have forgotten the connection without reporting an error.
+/// `time_limit` is how long the caller waits in total. At least half of that time is left to repeat
+/// the exchange in a new session.
+pub(crate) fn longest_silence(time_limit: Duration) -> Duration {
+    (time_limit / 2).min(Duration::from_secs(2))
 }
 
 /// TCP keep-alive: when the system probes an idle connection, and when it closes the connection.
@@ -364,7 +364,8 @@ mod tests {
 
     #[test]
     fn callers_share_connection_until_it_breaks() {
-        let (shared, opened) = (Shared::default(), AtomicU32::new(0));
+        let shared = Shared::default();
+        let opened = AtomicU32::new(0);
         let open = || async {
             tokio::task::yield_now().await;
             // Relaxed: one thread.
@@ -372,7 +373,8 @@ mod tests {
         };
         in_simulated_time(async {
             let (one, other) = tokio::join!(shared.get_or_open(open()), shared.get_or_open(open()));
-            assert_eq!((one.unwrap().0, other.unwrap().0), (0, 0));
+            assert_eq!(one.unwrap().0, 0);
+            assert_eq!(other.unwrap().0, 0);
             shared.working().unwrap().break_off();
             assert!(shared.working().is_none());
             assert_eq!(shared.get_or_open(open()).await.unwrap().0, 1);
@@ -392,7 +394,8 @@ mod tests {
                 };
                 shared.replace(&silent, open).await
             };
-            let (mut one, mut other) = (pin!(pending::<()>()), pin!(pending::<()>()));
+            let mut one = pin!(pending::<()>());
+            let mut other = pin!(pending::<()>());
             let both = tokio::join!(
                 unless_silent(one.as_mut(), replace),
                 unless_silent(other.as_mut(), replace),
@@ -438,13 +441,15 @@ mod tests {
 
     #[test]
     fn silence_adds_up_over_exchanges() {
-        let (silence, closed) = (Silence::new(), AtomicBool::new(false));
+        let silence = Silence::new();
+        let closed = AtomicBool::new(false);
         // Relaxed: one thread.
         let begin = || silence.begin(|| closed.store(true, Ordering::Relaxed));
         // Relaxed: one thread.
         let is_closed = || closed.load(Ordering::Relaxed);
         in_simulated_time(async {
-            let (one, same_time) = (begin(), begin());
+            let one = begin();
+            let same_time = begin();
             advance(SHORT).await;
             drop((one, same_time));
             assert!(!is_closed(), "the time of two parallel exchanges was added twice");

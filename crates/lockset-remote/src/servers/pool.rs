@@ -162,17 +162,17 @@ impl<C: Pooled> Pool<C> {
     ///
     /// # Errors
     ///
-    /// [`StoreError::not_now`] if `patience` is zero and all seats stay taken.
+    /// [`StoreError::not_now`] if `time_left` is zero and all seats stay taken.
     pub(crate) async fn admit(
         &self,
         request: &Request,
-        patience: Duration,
+        time_left: Duration,
     ) -> Result<Option<Seat>, StoreError> {
         let reserved = self.standing.lock().remove(&request.id).flatten();
         if let Some(seat) = reserved.or_else(|| self.free_seat()) {
             return Ok(Some(seat));
         }
-        if patience.is_zero() {
+        if time_left.is_zero() {
             let seat = timeout(GRACE.min(request.ttl / 8), acquire(&self.seats)).await;
             return seat.map(|seat| Some(Seat { _count: seat })).map_err(|_| self.full());
         }

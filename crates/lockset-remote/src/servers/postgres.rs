@@ -536,8 +536,8 @@ impl LeaseStore for Postgres {
         self.leases.check(names, mode)
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        self.advised(self.leases.attempt(request, patience))
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        self.advised(self.leases.attempt(request, time_left))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {

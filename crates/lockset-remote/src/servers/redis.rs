@@ -600,8 +600,8 @@ impl LeaseStore for Redis {
         }
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        Box::pin(acquire::attempt(self, request, patience, Manner::Plain))
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        Box::pin(acquire::attempt(self, request, time_left, Manner::Plain))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
@@ -692,10 +692,14 @@ impl LeaseStore for Redis {
 }
 
 impl Direct for Redis {
-    fn attempt_blocking<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        let has_time = patience.is_zero() || patience >= direct::NEAREST_DEADLINE;
+    fn attempt_blocking<'a>(
+        &'a self,
+        request: &'a Request,
+        time_left: Duration,
+    ) -> Op<'a, Attempt> {
+        let has_time = time_left.is_zero() || time_left >= direct::NEAREST_DEADLINE;
         let manner = if has_time { Manner::Direct } else { Manner::Plain };
-        Box::pin(acquire::attempt(self, request, patience, manner))
+        Box::pin(acquire::attempt(self, request, time_left, manner))
     }
 
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {

@@ -242,10 +242,10 @@ impl Redlock {
     async fn attempt_once(
         &self,
         wanted: &Request,
-        patience: Duration,
+        time_left: Duration,
     ) -> Result<(Outlook, Ballot), StoreError> {
         let quorum = &self.quorum;
-        let mut ballot = Ballot::start(quorum, wanted, patience).map_err(StoreError::refused)?;
+        let mut ballot = Ballot::start(quorum, wanted, time_left).map_err(StoreError::refused)?;
         quorum.remember(wanted.id, &ballot.bid);
         let outlook = ballot.poll_all().await;
         Ok((outlook, ballot))
@@ -253,18 +253,18 @@ impl Redlock {
 
     /// Makes one attempt. If it fails because nodes are not members of the quorum, enrolls these
     /// nodes and makes a second attempt.
-    async fn attempt(&self, wanted: &Request, patience: Duration) -> Result<Attempt, StoreError> {
+    async fn attempt(&self, wanted: &Request, time_left: Duration) -> Result<Attempt, StoreError> {
         let quorum = &self.quorum;
         // If an earlier attempt was dropped before its end, return its votes.
         if let Some(bid) = quorum.forget(wanted.id) {
             quorum.release(&bid, |_| true).finish_in_background();
         }
-        let (mut outlook, mut ballot) = self.attempt_once(wanted, patience).await?;
+        let (mut outlook, mut ballot) = self.attempt_once(wanted, time_left).await?;
         let mut admitted = None;
         if matches!(outlook, Outlook::Lost) && ballot.lacks_members() {
             ballot.release();
             admitted = quorum.admit(wanted.ttl).await;
-            (outlook, ballot) = self.attempt_once(wanted, patience).await?;
+            (outlook, ballot) = self.attempt_once(wanted, time_left).await?;
         }
         match outlook {
             Outlook::Won(grant) => {
@@ -282,7 +282,7 @@ impl Redlock {
                 drop(quorum.forget(wanted.id));
                 let defeat = match admitted {
                     // The nodes will vote later. A waiter without a deadline outlasts any TTL.
-                    Some(held) if ballot.lacks_members() && patience == Duration::MAX => {
+                    Some(held) if ballot.lacks_members() && time_left == Duration::MAX => {
                         Ok(Attempt::Busy { held })
                     }
                     Some(_) if ballot.lacks_members() => Err(rejoining(admitted)),
@@ -310,7 +310,7 @@ impl Redlock {
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long to wait for each node's answer to a question that changes nothing.
-const PATIENCE: Duration = Duration::from_secs(1);
+const READ_TIME_LIMIT: Duration = Duration::from_secs(1);
 
 impl LeaseStore for Redlock {
     fn label(&self) -> &str {
@@ -339,8 +339,8 @@ impl LeaseStore for Redlock {
         }
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        Box::pin(self.attempt(request, patience))
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        Box::pin(self.attempt(request, time_left))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
@@ -428,12 +428,14 @@ impl LeaseStore for Redlock {
             let nodes = &self.quorum.nodes;
             let mut asking = Round::new();
             for (number, node) in nodes.iter().enumerate() {
-                let (store, name) = (Arc::clone(&node.store), name.clone());
-                let until = now() + PATIENCE;
+                let store = Arc::clone(&node.store);
+                let name = name.clone();
+                let until = now() + READ_TIME_LIMIT;
                 let inspect = async move { limited(until, store.inspect(&name)).await };
                 asking.push(number, Box::pin(inspect));
             }
-            let (mut answers, mut errors) = (Vec::new(), Vec::new());
+            let mut answers = Vec::new();
+            let mut errors = Vec::new();
             while let Some((_, answer)) = asking.next().await {
                 match answer {
                     Ok(status) => answers.push(status),

@@ -296,14 +296,14 @@ impl Sqlite {
     }
 
     /// Runs `work` in a transaction that excludes other writers. Fails if another program's
-    /// transaction is still in the way after `patience`. This time counts from the call, so it
+    /// transaction is still in the way after `time_limit`. This time counts from the call, so it
     /// includes the time of the store's earlier jobs.
     fn write<'a, T: Send + 'static>(
         &'a self,
-        patience: Duration,
+        time_limit: Duration,
         work: impl Fn(&mut Ledger<'_>) -> rusqlite::Result<T> + Send + 'static,
     ) -> Op<'a, T> {
-        let until = Instant::now() + patience;
+        let until = Instant::now() + time_limit;
         Box::pin(self.worker.run(move |shared| shared.write(until, work)))
     }
 }
@@ -317,10 +317,10 @@ impl LeaseStore for Sqlite {
         Ok(())
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
         let claim = Claim::from(request);
-        let stay = patience.min(PLACE);
-        let until = Instant::now() + patience_of(request);
+        let stay = time_left.min(PLACE);
+        let until = Instant::now() + time_limit_of(request);
         Box::pin(self.worker.ask(move |shared, reply| {
             // If the caller has given up, a blocking call may have released the request already.
             let attempt =
@@ -335,7 +335,7 @@ impl LeaseStore for Sqlite {
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
         let id = request.id.to_string();
-        let until = Instant::now() + patience_of(request) / 4;
+        let until = Instant::now() + time_limit_of(request) / 4;
         Box::pin(self.worker.run(move |shared| {
             if shared.database().read(|ledger| ledger.queues_led_by(&id))?.is_empty() {
                 return Ok(Passed::None);
@@ -346,7 +346,7 @@ impl LeaseStore for Sqlite {
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         let claim = Claim::from(request);
-        let until = Instant::now() + patience_of_renewal(request);
+        let until = Instant::now() + renewal_time_limit(request);
         Box::pin(self.worker.renew(until, move |ledger| ledger.renew(&claim)))
     }
 
@@ -354,11 +354,11 @@ impl LeaseStore for Sqlite {
         &'a self,
         requests: &'a [&'a Request],
     ) -> Op<'a, Vec<Result<Renewed, StoreError>>> {
-        let Some(patience) = requests.iter().copied().map(patience_of_renewal).min() else {
+        let Some(time_limit) = requests.iter().copied().map(renewal_time_limit).min() else {
             return Box::pin(ready(Ok(Vec::new())));
         };
         let batch: Vec<_> = requests.iter().copied().map(Due::from).collect();
-        let until = Instant::now() + patience;
+        let until = Instant::now() + time_limit;
         Box::pin(self.worker.renew(until, move |ledger| {
             Ok(ledger.renew_many(&batch)?.into_iter().map(Ok).collect())
         }))
@@ -372,8 +372,8 @@ impl LeaseStore for Sqlite {
         // Wait only a quarter of the usual time, because a quorum of several databases calls
         // `detach` on one database after another.
         let claim = Claim::from(request);
-        let patience = patience_of(request) / 4;
-        let until = Instant::now() + patience;
+        let time_limit = time_limit_of(request) / 4;
+        let until = Instant::now() + time_limit;
         // Unlike the `recv` of a channel, a condition variable leaves the token of the caller's
         // `thread::park` alone.
         let written = Arc::new((Mutex::new(false), Condvar::new()));
@@ -387,19 +387,19 @@ impl LeaseStore for Sqlite {
         // reports the loss.
         if sent.is_ok() {
             let is_written = written.0.lock().unwrap_or_else(PoisonError::into_inner);
-            drop(written.1.wait_timeout_while(is_written, patience, |is_written| !*is_written));
+            drop(written.1.wait_timeout_while(is_written, time_limit, |is_written| !*is_written));
         }
     }
 
     fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         let claim = Claim::from(request);
-        self.write(patience_of(request), move |ledger| ledger.resume(&claim))
+        self.write(time_limit_of(request), move |ledger| ledger.resume(&claim))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         self.worker.releases_in_background();
         let claim = Claim::from(request);
-        self.write(patience_of(request), move |ledger| ledger.release(&claim))
+        self.write(time_limit_of(request), move |ledger| ledger.release(&claim))
     }
 
     fn direct(&self) -> Option<&dyn Direct> {
@@ -459,20 +459,24 @@ impl LeaseStore for Sqlite {
     fn raise<'a>(&'a self, request: &'a Request, fence: Fence) -> Op<'a, Raised> {
         let claim = Claim::from(request);
         let fence = i64::try_from(fence.value()).unwrap_or(-1);
-        self.write(patience_of(request), move |ledger| ledger.raise(&claim, fence))
+        self.write(time_limit_of(request), move |ledger| ledger.raise(&claim, fence))
     }
 }
 
 impl Direct for Sqlite {
-    fn attempt_blocking<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+    fn attempt_blocking<'a>(
+        &'a self,
+        request: &'a Request,
+        time_left: Duration,
+    ) -> Op<'a, Attempt> {
         // A commit may wait for a slow disk, and a near deadline has to be kept even then.
-        if !patience.is_zero() && patience < LONGEST {
-            return self.attempt(request, patience);
+        if !time_left.is_zero() && time_left < LONGEST {
+            return self.attempt(request, time_left);
         }
         let claim = Claim::from(request);
-        match self.worker.write_here(|ledger| ledger.attempt(&claim, patience.min(PLACE))) {
+        match self.worker.write_here(|ledger| ledger.attempt(&claim, time_left.min(PLACE))) {
             Some(answer) => Box::pin(ready(answer)),
-            None => self.attempt(request, patience),
+            None => self.attempt(request, time_left),
         }
     }
 
@@ -480,7 +484,7 @@ impl Direct for Sqlite {
         let claim = Claim::from(request);
         match self.worker.write_here(|ledger| ledger.release(&claim)) {
             Some(answer) => Box::pin(ready(answer)),
-            None => self.write(patience_of(request), move |ledger| ledger.release(&claim)),
+            None => self.write(time_limit_of(request), move |ledger| ledger.release(&claim)),
         }
     }
 }
@@ -494,19 +498,19 @@ impl Relay for Sqlite {
     ) -> Op<'a, Relayed> {
         self.worker.releases_in_background();
         let claim = Claim::from(request);
-        self.write(patience_of(request), move |ledger| ledger.pass_on(&claim, latest, successors))
+        self.write(time_limit_of(request), move |ledger| ledger.pass_on(&claim, latest, successors))
     }
 }
 
 /// Returns how long an exchange may wait for other programs. It is a bit less than the engine's own
 /// limit, so that the error can name the cause.
-fn patience_of(request: &Request) -> Duration {
+fn time_limit_of(request: &Request) -> Duration {
     request.ttl.min(LONGEST) * 9 / 10
 }
 
-/// Like [`patience_of`], for one try of a renewal. The engine allows it a quarter of the TTL.
-fn patience_of_renewal(request: &Request) -> Duration {
-    patience_of(request) / 4
+/// Like [`time_limit_of`], for one try of a renewal. The engine allows it a quarter of the TTL.
+fn renewal_time_limit(request: &Request) -> Duration {
+    time_limit_of(request) / 4
 }
 
 /// Returns `answer`, or an error that rolls the transaction back if the caller has given up.

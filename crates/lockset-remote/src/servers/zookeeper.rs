@@ -332,8 +332,8 @@ impl LeaseStore for ZooKeeper {
         }
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        self.advised(acquire::attempt(self, request, patience))
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        self.advised(acquire::attempt(self, request, time_left))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {

@@ -308,7 +308,7 @@ impl LeaseStore for Server {
         Ok(())
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
         if request.note.as_deref() == Some(SLOW) {
             return Box::pin(pending());
         }
@@ -320,7 +320,7 @@ impl LeaseStore for Server {
                 state.fence += 1;
                 return Attempt::Granted(Fence::new(state.fence));
             }
-            if patience.is_zero() {
+            if time_left.is_zero() {
                 return Attempt::Busy { held: ROUND_TRIP };
             }
             state.queue.extend(place.is_none().then(|| request.clone()));

@@ -51,7 +51,7 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
             let locks = open(address);
             let lock = locks.mutex(name).unwrap();
             let waiter = thread::spawn(move || {
-                assert!(lock.lock_until(Deadline::after(PATIENCE)).unwrap().is_none());
+                assert!(lock.lock_until(Deadline::after(TIME_LIMIT)).unwrap().is_none());
             });
             testbed::eventually("the thread waits", || {
                 waiter.is_finished()
@@ -76,7 +76,7 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
 
 /// The thread that an exit handler joins, and how long that thread waits for its lock.
 static WAITER: Mutex<Option<JoinHandle<()>>> = Mutex::new(None);
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIME_LIMIT: Duration = Duration::from_millis(500);
 
 extern "C" fn join_waiter() {
     let waiter = WAITER.lock().unwrap().take().unwrap();

@@ -108,14 +108,14 @@ pub(crate) fn expired_lease_is_not_renewed(store: &dyn LeaseStore) {
     assert_eq!(runtime.block_on(store.renew(&brief)).unwrap(), Renewed::Gone);
 }
 
-/// A waiter that does not repeat its attempt within its `patience` loses its place, even if its
+/// A waiter that does not repeat its attempt within its `time_left` loses its place, even if its
 /// process lives.
 pub(crate) fn silent_waiter_loses_place(store: &dyn LeaseStore) {
     let runtime = runtime();
     let (holder, late, next) = (request(LONG), request(LONG), request(LONG));
     granted(runtime.block_on(store.attempt(&holder, Duration::ZERO)).unwrap());
-    for (waiter, patience) in [(&late, BRIEF), (&next, LONG)] {
-        let answer = runtime.block_on(store.attempt(waiter, patience)).unwrap();
+    for (waiter, time_left) in [(&late, BRIEF), (&next, LONG)] {
+        let answer = runtime.block_on(store.attempt(waiter, time_left)).unwrap();
         assert!(matches!(answer, Attempt::Queued { .. }), "{answer:?}");
     }
     testbed::eventually("the first waiter is forgotten", || {

@@ -35,7 +35,7 @@ fn request_owns_only_its_grant() {
     let store = Etcd::new(&server.url()).unwrap();
     run(async {
         let (owner, stranger) = (request(LONG), request(LONG));
-        let attempt = async |request: &Request, patience| store.attempt(request, patience).await;
+        let attempt = async |request: &Request, time_left| store.attempt(request, time_left).await;
         let first = granted(attempt(&owner, Duration::ZERO).await?);
         // The owner repeats its attempt, as it would after a lost answer.
         assert_eq!(granted(attempt(&owner, Duration::ZERO).await?), first);
@@ -71,8 +71,8 @@ fn attempt_run_after_its_release_takes_nothing() {
             let late = request(LONG);
             server.pause().unwrap();
             // This wait is too short for the client to give up the silent connection.
-            let patience = Duration::from_millis(50);
-            let answer = timeout(patience, far.attempt(&late, LONG)).await;
+            let time_limit = Duration::from_millis(50);
+            let answer = timeout(time_limit, far.attempt(&late, LONG)).await;
             assert!(answer.is_err(), "a stopped server answered");
             let release = far.release(&late);
             let (released, resumed) = tokio::join!(release, async { server.resume() });

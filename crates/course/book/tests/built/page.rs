@@ -26,7 +26,8 @@ fn each_level_can_be_broken_and_repaired_with_the_mouse() {
             follow(&mut browser, &format!("#explorer .repairs li:nth-child({}) a", nth + 1));
             browser.click("#explorer-prove");
             let proof = text(&mut browser, "#explorer .proof");
-            let (states, bad) = (repair.graph.states.len(), repair.graph.bad_states());
+            let states = repair.graph.states.len();
+            let bad = repair.graph.bad_states();
             assert!(proof.contains(&format!("With this repair: {states} states")), "{proof}");
             assert_eq!(browser.texts("#explorer figure + figure .bad").len(), bad);
             let verdict = text(&mut browser, MESSAGE);

@@ -115,7 +115,7 @@ impl Way {
 const MOST_TRIES: usize = 10;
 
 /// A part of the verdict on a sleeper that is never woken.
-const FORGOTTEN: &str = "nobody will wake";
+const FORGOTTEN: &str = "no thread will wake";
 const HANDS_OFF: &str = "`try_lock` must leave the state of a held lock as it is.";
 
 const WAKE_UP_USED: (&str, &str) = (

@@ -96,7 +96,7 @@ fn why_stuck(world: &World, id: usize) -> Option<String> {
                     missed_wake_up(world, id, word)
                         + &silent_change(world, id, word, value).unwrap_or_default()
                 });
-            format!("{who} fell asleep at step {since} and nobody will wake it. {cause}")
+            format!("{who} fell asleep at step {since} and no thread will wake it. {cause}")
         }
     })
 }

@@ -38,14 +38,14 @@ use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 pub(super) async fn attempt(
     store: &Arc<Inner>,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Attempt, StoreError> {
-    let _admitted = admit(store, request, patience).await?;
+    let _admitted = admit(store, request, time_left).await?;
     let was_known = store.requests.of(request.id).is_some();
-    match attempt_in_any_session(store, request, patience).await {
+    match attempt_in_any_session(store, request, time_left).await {
         // A try was not answered, and then a server refused temporarily, as when a leader dies.
         // That must not end a wait.
-        Err(error) if ends_in_not_now(&error) && !patience.is_zero() => {
+        Err(error) if ends_in_not_now(&error) && !time_left.is_zero() => {
             if !was_known && store.requests.of(request.id).is_some() {
                 // The request may be in the queue, so the engine has to withdraw it in the end.
                 return Ok(Attempt::Queued { held: request.ttl });
@@ -61,10 +61,10 @@ pub(super) async fn attempt(
 async fn admit<'a>(
     store: &'a Inner,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<SemaphorePermit<'a>, StoreError> {
     let soon = (request.ttl / 4).min(Duration::from_secs(1));
-    let limit = if patience.is_zero() { Duration::MAX } else { soon };
+    let limit = if time_left.is_zero() { Duration::MAX } else { soon };
     let admitted = timeout(limit, store.attempts.acquire()).await.ok().and_then(Result::ok);
     admitted.ok_or_else(|| {
         StoreError::not_now(format!("{MOST_ATTEMPTS} other attempts of this store await an answer"))
@@ -74,14 +74,14 @@ async fn admit<'a>(
 async fn attempt_in_any_session(
     store: &Arc<Inner>,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     let session = store.session(request).await?;
-    match attempt_in(store, &session, request, patience).await {
+    match attempt_in(store, &session, request, time_left).await {
         // The session had ended unnoticed, or was given up meanwhile.
         Err(error) if session.is_lost_after(&error) => {
             let session = store.session(request).await?;
-            attempt_in(store, &session, request, patience).await
+            attempt_in(store, &session, request, time_left).await
         }
         answer => answer,
     }
@@ -91,10 +91,10 @@ async fn attempt_in(
     store: &Arc<Inner>,
     session: &Arc<Session>,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     let claim = store.claim(request, session)?;
-    let mut allowed = if patience.is_zero() { Allowed::Since(0) } else { Allowed::Any };
+    let mut allowed = if time_left.is_zero() { Allowed::Since(0) } else { Allowed::Any };
     let mut in_doubt = claim.in_doubt;
     loop {
         let recalls = session.recalls();

@@ -112,7 +112,9 @@ fn notes(value: &[u8]) -> (String, Option<String>, Duration) {
     let text = String::from_utf8_lossy(value);
     let mut lines = text.split('\n');
     let mut line = || lines.next().unwrap_or_default();
-    let (holder, note, began) = (line(), line(), line());
+    let holder = line();
+    let note = line();
+    let began = line();
     let note = (!note.is_empty()).then(|| note.to_owned());
     let began = UNIX_EPOCH + Duration::from_millis(began.parse().unwrap_or(0));
     let since = SystemTime::now().duration_since(began).unwrap_or_default();

@@ -26,12 +26,12 @@ const AT_ONCE: Duration = Duration::from_millis(50);
 pub(super) async fn attempt(
     store: &Mysql,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     store.server.start(request.ttl).await?;
     let session = store.requests.get_or_insert(request);
     let mut session = session.lock().await;
-    let attempt = session.attempt(&store.server, request, patience).await;
+    let attempt = session.attempt(&store.server, request, time_left).await;
     if session.session.is_none() && session.pending.is_none() {
         session.seat = None;
     }
@@ -97,9 +97,9 @@ impl RequestSession {
         &mut self,
         server: &Arc<Server>,
         request: &Request,
-        patience: Duration,
+        time_left: Duration,
     ) -> Result<Attempt, StoreError> {
-        self.until = Instant::now().checked_add(patience);
+        self.until = Instant::now().checked_add(time_left);
         // A pending wait means that the previous attempt was given up before its answer.
         self.abandon_wait().await;
         let mut tries = 0;
@@ -110,13 +110,13 @@ impl RequestSession {
             let in_doubt = |error| if is_first { error } else { StoreError::interrupted(error) };
             self.end_lost(server, request).await.map_err(in_doubt)?;
             if self.seat.is_none() {
-                self.seat = server.pool.admit(request, patience).await.map_err(in_doubt)?;
+                self.seat = server.pool.admit(request, time_left).await.map_err(in_doubt)?;
             }
             if self.seat.is_none() {
                 return Ok(Attempt::Queued { held: request.ttl });
             }
-            let pending = self.send(server, request, patience, Start::AtOnce);
-            let answer = if patience.is_zero() {
+            let pending = self.send(server, request, time_left, Start::AtOnce);
+            let answer = if time_left.is_zero() {
                 match timeout(longest_silence(request.ttl), pending.answer()).await {
                     Ok(answer) => answer,
                     Err(silence) if tries == 1 && pending.session().is_some() => {
@@ -146,7 +146,7 @@ impl RequestSession {
         if taken.ours && (taken.turn || self.renew(server, request).await? == Renewed::Yes) {
             return Ok(Attempt::Granted(taken.fence));
         }
-        if taken.turn && !patience.is_zero() {
+        if taken.turn && !time_left.is_zero() {
             return Ok(Attempt::Queued { held: taken.left });
         }
         // A renewal has shortened the session's idle time, so that session is not kept.
@@ -212,11 +212,11 @@ impl RequestSession {
         &mut self,
         server: &Arc<Server>,
         text: &Text,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Answer, StoreError> {
         let own = self.session.take();
         self.lost.extend(own.as_ref().map(|session| session.token));
-        let answer = server.exchange(own, Need::Urgent, text, patience).await?;
+        let answer = server.exchange(own, Need::Urgent, text, time_limit).await?;
         self.lost.pop_if(|token| *token == answer.session.token);
         Ok(answer)
     }
@@ -233,15 +233,15 @@ impl RequestSession {
         Ok(())
     }
 
-    /// Starts the exchange that waits for the lock, at most for `patience`.
+    /// Starts the exchange that waits for the lock, at most for `time_left`.
     pub(super) fn send(
         &mut self,
         server: &Arc<Server>,
         request: &Request,
-        patience: Duration,
+        time_left: Duration,
         start: Start,
     ) -> &mut PendingWait {
-        let take = Take { request: request.clone(), patience: patience.min(LONGEST_WAIT), start };
+        let take = Take { request: request.clone(), time_left: time_left.min(LONGEST_WAIT), start };
         self.pending.insert(PendingWait::start(server, self.session.take(), take))
     }
 

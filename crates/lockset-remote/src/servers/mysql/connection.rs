@@ -60,12 +60,12 @@ impl Server {
     }
 
     /// Opens the store's first session, unless that has been done.
-    pub(super) async fn start(self: &Arc<Self>, patience: Duration) -> Result<(), StoreError> {
+    pub(super) async fn start(self: &Arc<Self>, time_limit: Duration) -> Result<(), StoreError> {
         let first = || {
             let server = Arc::clone(self);
             async move {
                 let permit = server.pool.room(Need::Urgent).await;
-                let session = server.connect(permit, patience).await?;
+                let session = server.connect(permit, time_limit).await?;
                 let allowed = session.allowed;
                 server.pool.keep(session);
                 Ok(allowed)
@@ -77,20 +77,20 @@ impl Server {
     /// Runs `text` on the request's `own` session, on an idle session, or else on a new session. If
     /// an existing session turns out to be broken, or its server accepts no writes, runs the text
     /// again on a new session. The text must not wait for a lock, because the broken session could
-    /// stay in the lock's queue. `patience` is how long the caller waits for the answer.
+    /// stay in the lock's queue. `time_limit` is how long the caller waits for the answer.
     pub(super) async fn exchange(
         self: &Arc<Self>,
         own: Option<Session>,
         need: Need,
         text: &Text,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Answer, StoreError> {
-        self.start(patience).await?;
+        self.start(time_limit).await?;
         let mut tries = Tries::default();
         let permit = match self.session(own, need).await {
             Found::Room(permit) => permit,
             Found::Idle(mut session) => {
-                match timeout(longest_silence(patience), run(&mut session, self.tables(), text))
+                match timeout(longest_silence(time_limit), run(&mut session, self.tables(), text))
                     .await
                 {
                     Ok(Ok(rows)) if session.is_writable => {
@@ -110,7 +110,7 @@ impl Server {
         };
         let repeated = tries.may_have_run();
         let answer = async {
-            let mut session = self.connect(permit, patience).await?;
+            let mut session = self.connect(permit, time_limit).await?;
             let rows =
                 run(&mut session, self.tables(), text).await.map_err(|error| self.failed(error))?;
             if text.writes && !session.is_writable {
@@ -126,9 +126,9 @@ impl Server {
         self: &Arc<Self>,
         need: Need,
         text: &Text,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Vec<Row>, StoreError> {
-        let answer = self.exchange(None, need, text, patience).await?;
+        let answer = self.exchange(None, need, text, time_limit).await?;
         self.pool.keep(answer.session);
         Ok(answer.rows)
     }
@@ -169,11 +169,11 @@ impl Server {
     pub(super) async fn end(
         self: &Arc<Self>,
         token: Token,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<(), StoreError> {
         let lock = token.lock();
         let exists = Text::read(format!("SELECT IS_USED_LOCK({lock})"));
-        if first_number(&self.ask(Need::Urgent, &exists, patience).await?, 0).is_none() {
+        if first_number(&self.ask(Need::Urgent, &exists, time_limit).await?, 0).is_none() {
             return Ok(());
         }
         // `KILL` only marks the session. It has ended once its named lock is free.
@@ -181,7 +181,7 @@ impl Server {
             "SET {SESSION} = IS_USED_LOCK({lock}); KILL {SESSION}; \
              SELECT GET_LOCK({lock}, 1), RELEASE_LOCK({lock})"
         ));
-        match self.ask(Need::Urgent, &kill, patience).await {
+        match self.ask(Need::Urgent, &kill, time_limit).await {
             Ok(rows) if first_number(&rows, 0) == Some(1) => Ok(()),
             Ok(_) => Err(StoreError::interrupted("an earlier session has not ended yet")),
             // The server refuses `KILL` if the session has ended meanwhile.
@@ -232,8 +232,8 @@ impl Server {
         }
     }
 
-    async fn connect(&self, permit: Permit, patience: Duration) -> Result<Session, StoreError> {
-        let mut session = self.hosts.connect(patience).await?;
+    async fn connect(&self, permit: Permit, time_limit: Duration) -> Result<Session, StoreError> {
+        let mut session = self.hosts.connect(time_limit).await?;
         session.permit = permit;
         Ok(session)
     }

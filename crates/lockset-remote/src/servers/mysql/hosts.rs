@@ -38,12 +38,12 @@ impl Hosts {
     }
 
     /// Opens a session on the primary. If there is none, returns a session on a server that only
-    /// reads. `patience` is how long the caller waits for its exchange.
-    pub(super) async fn connect(&self, patience: Duration) -> Result<Session, StoreError> {
+    /// reads. `time_limit` is how long the caller waits for its exchange.
+    pub(super) async fn connect(&self, time_limit: Duration) -> Result<Session, StoreError> {
         if self.config.hosts.len() == 1 {
             return Ok(self.adopt(0, self.open(0).await?));
         }
-        let hesitation = HESITATION.min(patience / 4);
+        let hesitation = HESITATION.min(time_limit / 4);
         let known = self.primary.lock().as_ref().and_then(|primary| primary.host);
         if let Some(host) = known
             && let Ok(Ok(session)) = timeout(hesitation, self.open(host)).await
@@ -52,7 +52,7 @@ impl Hosts {
             return Ok(self.adopt(host, session));
         }
         self.doubt();
-        self.search(hesitation, longest_silence(patience)).await
+        self.search(hesitation, longest_silence(time_limit)).await
     }
 
     /// Makes the next connection ask all hosts.

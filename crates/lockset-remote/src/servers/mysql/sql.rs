@@ -37,7 +37,7 @@ pub(super) fn create(Tables { leases, .. }: &Tables) -> String {
 pub(super) struct Take {
     pub(super) request: Request,
     /// How long the attempt may wait for `GET_LOCK`.
-    pub(super) patience: Duration,
+    pub(super) time_left: Duration,
     pub(super) start: Start,
 }
 
@@ -73,7 +73,7 @@ impl Take {
         );
         let insert = if inserts { &*insert } else { "" };
         // A request that does not wait must not keep `GET_LOCK`, unless it has taken the row.
-        let stays = if self.patience.is_zero() { TOOK } else { GOT };
+        let stays = if self.time_left.is_zero() { TOOK } else { GOT };
         // MySQL assigns the columns from left to right. `FREE` depends on `request` and `expires`,
         // so the columns that use `FREE` are assigned before `request` and `expires`.
         let body = format!(
@@ -99,12 +99,12 @@ impl Take {
     fn wait(&self, tables: &Tables, lock: &str) -> String {
         let mark = whole_mark(tables, &self.request);
         let seconds = whole_seconds(self.request.ttl);
-        let limit = if self.patience.is_zero() {
+        let limit = if self.time_left.is_zero() {
             "0".to_owned()
         } else {
             // MariaDB waits for fractions of a second, MySQL for whole ones.
-            let exact = self.patience.as_secs_f64().max(0.001);
-            let whole = whole_seconds(self.patience);
+            let exact = self.time_left.as_secs_f64().max(0.001);
+            let whole = whole_seconds(self.time_left);
             format!("IF(VERSION() LIKE '%MariaDB%', {exact:.3}, {whole})")
         };
         let turn = format!(

@@ -67,8 +67,8 @@ impl RequestSession {
                 Some(pending) => pending,
                 None if self.session.is_some() => {
                     let until = self.until.map(|until| until - Instant::now().min(until));
-                    let patience = until.unwrap_or(Duration::MAX).max(SHORTEST_WAIT);
-                    self.send(server, request, patience, Start::AfterPause)
+                    let time_left = until.unwrap_or(Duration::MAX).max(SHORTEST_WAIT);
+                    self.send(server, request, time_left, Start::AfterPause)
                 }
                 None => return Ok(Wake::Retry),
             };
@@ -107,14 +107,15 @@ impl RequestSession {
             // The statement has not been sent yet, because there is no connection.
             return Err(StoreError::unreachable("the connection could not be opened"));
         };
-        let patience = request.ttl.min(PROMPT);
-        let in_queue = match timeout(patience, server.in_queue(request.id, token, patience)).await {
-            Ok(Ok(in_queue)) => in_queue,
-            // The server has refused the check temporarily, for example because it has no free
-            // connection. The server is running, so its queue still exists.
-            Ok(Err(error)) if error.is_not_now() => InQueue::Yes,
-            _ => InQueue::Unknown,
-        };
+        let time_limit = request.ttl.min(PROMPT);
+        let in_queue =
+            match timeout(time_limit, server.in_queue(request.id, token, time_limit)).await {
+                Ok(Ok(in_queue)) => in_queue,
+                // The server has refused the check temporarily, for example because it has no free
+                // connection. The server is running, so its queue still exists.
+                Ok(Err(error)) if error.is_not_now() => InQueue::Yes,
+                _ => InQueue::Unknown,
+            };
         if pending.is_lost(in_queue) {
             self.abandon_wait().await;
             return Ok(InQueue::No);
@@ -166,7 +167,7 @@ pub(super) struct PendingWait {
     sent_by: Arc<Mutex<Option<Token>>>,
     sent: Instant,
     /// The wait's time limit on the server.
-    patience: Duration,
+    time_left: Duration,
     /// The result of the latest check of the waiter's place.
     checked: Option<InQueue>,
 }
@@ -185,7 +186,7 @@ enum InQueue {
 
 impl PendingWait {
     pub(super) fn start(server: &Arc<Server>, own: Option<Session>, take: Take) -> Self {
-        let patience = take.patience;
+        let time_left = take.time_left;
         // Read the clock before the task starts, because the server can start to count the TTL as
         // soon as the task runs.
         let sent = Instant::now();
@@ -194,10 +195,10 @@ impl PendingWait {
         let server = Arc::clone(server);
         let task = tokio::spawn(async move {
             let exchange = server.take(own, &take, &noted);
-            let answer = timeout(patience + SLACK, exchange).await;
+            let answer = timeout(time_left + SLACK, exchange).await;
             answer.unwrap_or_else(|elapsed| Err(StoreError::interrupted(elapsed)))
         });
-        Self { task, sent_by, sent, patience, checked: None }
+        Self { task, sent_by, sent, time_left, checked: None }
     }
 
     /// Returns the answer. Cancel-safe: the exchange continues.
@@ -208,7 +209,7 @@ impl PendingWait {
     /// If the exchange is about to end by itself, returns how long to wait for its end. MySQL's
     /// time limits are whole seconds, so the end may come up to a second late.
     fn ends_in(&self) -> Option<Duration> {
-        let left = (self.sent + self.patience).saturating_duration_since(Instant::now());
+        let left = (self.sent + self.time_left).saturating_duration_since(Instant::now());
         (left < Duration::from_secs(1)).then(|| left + Duration::from_millis(1200))
     }
 
@@ -265,7 +266,7 @@ impl Server {
         self: &Arc<Self>,
         id: RequestId,
         token: Token,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<InQueue, StoreError> {
         let lock = token.lock();
         let mark = mark(id);
@@ -274,7 +275,7 @@ impl Server {
              SELECT {REFUSES} OR {SESSION} IS NULL, COUNT(*) FROM information_schema.processlist \
              WHERE id = {SESSION} AND INSTR(info, '{mark}') > 0"
         ));
-        let rows = self.ask(Need::Urgent, &text, patience).await?;
+        let rows = self.ask(Need::Urgent, &text, time_limit).await?;
         Ok(match [0, 1].map(|column| first_number(&rows, column)) {
             [Some(0), Some(0)] => InQueue::No,
             [Some(0), _] => InQueue::Yes,

@@ -60,8 +60,8 @@ impl LeaseStore for RowLeases {
         Ok(())
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        Box::pin(acquire::attempt(self, request, patience))
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        Box::pin(acquire::attempt(self, request, time_left))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {

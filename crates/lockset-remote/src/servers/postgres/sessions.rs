@@ -86,9 +86,9 @@ impl LeaseStore for SessionLeases {
         }
     }
 
-    fn attempt<'a>(&'a self, request: &'a Request, patience: Duration) -> Op<'a, Attempt> {
-        let ask = move |patience| acquire::attempt(self, request, patience);
-        Box::pin(self.lines.attempt(request, patience, ask))
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        let ask = move |time_left| acquire::attempt(self, request, time_left);
+        Box::pin(self.lines.attempt(request, time_left, ask))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {

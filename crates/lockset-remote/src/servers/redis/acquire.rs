@@ -34,8 +34,8 @@ const POLLED_PLACE: Duration = Duration::from_secs(10);
 /// place in the queue.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(10);
 
-/// The longest patience that the server is told. Its JSON has only 14 digits for a time.
-const LONGEST_PATIENCE: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+/// The farthest deadline that the server is told. Its JSON has only 14 digits for a time.
+const MOST_TIME_LEFT: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// The delay between the retries of two adjacent waiters in the queue. With this delay, the waiters
 /// do not all check for a dead holder at once.
@@ -46,15 +46,15 @@ const STAGGER: Duration = Duration::from_millis(10);
 const BUSY: u8 = 0;
 const GRANTED: u8 = 1;
 
-/// Takes the lock if it is free. Otherwise joins the lock's queue, unless `patience` is zero. A
+/// Takes the lock if it is free. Otherwise joins the lock's queue, unless `time_left` is zero. A
 /// plain key has no queue.
 pub(super) async fn attempt(
     redis: &Redis,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
     manner: Manner,
 ) -> Result<Attempt, StoreError> {
-    let stays = !patience.is_zero() && !redis.keys().are_plain;
+    let stays = !time_left.is_zero() && !redis.keys().are_plain;
     let group = stays.then(|| redis.waiting.take_group(request.id)).flatten();
     let first_copy = OnceLock::new();
     let answer = run(redis, &request.names, manner, |channel| {
@@ -64,7 +64,7 @@ pub(super) async fn attempt(
         if stays && !polls {
             redis.waiting.expect(request.id, channel);
         }
-        let stay = patience.min(if polls { POLLED_PLACE } else { PLACE });
+        let stay = time_left.min(if polls { POLLED_PLACE } else { PLACE });
         // To the script, 0 means that the request does not wait. So if the request waits, send at
         // least 1 ms.
         let stay = stay.max(Duration::from_millis(u64::from(stays)));
@@ -72,7 +72,7 @@ pub(super) async fn attempt(
             channel: Arc::clone(channel),
             serial,
             stay: millis(stay),
-            patience: millis(patience.min(LONGEST_PATIENCE)),
+            time_left: millis(time_left.min(MOST_TIME_LEFT)),
             is_lookout: group.is_some(),
         };
         Call::of_step(Step { redis, request, action })

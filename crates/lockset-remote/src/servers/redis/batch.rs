@@ -120,13 +120,13 @@ impl Batch {
             Some(floor) => push(&mut self.floors, floor.to_string().as_bytes()),
             None => push(&mut self.floors, b""),
         }
-        let Action::Attempt { channel, serial, stay, patience, .. } = &step.action else {
+        let Action::Attempt { channel, serial, stay, time_left, .. } = &step.action else {
             self.kinds.push(b'r');
             return self.details.extend(b"0,0,0,");
         };
         self.kinds.push(b'a');
         // Writing to a vector cannot fail.
-        let _ = write!(self.details, r#""{}","{stay}","{patience}","#, serial.number);
+        let _ = write!(self.details, r#""{}","{stay}","{time_left}","#, serial.number);
         self.terms.get_or_insert_with(|| Terms {
             ttl: request.ttl,
             holder: Arc::clone(&request.holder),

@@ -43,7 +43,7 @@ const MIGRATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// The time limit for a node to list the slots. A node gets two tries, each with this limit. All
 /// nodes are asked at the same time, so the limit matters only if no node answers.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIME_LIMIT: Duration = Duration::from_millis(500);
 
 /// A node that was silent for less than this cannot have been replaced: after its failure is agreed
 /// on, a replica waits at least this long before it asks for votes.
@@ -94,7 +94,8 @@ impl Cluster {
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
         let mut node = self.owner_of(slot).await?;
-        let (mut manner, mut tries) = (Manner::Plain, Tries::default());
+        let mut manner = Manner::Plain;
+        let mut tries = Tries::default();
         for _ in 0..MAX_CALLS {
             let error = match self.run_on(slot, &node, manner, call).await {
                 Ok(answer) => {
@@ -446,7 +447,7 @@ fn full(sender: &str, node: &str) -> Arc<str> {
 async fn slots_of(server: Arc<Server>, node: Arc<str>) -> Result<Slots, StoreError> {
     let mut question = redis::cmd("CLUSTER");
     question.arg("SLOTS");
-    let ask = || timeout(PATIENCE, server.ask::<Value>(&question));
+    let ask = || timeout(TIME_LIMIT, server.ask::<Value>(&question));
     let mut answer = ask().await;
     if answer.is_err() {
         // A router may have forgotten the connection. The timeout of the first try has closed that

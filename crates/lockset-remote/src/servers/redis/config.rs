@@ -155,7 +155,8 @@ impl Config {
     }
 
     fn of_sentinels(sentinels: Vec<ConnectionInfo>, master: ConnectionInfo) -> Result<Self, Error> {
-        let (scheme, name) = (scheme_of(&master), host(&master));
+        let scheme = scheme_of(&master);
+        let name = host(&master);
         if name.is_empty() {
             return Err(refuse(
                 "the URL of sentinels must name the master: redis+sentinel://HOST,HOST/MASTER",

@@ -339,10 +339,12 @@ impl Server {
     async fn open(&self) -> Result<Link, StoreError> {
         let id = RequestId::random().map_err(StoreError::unreachable)?;
         let channel: Arc<str> = self.options.keys.channel(id).into();
-        let (is_broken, silence) = (AtomicBool::new(false), Silence::new());
+        let is_broken = AtomicBool::new(false);
+        let silence = Silence::new();
         let state = Arc::new(State { channel, is_broken, silence });
         let push = {
-            let (waiting, state) = (Arc::clone(&self.waiting), Arc::clone(&state));
+            let waiting = Arc::clone(&self.waiting);
+            let state = Arc::clone(&state);
             move |info: PushInfo| -> Result<(), core::convert::Infallible> {
                 receive(&waiting, &state, &info);
                 Ok(())

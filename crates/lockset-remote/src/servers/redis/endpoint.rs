@@ -29,7 +29,7 @@ const RARELY: Duration = Duration::from_secs(60);
 const FORGOTTEN: Duration = Duration::from_secs(10 * 60);
 
 /// The time limit of a check. Calls wait for the check, and go on without it if it fails.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIME_LIMIT: Duration = Duration::from_millis(500);
 
 pub(super) struct Endpoint {
     server: Server,
@@ -119,7 +119,7 @@ impl Endpoint {
             return;
         }
         let asked = now();
-        let has_moved = timeout(PATIENCE, self.has_moved()).await.unwrap_or(false);
+        let has_moved = timeout(TIME_LIMIT, self.has_moved()).await.unwrap_or(false);
         let mut known = self.known.lock();
         known.checked = Some(asked);
         known.moves += u64::from(has_moved);

@@ -39,7 +39,7 @@ const WARNING: Duration = Duration::from_millis(50);
 const PROMOTION: Duration = Duration::from_secs(3);
 
 /// How often the sentinels are asked while the master leaves a call unanswered.
-const IMPATIENCE: Duration = Duration::from_millis(200);
+const RECHECK_PERIOD: Duration = Duration::from_millis(200);
 
 /// The time limit for the replicas to acknowledge. The connection is blocked meanwhile.
 const REPLICATION: Duration = Duration::from_millis(200);
@@ -158,7 +158,7 @@ impl Master {
         let answer = tokio::select! {
             biased;
             answer = server.run(manner, call) => answer,
-            () = self.replaced(&server, IMPATIENCE) => return Err(Failure::Passing(replaced())),
+            () = self.replaced(&server, RECHECK_PERIOD) => return Err(Failure::Passing(replaced())),
         };
         let doubt = match self.confirm(now()).await {
             Ok(master) if Arc::ptr_eq(&master, &server) => return answer.map_err(Failure::Final),

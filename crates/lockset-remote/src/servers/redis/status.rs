@@ -55,7 +55,8 @@ fn foreign(left: &str) -> Option<Party> {
 fn party(now: u64, id: &str, record: &str) -> Option<Party> {
     let mut words = record.splitn(5, ' ');
     let ends: u64 = words.next()?.parse().ok()?;
-    let (weight, since) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let weight = words.next()?.parse().ok()?;
+    let since = words.next()?.parse().ok()?;
     let _fence = words.next()?;
     let (holder, note) = words.next()?.split_once('\n')?;
     let past = Duration::from_millis(now.saturating_sub(since));

@@ -24,7 +24,7 @@ pub(super) enum Action {
         serial: Serial,
         /// How long the request keeps its place in the queue, or 0 if it does not wait.
         stay: u64,
-        patience: u64,
+        time_left: u64,
         /// Whether the attempt is made for a group of waiters: see `lookout.rs`.
         is_lookout: bool,
     },
@@ -56,13 +56,13 @@ impl<'a> Step<'a> {
         let request = self.request;
         let mut call = Call::of_request(self.redis, self.script(), request);
         match &self.action {
-            Action::Attempt { channel, serial, stay, patience, is_lookout } => {
+            Action::Attempt { channel, serial, stay, time_left, is_lookout } => {
                 call.arg(request.mode.weight()).arg(request.mode.limit());
                 call.arg(millis(request.ttl)).arg(stay).arg(&**channel);
                 call.arg(holder_of(request));
                 call.arg(request.floor.map(|floor| floor.to_string()).unwrap_or_default());
                 call.arg(serial.number).arg(serial.voids_earlier);
-                call.arg(patience).arg(is_lookout);
+                call.arg(time_left).arg(is_lookout);
             }
             Action::Release { void } => {
                 call.arg(void.map(|serial| serial.to_string()).unwrap_or_default());

@@ -199,7 +199,8 @@ impl Push {
         let text: String = from_redis_value_ref(info.data.get(1)?).ok()?;
         let mut words = text.split(' ');
         let id = words.next()?.parse().ok()?;
-        let (fence, micros) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let fence = words.next()?.parse().ok()?;
+        let micros = words.next()?.parse().ok()?;
         Some((id, Self { fence: Fence::new(fence), micros }))
     }
 }

@@ -91,7 +91,7 @@ pub(super) struct Ballot {
     fence: Option<Fence>,
     began: Instant,
     /// For how long after `began` the nodes may keep the request in their queues.
-    patience: Duration,
+    time_left: Duration,
     stage: Stage,
     faults: Vec<StoreError>,
 }
@@ -101,15 +101,21 @@ impl Ballot {
     pub(super) fn start(
         quorum: &Arc<Quorum>,
         wanted: &Request,
-        patience: Duration,
+        time_left: Duration,
     ) -> Result<Self, Error> {
-        let (id, floor) = (quorum.draw()?, Some(quorum.floor()));
+        let id = quorum.draw()?;
+        let floor = Some(quorum.floor());
         let request = Request { id, floor, ..wanted.clone() };
         let nodes = quorum.nodes.len();
-        let (bid, states) = (Arc::new(Bid::new(request, nodes)), vec![NodeState::Asked; nodes]);
-        let (quorum, news, began) = (Arc::clone(quorum), Round::new(), now());
-        let (fence, stage, faults) = (None, Stage::Asking, Vec::new());
-        let mut ballot = Self { bid, quorum, states, news, fence, began, patience, stage, faults };
+        let bid = Arc::new(Bid::new(request, nodes));
+        let states = vec![NodeState::Asked; nodes];
+        let quorum = Arc::clone(quorum);
+        let news = Round::new();
+        let began = now();
+        let fence = None;
+        let stage = Stage::Asking;
+        let faults = Vec::new();
+        let mut ballot = Self { bid, quorum, states, news, fence, began, time_left, stage, faults };
         for node in 0..nodes {
             ballot.ask(node);
         }
@@ -117,13 +123,13 @@ impl Ballot {
     }
 
     fn ask(&mut self, node: usize) {
-        let patience = self.patience.saturating_sub(now() - self.began);
+        let time_left = self.time_left.saturating_sub(now() - self.began);
         let node_of = Arc::clone(&self.quorum.nodes[node]);
         let request = Arc::clone(&self.bid.request);
         let exchange: Exchange<News> = Box::pin(async move {
             let asked = now();
             let attempt =
-                node_of.ask(&request, move |store, request| store.attempt(request, patience));
+                node_of.ask(&request, move |store, request| store.attempt(request, time_left));
             News::Answer(asked, attempt.await)
         });
         self.bid.ask(node);
@@ -423,7 +429,8 @@ impl Ballot {
     /// Ends a won ballot. Later votes are kept, unless the lock has been released by then.
     pub(super) fn close(mut self) {
         if let Some(late) = self.late() {
-            let (quorum, id) = (Arc::clone(&self.quorum), self.bid.request.id);
+            let quorum = Arc::clone(&self.quorum);
+            let id = self.bid.request.id;
             quorum.remember(id, &self.bid);
             tokio::spawn(async move {
                 late.all().await;
@@ -445,7 +452,8 @@ impl Ballot {
     fn late(&mut self) -> Option<Round<()>> {
         let news = core::mem::replace(&mut self.news, Round::new());
         let heard = |(node, attempt): (usize, Exchange<News>)| {
-            let (quorum, bid) = (Arc::clone(&self.quorum), Arc::clone(&self.bid));
+            let quorum = Arc::clone(&self.quorum);
+            let bid = Arc::clone(&self.bid);
             let heard: Exchange<()> = Box::pin(await_late_answer(quorum, bid, node, attempt));
             (node, heard)
         };

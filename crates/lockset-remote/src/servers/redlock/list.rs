@@ -14,7 +14,7 @@ use lockset_api::Name;
 use tokio::task::JoinSet;
 
 use super::quorum::Quorum;
-use super::{PATIENCE, merge};
+use super::{READ_TIME_LIMIT, merge};
 use crate::clock::{limited, now};
 use crate::list::{Cursor, Listed, Page};
 use crate::mutex::Mutex;
@@ -62,7 +62,7 @@ impl Position {
     async fn fetch_names(&mut self, quorum: &Quorum, prefix: &str) {
         if !self.has_failed(self.node) {
             let page = quorum.nodes[self.node].store.list(prefix, self.cursor.as_ref());
-            match limited(now() + PATIENCE * 2, page).await {
+            match limited(now() + READ_TIME_LIMIT * 2, page).await {
                 Ok(page) => return self.add(page),
                 Err(error) => self.fail(self.node, &error),
             }
@@ -84,7 +84,7 @@ impl Position {
 
     async fn inspect_names(&mut self, quorum: &Quorum) -> Result<Vec<Listed>, StoreError> {
         let names: Vec<_> = self.names.drain(..self.names.len().min(BATCH)).collect();
-        let until = now() + PATIENCE * 2;
+        let until = now() + READ_TIME_LIMIT * 2;
         let mut asking = JoinSet::new();
         for node in (0..quorum.nodes.len()).filter(|&node| !self.has_failed(node)) {
             for (index, name) in names.iter().cloned().enumerate() {

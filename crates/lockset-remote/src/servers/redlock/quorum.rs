@@ -43,8 +43,14 @@ pub(super) struct Quorum {
 
 impl Quorum {
     pub(super) fn new(nodes: Vec<Arc<Node>>, surroundings: Arc<dyn Surroundings>) -> Self {
-        let (seen, round_trip, running, is_admitting) = Default::default();
-        Self { nodes, surroundings, seen, round_trip, running, is_admitting }
+        Self {
+            nodes,
+            surroundings,
+            seen: Default::default(),
+            round_trip: Default::default(),
+            running: Default::default(),
+            is_admitting: Default::default(),
+        }
     }
 
     /// Returns the same quorum for a forked child, as [`LeaseStore::reopen`] does.
@@ -136,7 +142,9 @@ impl Quorum {
         mut round: Round<Result<T, StoreError>>,
         is_yes: impl Fn(&T) -> bool,
     ) -> Result<Verdict, StoreError> {
-        let (mut yes, mut no, mut errors) = (0, 0, Vec::new());
+        let mut yes = 0;
+        let mut no = 0;
+        let mut errors = Vec::new();
         let all = self.nodes.len();
         let decision = loop {
             if yes >= self.majority() {
@@ -254,7 +262,8 @@ impl Quorum {
                 _ => continue,
             };
             if witnesses >= self.majority() {
-                let (store, until) = (Arc::clone(&node.store), now() + limit(ttl));
+                let store = Arc::clone(&node.store);
+                let until = now() + limit(ttl);
                 let enroll = async move { limited(until, store.enroll(abstinence, memory)).await };
                 enrolling.push(number, Box::pin(enroll));
             }
@@ -341,14 +350,16 @@ impl Node {
         request: &Arc<Request>,
         exchange: impl Asked<T>,
     ) -> Exchange<Result<T, StoreError>> {
-        let (store, request) = (Arc::clone(&self.store), Arc::clone(request));
+        let store = Arc::clone(&self.store);
+        let request = Arc::clone(request);
         Box::pin(async move { limited(until(&request), exchange(&*store, &request)).await })
     }
 
     /// Releases what a request has been granted. If the release fails, repeats the release in the
     /// background.
     pub(super) fn release(self: &Arc<Self>, request: &Arc<Request>) -> Exchange<Released> {
-        let (node, request) = (Arc::clone(self), Arc::clone(request));
+        let node = Arc::clone(self);
+        let request = Arc::clone(request);
         Box::pin(async move {
             let released = limited(until(&request), node.store.release(&request)).await;
             if released.is_err() {

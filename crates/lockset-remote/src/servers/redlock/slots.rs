@@ -20,7 +20,7 @@ use crate::{SlotNotes, Slots};
 
 /// How long the nodes have for all exchanges of one call. So the records of one call are at most
 /// this far apart in time.
-const PATIENCE: Duration = Duration::from_secs(4);
+const CALL_TIME_LIMIT: Duration = Duration::from_secs(4);
 
 /// The TTL that a restarted node assumes for the votes that it may have forgotten, if a slot is the
 /// first request after the restart. It is the default TTL of locks.
@@ -38,7 +38,7 @@ pub(super) async fn record(
     name: &Name,
     slot: u64,
 ) -> Result<SlotState, StoreError> {
-    let until = now() + PATIENCE;
+    let until = now() + CALL_TIME_LIMIT;
     // A call that cannot succeed must leave no record, or its repetition would find the slot old.
     limited(until, Box::pin(gather_members(quorum))).await?;
     let mut round = Round::new();
@@ -93,7 +93,7 @@ async fn ask_all<T: Send + 'static>(
     quorum: &Quorum,
     ask: impl Fn(Arc<dyn LeaseStore>) -> Op<'static, T>,
 ) -> Result<Vec<T>, StoreError> {
-    let until = now() + PATIENCE;
+    let until = now() + CALL_TIME_LIMIT;
     let mut round = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
         round.push(number, Box::pin(limited(until, ask(Arc::clone(&node.store)))));
@@ -136,7 +136,7 @@ async fn has_members(quorum: &Quorum) -> Result<Verdict, StoreError> {
     for (number, node) in quorum.nodes.iter().enumerate() {
         let store = Arc::clone(&node.store);
         let is_member = async move {
-            match limited(now() + super::PATIENCE, store.recall()).await {
+            match limited(now() + super::READ_TIME_LIMIT, store.recall()).await {
                 Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
                 // A node that cannot lose its data has no membership. Any other refusal comes again.
                 Err(error) if error.is_refusal() => Ok(true),
@@ -179,8 +179,8 @@ impl Tally {
     /// Returns the slot's state after all nodes have answered or failed.
     fn verdict(mut self, quorum: &Quorum) -> Result<SlotState, StoreError> {
         let oldest = self.ages.iter().max();
-        let new =
-            self.intact_for(oldest.map_or(Duration::ZERO, |age| age.saturating_add(PATIENCE)));
+        let new = self
+            .intact_for(oldest.map_or(Duration::ZERO, |age| age.saturating_add(CALL_TIME_LIMIT)));
         if new >= quorum.majority() {
             return Ok(SlotState::New);
         }

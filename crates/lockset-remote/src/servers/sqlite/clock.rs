@@ -35,7 +35,8 @@ pub(super) fn now() -> i64 {
     use windows_sys::Win32::System::Performance::{
         QueryPerformanceCounter, QueryPerformanceFrequency,
     };
-    let (mut ticks, mut in_a_second) = (0, 1);
+    let mut ticks = 0;
+    let mut in_a_second = 1;
     // SAFETY: each call writes one number to the given place, and cannot fail.
     unsafe {
         QueryPerformanceCounter(&raw mut ticks);

@@ -74,7 +74,8 @@ impl Ledger<'_> {
             rusqlite::Error::FromSqlConversionFailure(0, text, error.into())
         })?;
         let (since, ends): (i64, i64) = (row.get(4)?, row.get(5)?);
-        let (past, left) = (clock::duration(self.now - since), clock::duration(ends - self.now));
+        let past = clock::duration(self.now - since);
+        let left = clock::duration(ends - self.now);
         Ok(Party::new(id, row.get(1)?, row.get(3)?, past, left).with_note(row.get(2)?))
     }
 }

@@ -43,7 +43,7 @@ pub(super) struct Listener {
     pub(super) address: String,
     /// The socket's current timeout. `listen` sets it only when it changes, to save a system call.
     #[cfg(unix)]
-    patience: Option<Duration>,
+    time_limit: Option<Duration>,
 }
 
 /// Wakes one listener.
@@ -73,25 +73,25 @@ impl Listener {
             socket: Arc::new(socket),
             address,
             #[cfg(unix)]
-            patience: None,
+            time_limit: None,
         };
         Ok((listener, Signal(signal)))
     }
 
-    /// Sleeps until a signal arrives, for at most `patience`.
+    /// Sleeps until a signal arrives, for at most `time_limit`.
     #[cfg(unix)]
-    pub(super) fn listen(&mut self, patience: Duration) {
-        let patience = Some(patience);
-        if self.patience != patience && self.socket.set_read_timeout(patience).is_ok() {
-            self.patience = patience;
+    pub(super) fn listen(&mut self, time_limit: Duration) {
+        let time_limit = Some(time_limit);
+        if self.time_limit != time_limit && self.socket.set_read_timeout(time_limit).is_ok() {
+            self.time_limit = time_limit;
         }
         // Woken, timed out or interrupted: in each case the caller checks for work.
         let _ = self.socket.recv(&mut [0]);
     }
 
     #[cfg(windows)]
-    pub(super) fn listen(&mut self, patience: Duration) {
-        self.socket.wait(Some(patience));
+    pub(super) fn listen(&mut self, time_limit: Duration) {
+        self.socket.wait(Some(time_limit));
     }
 }
 

@@ -14,7 +14,7 @@ use zookeeper_client::Error;
 use super::connection::{Session, failed, is_interrupted};
 use super::join::Joined;
 use super::queue::{Ahead, Node, in_order};
-use super::sessions::{self, time_limit};
+use super::sessions::{connect_deadline, time_limit};
 use super::wait::RETRY_AFTER;
 use super::{ZooKeeper, status};
 use crate::clock::now;
@@ -25,16 +25,16 @@ use crate::{Request, RequestId};
 pub(super) async fn attempt(
     store: &ZooKeeper,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     let began = now();
     let had_place = store.requests.of(request.id).is_some();
-    let answer = match attempt_once(store, request, patience, sessions::patience(request.ttl)).await
+    let answer = match attempt_once(store, request, time_left, connect_deadline(request.ttl)).await
     {
         // The connection broke, but the session is still alive. So the second try waits for a new
         // connection, and finds the node that the first try may have created.
         Err(error) if error.may_have_acted() => {
-            attempt_once(store, request, patience, began + time_limit(request.ttl) * 9 / 10).await
+            attempt_once(store, request, time_left, began + time_limit(request.ttl) * 9 / 10).await
         }
         answer => answer,
     };
@@ -42,7 +42,7 @@ pub(super) async fn attempt(
         // The request may have a node now. The engine must know that, or the node would block the
         // queue as long as its session lives.
         Err(error) if !had_place && store.requests.of(request.id).is_some() => {
-            if error.is_not_now() && !patience.is_zero() {
+            if error.is_not_now() && !time_left.is_zero() {
                 Ok(Attempt::Queued { held: RETRY_AFTER })
             } else if error.is_not_now() || error.is_unreachable() {
                 Err(StoreError::interrupted(error))
@@ -58,7 +58,7 @@ pub(super) async fn attempt(
 async fn attempt_once(
     store: &ZooKeeper,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
     until: Instant,
 ) -> Result<Attempt, StoreError> {
     let asked = now();
@@ -88,7 +88,7 @@ async fn attempt_once(
         return Ok(Attempt::Granted(fence));
     }
     store.requests.put(request.id, Place::Waits(own));
-    if patience.is_zero() {
+    if time_left.is_zero() {
         store.requests.withdraw(request.id).await?;
         return Ok(Attempt::Busy { held: RETRY_AFTER });
     }
@@ -183,7 +183,7 @@ pub(super) async fn renew(store: &ZooKeeper, request: &Request) -> Result<Renewe
     };
     let at = &own.at;
     let asked = now();
-    store.sessions.connected(&at.session, sessions::patience(request.ttl)).await?;
+    store.sessions.connected(&at.session, connect_deadline(request.ttl)).await?;
     let path = own.path();
     // If the answer is lost, the confirmation is sent again. The lease's time counts from `asked`,
     // which is before the first try.

@@ -30,7 +30,7 @@ pub(super) fn time_limit(ttl: Duration) -> Duration {
 /// Returns until when a request waits for a connection. Most elections of a ZooKeeper leader take
 /// less time. This wait ends before the whole exchange times out. So the caller gets an error which
 /// says that nothing was sent, and which is more precise than a timeout.
-pub(super) fn patience(ttl: Duration) -> Instant {
+pub(super) fn connect_deadline(ttl: Duration) -> Instant {
     now() + time_limit(ttl) * 3 / 4
 }
 
@@ -78,7 +78,7 @@ impl Sessions {
     /// Returns any connected session. Creates one if there is none.
     pub(super) async fn any(&self) -> Result<Arc<Session>, StoreError> {
         let longest = |living: &[Duration]| living.iter().copied().max().unwrap_or(ANY_TTL);
-        self.shared(patience(ANY_TTL), longest, |_| Ok(())).await
+        self.shared(connect_deadline(ANY_TTL), longest, |_| Ok(())).await
     }
 
     /// Waits until `session` is connected or has ended.

@@ -90,7 +90,9 @@ async fn status(
 fn party(node: &Node, data: &[u8], made: i64) -> Option<Party> {
     let text = core::str::from_utf8(data).ok()?;
     let mut lines = text.splitn(3, '\n');
-    let (lasts, holder, note) = (lines.next()?, lines.next()?, lines.next()?);
+    let lasts = lines.next()?;
+    let holder = lines.next()?;
+    let note = lines.next()?;
     let remaining = Duration::from_millis(lasts.parse().ok()?);
     let made = UNIX_EPOCH + Duration::from_millis(made.try_into().ok()?);
     // The node's age, which is zero if this machine's clock is behind the server's.

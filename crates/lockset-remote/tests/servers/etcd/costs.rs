@@ -87,8 +87,8 @@ fn reader_sees_writer_behind_many_readers() {
             assert!(matches!(attempt, Attempt::Queued { .. }), "{attempt:?}");
         }
         store.release(&writer).await?;
-        for patience in [LONG, Duration::ZERO] {
-            let attempt = store.attempt(&request(Mode::Shared), patience).await?;
+        for time_left in [LONG, Duration::ZERO] {
+            let attempt = store.attempt(&request(Mode::Shared), time_left).await?;
             assert!(matches!(attempt, Attempt::Granted(_)), "{attempt:?}");
         }
         Ok(())

@@ -3,7 +3,6 @@
 //!
 //! The "bugs to avoid" are issues of other ZooKeeper clients: kazoo (Python) and Curator (Java).
 
-use std::fs;
 use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
@@ -170,7 +169,7 @@ fn used_up_numbers_make_no_second_holder() {
     let url = server.url();
     let first = job(&url, LONG).lock().unwrap();
     server.kill().unwrap();
-    leave_one_number(&server);
+    server.set_next_number("/lockset/job", i32::MAX - 1).unwrap();
     server.restart().unwrap();
     // This waiter has the last number.
     let second = job(&url, LONG).request(Deadline::NEVER);
@@ -304,35 +303,4 @@ async fn until_nodes(server: &Space, count: usize) {
         }
     });
     assert!(reached.await.is_ok(), "{} are queued, not {count}", nodes());
-}
-
-/// Edits the transaction log of a stopped server, so that its only queue has just one unused node
-/// number left. Using up the numbers by creating nodes would take weeks.
-fn leave_one_number(server: &Server) {
-    let log = server.dir().join("data/version-2/log.1");
-    let mut bytes = fs::read(&log).unwrap();
-    let int = |bytes: &[u8], at: usize| {
-        i32::from_be_bytes(bytes[at..at + 4].try_into().unwrap()) as usize
-    };
-    // Find the path of the queue's first node. Two length fields come before the path: the length
-    // of the operation that creates the node, and the length of the path itself. The operation ends
-    // with the queue's next number.
-    let queue = b"/lockset/job/";
-    let path = bytes.windows(queue.len()).position(|part| part == queue).unwrap();
-    let end = path - 4 + int(&bytes, path - 8);
-    bytes[end - 4..end].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
-    // The file has a header of 16 bytes. Then each transaction has a checksum (8 bytes), its length
-    // (4 bytes), its data, and one more byte.
-    let mut at = 16;
-    while at + 12 + int(&bytes, at + 8) < path {
-        at += 13 + int(&bytes, at + 8);
-    }
-    let data = &bytes[at + 12..at + 12 + int(&bytes, at + 8)];
-    // Adler-32
-    let (low, high) = data.iter().fold((1, 0), |(low, high), byte| {
-        let low = (low + u64::from(*byte)) % 65521;
-        (low, (high + low) % 65521)
-    });
-    bytes[at..at + 8].copy_from_slice(&((high << 16) | low).to_be_bytes());
-    fs::write(&log, bytes).unwrap();
 }

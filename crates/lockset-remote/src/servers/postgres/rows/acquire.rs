@@ -35,28 +35,28 @@ const LONGEST_DOUBT: Duration = Duration::from_secs(600);
 pub(super) async fn attempt(
     store: &RowLeases,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     let server = &store.server;
     server.start().await?;
     let is_new = !server.waiters.has(request.id);
     // In a burst, new waiters stand in line here, where no time limit of an exchange runs.
-    let _seat = match is_new && !patience.is_zero() {
-        true => match server.pool.admit(request, patience).await? {
+    let _seat = match is_new && !time_left.is_zero() {
+        true => match server.pool.admit(request, time_left).await? {
             None => return Ok(Attempt::Queued { held: REFRESH }),
             seat => seat,
         },
         false => None,
     };
     let earlier = is_new.then(|| store.order.earlier(&request.names));
-    let _ahead = (is_new && !patience.is_zero()).then(|| store.order.begin(&request.names));
+    let _ahead = (is_new && !time_left.is_zero()).then(|| store.order.begin(&request.names));
     if let Some(earlier) = earlier {
         earlier.await;
     }
 
     // The waiter is known before the server can call it.
     let waiter = server.waiters.add(request.id)?;
-    let stay = patience.min(STAY);
+    let stay = time_left.min(STAY);
     let arguments = [
         subject(request),
         format!("{}, {}", request.mode.weight(), request.mode.limit()),

@@ -94,11 +94,11 @@ impl Server {
     }
 
     /// Runs a statement in a transaction of its own. If an idle connection turns out to be useless,
-    /// calls `statement` again for another one. `patience` is how long the caller waits.
+    /// calls `statement` again for another one. `time_limit` is how long the caller waits.
     pub(super) async fn ask(
         self: &Arc<Self>,
         need: Need,
-        patience: Duration,
+        time_limit: Duration,
         mut statement: impl FnMut() -> String,
     ) -> Result<Answer, StoreError> {
         self.start().await?;
@@ -108,7 +108,7 @@ impl Server {
                 Ok(found) => found,
                 Err(error) => return Err(tries.error(error)),
             };
-            let limit = if is_new { LONGEST_EXCHANGE } else { longest_silence(patience) };
+            let limit = if is_new { LONGEST_EXCHANGE } else { longest_silence(time_limit) };
             let pool = Arc::clone(&self.pool);
             let statement = statement();
             // The task goes on if the caller gives up. Otherwise a server that is merely slow would

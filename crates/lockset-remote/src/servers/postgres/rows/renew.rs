@@ -98,14 +98,14 @@ async fn send(server: Arc<Server>, mut batch: Vec<Due>) {
     );
     // A silent connection has to be noticed before the engine gives a renewal up, after a quarter of
     // the TTL.
-    let patience = requests().map(|request| request.ttl * 2 / 5).min().unwrap_or_default();
+    let time_limit = requests().map(|request| request.ttl * 2 / 5).min().unwrap_or_default();
     let given_up = async {
         for due in &mut batch {
             due.reply.closed().await;
         }
     };
     let answer = tokio::select! {
-        answer = server.ask(Need::Urgent, patience, || call.clone()) => answer,
+        answer = server.ask(Need::Urgent, time_limit, || call.clone()) => answer,
         () = given_up => return,
     };
     let ids = |rows: &[_]| rows.iter().filter_map(|row| column(row, 0).transpose()).collect();

@@ -30,7 +30,7 @@ const LONG_TTL: Duration = Duration::from_secs(60);
 pub(super) async fn attempt(
     store: &SessionLeases,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     let held = request.ttl;
     if store.requests.place(request.id).is_some() {
@@ -41,14 +41,14 @@ pub(super) async fn attempt(
     // If an earlier attempt still has a session, this frees its seat.
     store.requests.abandon(request.id);
     store.start().await?;
-    let Some(seat) = store.server.pool.admit(request, patience).await? else {
+    let Some(seat) = store.server.pool.admit(request, time_left).await? else {
         return Ok(Attempt::Queued { held });
     };
     // Do not wait on the server while another session builds an index: a waiting statement would
     // delay `CREATE INDEX CONCURRENTLY`.
-    let patience = if store.server.builds_index() { Duration::ZERO } else { patience };
+    let time_left = if store.server.builds_index() { Duration::ZERO } else { time_left };
     let exchange = |session| async move {
-        let outcome = attempt_in(store, session, request, patience).await;
+        let outcome = attempt_in(store, session, request, time_left).await;
         if !outcome.as_ref().is_err_and(StoreError::may_have_acted) {
             // The server has answered, so there is no doubt.
             store.requests.remove(request.id);
@@ -78,14 +78,14 @@ enum Outcome {
 
 /// Makes one attempt in a session. The session is closed if its state is in doubt afterwards.
 ///
-/// One statement tries to take the lock, a second one waits for it unless `patience` is zero, and a
-/// third one computes the fence. All are sent together, so the server starts each as soon as it has
-/// answered the one before.
+/// One statement tries to take the lock, a second one waits for it unless `time_left` is zero, and
+/// a third one computes the fence. All are sent together, so the server starts each as soon as it
+/// has answered the one before.
 async fn attempt_in(
     store: &SessionLeases,
     session: Arc<Session>,
     request: &Request,
-    patience: Duration,
+    time_left: Duration,
 ) -> Result<Outcome, StoreError> {
     if let Some(known_as) = store.requests.abandon(request.id) {
         end_sessions(&session, known_as).await?;
@@ -103,7 +103,7 @@ async fn attempt_in(
     let ttl = request.ttl.as_millis().to_string();
     let parameters: [Parameter<'_>; 4] = [&key, &id, &application, &ttl];
     let tried = send(session.client.query(&statements.attempt, &parameters));
-    let waited = (!patience.is_zero()).then(|| {
+    let waited = (!time_left.is_zero()).then(|| {
         let session = Arc::clone(&session);
         let wait = statements.wait.clone();
         let texts = [id.clone(), application.clone(), ttl.clone()];

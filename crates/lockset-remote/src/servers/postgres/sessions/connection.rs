@@ -59,12 +59,12 @@ impl SessionLeases {
 
     /// Runs an exchange with the server in a session that holds no lock. If an idle session turns
     /// out to be broken, or its server has become read-only, runs the exchange again in another
-    /// session. So the exchange must recognise what an earlier run has done. `patience` is how long
-    /// the caller waits for the answer.
+    /// session. So the exchange must recognise what an earlier run has done. `time_limit` is how
+    /// long the caller waits for the answer.
     pub(super) async fn in_session<T, F>(
         &self,
         need: Need,
-        patience: Duration,
+        time_limit: Duration,
         mut exchange: impl FnMut(Arc<Session>) -> F,
     ) -> Result<T, StoreError>
     where
@@ -78,7 +78,7 @@ impl SessionLeases {
                 self.requests.forget_ended();
                 return done.await;
             }
-            match timeout(longest_silence(patience), done).await {
+            match timeout(longest_silence(time_limit), done).await {
                 Ok(Err(_)) if session.has_ended() => {}
                 Ok(Err(error)) if ReadOnly::is_cause_of(&error) => self.server.pool.clear(),
                 Ok(done) => return done,

@@ -185,7 +185,8 @@ fn party(row: &Row) -> Result<(Party, bool), tokio_postgres::Error> {
         let seconds: Option<f64> = row.try_get(name)?;
         Ok(Duration::try_from_secs_f64(seconds.unwrap_or_default()).unwrap_or_default())
     };
-    let (since, silent) = (seconds("since")?, seconds("silent")?);
+    let since = seconds("since")?;
+    let silent = seconds("silent")?;
     let mut words = application.splitn(3, ' ');
     let ours = (|| {
         let id: RequestId = words.next()?.parse().ok()?;

@@ -12,7 +12,7 @@ local request = {
     holder = ARGV[7], floor = ARGV[8], locks = locks,
 }
 local serial, voids_earlier = ARGV[9], ARGV[10] == '1'
-local patience, is_lookout = tonumber(ARGV[11]), ARGV[12] == '1'
+local time_left, is_lookout = tonumber(ARGV[11]), ARGV[12] == '1'
 
 -- Up to this number of names, each queue has the whole request.
 local FEW = 8
@@ -33,7 +33,7 @@ local before = redis.call('HGET', waiters_of(locks[1]), id)
 local function enqueue()
     request.since = before and cjson.decode(before).since or now
     request.ends = now + stay
-    if #locks == 1 and request.channel ~= '' then request.deadline = now + patience end
+    if #locks == 1 and request.channel ~= '' then request.deadline = now + time_left end
     -- Lets the waiter keep its place if the server is out of memory: see `renew`.
     if before then redis.call('PEXPIRE', waiters_of(locks[1]), LINGER) end
     local whole = cjson.encode(request)

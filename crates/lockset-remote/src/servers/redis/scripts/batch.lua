@@ -135,10 +135,10 @@ local function alone()
     local script, args = release, { id, '' }
     if byte(KINDS, at) == ATTEMPT then
         details = details or cjson.decode('[' .. DETAILS .. '0]')
-        local serial, stay, patience = unpack(details, 3 * at - 2, 3 * at)
+        local serial, stay, time_left = unpack(details, 3 * at - 2, 3 * at)
         script, args = attempt, {
             id, WHOLE, WHOLE, TTL, stay, CHANNEL, HOLDER, ARGV[FLOORS + at] or '', serial, '0',
-            patience, '0',
+            time_left, '0',
         }
     end
     if PREFIX ~= '' then table.insert(args, 1, PREFIX) end

@@ -19,7 +19,7 @@ use super::Place;
 use crate::store::StoreError;
 
 /// How long a sentinel may take to answer on an open connection.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIME_LIMIT: Duration = Duration::from_millis(500);
 
 /// How long a sentinel may take to accept a connection and answer on it.
 const CONNECTING: Duration = Duration::from_secs(1);
@@ -118,7 +118,7 @@ impl Sentinel {
         listed: usize,
     ) -> Result<Report, StoreError> {
         if let Some(open) = line {
-            match timeout(PATIENCE, self.report(open, name, listed)).await {
+            match timeout(TIME_LIMIT, self.report(open, name, listed)).await {
                 Ok(Err(error)) if error.is_unreachable() => {}
                 Ok(report) => return report,
                 Err(_) => {}

@@ -31,10 +31,10 @@ pub(super) const POLL: Duration = Duration::from_millis(100);
 pub(in crate::servers::sqlite) struct Socket(OwnedHandle);
 
 impl Socket {
-    pub(super) fn wait(&self, patience: Option<Duration>) {
+    pub(super) fn wait(&self, time_limit: Option<Duration>) {
         let millis = |time: Duration| time.as_millis().min(INFINITE.into()) as u32;
         // SAFETY: the handle is open.
-        unsafe { WaitForSingleObject(self.0.as_raw_handle(), patience.map_or(INFINITE, millis)) };
+        unsafe { WaitForSingleObject(self.0.as_raw_handle(), time_limit.map_or(INFINITE, millis)) };
     }
 
     pub(super) fn set(&self) {
@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_process_has_ended_only_if_its_session_says_so() {
-        let (session, pid) = (session().unwrap(), process::id());
+        let session = session().unwrap();
+        let pid = process::id();
         let started = start(&open_process(pid).unwrap()).unwrap();
         let is_gone = |session: u32, pid: u32, started: u64| {
             matches!(reach(&format!("windows/{session}/{pid}/{started}/{PREFIX}0")), Reach::Gone)
