@@ -176,7 +176,8 @@
 //! # Permissions
 //!
 //! The user needs `SELECT` and `UPDATE` on the table, and `INSERT` for a lock that has no row.
-//! Without `DELETE`, everything works, but this user's stores remove no rows.
+//! Without `DELETE`, everything works, but this user's stores remove no rows. If any user has
+//! `DELETE`, all users need `INSERT`, because the row of any free lock may be removed.
 //! To create the table, the user needs `CREATE` in the database, once. An error about a missing
 //! privilege has the `GRANT` statements for both tables.
 

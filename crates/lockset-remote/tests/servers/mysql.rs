@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, Loss, Name, Released};
-use lockset_remote::{Renewal, mysql::Mysql};
+use lockset_remote::{Renewal, SlotNotes, SlotState, Slots, mysql::Mysql};
 use mysql_async::{Conn, Opts, Row, prelude::Queryable};
 use testbed::{MariaDb, eventually};
 
@@ -230,6 +230,23 @@ fn server_settings_do_not_break_locks() {
     assert_eq!(held.lost().wait(Deadline::after(Duration::from_millis(1500))), None);
     assert_eq!(locks(&server.url()).inspect("set").unwrap().waiters.len(), 1);
     drain(held, [waiting]);
+}
+
+#[test]
+fn server_settings_hide_no_slot() {
+    for setting in
+        ["sql_select_limit = 1", "init_connect = 'SET collation_connection = utf16_general_ci'"]
+    {
+        let server = server();
+        ask(&server, &format!("SET GLOBAL {setting}"));
+        let locks = locks(&server.url());
+        for slot in [1, 2] {
+            assert_eq!(locks.record_slot("job", slot).unwrap(), SlotState::New, "{setting}");
+        }
+        locks.note_slots("job", &SlotNotes::new("2 has failed", &[]).unwrap()).unwrap();
+        let all = Slots::new([1, 2], ["2 has failed".to_owned()]);
+        assert_eq!(locks.slots("job").unwrap(), all, "{setting}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ use tokio::task::unconstrained;
 
 use super::config::Replicas;
 use super::error::is_broken;
+use super::sql::CLOCK;
 use super::tls;
 use crate::RequestId;
 use crate::servers::net::Connection;
@@ -33,8 +34,10 @@ pub(super) const SESSION: &str = "@lockset_session";
 ///
 /// A statement waits only a second for a locked table or row, so that statements whose callers have
 /// given up do not pile up behind a dump. A binary log of statements needs `REPEATABLE READ`.
-const SETUP: &str = "SET SESSION autocommit = 1, sql_mode = '', wait_timeout = 60, \
-                     lock_wait_timeout = 1, innodb_lock_wait_timeout = 1 \
+const SETUP: &str = "SET NAMES utf8mb4; \
+                     SET SESSION autocommit = 1, sql_mode = '', wait_timeout = 60, \
+                     lock_wait_timeout = 1, innodb_lock_wait_timeout = 1, \
+                     sql_select_limit = 18446744073709551615 \
                      /*M! , max_statement_time = 0 */; \
                      SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 
@@ -163,16 +166,21 @@ impl Session {
              OR @@global.innodb_read_only OR @@global.{read_only})"
         );
         let guard = format!("SET {REFUSES} = {refuses}; SET SESSION {read_only} = {REFUSES}");
+        let is_replica = if self.replicas == Replicas::Allowed { "0" } else { IS_REPLICA };
         let mut statements = Vec::new();
         let role;
         if self.role_asked.is_none_or(|asked| asked.elapsed() > ROLE_AGE) {
             self.role_asked = Some(Instant::now());
-            let is_replica = if self.replicas == Replicas::Allowed { "0" } else { IS_REPLICA };
-            role = format!("SET @lockset_replica = {is_replica}");
+            role = format!("SET @lockset_replica = {is_replica}, @lockset_asked = {CLOCK}");
             statements.push(&role);
         }
+        let role_after_wait;
         if let Some(wait) = &text.wait {
-            statements.extend([&guard, wait]);
+            // Only the server knows how long the wait has taken.
+            let is_old = format!("{CLOCK} - @lockset_asked > {}", ROLE_AGE.as_micros());
+            role_after_wait =
+                format!("SET @lockset_replica = IF({is_old}, {is_replica}, @lockset_replica)");
+            statements.extend([&guard, wait, &role_after_wait]);
         }
         let end = format!("SELECT {REFUSES} OR {refuses} AS {END}");
         statements.extend([&guard, &text.body, &end]);

@@ -31,14 +31,8 @@ pub(super) fn create(Tables { slots, .. }: &Tables) -> String {
 pub(super) async fn record(store: &Mysql, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
     let call = RequestId::random().map_err(StoreError::refused)?;
     let text = Text::write(record_sql(&store.server.tables().slots, name, slot, call));
-    let ask = || store.server.ask(Need::Ordinary, &text, Duration::MAX);
-    let rows = match ask().await {
-        // Another client may be creating the table, which can take longer than a statement waits.
-        // The engine repeats an attempt in that case, but not this call.
-        Err(error) if error.is_not_now() => ask().await,
-        answer => answer,
-    };
-    Ok(SlotState::new_if(first_number(&rows?, 0) == Some(1)))
+    let rows = store.server.ask(Need::Ordinary, &text, Duration::MAX).await?;
+    Ok(SlotState::new_if(first_number(&rows, 0) == Some(1)))
 }
 
 pub(super) async fn read(store: &Mysql, name: &Name) -> Result<Slots, StoreError> {

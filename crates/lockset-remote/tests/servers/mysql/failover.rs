@@ -1,8 +1,9 @@
 //! Failovers from a primary to its replica, with real replication.
 
 use std::fs;
+use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind};
+use lockset_api::{Deadline, ErrorKind, block_on};
 use mysql_async::Row;
 use testbed::{MariaDb, eventually};
 
@@ -117,6 +118,29 @@ fn writable_replica_grants_nothing() {
     release(job(&pair.url(), LONG).lock().unwrap());
     pair.catch_up();
     release(job(&format!("{url}?allow_replica=true"), LONG).lock().unwrap());
+}
+
+/// Bug to avoid: the waiter would rely on the role that the server had before the wait.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn server_that_becomes_a_replica_grants_nothing_to_a_waiter() {
+    let pair = Pair::start("ROW");
+    let server = pair.replica();
+    ask(server, "STOP SLAVE; SET GLOBAL read_only = 0");
+    let held = job(&server.url(), LONG).lock().unwrap();
+    let waiting = job(&server.url(), LONG).request(Deadline::after(Duration::from_secs(6)));
+    until_waiting(&locks(&server.url()), "job", 1);
+    // A session may rely on the role for a second. The waiter's first check also comes by then.
+    assert_eq!(held.lost().wait(Deadline::after(Duration::from_millis(1500))), None);
+    ask(server, "UPDATE lockset_lease SET request = NULL; START SLAVE");
+    eventually("it replicates", || {
+        status(server, "SLAVE").get::<String, _>("Slave_IO_Running").unwrap() == "Yes"
+    });
+    // The refusal ends the holder's session, so it is the waiter's turn.
+    refused(held.release(), ErrorKind::Unavailable, "replica");
+    refused(block_on(waiting), ErrorKind::Unavailable, "replica");
+    let grants = rows(&server.url(), "SELECT 1 FROM lockset_lease WHERE request IS NOT NULL");
+    assert_eq!(grants.unwrap().len(), 0);
 }
 
 /// A replica that runs the primary's statements has to arrive at the same rows. With the isolation
