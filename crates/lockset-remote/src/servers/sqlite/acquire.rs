@@ -44,6 +44,8 @@ pub(super) struct Ledger<'t> {
     pub(super) released: usize,
     /// Which failures the transaction must survive before its result may be reported.
     pub(super) must_outlive: Outlives,
+    /// Whether the transaction has reserved fences.
+    pub(super) has_reserved: bool,
 }
 
 impl<'t> Ledger<'t> {
@@ -62,6 +64,7 @@ impl<'t> Ledger<'t> {
             reserve,
             released: 0,
             must_outlive: Outlives::Process,
+            has_reserved: false,
         }
     }
 

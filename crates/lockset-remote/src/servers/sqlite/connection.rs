@@ -217,8 +217,7 @@ impl Database {
             let mut ledger =
                 Ledger::new(&self.connection, address, self.reserve, &mut self.signals);
             let answer = work(&mut ledger).map_err(undone)?;
-            let must_outlive = ledger.must_outlive;
-            if must_outlive > outlives {
+            if ledger.must_outlive > outlives {
                 continue;
             }
             let unswept = self.unswept + ledger.released;
@@ -228,10 +227,9 @@ impl Database {
             if sweeps {
                 ledger.sweep_after(unswept).map_err(undone)?;
             }
-            let synced_base = match must_outlive {
-                Outlives::Process => None,
-                Outlives::PowerCut => ledger.value(BASE, []).map_err(undone)?,
-            };
+            // SQLite syncs only a commit that has changed something, as a reservation always has.
+            let synced_base =
+                if ledger.has_reserved { ledger.value(BASE, []).map_err(undone)? } else { None };
             transaction.commit().map_err(|error| DatabaseError::of(path, error).in_doubt())?;
             if let Some(base) = synced_base {
                 self.reserve.mark_synced(base);

@@ -32,7 +32,7 @@ impl DatabaseError {
             // transaction, or once the file system has free space.
             Problem::Busy | Problem::Full => StoreError::not_now(self),
             // These problems persist until a person fixes them.
-            Problem::ReadOnly | Problem::Damaged | Problem::Newer => StoreError::refused(self),
+            Problem::ReadOnly | Problem::Damaged => StoreError::refused(self),
             // An I/O error, for example, may be temporary or permanent. Lockset tolerates such an
             // error for a limited time.
             _ => StoreError::unreachable(self),

@@ -46,6 +46,7 @@ impl Ledger<'_> {
             common
         } else {
             self.must_outlive = Outlives::PowerCut;
+            self.has_reserved = true;
             self.reserve.ceiling(fence, floor)
         };
         let record = "INSERT INTO lockset_lock (name, fence, ceiling, used) VALUES (?1, ?2, ?3, ?4)

@@ -45,8 +45,10 @@ impl Machine {
     /// Runs a transaction. If its commit was synced, this transaction and all earlier ones are
     /// on disk.
     fn write<T>(&mut self, work: impl Fn(&mut Ledger<'_>) -> rusqlite::Result<T>) -> T {
+        let changes = self.database.connection.total_changes();
         let answer = self.database.write(Instant::now() + MINUTE, "none/here", work).unwrap();
-        if self.database.synchronous == Outlives::PowerCut {
+        let has_written = self.database.connection.total_changes() > changes;
+        if self.database.synchronous == Outlives::PowerCut && has_written {
             self.sync();
             self.syncs += 1;
         }
@@ -178,6 +180,21 @@ fn forgotten_fences_rise_after_a_power_cut() {
     assert_eq!(take("b", 20), 1, "a sweep has cost a sync");
     assert_eq!(take("c", 50_000), 2);
     assert_eq!(take("d", 50_010), 2, "a sweep has cost a sync");
+}
+
+/// SQLite syncs nothing for a commit that has changed nothing.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux reserves fences")]
+fn known_slot_makes_no_reservation_count_as_synced() {
+    let mut machine = Machine::on();
+    machine.write(|ledger| ledger.record_slot("job", 1));
+    let fill = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
+                INSERT INTO lockset_lock (name, fence) SELECT 'old' || i, 50000 FROM n";
+    machine.write(|ledger| ledger.execute(fill, []));
+    machine.write(|ledger| ledger.sweep_after(0));
+    assert_eq!(machine.write(|ledger| ledger.record_slot("job", 1)), SlotState::Old);
+    let fence = machine.attempt(&claim("new")).unwrap();
+    assert!(machine.fence_after_a_power_cut("new") > fence, "{fence} was granted again");
 }
 
 #[test]
