@@ -113,11 +113,6 @@ impl<C: Pooled> Pool<C> {
         }
     }
 
-    /// Returns the argument of [`new`](Self::new).
-    pub(crate) const fn wanted(&self) -> Option<usize> {
-        self.wanted
-    }
-
     /// Returns whether [`start`](Self::start) has succeeded.
     pub(crate) fn has_started(&self) -> bool {
         self.limit.initialized()

@@ -32,7 +32,7 @@
 //! | the fence | the row of `lockset.granted` with that key, which also records the latest holder and the time |
 //! | the value from which fences continue after a crash, and the TTL | the row of `lockset.reserved` with that key |
 //! | a bound on the fences of forgotten locks, and the latest promotion | four rows of `lockset.reserved` with the lowest keys |
-//! | the [slots](crate::Locks::record_slot) of a job | rows of `lockset.slots`; the table is created for its first row |
+//! | the [slots](crate::Locks::record_slot) of a job | two rows of `lockset.slots` for each; the table is created for its first row |
 //! | the [notes](crate::Locks::note_slots) on them | rows of the same table, whose names begin with the byte 2 |
 //! | holders and waiters | `pg_locks`, and the sessions' `application_name` |
 //! | the TTL | the session's `idle_session_timeout` |
@@ -241,11 +241,12 @@
 //! than 16. `connection_limit` sets another limit. While the store has waiters and no pooler is in
 //! between, one of these connections listens. A pool in session mode needs a session for each of them.
 //!
-//! **Failovers.** Each grant and renewal is committed durably, even if `synchronous_commit` is `off`.
-//! So a lease survives a restart, and a failover as far as its row was replicated. With a synchronous
-//! standby, no grant is lost. A standby that lags may lack the latest grants and renewals when it is
-//! promoted, and then only the fence protects the resource. The store finds the primary as described
-//! under [Failovers](#failovers), but a promoted server grants at once.
+//! **Failovers.** Each grant and renewal is committed durably, even if `synchronous_commit` is
+//! `off` or `local`. So a lease survives a restart, and a failover as far as its row was
+//! replicated. With a synchronous standby, no grant is lost. A standby that lags may lack the
+//! latest grants and renewals when it is promoted, and then only the fence protects the resource.
+//! The store finds the primary as described under [Failovers](#failovers), but a promoted server
+//! grants at once.
 //!
 //! **Fences** are the server's clock in microseconds, or one more than the last fence if that is
 //! greater. So they continue those of leases in sessions, unless the clock is set back. A status may

@@ -117,7 +117,7 @@ impl LeaseStore for SessionLeases {
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
         Box::pin(async move {
-            let call = &Call::new(&self.server.tables, name, slot);
+            let call = &Call::new(&self.server.tables, name, slot)?;
             let exchange = |session: Arc<Session>| async move {
                 let state = call.run(&session.client, "").await?;
                 self.server.keep(session);

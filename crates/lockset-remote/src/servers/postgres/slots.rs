@@ -3,6 +3,12 @@
 //! A note is a row of the table of slots, so a user who may record slots may also write notes. The
 //! row's name is the byte 2, a hash of the job's name, `b0` and the note. In every collation, these
 //! names sort between the same beginning with `b` and with `c`, so the primary key finds them.
+//!
+//! The call that adds a slot also adds a *receipt*, a row whose name has `d0` and a random id of
+//! the call in place of `b0` and a note. If the call is repeated, it finds that receipt. The id of
+//! the transaction would not do, because the server may use it again after a crash.
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use lockset_api::Name;
 use sha2::{Digest, Sha256};
@@ -13,9 +19,8 @@ use tokio_postgres::{Client, Error, SimpleQueryMessage};
 use super::error::{Forbidden, described, failed};
 use super::tables::{Tables, literal};
 use super::transport::send;
-use crate::mutex::Mutex;
 use crate::store::{SlotState, StoreError};
-use crate::{SlotNotes, Slots};
+use crate::{RequestId, SlotNotes, Slots};
 
 const SLOTS: &str =
     "CREATE TABLE IF NOT EXISTS lockset.slots (name text, slot bigint, PRIMARY KEY (name, slot))";
@@ -35,16 +40,26 @@ pub(super) struct Call<'a> {
     tables: &'a Tables,
     name: &'a str,
     slot: i64,
-    /// The ids of the transactions that have added the slot, and may have been committed.
-    ///
-    /// Each row has the id of the transaction that has added it, `xmin`. The client learns that id
-    /// before it commits. So a repetition recognises its own row without a column for that.
-    ours: Mutex<Vec<String>>,
+    /// The result of [`hash_of`].
+    hash: String,
+    /// The name of this call's receipt.
+    receipt: String,
+    /// Whether a transaction has added the slot, and may have been committed.
+    is_in_doubt: AtomicBool,
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn new(tables: &'a Tables, name: &'a Name, slot: u64) -> Self {
-        Self { tables, name: name.as_str(), slot: slot.cast_signed(), ours: Mutex::default() }
+    pub(super) fn new(tables: &'a Tables, name: &'a Name, slot: u64) -> Result<Self, StoreError> {
+        let hash = hash_of(name);
+        let id = RequestId::random().map_err(StoreError::refused)?;
+        Ok(Self {
+            tables,
+            name: name.as_str(),
+            slot: slot.cast_signed(),
+            receipt: format!("{hash}d0{id}"),
+            hash,
+            is_in_doubt: AtomicBool::new(false),
+        })
     }
 
     /// Repeats `exchange`, which calls [`run`](Self::run), while its outcome is unknown.
@@ -72,7 +87,8 @@ impl<'a> Call<'a> {
     }
 
     fn is_in_doubt(&self) -> bool {
-        !self.ours.lock().is_empty()
+        // Relaxed: one task makes the whole call.
+        self.is_in_doubt.load(Ordering::Relaxed)
     }
 
     async fn record_or_create(&self, client: &Client, access: &str) -> Result<SlotState, Error> {
@@ -94,32 +110,38 @@ impl<'a> Call<'a> {
             SET LOCAL idle_in_transaction_session_timeout = '3s';
             {DURABLY}"
         );
-        const ADD: &str =
-            "INSERT INTO lockset.slots VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING xmin::text";
-        // Returns the transaction that has added the slot, unless the slot is too old to be kept.
-        const TRIM: &str = "WITH kept AS (
-                SELECT slot FROM lockset.slots WHERE name = $1 ORDER BY slot DESC OFFSET $3 LIMIT 1
-            ), removed AS (
-                DELETE FROM lockset.slots WHERE name = $1 AND slot < (SELECT slot FROM kept)
+        const ADD: &str = "WITH added AS (
+                INSERT INTO lockset.slots VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING slot
             )
-            SELECT xmin::text FROM lockset.slots
-            WHERE name = $1 AND slot = $2 AND slot >= ALL (SELECT slot FROM kept)";
+            INSERT INTO lockset.slots SELECT $3, slot FROM added RETURNING slot";
+        // Returns the receipt, unless its slot is too old to be kept.
+        const TRIM: &str = "WITH kept AS (
+                SELECT slot FROM lockset.slots WHERE name = $1 ORDER BY slot DESC OFFSET $4 LIMIT 1
+            ), removed AS (
+                DELETE FROM lockset.slots WHERE slot < (SELECT slot FROM kept) AND (name = $1
+                    OR name > $5 || 'd' AND name < $5 || 'e' AND starts_with(name, $5 || 'd0'))
+            )
+            SELECT slot FROM lockset.slots
+            WHERE name = $3 AND slot = $2 AND slot >= ALL (SELECT slot FROM kept)";
         let others = SlotState::KEPT as i64 - 1;
         let parameters = [
             (&self.name as _, Type::TEXT),
             (&self.slot as _, Type::INT8),
+            (&self.receipt as _, Type::TEXT),
             (&others as _, Type::INT8),
+            (&self.hash as _, Type::TEXT),
         ];
         let [add, trim] = [ADD, TRIM].map(|sql| self.tables.qualify(sql));
         let begun = send(client.batch_execute(&begin));
-        let added = send(client.query_typed(&add, &parameters[..2]));
-        let kept = send(client.query_typed(&trim, &parameters));
+        let added = send(client.query_typed(&add, &parameters[..3]));
+        let receipt = send(client.query_typed(&trim, &parameters));
         begun.await?;
-        let added = added.await?.first().map(|row| row.try_get::<_, String>(0)).transpose()?;
-        let kept = kept.await?.first().map(|row| row.try_get::<_, String>(0)).transpose()?;
-        self.ours.lock().extend(added);
+        let is_added = !added.await?.is_empty();
+        let is_ours = !receipt.await?.is_empty();
+        // Relaxed: see `is_in_doubt`.
+        self.is_in_doubt.fetch_or(is_added, Ordering::Relaxed);
         client.batch_execute("COMMIT").await?;
-        Ok(SlotState::new_if(kept.is_some_and(|id| self.ours.lock().contains(&id))))
+        Ok(SlotState::new_if(is_ours))
     }
 }
 
@@ -184,7 +206,7 @@ impl<'a> Statement<'a> {
     }
 }
 
-/// Returns what the rows of a job's notes begin with.
+/// Returns what the rows of a job's notes and receipts begin with.
 fn hash_of(name: &Name) -> String {
     let digest: [u8; 32] = Sha256::digest(name.as_str()).into();
     let half = digest.first_chunk().copied().unwrap_or_default();

@@ -77,6 +77,16 @@ fn advisory_lock_is_named_by_its_number() {
     }
 }
 
+/// Such a transaction holds its locks without a session.
+#[test]
+fn prepared_transaction_is_shown_as_a_holder() {
+    let server = Server::start_with(&["max_prepared_transactions=1"]).unwrap();
+    let locks = locks(&format!("{}?keys=number", server.url()));
+    server.query("BEGIN; SELECT pg_advisory_xact_lock(42); PREPARE TRANSACTION 'x'").unwrap();
+    assert_eq!(locks.inspect("42").unwrap().holders[0].holder, "a prepared transaction");
+    assert_eq!(list::names(&locks, ""), ["42"]);
+}
+
 #[test]
 fn locks_are_listed() {
     let url = format!("{}?connection_limit=30&prefix=listed_", Server::shared_url());

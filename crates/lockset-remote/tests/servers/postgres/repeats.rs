@@ -30,6 +30,58 @@ fn slot_is_new_after_lost_answer() {
     });
 }
 
+/// After a crash, the server reuses the ids of transactions that left nothing on disk. Bug to
+/// avoid: a call that knew its row by that id would take the row of another call for its own.
+#[test]
+fn slot_of_another_call_is_old_after_a_crash() {
+    let mut server = server();
+    let store = Postgres::new(&server.url()).unwrap();
+    let name = Name::new("job").unwrap();
+    let number = |server: &Server, sql: &str| -> Option<u64> {
+        server.query(sql).unwrap().first().map(|row| row[0].parse().unwrap())
+    };
+    run(async {
+        store.record_slot(&name, 1).await?;
+        let stall_commits = "CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql
+                AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
+            CREATE CONSTRAINT TRIGGER stall AFTER INSERT ON lockset.slots INITIALLY DEFERRED
+                FOR EACH ROW EXECUTE FUNCTION stall()";
+        server.query(stall_commits).unwrap();
+        let mut call = store.record_slot(&name, 2);
+        let stalled = "SELECT backend_xid FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+        let lost_id = loop {
+            timeout(Duration::from_millis(20), &mut call).await.unwrap_err();
+            if let Some(id) = number(&server, stalled) {
+                break id;
+            }
+        };
+        server.kill().unwrap();
+        server.restart().unwrap();
+        let next_id = "SELECT pg_snapshot_xmax(pg_current_snapshot())";
+        while number(&server, next_id) < Some(lost_id) {
+            server.query("SELECT pg_current_xact_id()").unwrap();
+        }
+        let other_call =
+            "DROP TRIGGER stall ON lockset.slots; INSERT INTO lockset.slots VALUES ('job', 2)";
+        server.query(other_call).unwrap();
+        assert_eq!(call.await?, SlotState::Old);
+        Ok(())
+    });
+}
+
+#[test]
+fn receipts_are_removed_with_their_slots() {
+    let server = server();
+    let locks = locks(&server.url());
+    locks.record_slot("job", 1).unwrap();
+    locks.record_slot("other", 1).unwrap();
+    server.query("INSERT INTO lockset.slots SELECT 'job', generate_series(2, 1000)").unwrap();
+    assert_eq!(locks.record_slot("job", 1001).unwrap(), SlotState::New);
+    assert_eq!(locks.record_slot("job", 0).unwrap(), SlotState::Old);
+    let oldest = server.query("SELECT count(*) FROM lockset.slots WHERE slot <= 1").unwrap();
+    assert_eq!(oldest, [["2"]], "only the slot of the other job and its receipt are left");
+}
+
 /// Bug to avoid: the slot would be recorded although the caller gets an error.
 #[test]
 fn refused_slot_is_not_recorded() {

@@ -341,6 +341,23 @@ fn lease_survives_failover() {
     drain(lease, [job(&url, LONG).request(soon())]);
 }
 
+/// The server's synchronous standby is missing, so a commit that waits for it does not return.
+#[test]
+fn grant_waits_for_the_standby_whatever_the_default() {
+    let rows = Rows::own();
+    release(job(&rows.url(), LONG).lock().unwrap());
+    let server = &rows.server;
+    server.query("ALTER SYSTEM SET synchronous_commit = local").unwrap();
+    server.query("ALTER SYSTEM SET synchronous_standby_names = 'missing'").unwrap();
+    server.query("SELECT pg_reload_conf()").unwrap();
+    eventually("it applies", || server.query("SHOW synchronous_commit").unwrap() == [["local"]]);
+    // The checkpointer has to read the new setting before any commit waits.
+    server.query("CHECKPOINT").unwrap();
+    let _request = job(&rows.url(), LONG).request(soon());
+    let waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    eventually("the grant waits for the standby", || !server.query(waits).unwrap().is_empty());
+}
+
 /// Each grant is on the standby before its holder learns of it.
 #[test]
 #[ignore = "slow: cargo xtask prove"]

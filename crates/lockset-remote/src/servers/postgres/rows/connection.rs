@@ -135,7 +135,7 @@ impl Server {
         name: &Name,
         slot: u64,
     ) -> Result<SlotState, StoreError> {
-        let call = &slots::Call::new(&self.tables, name, slot);
+        let call = &slots::Call::new(&self.tables, name, slot)?;
         let record = |connection: Connection| async move {
             let state = call.run(&connection.client, connection.route.access()).await?;
             Ok((state, connection))

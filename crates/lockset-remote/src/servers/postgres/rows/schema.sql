@@ -60,8 +60,8 @@ BEGIN
     FOREACH stripe IN ARRAY lockset.lease_stripes(names) LOOP
         PERFORM pg_advisory_xact_lock(hashtext('lockset.leases'), stripe);
     END LOOP;
-    -- A grant or a renewal that a crash undoes would let a second holder in.
-    IF current_setting('synchronous_commit') = 'off' THEN
+    -- A grant or a renewal that a crash or a failover undoes would let a second holder in.
+    IF current_setting('synchronous_commit') IN ('off', 'local') THEN
         PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
     moment := clock_timestamp();

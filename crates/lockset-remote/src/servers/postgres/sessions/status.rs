@@ -177,9 +177,9 @@ fn add_party(status: &mut Status, row: &Row) -> Result<(), StoreError> {
 }
 
 fn party(row: &Row) -> Result<(Party, bool), tokio_postgres::Error> {
-    let (granted, application): (bool, &str) =
-        (row.try_get("granted")?, row.try_get("application")?);
-    let process: i32 = row.try_get("pid")?;
+    let granted: bool = row.try_get("granted")?;
+    let application: &str = row.try_get("application")?;
+    let process: Option<i32> = row.try_get("pid")?;
     let mode = if row.try_get("alone")? { Mode::Exclusive } else { Mode::Shared };
     let seconds = |name| -> Result<_, tokio_postgres::Error> {
         let seconds: Option<f64> = row.try_get(name)?;
@@ -196,8 +196,11 @@ fn party(row: &Row) -> Result<(Party, bool), tokio_postgres::Error> {
     let Some((id, ttl, who)) = ours else {
         // A session that uses the advisory lock without a lease: another program, or a transaction
         // that has locked the name.
-        let who = format!("{application} (server process {process})");
-        let id = RequestId::of_process(process);
+        let who = match process {
+            Some(process) => format!("{application} (server process {process})"),
+            None => "a prepared transaction".to_owned(),
+        };
+        let id = RequestId::of_process(process.unwrap_or(0));
         return Ok((Party::new(id, who, mode.weight(), since, Duration::MAX), granted));
     };
     let remaining = if granted { ttl.saturating_sub(silent) } else { Duration::MAX };
