@@ -48,9 +48,9 @@ use crate::opened::{Opened, no_fence};
 /// | `etcds://` | `etcd-store-tls` |
 /// | `zks://` | `zookeeper-tls` |
 ///
-/// The servers of a quorum (`redlock:`) must be of one kind. List an odd number of servers, at
-/// least three. Give each server's URL without `#NAME`. The parameters `keys` and `prefix` of the
-/// last server apply to all of them.
+/// The servers of a quorum (`redlock:`) are all Redis servers, or all SQLite files. List an odd
+/// number of servers, at least three. Give each server's URL without `#NAME`. The parameters `keys`
+/// and `prefix` of the last server apply to all of them.
 ///
 /// NAME is everything after the `#`. As in every URL, write `%23` for a `#` within NAME, and `%25`
 /// for a `%`. Spaces and line ends around the URL are ignored. This function locks nothing and

@@ -173,8 +173,9 @@ pub struct Redlock {
 }
 
 impl Redlock {
-    /// Creates a quorum of these servers, which must be of one kind. All users of the quorum's
-    /// locks must list the same servers. Nothing is sent yet.
+    /// Creates a quorum of these servers, which must be of one kind. Of this crate's stores, only
+    /// Redis and SQLite can [agree on a fence](self#what-the-servers-have-to-do). All users of the
+    /// quorum's locks must list the same servers. Nothing is sent yet.
     ///
     /// # Errors
     ///

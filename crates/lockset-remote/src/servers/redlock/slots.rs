@@ -3,8 +3,8 @@
 //! Each node answers `New` only once for a slot, so only one call can get that answer from a
 //! majority. But a node that has restarted may have forgotten the slot, and unlike a vote, a slot
 //! never expires. So if any node remembers the slot, another node's `New` counts only if that node
-//! has forgotten nothing since the slot was recorded. Calls that come at the same time still have
-//! a winner, because their records are younger than any restart.
+//! has forgotten nothing since the slot was recorded. So the record of a call that
+//! comes at the same time spoils no other node's vote, because it is younger than any restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
