@@ -48,12 +48,23 @@ pub(crate) struct Run {
     /// A hash of the zone, and of the command if the job has no name. The arguments themselves may
     /// contain a password.
     pub(crate) digest: u32,
+    /// Only a job without a name has this. A note has no room for both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
 }
 
 impl Run {
     /// With these limits, every run fits into a note.
     pub(crate) const LONGEST_HOST: usize = 40;
     pub(crate) const LONGEST_PROGRAM: usize = 24;
+
+    /// Returns whether the run was on this host. PostgreSQL may cut a holder's host short with a `~`.
+    pub(crate) fn is_on(&self, host: &str) -> bool {
+        match host.strip_suffix('~') {
+            Some(start) => self.host.starts_with(&abridged(start, Self::LONGEST_HOST)),
+            None => self.host == abridged(host, Self::LONGEST_HOST),
+        }
+    }
 
     /// Returns whether this note says all that the other one does.
     pub(super) fn replaces(&self, other: &Self) -> bool {
@@ -74,6 +85,35 @@ impl Run {
             && self.stage == other.stage
             && self.job == other.job
             && self.slot == other.slot
+    }
+}
+
+/// Hashes of where a run's command comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "[u32; 3]", into = "[u32; 3]")]
+pub(crate) struct Origin {
+    /// The working folder.
+    pub(crate) folder: u32,
+    /// The program's absolute path.
+    pub(crate) path: u32,
+    /// The program's length and its first bytes.
+    pub(crate) content: u32,
+}
+
+impl Origin {
+    /// Each hash is below this number, so that the run fits into a note.
+    pub(crate) const HASHES: u32 = 100_000_000;
+}
+
+impl From<[u32; 3]> for Origin {
+    fn from([folder, path, content]: [u32; 3]) -> Self {
+        Self { folder, path, content }
+    }
+}
+
+impl From<Origin> for [u32; 3] {
+    fn from(origin: Origin) -> Self {
+        [origin.folder, origin.path, origin.content]
     }
 }
 
@@ -206,7 +246,7 @@ mod tests {
         // The end of the year 9999.
         let time = 253_402_300_799;
         let text = |length| abridged(&"\"\u{e4}\\\n".repeat(100), length);
-        let note = Note::Run(Run {
+        let named = Run {
             job: Job { name: Some(text(Job::LONGEST_NAME)), every: Period::Seconds(31_622_400) },
             slot: time as u64,
             start: "9999-12-31T23:59:59".into(),
@@ -221,8 +261,16 @@ mod tests {
             pid: u32::MAX,
             program: text(Run::LONGEST_PROGRAM),
             digest: u32::MAX,
-        });
-        SlotNotes::new(&note.to_text(), &[]).unwrap();
-        assert_eq!(Note::parse(&note.to_text()), Some(note));
+            origin: None,
+        };
+        let unnamed = Run {
+            job: Job { name: None, ..named.job },
+            origin: Some([Origin::HASHES - 1; 3].into()),
+            ..named.clone()
+        };
+        for note in [named, unnamed].map(Note::Run) {
+            SlotNotes::new(&note.to_text(), &[]).unwrap();
+            assert_eq!(Note::parse(&note.to_text()), Some(note));
+        }
     }
 }

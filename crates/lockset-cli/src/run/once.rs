@@ -6,6 +6,7 @@
 //! slot.
 
 mod leave;
+mod origin;
 mod schedule;
 mod turn;
 mod verdict;
@@ -28,6 +29,7 @@ use crate::history::History;
 use crate::history::note::{Job, Run, Stage, abridged};
 use crate::history::store::{Store, persist};
 use crate::lock::refuse;
+use origin::Site;
 use schedule::{Schedule, Slot};
 use turn::{RETRY_TIMEOUT, Turn};
 use verdict::{Others, Settled, Verdict, Wish};
@@ -81,10 +83,11 @@ pub(crate) fn once(options: &Once) -> u32 {
     Wrapper::with(&options.run.job, |wrapper| {
         options.schedule.check()?;
         // A machine that lacks the program says so, even if another one runs the job.
-        if let Err(error) = wrapper.job.find_program() {
-            return Ok(wrapper.cannot_run(&error));
-        }
-        let done = Call::new(wrapper, options).and_then(|call| call.run());
+        let program = match wrapper.job.find_program() {
+            Ok(program) => program,
+            Err(error) => return Ok(wrapper.cannot_run(&error)),
+        };
+        let done = Call::new(wrapper, options, &program).and_then(|call| call.run());
         done.or_else(|stop| match stop {
             Stop::Error(error) => Err(error),
             Stop::Signal(signal) => Ok(wrapper.signals.code_of(signal).into()),
@@ -98,7 +101,7 @@ impl Once {
         let mut words = vec![slot.instant.to_string()];
         if self.name.is_none() {
             let command = self.run.job.words();
-            // Machines may have the program in different folders.
+            // Machines may have the program in different folders. `Site` compares those.
             words.extend(command.first().map(|program| file_name(program)));
             words.extend(command.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
         }
@@ -137,7 +140,7 @@ struct Call<'w> {
 
 impl<'w> Call<'w> {
     /// Finds the slot, and waits until it has begun.
-    fn new(wrapper: &'w Wrapper<'w>, options: &'w Once) -> Result<Self, Stop> {
+    fn new(wrapper: &'w Wrapper<'w>, options: &'w Once, program: &Path) -> Result<Self, Stop> {
         let now = Timestamp::now();
         let time = options.schedule.meant_time(now)?;
         let slot = options.schedule.slot_at(time)?;
@@ -151,8 +154,9 @@ impl<'w> Call<'w> {
             wrapper.signals.pause(SHORTEST_PAUSE)?;
         }
         let job = Job { name: options.name.clone(), every: options.schedule.every };
-        let wish =
-            Wish { job, slot: slot.number, retries: options.retry, digest: options.digest(&slot) };
+        let site = options.name.is_none().then(|| Site::of(wrapper.job, program));
+        let digest = options.digest(&slot);
+        let wish = Wish { job, slot: slot.number, retries: options.retry, digest, site };
         Ok(Self { wrapper, options, store: Store::of(&wrapper.lock), time, slot, wish })
     }
 
@@ -269,6 +273,7 @@ impl<'w> Call<'w> {
             pid: std::process::id(),
             program: abridged(&file_name(&self.wrapper.job.program()), Run::LONGEST_PROGRAM),
             digest: self.wish.digest,
+            origin: self.wish.site.as_ref().map(|site| site.origin),
         }
     }
 }

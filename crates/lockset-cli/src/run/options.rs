@@ -1,6 +1,7 @@
 //! The options that the subcommands `run`, `once` and `lead` share.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, io};
@@ -153,6 +154,10 @@ impl Job {
         self.script.is_some() || !self.command.is_empty()
     }
 
+    pub(super) const fn is_script(&self) -> bool {
+        self.script.is_some()
+    }
+
     /// Returns the options with which a lock file is opened.
     pub(super) fn file_options(&self) -> file::Options {
         let network = if self.network_fs { NetworkFs::Allow } else { NetworkFs::Refuse };
@@ -178,8 +183,8 @@ impl Job {
             .map_or_else(|| self.command.clone(), |script| vec!["-c".into(), script.clone()])
     }
 
-    /// Checks that the program exists and may be run, without running it.
-    pub(super) fn find_program(&self) -> io::Result<()> {
+    /// Returns the program's file, if it exists and may be run.
+    pub(super) fn find_program(&self) -> io::Result<PathBuf> {
         program::find(&self.program())
     }
 

@@ -25,23 +25,19 @@ mod system {
         Command::new(program)
     }
 
-    /// Checks that the program exists and may be run, without running it.
-    pub(crate) fn find(program: &OsStr) -> io::Result<()> {
+    /// Returns the program's file, if it exists and may be run.
+    pub(crate) fn find(program: &OsStr) -> io::Result<PathBuf> {
         let check = |path: PathBuf| {
             let is_runnable =
                 fs::metadata(&path)?.is_file() && access(&path, Access::EXEC_OK).is_ok();
-            if is_runnable { Ok(()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+            if is_runnable { Ok(path) } else { Err(io::ErrorKind::PermissionDenied.into()) }
         };
         if program.as_encoded_bytes().contains(&b'/') {
             return check(program.into());
         }
         let folders = env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-        let is_found = env::split_paths(&folders).any(|folder| check(folder.join(program)).is_ok());
-        if is_found {
-            Ok(())
-        } else {
-            Err(io::Error::new(io::ErrorKind::NotFound, "it is not in PATH"))
-        }
+        let found = env::split_paths(&folders).find_map(|folder| check(folder.join(program)).ok());
+        found.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it is not in PATH"))
     }
 }
 
@@ -69,10 +65,10 @@ mod system {
         Command::new(locate(program.as_ref()).as_ref().map_or(program, |path| path.as_os_str()))
     }
 
-    /// Checks that the program exists, without running it.
-    pub(crate) fn find(program: &OsStr) -> io::Result<()> {
+    /// Returns the program's file, if it exists.
+    pub(crate) fn find(program: &OsStr) -> io::Result<PathBuf> {
         let missing = || io::Error::new(io::ErrorKind::NotFound, "it is not in PATH");
-        locate(program.as_ref()).map(drop).ok_or_else(missing)
+        locate(program.as_ref()).ok_or_else(missing)
     }
 
     fn locate(program: &Path) -> Option<PathBuf> {

@@ -154,6 +154,64 @@ def second_job_without_a_name_is_skipped_aloud(b):
     equal(once(b, "2027-01-10 01:30:03", named, ["echo", "web-2"]), SILENT)
 
 
+def on_host(name):
+    """Returns the words that start a command on a host of this name."""
+    unshare = ["unshare", "--uts"] + ["--map-root-user"] * (os.geteuid() != 0)
+    return [*unshare, "sh", "-c", f'echo {name} >/proc/sys/kernel/hostname && exec "$@"', "sh"]
+
+
+def install(b, folder, script):
+    # Another process writes the script. A child of this one could inherit the open file.
+    b.call(["sh", "-c", 'mkdir "$0"; cat >"$0/job"; chmod +x "$0/job"', folder], input=f"#!/bin/sh\n{script}\n".encode())
+
+
+def once_in(b, folder, command, options=(), host=()):
+    """Like `once`, in a working folder, and on another host if there is one."""
+    enter = ["sh", "-c", 'cd "$0" && exec "$@"', b.dir / folder]
+    done = b.call([*host, *enter, *words(b, [*NIGHTLY, *options], command)], env=clock("2027-01-10 01:30:01"))
+    return done.returncode, done.stdout.decode().strip(), done.stderr.decode()
+
+
+@case()
+def program_of_the_same_name_is_skipped_aloud(b):
+    for folder in "shop", "blog":
+        install(b, folder, "exit 3")
+    equal(once_in(b, ".", [f"{b.dir}/shop/job"])[0], 3)
+    equal(once_in(b, ".", ["./shop//job"]), SILENT)
+    for options in [], ["--retry", "1"]:
+        said(once_in(b, ".", [f"{b.dir}/blog/job"], options), 0, "another file")
+        said(once_in(b, "blog", ["./job"], options), 0, "another file")
+    equal(once_in(b, "blog", ["../shop/job"], ["--retry", "1"])[0], 3)
+
+
+@case()
+def script_in_another_folder_is_skipped_aloud(b):
+    for folder in "shop", "blog":
+        install(b, folder, f"echo {folder}")
+    equal(once_in(b, "shop", ["-c", "./job"]), ran("shop"))
+    said(once_in(b, "blog", ["-c", "./job"]), 0, "another working folder")
+    equal(once_in(b, "blog", ["-c", "./job"], host=on_host("web-2")), SILENT)
+
+
+@case()
+def programs_of_two_hosts_differ_by_path_and_content(b):
+    for folder, text in ("shop", "shop"), ("copy", "shop"), ("blog", "blog"):
+        install(b, folder, f"echo {text}")
+    equal(once_in(b, ".", ["shop/job"]), ran("shop"))
+    equal(once_in(b, ".", ["copy/job"], host=on_host("web-2")), SILENT)
+    said(once_in(b, ".", ["blog/job"], host=on_host("web-2")), 0, "another file")
+    install(b, "shop", "echo a later version")
+    equal(once_in(b, ".", ["shop/job"], host=on_host("web-2")), SILENT)
+
+
+@case()
+def new_release_behind_a_link_is_the_same_job(b):
+    for release, wanted in ("1", ran("1")), ("2", SILENT):
+        install(b, release, f"echo {release}")
+        b.call(["ln", "-sfn", release, "current"])
+        equal(once_in(b, "current", ["./job"]), wanted)
+
+
 @case()
 def command_that_cannot_start_leaves_the_slot(b):
     (b.dir / "broken").write_text("#!/no/such/shell\n")

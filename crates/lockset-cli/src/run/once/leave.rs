@@ -71,12 +71,23 @@ impl Call<'_> {
 
     /// Returns why the run of this slot may not be the one that the call is meant for.
     fn doubt(&self, history: &History, why: &Settled) -> Option<String> {
-        match why {
-            Settled::Begun(run) if run.digest != self.wish.digest => Some(format!(
-                "{} on {} has run it with another command or --zone; give each job its own \
-                 --job NAME, the same on all machines",
+        let other_job = |run: &Run, how: &str| {
+            Some(format!(
+                "{} on {} has run it {how}; give each job its own --job NAME, the same on all \
+                 machines",
                 run.program, run.host
-            )),
+            ))
+        };
+        match why {
+            Settled::Begun(run) if run.digest != self.wish.digest => {
+                other_job(run, "with another command or --zone")
+            }
+            Settled::Begun(run) if self.wish.has_other_program(run) => {
+                other_job(run, "with another file of that name")
+            }
+            Settled::Begun(run) if self.wish.has_other_folder(run) => {
+                other_job(run, "in another working folder")
+            }
             Settled::Ambiguous => {
                 Some("an older version of lockset has run it, perhaps for another job".into())
             }

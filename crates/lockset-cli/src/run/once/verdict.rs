@@ -1,5 +1,6 @@
 //! Decides from the history of a lock whether a call has to run its slot.
 
+use super::origin::Site;
 use crate::history::History;
 use crate::history::note::{Job, Run, Stage};
 
@@ -11,6 +12,8 @@ pub(super) struct Wish {
     pub(super) retries: u32,
     /// See [`Run::digest`].
     pub(super) digest: u32,
+    /// Is `None` if the job has a name.
+    pub(super) site: Option<Site>,
 }
 
 /// What the caller knows about the runs that have no noted end.
@@ -87,9 +90,21 @@ impl Wish {
         if has_other_jobs { Settled::Ambiguous } else { Settled::Foreign }
     }
 
+    /// Returns whether the run's program is another file than this call's.
+    pub(super) fn has_other_program(&self, run: &Run) -> bool {
+        self.site.as_ref().is_some_and(|site| site.has_other_program(run))
+    }
+
+    /// Returns whether the run had another working folder on this host.
+    pub(super) fn has_other_folder(&self, run: &Run) -> bool {
+        self.site.as_ref().is_some_and(|site| site.has_other_folder(run))
+    }
+
     fn after(&self, run: &Run, others: Others) -> Verdict {
-        // Another command would hide the failure of the first.
-        let is_same = run.digest == self.digest || run.stage == Stage::Claimed;
+        // Another command would hide the failure of the first. The working folder does not count,
+        // because a person may repeat the run from any folder.
+        let is_same = run.digest == self.digest && !self.has_other_program(run)
+            || run.stage == Stage::Claimed;
         let may_repeat = run.attempt <= self.retries && is_same;
         match (run.stage, others) {
             (Stage::Claimed, Others::MayBeAtWork) => Verdict::Claimed,
