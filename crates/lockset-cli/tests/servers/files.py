@@ -114,6 +114,19 @@ def descriptor_waits(b):
 
 
 @case()
+def descriptor_is_never_skipped_with_success(b):
+    b.hold()
+    script = shell(b, 'exec 9>>"$1"; lock -n --skip-ok 9; a=$?; lock -n -E 0 9; echo $a $?')
+    equal(line(script), ["64", "0"])
+
+
+@case()
+def closed_stream_is_not_locked(b):
+    script = shell(b, ': >"$1"; lock 0 <&-; a=$?; lock 1 >&-; b=$?; lock 0 <"$1"; echo $a $b $?')
+    equal(line(script), ["64", "64", "0"])
+
+
+@case()
 def busy_descriptor_names_the_holder(b):
     holder = b.hold()
     event = json.loads(shell(b, 'lock -n --json 9 9<"$1"').stderr.read())

@@ -12,7 +12,7 @@ use nix::libc;
 use nix::sys::signal::Signal::SIGALRM;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, kill, sigaction};
 use nix::unistd::Pid;
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{FlockOperation, flock, fstat, stat};
 use rustix::io::{Errno, FdFlags, fcntl_setfd};
 use serde_json::json;
 
@@ -64,6 +64,12 @@ fn change(call: &Call, number: RawFd) -> Result<u8, Error> {
     let share = options.share();
     let (at_once, waiting) = match share {
         _ if job.note.is_some() => return Err(refuse("--note needs a path, not a descriptor")),
+        _ if options.skip_ok => {
+            return Err(refuse(
+                "with --skip-ok, the script would go on without the lock; for a descriptor, write \
+                 `lockset run -n 9 || exit 0`",
+            ));
+        }
         Share::Whole => (FlockOperation::NonBlockingLockExclusive, FlockOperation::LockExclusive),
         Share::Shared => (FlockOperation::NonBlockingLockShared, FlockOperation::LockShared),
         Share::OnePermitOf(_) => return Err(refuse("a descriptor has no permits")),
@@ -110,7 +116,18 @@ fn inherited(number: RawFd) -> Result<BorrowedFd<'static>, Error> {
     }
     // SAFETY: the descriptor is open. This process has opened no file yet, so it has inherited the
     // descriptor, and no value owns it or will close it.
-    Ok(unsafe { BorrowedFd::borrow_raw(number) })
+    let descriptor = unsafe { BorrowedFd::borrow_raw(number) };
+    // Rust's runtime opens `/dev/null` in place of a standard stream that is closed.
+    if number <= libc::STDERR_FILENO && is_null(descriptor) {
+        let why = format!("descriptor {number} is not open, or is /dev/null; open a file first");
+        return Err(refuse(why));
+    }
+    Ok(descriptor)
+}
+
+fn is_null(descriptor: BorrowedFd) -> bool {
+    let (Ok(file), Ok(null)) = (fstat(descriptor), stat("/dev/null")) else { return false };
+    (file.st_dev, file.st_ino) == (null.st_dev, null.st_ino)
 }
 
 /// Waits in the kernel's queue, and returns whether the lock was granted before the deadline.
