@@ -188,7 +188,20 @@ def background_worker_gets_the_signals_of_its_script(b):
     for signal in SIGHUP, SIGUSR1, SIGTERM, SIGUSR2, SIGUSR2:
         wrapper.send_signal(signal)
         equal(line(wrapper)[0], signal.name)
-    equal(end(wrapper), 0)
+    equal(end(wrapper), 128 + SIGTERM)
+
+
+@case(HAS_LEASE)
+def signal_that_ends_a_background_worker_is_no_success(b):
+    once = ["once", "--every", "366d", "--retry", "9"]
+    for verb in ["run"], ["lead"], once:
+        for signal in SIGTERM, SIGINT, SIGHUP:
+            words = [LOCKSET, *verb, b.lock, *script("sleep 600 & echo $$ $!")]
+            wrapper = b.ready(b.start(["env", "--default-signal", *words]))
+            eventually("the command has ended", lambda: have_ended(wrapper.pids[:1]))
+            wrapper.send_signal(signal)
+            equal(wrapper.wait(PATIENCE), 128 + signal)
+    equal([(slot["result"], slot["attempt"]) for slot in b.status()["slots"]], [("failed", 3)])
 
 
 @case()

@@ -21,7 +21,7 @@ use nix::unistd::{Pid, getpgrp};
 use super::guard::Guard;
 use super::job::{Job, Reached, Scope};
 use super::launch::{Group, Launch};
-use super::signals::{Origin, STOPPING, Signals, is_ignored, pending};
+use super::signals::{ENDING, Origin, STOPPING, Signals, is_ignored, pending};
 use super::terminal::{self, Loan};
 use super::tree::Process;
 use crate::run::options;
@@ -76,6 +76,9 @@ pub(in crate::run) fn run(
         // receive SIGINT too.
         let _ = killpg(getpgrp(), SIGINT);
     }
+    // A command's success does not count if a signal has ended the rest of its job.
+    let late_signal = child.fatal_late_signal().filter(|_| status.success());
+    let status = late_signal.map_or(status, |signal| ExitStatus::from_raw(signal as i32));
     Ok(Ending { status, loss: child.loss, was_asked_to_end: child.was_asked_to_end })
 }
 
@@ -98,6 +101,7 @@ const QUIET_AFTER_AN_END: Duration = Duration::from_secs(1);
 /// The same for a job that is cut short. Most shutdowns are quicker, and need no comment.
 const QUIET_IN_A_SHUTDOWN: Duration = Duration::from_secs(10);
 /// If a command fails within this time after HUP, INT or QUIT, that signal counts as the cause.
+/// So does any signal that the rest of a job outlives by less than this time.
 const REACTION: Duration = Duration::from_secs(1);
 
 struct Child<'a> {
@@ -112,6 +116,8 @@ struct Child<'a> {
     was_asked_to_end: bool,
     /// The latest HUP, INT or QUIT. Some commands end at these signals, and others go on.
     interruption: Option<(Signal, Instant)>,
+    /// The latest signal that may end processes, and has arrived after the command's end.
+    late_signal: Option<(Signal, Instant)>,
     /// Whether TSTP has arrived, and the wrapper has yet to stop.
     is_asked_to_stop: bool,
     shutdown_began: Option<Instant>,
@@ -154,6 +160,7 @@ impl<'a> Child<'a> {
             loss: None,
             was_asked_to_end: false,
             interruption: None,
+            late_signal: None,
             is_asked_to_stop: false,
             shutdown_began: None,
             ended_at: None,
@@ -264,6 +271,13 @@ impl<'a> Child<'a> {
         }
     }
 
+    /// Returns the signal that has ended the processes which outlived the command. Call this when
+    /// the job is over.
+    fn fatal_late_signal(&self) -> Option<Signal> {
+        let (signal, at) = self.late_signal?;
+        (self.was_asked_to_end || at.elapsed() < REACTION).then_some(signal)
+    }
+
     fn plan_kill(&mut self) {
         if let Some(time) = self.options.timing.kill_after {
             self.job.kill_within(time);
@@ -272,6 +286,10 @@ impl<'a> Child<'a> {
 
     /// Handles a signal that the wrapper has received.
     fn handle(&mut self, signal: Signal, origin: Origin) {
+        let may_end_the_job = ENDING.contains(&signal) && !is_ignored(signal);
+        if may_end_the_job && !self.was_asked_to_end && self.job.outlives_command() {
+            self.late_signal = Some((signal, Instant::now()));
+        }
         match signal {
             SIGCHLD => return,
             // Another process of the wrapper's group needs the terminal, such as a pager.
@@ -320,7 +338,7 @@ impl<'a> Child<'a> {
 
     /// Notes what a signal that has been forwarded means for the wrapper itself.
     fn interpret(&mut self, signal: Signal) {
-        let has_ended = self.job.status.is_some();
+        let has_ended = self.job.status.is_some() || self.late_signal.is_some();
         match signal {
             SIGTERM => self.was_asked_to_end = true,
             // A shell's background jobs ignore INT, so they need TERM. After a loss, the command

@@ -11,6 +11,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use lockset::RemoteLease;
+use nix::errno::Errno;
 use nix::sys::signal::Signal::{self, SIGCONT, SIGKILL, SIGTERM};
 use nix::sys::signal::{kill, killpg};
 use nix::unistd::{Pid, getpgid, getpgrp};
@@ -162,6 +163,17 @@ impl<'a> Job<'a> {
         }
         // `/proc` may hide the processes of other users, but the guard knows that it has children.
         (self.guard.is_some() && !has_daemons).then(Vec::new)
+    }
+
+    /// Returns whether the command has ended, and other processes keep the job going.
+    pub(super) fn outlives_command(&mut self) -> bool {
+        if self.status.is_some() {
+            return self.leftovers(Scope::WithoutDaemons).is_some();
+        }
+        // The report of the command's end may still be on its way.
+        let has_ended = kill(self.command, None) == Err(Errno::ESRCH)
+            || Process::read(self.command).is_some_and(|command| command.stat.is_zombie);
+        has_ended && self.leftovers(Scope::WithoutDaemons).is_some_and(|left| !left.is_empty())
     }
 
     /// Returns the processes of the job that the wrapper can see.

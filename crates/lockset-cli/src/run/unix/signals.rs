@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 use super::{terminal, tree};
 
 /// Signals that end a process unless it handles them.
-const ENDING: [Signal; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
+pub(super) const ENDING: [Signal; 7] =
+    [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 /// Signals that ask a service to read its settings again, or to reopen its logs.
 const RELOADING: [Signal; 3] = [SIGHUP, SIGUSR1, SIGUSR2];
 /// Signals that stop a process on behalf of its terminal.
