@@ -80,6 +80,17 @@ def worker_ends_before_the_lock_however_its_script_ends(b):
             assert have_ended(wrapper.pids)
 
 
+@case()
+def signal_ends_a_stopped_job(b):
+    for signal in SIGTERM, SIGHUP, SIGINT, SIGQUIT:
+        wrapper = b.ready(b.start(["env", "--default-signal", *b.words([], HOLD)]))
+        os.kill(wrapper.pids[0], SIGSTOP)
+        eventually("the command is stopped", lambda: state(wrapper.pids[0]) == "T")
+        wrapper.send_signal(signal)
+        equal(wrapper.wait(PATIENCE), 128 + signal)
+        assert b.is_free()
+
+
 @case(HAS_LEASE)
 def shutdown_outlasts_the_ttl(b):
     wrapper = b.hold(["--ttl", "6"], script(f"{shlex.join(WORKER)}; exit"))

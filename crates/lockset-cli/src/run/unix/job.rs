@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use lockset::RemoteLease;
 use nix::errno::Errno;
-use nix::sys::signal::Signal::{self, SIGCONT, SIGKILL, SIGTERM};
+use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM};
 use nix::sys::signal::{kill, killpg};
 use nix::unistd::{Pid, getpgid, getpgrp};
 
@@ -20,6 +20,7 @@ use super::guard::{Guard, Report};
 use super::launch::{Group, Launch, Started};
 #[cfg(target_os = "linux")]
 use super::relay::Relay;
+use super::signals::is_ignored;
 use super::tree::{self, Process, Tree};
 use super::witness::Witness;
 use crate::run::timing::Timing;
@@ -194,12 +195,16 @@ impl<'a> Job<'a> {
 
     /// Like [`send`](Self::send), for a signal that the wrapper has received.
     pub(super) fn forward(&mut self, signal: Signal, reached: Reached) {
-        let mut groups = self.groups();
+        let groups = self.groups();
         if signal == SIGTERM {
             self.terminated.extend(&groups);
         }
-        groups.retain(|group| !reached.includes(*group));
-        self.send_to(&groups, signal);
+        let others: Vec<_> = groups.iter().copied().filter(|one| !reached.includes(*one)).collect();
+        self.send_to(&others, signal);
+        // A stopped process has to continue before a signal can end it.
+        if matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) && !is_ignored(signal) {
+            self.send_to(&groups, SIGCONT);
+        }
     }
 
     /// Forwards a signal to the command alone. When it has ended, the orphans take its place.
