@@ -1,5 +1,5 @@
 //! Notices that a wrapper waits for a lock that an enclosing wrapper holds. That wrapper releases
-//! the lock only when its command has ended, and the command usually waits for this process.
+//! the lock only when its job has ended, and this process is usually part of that job.
 //!
 //! The lock's actual holders are compared with the ancestors of this process. So the spelling of the
 //! lock, the locks in between and a cleared environment make no difference. Only Linux lists the
@@ -57,8 +57,9 @@ impl Wrapper<'_> {
                 || own.len() == state.holders.len() && !state.waiters.is_empty();
             if is_stuck && !wrapper.pid.is_some_and(is_in_the_background_of) {
                 let why = format!(
-                    "this command would wait for its own wrapper, {wrapper}, which holds the lock \
-                     until the command ends; take the lock in only one of the two places"
+                    "this command would wait for its own wrapper, {wrapper}, which keeps the lock \
+                     while it waits for this command; take the lock in only one of the two places, \
+                     or give the outer call -o if this one runs in the background"
                 );
                 return refuse(why).with_lock(self.lock.label());
             }

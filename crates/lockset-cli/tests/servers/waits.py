@@ -91,6 +91,13 @@ def child_in_the_background_follows_its_wrapper(b):
 
 
 @case()
+def child_in_the_background_needs_an_option(b):
+    done = b.run([], ["sh", "-c", f"({shlex.join(b.words([], ['true']))}; echo $?) &"])
+    equal(done.stdout, b"64\n")
+    assert b"give the outer call -o" in done.stderr, done
+
+
+@case()
 def child_in_the_background_is_refused_if_its_script_waits(b):
     script = f"{shlex.join(b.words([], ['true']))} & wait $!"
     is_refused(b.start(["env", "--default-signal", *b.words(["-o"], ["sh", "-c", script])]))
