@@ -7,6 +7,7 @@ import json
 import re
 import shlex
 import socket
+import ssl
 import threading
 import time
 from contextlib import suppress
@@ -169,6 +170,39 @@ def standby_without_its_program_says_so(b):
 def wrong_login_is_not_awaited(b):
     url = re.sub(r"//([^@]*@)?", "//stranger:wrong@", b.lock)
     equal(b.call([LOCKSET, "run", "--wait-for-server", url, "true"]).returncode, 77)
+
+
+@case(KIND == "redis")
+def rejected_certificate_is_not_awaited(b):
+    for name in "server", "client":
+        make = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}
+            -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE -keyout {name}.key -out {name}.pem"""
+        equal(b.call(make.split()).returncode, 0)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(b.dir / "server.pem", b.dir / "server.key")
+    tls.load_verify_locations(b.dir / "server.pem")
+    tls.verify_mode = ssl.CERT_REQUIRED
+    listener, connections = socket.create_server(("127.0.0.1", 0)), []
+
+    def reject():
+        while True:
+            # The connections stay open, because a reset could overtake the alert.
+            connections.append(listener.accept()[0])
+            with suppress(OSError):
+                tls.wrap_socket(connections[-1].dup(), server_side=True)
+
+    threading.Thread(target=reject, daemon=True).start()
+    for parameters, why in [
+        ("sslrootcert=client.pem", b"UnknownIssuer"),
+        ("sslrootcert=server.pem", b"CertificateRequired"),
+        ("sslrootcert=server.pem&sslcert=client.pem&sslkey=client.key", b"UnknownCA"),
+    ]:
+        url = f"rediss://127.0.0.1:{listener.getsockname()[1]}?{parameters}#job"
+        for verb in ["run", "--wait-for-server"], ["once", "--every", "1d", "--wait-for-server"], ["lead"], ["run"]:
+            done = b.call([LOCKSET, *verb, url, "true"])
+            equal(done.returncode, 69)
+            assert why in done.stderr, done
+            assert b"--wait-for-server" not in done.stderr, done
 
 
 @case(HAS_SERVER)
