@@ -51,7 +51,7 @@ enum Fate {
 /// its wrapper is among the `holders`.
 pub(crate) fn entries(history: &History, holders: &[User]) -> Vec<Entry> {
     let noted = history.runs.iter().filter(|run| !history.is_only_a_mark(run));
-    let mut entries: Vec<_> = noted.map(|run| Entry::of_run(run, holders)).collect();
+    let mut entries: Vec<_> = noted.map(|run| Entry::of_run(run, history, holders)).collect();
     let latest = history.recorded.iter().rev().take(KEPT_SLOTS);
     entries
         .extend(latest.filter(|slot| !history.explains(**slot)).map(|slot| Entry::foreign(*slot)));
@@ -87,9 +87,8 @@ pub(crate) fn lines(entries: &[Entry]) -> Vec<String> {
 }
 
 impl Entry {
-    fn of_run(run: &Run, holders: &[User]) -> Self {
-        let is_wrapper = |holder: &User| holder.pid == Some(run.pid) && holder.alive != Some(false);
-        let is_holding = holders.iter().any(is_wrapper);
+    fn of_run(run: &Run, history: &History, holders: &[User]) -> Self {
+        let is_holding = is_holding(run, history, holders);
         let (result, code) = match run.stage {
             Stage::Claimed | Stage::Started if is_holding => (Fate::Running, None),
             Stage::Claimed | Stage::Started => (Fate::Unknown, None),
@@ -128,6 +127,19 @@ impl Entry {
         let slot = start.map_or(number.to_string(), |it| Offset::UTC.to_datetime(it).to_string());
         Self { slot, number, ..Self::default() }
     }
+}
+
+/// Returns whether the run's wrapper is among the holders. In containers, many wrappers have the
+/// same pid, and a container that is restarted also keeps the name of its host.
+fn is_holding(run: &Run, history: &History, holders: &[User]) -> bool {
+    let is_wrapper = |holder: &User| {
+        holder.pid == Some(run.pid)
+            && holder.host.as_deref().is_none_or(|host| run.is_on(host))
+            && holder.alive != Some(false)
+    };
+    let is_successor =
+        |other: &Run| other.pid == run.pid && other.host == run.host && other.began > run.began;
+    holders.iter().any(is_wrapper) && !history.runs.iter().any(is_successor)
 }
 
 impl fmt::Display for Entry {

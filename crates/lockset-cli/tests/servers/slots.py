@@ -303,6 +303,26 @@ def status_shows_a_lost_lease_and_a_dead_wrapper(b):
 
 
 @case(KIND == "redis")
+def dead_run_is_not_taken_for_a_holder_with_its_pid(b):
+    def in_a_container(host, day, command):
+        container = [*on_host(host), "unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
+        time = [f"{name}={value}" for name, value in clock(f"2027-01-{day} 01:30:00").items() - os.environ.items()]
+        wrapper = b.start([*container, "env", *time, *command])
+        assert wrapper.stdout.readline(), wrapper.stderr.read()
+        return wrapper
+
+    dead = in_a_container("web-1", 10, words(b, [*TTL, *NIGHTLY], HOLD))
+    dead.kill()
+    other = in_a_container("web-2", 10, b.words([], HOLD))
+    equal(b.status()["holders"][0]["pid"], 1)
+    equal(slots(b, "pid", "result"), [(1, "unknown")])
+    end(other)
+    restarted = in_a_container("web-1", 11, words(b, NIGHTLY, HOLD))
+    equal(slots(b, "pid", "result"), [(1, "running"), (1, "unknown")])
+    end(restarted)
+
+
+@case(KIND == "redis")
 def claim_that_arrives_after_another_run_is_given_up(b):
     is_held_up, may_pass = threading.Event(), threading.Event()
 
