@@ -7,6 +7,7 @@ takes the place of the first two.
 
 import json
 import os
+import re
 import shlex
 import sys
 from pathlib import Path
@@ -177,6 +178,23 @@ def job_of_a_killed_guard_ends_before_the_lease(b):
     equal(line(wrapper), ["TERM"])
     assert not b.is_free()
     equal(end(wrapper), 128 + SIGKILL)
+
+
+@case(KIND == "sqlite")
+def command_ends_with_a_guard_that_is_killed_during_its_start(b):
+    # strace holds the new process up just before it ties itself to the guard.
+    slowly = ["strace", "-fqq", "-e", "trace=prctl", "-e", "inject=prctl:delay_enter=1s"]
+    tracer, said = b.start([*slowly, *b.words(LONG_TTL, HOLD)]), b""
+    while not (found := re.search(rb"(\d+)\] prctl\(PR_SET_PDEATHSIG", said)):
+        said += (more := tracer.stderr.read(4096))
+        assert more, said
+    b.pids.append(command := int(found[1]))
+    parent = lambda pid: int(re.search(r"PPid:\t(\d+)", Path(f"/proc/{pid}/status").read_text())[1])
+    guard = parent(command)
+    # A wrapper that lives on would adopt the process, and take it along.
+    for pid in parent(guard), guard:
+        os.kill(pid, SIGKILL)
+    eventually("the command has ended", lambda: have_ended([command]))
 
 
 @case(HAS_LEASE)

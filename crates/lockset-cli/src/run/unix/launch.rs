@@ -72,11 +72,17 @@ impl Launch {
         let terminal = (self.group == Group::Foreground).then(|| File::open("/dev/tty").ok());
         let signals = self.signals;
         #[cfg(target_os = "linux")]
-        let ends_with_parent = self.ends_with_parent;
+        let tied_to = self.ends_with_parent.then(Pid::this);
         let prepare = move || {
             #[cfg(target_os = "linux")]
-            if ends_with_parent {
-                nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
+            if let Some(parent) = tied_to {
+                use nix::sys::signal::{Signal::SIGKILL, raise};
+
+                nix::sys::prctl::set_pdeathsig(SIGKILL)?;
+                // The kernel sends nothing if the parent has ended since the fork.
+                if nix::unistd::getppid() != parent {
+                    raise(SIGKILL)?;
+                }
             }
             if let Some(Some(terminal)) = &terminal {
                 // This fails only after a hang-up, of which the command learns by itself.
