@@ -129,7 +129,7 @@ pub(crate) enum Stage {
     Unstarted,
     Started,
     Exited(u32),
-    /// The wrapper has lost its lease, and has stopped the command.
+    /// The wrapper has lost its lease, and the command has ended.
     Lost,
 }
 
@@ -147,7 +147,8 @@ impl Stage {
         match self {
             Self::Claimed => 0,
             Self::Started => 1,
-            Self::Unrecorded | Self::Unstarted | Self::Exited(_) | Self::Lost => 2,
+            Self::Unrecorded | Self::Unstarted | Self::Exited(_) => 2,
+            Self::Lost => 3,
         }
     }
 }

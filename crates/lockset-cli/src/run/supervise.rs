@@ -28,7 +28,8 @@ pub(super) trait Observer {
     fn started(&self) {}
 
     /// Is called when the whole job has ended, before the lock is released. There is no outcome if
-    /// the wrapper could not start the command, or could not wait for it.
+    /// the wrapper could not start the command, or could not wait for it. Is called again if only
+    /// the release shows that the lease may have been lost while the job ran.
     fn ended(&self, _outcome: Option<Outcome>) {}
 }
 
@@ -90,9 +91,13 @@ impl Wrapper<'_> {
             child::run(command, self.job, lease, &self.signals, || observer.started(), warn);
         #[cfg(unix)]
         drop(inherited);
-        let ending = ending.map(|ending| Ending {
-            loss: ending.loss.or_else(|| self.late_loss(lease?)),
-            ..ending
+        // Whether the server has confirmed that the lease has outlasted the job.
+        let mut is_confirmed = false;
+        let ending = ending.map(|mut ending| {
+            if let Some(lease) = lease.filter(|_| ending.loss.is_none()) {
+                (ending.loss, is_confirmed) = self.check_lease(lease);
+            }
+            ending
         });
         observer.ended(ending.as_ref().ok().map(|ending| match ending.loss {
             Some(_) if self.job.timing.on_lost != OnLost::Ignore => {
@@ -113,8 +118,14 @@ impl Wrapper<'_> {
         };
         // A lost lease is dropped without waiting for its release, because its server may not
         // answer.
-        let loss = if loss.is_some() { loss } else { self.release(held) };
-        if let Some(loss) = loss.filter(|_| self.job.timing.on_lost != OnLost::Ignore) {
+        let late_loss = if loss.is_some() { None } else { self.release(held) };
+        // A lease that has ended only after the job has protected all of it.
+        let late_loss = late_loss.filter(|loss| *loss != Loss::Expired && !is_confirmed);
+        if let Some(loss) = loss.or(late_loss).filter(|_| self.job.timing.on_lost != OnLost::Ignore)
+        {
+            if late_loss.is_some() {
+                observer.ended(Some(Outcome::Lost { was_asked_to_end }));
+            }
             let why = match loss {
                 Loss::Expired => "it could not be renewed in time".into(),
                 loss => loss.to_string(),
@@ -130,20 +141,24 @@ impl Wrapper<'_> {
         Ok(Outcome::Code(code))
     }
 
-    /// Returns why a lease is lost whose job has just ended. `lockset unlock` may have ended that
-    /// job, and revokes the lease only afterwards.
-    fn late_loss(&self, lease: &RemoteLease) -> Option<Loss> {
+    /// Checks a lease whose job has just ended. Returns why it is lost, and whether the server has
+    /// confirmed that it is not. `lockset unlock` may have ended that job, and revokes the lease
+    /// only afterwards.
+    fn check_lease(&self, lease: &RemoteLease) -> (Option<Loss>, bool) {
         job::wait_for_unlock();
         let loss = || match self.signals.poll(pin!(lease.lost()))? {
             End::Lost(loss) => Some(loss),
             _ => None,
         };
-        loss().or_else(|| {
-            // A release alone cannot always tell whether the lease has been revoked. If the lease
-            // expires during this renewal, the job has still ended in time.
-            drop(lease.renew());
-            loss().filter(|loss| *loss != Loss::Expired)
-        })
+        if let Some(loss) = loss() {
+            return (Some(loss), false);
+        }
+        // A release alone cannot always tell whether the lease has been revoked. If the lease
+        // expires during this renewal, the job has still ended in time.
+        if lease.renew().is_ok() {
+            return (None, true);
+        }
+        (loss().filter(|loss| *loss != Loss::Expired), false)
     }
 
     /// Reports that the command cannot be started, and returns the exit code.

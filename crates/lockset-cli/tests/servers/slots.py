@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from subprocess import run
 
-from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, PATIENCE, SERVER, TTL
+from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, LOST, PATIENCE, SERVER, TTL
 from bench import case, end, equal, eventually, have_ended, main
 
 LEFT_OUT = 78
@@ -341,6 +341,35 @@ def claim_that_arrives_after_another_run_is_given_up(b):
     assert end(late) != 0
     equal(late.stdout.read(), b"")
     assert b"another call has claimed the slot" in late.stderr.read()
+
+
+def loses_its_lease_at_the_end(b, is_confirmed):
+    """Returns the exit code and the result of a run whose lease is gone when its end is noted."""
+    is_ending = threading.Event()
+
+    def interfere(data):
+        if b"exited" in data and is_ending.is_set():
+            is_ending.clear()
+            run(["redis-cli", "-u", SERVER, "del", "lockset:{%s}" % b.dir.name], check=True, capture_output=True)
+        elif is_ending.is_set() and not is_confirmed and b"lockset:{%s}\r" % b.dir.name.encode() in data:
+            raise OSError("the renewal never arrives")
+
+    url, _ = b.behind_a_wire(interfere)
+    wrapper = b.ready(b.start([LOCKSET, "once", *LONG_TTL, *NIGHTLY, url, *HOLD], env=clock("2027-01-10 01:30:00")))
+    # This call leaves as soon as the start is noted.
+    equal(once(b, "2027-01-10 01:30:01", NIGHTLY, HOLD), SILENT)
+    is_ending.set()
+    return end(wrapper), slots(b, "result")
+
+
+@case(KIND == "redis")
+def loss_after_the_job_is_no_failure(b):
+    equal(loses_its_lease_at_the_end(b, is_confirmed=True), (0, [("succeeded",)]))
+
+
+@case(KIND == "redis")
+def loss_that_only_the_release_shows_is_recorded(b):
+    equal(loses_its_lease_at_the_end(b, is_confirmed=False), (LOST, [("lost",)]))
 
 
 @case()

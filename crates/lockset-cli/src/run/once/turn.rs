@@ -8,7 +8,8 @@
 //!    other.
 //! 3. It adds the slot to the record, and gives up if a foreign entry was there.
 //! 4. It starts the command, and notes that. If the start fails, it gives the slot back.
-//! 5. It notes how the command has ended, and only then releases the lock.
+//! 5. It notes how the command has ended, and only then releases the lock. If only the release shows
+//!    that the lease was lost, it notes that too.
 //!
 //! If the caller vanishes after step 1 and before the note of step 4, no other call can tell
 //! whether the command has started. Those calls say so, and leave the slot alone.
