@@ -38,15 +38,14 @@ pub(super) fn check(text: &str) -> Result<(), String> {
         "LOCK looks like the address of a server: write a URL, such as redis://HOST#NAME".into()
     } else if is_name(text) && is_in_capitals(text) {
         // Files such as `LOCK` are common, so this is no error.
-        static WARNING: Once = Once::new();
-        WARNING.call_once(|| {
-            tell(&format!("{text} is a local file: write ./{text}, or env:{text} for a variable"));
-        });
+        warn(&format!("{text} is a local file: write ./{text}, or env:{text} for a variable"));
         return Ok(());
     } else if is_path(text) {
         return check_path(text);
     } else {
-        return check_url(before_name);
+        check_url(before_name)?;
+        doubt_about(text).into_iter().for_each(warn);
+        return Ok(());
     };
     Err(format!("{why}; {WAY_OUT}"))
 }
@@ -103,6 +102,35 @@ fn check_url(url: &str) -> Result<(), String> {
             .into());
     }
     Ok(())
+}
+
+/// Returns a warning if a URL probably names another lock than is meant. A name and a prefix may
+/// contain anything, so this is no error.
+fn doubt_about(url: &str) -> Option<&'static str> {
+    let (server, name) = url.split_once('#').unwrap_or((url, ""));
+    let is_parameter = |text: &str| text.split_once('=').is_some_and(|(key, _)| is_name(key));
+    let mut prefixes = server.split(['?', '&']).filter_map(|pair| pair.strip_prefix("prefix="));
+    if name.split('?').skip(1).any(is_parameter) {
+        Some(
+            "all that follows the `#` is the lock's name: write parameters before it, or %3F for a `?`",
+        )
+    } else if has_placeholder(name) {
+        Some(
+            "the lock's name has a variable that no shell has expanded: write its value, or %24 for a `$`",
+        )
+    } else if prefixes.any(has_placeholder) {
+        Some(
+            "the prefix has a variable that no shell has expanded: write its value, or %24 for a `$`",
+        )
+    } else {
+        None
+    }
+}
+
+/// Prints only the first warning, because LOCK may be parsed several times.
+fn warn(text: &str) {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| tell(text));
 }
 
 /// Returns the name of a variable, if the text is nothing but that name or a reference to it.

@@ -310,6 +310,25 @@ fn bad_arguments_of_run_are_refused() {
 }
 
 #[test]
+fn doubtful_name_gets_a_warning() {
+    let (_port, address) = closed_port();
+    for (rest, warning) in [
+        ("#a?prefix=shop:", Some("write parameters before it")),
+        ("#${JOB}", Some("name has a variable")),
+        ("?prefix=${APP}#a", Some("prefix has a variable")),
+        ("?prefix=shop:#why?", None),
+        ("#%24JOB%3Fa=b", None),
+        ("#caf%C3%A9", None),
+    ] {
+        let done = lockset(&["run", &format!("redis://{address}{rest}"), "true"]);
+        let stderr = String::from_utf8(done.stderr).unwrap();
+        assert_eq!(done.status.code(), Some(69), "{rest}: {stderr}");
+        assert_eq!(stderr.lines().count(), 1 + usize::from(warning.is_some()), "{rest}: {stderr}");
+        assert!(stderr.contains(warning.unwrap_or_default()), "{rest}: {stderr}");
+    }
+}
+
+#[test]
 fn slip_is_not_a_local_lock() {
     let dir = tempfile::tempdir().unwrap();
     let secret = tempfile::NamedTempFile::new().unwrap();
