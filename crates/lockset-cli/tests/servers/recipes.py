@@ -274,9 +274,10 @@ def scripts_lock_themselves(b, m):
     equal(len(m.blocks), 2)
     for number, block in enumerate(m.blocks):
         m.install(f"job{number}", block + STAY)
-        first = b.ready(m.shell(f"./job{number}"))
-        equal(result(m.shell(f"./job{number}"))[0], BUSY)
-        equal(end(first), 0)
+        for start in f"./job{number}", f"sh job{number}":
+            first = b.ready(m.shell(start))
+            equal(result(m.shell(f"./job{number}"))[0], BUSY)
+            equal(end(first), 0)
 
 
 main(late_write_is_refused if WORDS[:1] == ["--database"] else None)
