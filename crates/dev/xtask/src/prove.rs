@@ -172,7 +172,10 @@ impl Part {
     fn inputs(self) -> Result<Inputs> {
         let published_and = |more: &[&'static str]| [PUBLISHED, more].concat();
         match self {
-            Self::Slow => Inputs::new(&published_and(&["testbed", "compat"]), &["docs/comparison"]),
+            Self::Slow => {
+                let read = ["docs/comparison", "docs/src/run.md"];
+                Inputs::new(&published_and(&["testbed", "compat"]), &read)
+            }
             Self::Portable => Inputs::new(&portable_packages(), &[]),
             Self::Models | Self::DeeperModels => Inputs::new(PACKAGES, &[]),
             Self::Shuttle => Inputs::new(&shuttle_packages(), &[]),
@@ -316,6 +319,7 @@ mod tests {
                 "slow seeds mutants promises upgrade semver packages features benches platforms",
             ),
             ("docs/src/learn/01-a-counter-that-forgets.md", "learn book"),
+            ("docs/src/run.md", "slow book"),
             ("crates/dev/protocols/src/lib.rs", "protocols"),
             ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches"),
             (".github/workflows/gate.yml", "workflows"),
