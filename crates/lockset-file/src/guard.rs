@@ -48,18 +48,30 @@ impl FileGuard {
     /// and returns `None`; the next request then locks the file that is at the path. Every guard
     /// passes this check before a caller gets it.
     pub(crate) fn at_its_path(self) -> Result<Option<Self>, Error> {
-        // A reader that joins other readers of this process skips the check. Otherwise that reader
-        // could switch to a new file, and a writer of this process could lock that file while the
-        // other
-        // readers still hold the old one.
-        let is_joined = self.mode == Mode::Shared
-            && !self.handle.options.removes
-            && matches!(self.inode().lock().held, Held::Readers(readers) if readers > 1);
-        if !is_joined && self.handle.follow(self.inode())? == Place::Lost {
+        let place = if self.mode == Mode::Shared && !self.handle.options.removes {
+            self.follow_as_reader()?
+        } else {
+            self.handle.follow(self.inode())?
+        };
+        if place == Place::Lost {
             // `prepared` has not run yet, so dropping the guard unlocks and does nothing else.
             return Ok(None);
         }
         Ok(Some(self.prepared()))
+    }
+
+    /// Checks the path, unless one of the readers that hold the lock in this process has done so.
+    /// Otherwise a later reader could switch to a new file, and a writer of this process could lock
+    /// that file while the other readers still hold the old one.
+    fn follow_as_reader(&self) -> Result<Place, Error> {
+        // The state stays locked, so that readers that were granted together get the same answer.
+        let mut state = self.inode().lock();
+        if state.is_path_checked {
+            return Ok(Place::Kept);
+        }
+        let place = self.handle.follow(self.inode())?;
+        state.is_path_checked = place == Place::Kept;
+        Ok(place)
     }
 
     /// Decides what dropping the guard does. If the options ask for a record of who holds the lock,
@@ -196,11 +208,15 @@ impl FileGuard {
             // Only exclusive holders have a record.
             let _ = clear_record(&inode.files.main);
         }
+        let mut place = Ok(Place::Lost);
         let converted = inode.change(|state| {
             let converted = state.convert(&inode.files, Mode::Shared);
             // The new state is set here for the same reason as in `try_upgrade`.
             if matches!(converted, Ok(Answer::Granted)) {
                 state.held = Held::Readers(1);
+                // Another process may have held the lock during the conversion, and removed the file.
+                place = self.place();
+                state.is_path_checked = matches!(place, Ok(Place::Kept));
                 self.mode = Mode::Shared;
                 self.on_drop = OnDrop::Unlock;
             } else {
@@ -210,8 +226,7 @@ impl FileGuard {
             converted
         });
         match converted {
-            // Another process may have held the lock during the conversion, and removed the file.
-            Ok(Answer::Granted) if self.place()? == Place::Kept => Ok(Some(self)),
+            Ok(Answer::Granted) if place? == Place::Kept => Ok(Some(self)),
             Ok(_) => Ok(None),
             Err(error) => Err(explain(&inode.files.path, "lock", error)),
         }

@@ -112,10 +112,10 @@ impl Handle {
     #[inline]
     pub(crate) fn follow(&self, inode: &Arc<Inode>) -> Result<Place, Error> {
         let now = self.opened.elapsed();
-        // Relaxed, here and below: neither value guards other data.
-        let until = Duration::from_nanos(self.relies_until.load(Ordering::Relaxed));
+        // Acquire: if the last check was of a new file, this thread must see `is_replaced`.
+        let until = Duration::from_nanos(self.relies_until.load(Ordering::Acquire));
         // After a replacement, some threads may still lock the old file, and others the new one. So
-        // no thread relies on another thread's check.
+        // no thread relies on another thread's check. Relaxed: ordered by the load above.
         if now < until && !self.is_replaced.load(Ordering::Relaxed) {
             return Ok(Place::Kept);
         }
@@ -127,7 +127,8 @@ impl Handle {
         // path.
         if place == Place::Kept && !self.options.removes {
             let until = u64::try_from((now + CHECK_LASTS).as_nanos()).unwrap_or(0);
-            self.relies_until.store(until, Ordering::Relaxed);
+            // Release: see the load above.
+            self.relies_until.store(until, Ordering::Release);
         }
         Ok(place)
     }
@@ -142,11 +143,11 @@ impl Handle {
             return Ok(Place::Kept);
         }
         let mut later = self.later.get().lock().unwrap_or_else(PoisonError::into_inner);
+        // Relaxed: a thread that gets the new file locks this mutex, and then sees the flag.
+        self.is_replaced.store(true, Ordering::Relaxed);
         let before = later.replace(inode);
         drop(later);
         drop(before);
-        // Relaxed: see `inode`.
-        self.is_replaced.store(true, Ordering::Relaxed);
         Ok(Place::Lost)
     }
 }

@@ -182,8 +182,10 @@ impl Request {
         match state.take(&inode.files, self.mode) {
             Ok(Answer::Granted) => {
                 drop(state);
+                // If dropping the waker panics, the guard releases the lock.
+                let guard = self.guard(inode);
                 drop(wake);
-                return Poll::Ready(Ok(self.guard(inode)));
+                return Poll::Ready(Ok(guard));
             }
             Ok(Answer::Busy) => {}
             Err(error) => {

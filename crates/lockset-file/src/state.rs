@@ -102,6 +102,8 @@ struct Turn {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) held: Held,
+    /// While readers hold the lock: whether one of them has found the file at its path.
+    pub(crate) is_path_checked: bool,
     pub(crate) kernel: Option<Grant>,
     /// Whether the first waiter sleeps in the kernel, in a call that locks the main descriptor.
     pub(crate) is_asking: bool,
@@ -162,6 +164,9 @@ impl State {
     /// Records that one more guard holds the lock.
     fn hold(&mut self, mode: Mode) {
         self.turn.grants = self.turn.grants.saturating_add(1);
+        if self.held == Held::Free {
+            self.is_path_checked = false;
+        }
         self.held = match (mode, self.held) {
             (Mode::Exclusive, _) => Held::Writer,
             (Mode::Shared, Held::Readers(others)) => Held::Readers(others + 1),

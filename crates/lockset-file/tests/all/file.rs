@@ -205,6 +205,46 @@ fn a_lock_follows_its_path_after_the_file_was_removed() {
     }
 }
 
+/// Readers that are granted the lock together must not rely on each other's check of the path.
+// Not on Windows: an open lock file cannot be removed.
+#[cfg(unix)]
+#[test]
+fn readers_that_are_granted_together_follow_the_path() {
+    let (_dir, path, lock) = new_lock();
+    drop(lock.read().expect("locks"));
+    let writer = lock.lock().expect("locks");
+    let first = crate::queued(lock.read_async());
+    let second = crate::queued(lock.read_async());
+    fs::remove_file(&path).expect("removes");
+    let mut peer = Peer::start(&path, "");
+    drop(writer);
+    let first = block_on(first).expect("locks");
+    assert_eq!(peer.ask("try"), "busy", "the first reader locked a removed file");
+    let _second = block_on(second).expect("locks");
+    drop(first);
+    assert_eq!(peer.ask("try"), "busy", "the second reader locked a removed file");
+}
+
+/// Otherwise a writer of this process could lock the new file while the first reader still reads.
+// Not on Windows: an open lock file cannot be removed.
+#[cfg(unix)]
+#[test]
+fn a_reader_joins_the_holders_of_a_removed_file() {
+    type Reads = fn(&FileLock) -> FileGuard;
+    let methods: [Reads; 2] = [
+        |lock| lock.read().expect("locks"),
+        |lock| lock.lock().expect("locks").downgrade().expect("no error").expect("it is kept"),
+    ];
+    for method in methods {
+        let (_dir, path, lock) = new_lock();
+        let _first = method(&lock);
+        fs::remove_file(&path).expect("removes");
+        let _peer = Peer::start(&path, "");
+        drop(lock.read().expect("locks"));
+        assert!(lock.try_lock().expect("no error").is_none());
+    }
+}
+
 /// The file is removed while another process holds the lock and this process waits for the lock.
 /// The waiter must not get the lock while either the old file or the new file has a holder.
 // Not on Windows: an open lock file cannot be removed.

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, mpsc};
-use std::task::{Context, Wake, Waker};
+use std::task::{Context, RawWaker, RawWakerVTable, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
@@ -81,6 +81,23 @@ fn a_panicking_waker_does_not_keep_other_tasks_asleep() {
 }
 
 /// The helper calls wakers, too. It must survive their panics, to serve later waiters.
+#[test]
+fn a_waker_that_panics_when_dropped_does_not_keep_the_lock() {
+    fn raw(_: *const ()) -> RawWaker {
+        static CALLS: RawWakerVTable = RawWakerVTable::new(raw, |_| {}, |_| {}, |_| panic!("drop"));
+        RawWaker::new(std::ptr::null(), &CALLS)
+    }
+
+    let (_dir, _, lock) = new_lock();
+    // SAFETY: none of the waker's functions uses its data.
+    let waker = std::mem::ManuallyDrop::new(unsafe { Waker::from_raw(raw(std::ptr::null())) });
+    let polled = catch_unwind(AssertUnwindSafe(|| {
+        drop(pin!(lock.lock_async()).poll(&mut Context::from_waker(&waker)));
+    }));
+    assert!(polled.is_err(), "the request dropped no waker");
+    assert!(lock.try_lock().expect("no error").is_some());
+}
+
 #[test]
 fn a_panicking_waker_does_not_end_the_helper() {
     let check = Check::new("a_panicking_waker_does_not_end_the_helper", |()| {
