@@ -85,20 +85,17 @@ unsafe impl RawRwLock for InTurn {
 
 impl InTurn {
     fn wait_for_turn(&self, called: &Word) {
-        let mine = self.next.fetch_add(1, Relaxed);
-        loop {
-            match called.load(Acquire) {
-                number if number == mine => return,
-                number => _ = called.wait(number, None),
-            }
-        }
+        wait_until_called(called, self.next.fetch_add(1, Relaxed));
     }
 
     /// Draws a number only if that number is called already.
     fn draw_if_called(&self, called: &Word) -> Option<GuardNoSend> {
-        let number = called.load(Acquire);
+        // Relaxed: the load in `wait_until_called` follows.
+        let number = called.load(Relaxed);
         let drawn = self.next.compare_exchange(number, number.wrapping_add(1), Relaxed, Relaxed);
-        drawn.ok().map(|_| GuardNoSend::new())
+        // This waits only if both numbers have wrapped all the way around since the load.
+        wait_until_called(called, drawn.ok()?);
+        Some(GuardNoSend::new())
     }
 
     fn admit_reader(&self) -> GuardNoSend {
@@ -109,6 +106,15 @@ impl InTurn {
         self.may_read.fetch_add(1, Relaxed);
         self.may_read.wake(u32::MAX);
         GuardNoSend::new()
+    }
+}
+
+fn wait_until_called(called: &Word, mine: u32) {
+    loop {
+        match called.load(Acquire) {
+            number if number == mine => return,
+            number => _ = called.wait(number, None),
+        }
     }
 }
 

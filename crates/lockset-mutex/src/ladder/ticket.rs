@@ -17,10 +17,10 @@
 //! # Notes about memory ordering
 //!
 //! The store to `serving` in `unlock` is the Release end of the lock's one happens-before edge. The
-//! Acquire end is the load that finds the thread's own number in `serving`, or the load in
-//! `try_lock`. Drawing a number only settles the order, so it is Relaxed. `unlock` reads `serving`
-//! by a Relaxed load: the previous owner wrote that value, and the edge already orders that write
-//! before this load.
+//! Acquire end is the load that finds the thread's own number in `serving`. Drawing a number only
+//! settles the order, so it is Relaxed, and so is the load by which `try_lock` chooses its number.
+//! `unlock` reads `serving` by a Relaxed load: the previous owner wrote that value, and the edge
+//! already orders that write before this load.
 //!
 //! # Source
 //!
@@ -68,23 +68,17 @@ unsafe impl RawMutex for Ticket {
     #[inline]
     fn lock(&self) -> GuardNoSend {
         let mine = self.next.fetch_add(1, Relaxed);
-        loop {
-            let serving = self.serving.load(Acquire);
-            if serving == mine {
-                return GuardNoSend::new();
-            }
-            let ahead = mine.wrapping_sub(serving);
-            self.serving.pause(serving, MOST_TURNS.min(ahead.saturating_mul(TURNS_EACH)));
-        }
+        self.wait_for_turn(mine)
     }
 
     #[inline]
     fn try_lock(&self) -> Option<GuardNoSend> {
         // A number is drawn only if it is served at once, because a number cannot be handed back.
-        let serving = self.serving.load(Acquire);
+        let serving = self.serving.load(Relaxed);
         let next = serving.wrapping_add(1);
-        let drawn = self.next.compare_exchange(serving, next, Relaxed, Relaxed);
-        drawn.is_ok().then(GuardNoSend::new)
+        let mine = self.next.compare_exchange(serving, next, Relaxed, Relaxed).ok()?;
+        // This waits only if both numbers have wrapped all the way around since the load.
+        Some(self.wait_for_turn(mine))
     }
 
     // SAFETY: the caller holds the lock, so no other thread writes `serving`.
@@ -96,5 +90,19 @@ unsafe impl RawMutex for Ticket {
 
     fn is_locked(&self) -> bool {
         self.serving.load(Relaxed) != self.next.load(Relaxed)
+    }
+}
+
+impl Ticket {
+    #[inline]
+    fn wait_for_turn(&self, mine: u32) -> GuardNoSend {
+        loop {
+            let serving = self.serving.load(Acquire);
+            if serving == mine {
+                return GuardNoSend::new();
+            }
+            let ahead = mine.wrapping_sub(serving);
+            self.serving.pause(serving, MOST_TURNS.min(ahead.saturating_mul(TURNS_EACH)));
+        }
     }
 }
