@@ -220,7 +220,7 @@ impl<L: SharedLock + Send + Sync + 'static> AsyncSharedLock for OnThread<L> {
 }
 
 /// The guard of an [`OnThread`]. Dropping it blocks until the separate thread has released the
-/// lock.
+/// lock. If a waker drops it on that very thread, the release follows after the waker has returned.
 ///
 /// ```
 /// use lockset::{AsyncLock, Mutex, OnThread, OnThreadGuard, block_on};

@@ -41,6 +41,10 @@
 //!   Between machines, use `lockset-remote`.
 //! - It does not serve waiters in order, because handing the lock to a sleeping thread costs a
 //!   thread switch each time. The policy [`Fifo`] serves them in order, at that price.
+//! - Only Linux can wake a chosen sleeper. On other systems, sleepers compete when they are woken,
+//!   so no policy keeps an order among them, or bounds how often one of them loses.
+//! - On macOS, the first wait looks up system functions. It may allocate, and a child that is forked
+//!   at that moment cannot wait for a lock.
 //! - Do not hold it across an `.await`: another task that waits for the lock blocks its thread.
 //!   That stops all tasks of the thread, perhaps including the task that holds the lock.
 //! - A panic of the holder releases the lock, and may leave the data half changed.
@@ -90,12 +94,12 @@ pub use thread_id::RawThreadId;
 
 /// A mutex of 8 bytes and its data, for threads of one process.
 ///
-/// A running thread may overtake a waiter, but only for some microseconds, so no thread starves. A
-/// panic releases the mutex, and does not poison it: for that, put the data into a [`Poison`].
-/// A thread that locks it twice waits forever. Do not hold the guard across an `.await`.
+/// A running thread may overtake a waiter, but only for some microseconds, so on Linux no thread
+/// starves. A panic releases the mutex, and does not poison it: for that, put the data into a
+/// [`Poison`]. A thread that locks it twice waits forever. Do not hold the guard across an `.await`.
 ///
-/// Like std's mutex, it does not allocate, so a global allocator can use it. It also works across a
-/// fork, and with real-time priorities.
+/// On Linux and Windows, it does not allocate, so a global allocator can use it. It also works
+/// across a fork, and with real-time priorities.
 ///
 /// This is [`lock_api::Mutex`] over [`RawMutex`], so it has the methods of parking_lot's `Mutex`.
 /// It also implements [`Lock`](lockset_api::Lock).
@@ -157,7 +161,8 @@ pub type MappedMutexGuard<'a, T> = lock_api::MappedMutexGuard<'a, RawMutex<Bound
 pub type ArcMutexGuard<T> = lock_api::ArcMutexGuard<RawMutex<Bounded>, T>;
 
 /// A mutex that serves threads strictly in order, by the policy [`Fifo`]. Under contention, it is
-/// far slower than a [`Mutex`]. Its condition variable is `CondvarWith<Fifo>`.
+/// far slower than a [`Mutex`]. Its condition variable is `CondvarWith<Fifo>`. On systems other than
+/// Linux, sleeping threads keep no order among themselves.
 ///
 /// ```
 /// let tickets = lockset::FairMutex::new(0);

@@ -64,7 +64,8 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 ///    had waited for a long time.
 /// 9. `waiters` names the *generation* of the process whose threads it describes. A forked child
 ///    has another generation, and treats an inherited value like 0. So a child never waits for a
-///    thread that exists only in its parent.
+///    thread that exists only in its parent. Generations repeat after eight nested forks, and a
+///    child with its parent's process id (in a new namespace) has its parent's generation.
 ///
 /// # Notes about memory ordering
 ///

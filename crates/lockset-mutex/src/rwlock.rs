@@ -18,7 +18,8 @@ use crate::{FairMutex, FairMutexGuard};
 /// The head reserves the lock against the threads that it would have to wait for, and waits for the
 /// holders to leave. Then it takes the lock and unlocks `line`. The mutex serves threads strictly
 /// in order, and a head waits only for threads that already hold the lock. So neither readers nor
-/// writers starve, and writers that have lined up together do not each wait for new readers.
+/// writers starve, and writers that have lined up together do not each wait for new readers. On
+/// systems other than Linux, the threads that sleep in `line` keep no order among themselves.
 ///
 /// An upgradable reader shares the lock with plain readers, and may be waiting for one. So a thread
 /// that has to wait for the upgradable reader must not hold up `line`. It waits in a second mutex,

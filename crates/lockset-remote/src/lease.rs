@@ -26,8 +26,8 @@ use crate::{Mode, Request, RequestId};
 ///
 /// When `main` returns or the program calls [`exit`](std::process::exit), the process first waits
 /// up to half a second for releases that are in progress. A lease that has not been dropped by then
-/// keeps the lock for its TTL, because other threads may still rely on it. With PostgreSQL, and
-/// with SQLite on Linux and Windows, the lease ends with the process instead.
+/// keeps the lock for its TTL, because other threads may still rely on it. With PostgreSQL's
+/// advisory locks, and with SQLite on Linux and Windows, the lease ends with the process instead.
 ///
 /// The lease belongs to one process. A forked child has a copy of this value, but the copy can
 /// neither renew nor release the lease. Dropping the copy does nothing.

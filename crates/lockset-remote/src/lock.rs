@@ -193,10 +193,13 @@ impl RemoteLock {
 
     /// Starts to wait for the lock until `deadline`. If the deadline has passed, makes one attempt.
     ///
-    /// If the first attempt gets no answer, the wait ends with an error at once, because the
+    /// If the first attempt fails to get an answer, the wait ends with an error at once, because the
     /// address may be wrong. Once the server has answered, the wait outlasts failovers, outages and
     /// temporary refusals, such as "starting up" or "too many connections". If the latest attempt
     /// before the deadline has failed, the wait ends with that error instead of `Ok(None)`.
+    ///
+    /// An attempt on a silent server takes up to 5 s to fail. If the deadline comes first, the wait
+    /// ends with `Ok(None)`. So `Ok(None)` does not prove that the lock is taken; a try does.
     ///
     /// Two kinds of refusal end a wait earlier. A refusal for good, such as a missing permission,
     /// ends it at once, or after 5 s at most if the request was already waiting. And a wait without

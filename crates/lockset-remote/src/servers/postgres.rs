@@ -154,7 +154,8 @@
 //! # Waiters that are gone
 //!
 //! When a waiter gives up, `LeaseStore::release` cancels the waiter's statement. The call returns
-//! only once the waiter's session holds nothing.
+//! only once the waiter's session holds nothing. If the lock becomes free before the cancellation
+//! arrives, the session holds it for that moment, and the server may show it as a holder.
 //!
 //! When a client dies, the server notices within 0.5 s, even while the client waits for a lock
 //! (`client_connection_check_interval`). When the client's whole machine vanishes, TCP reports that
