@@ -8,9 +8,11 @@ use core::task::{Context, Poll, Waker};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use std::{process, thread};
+
+use once_cell::race::OnceBox;
 
 /// Resolves at a given instant.
 #[derive(Debug)]
@@ -99,7 +101,7 @@ struct Timer {
     process: u32,
     alarms: Mutex<Alarms>,
     changed: Condvar,
-    next: OnceLock<Box<Self>>,
+    next: OnceBox<Self>,
 }
 
 impl Timer {
@@ -108,13 +110,13 @@ impl Timer {
             process: process::id(),
             alarms: Mutex::default(),
             changed: Condvar::new(),
-            next: OnceLock::new(),
+            next: OnceBox::new(),
         }
     }
 
     fn current() -> &'static Self {
-        static FIRST: OnceLock<Timer> = OnceLock::new();
-        let mut timer = FIRST.get_or_init(Self::new);
+        static FIRST: OnceBox<Timer> = OnceBox::new();
+        let mut timer = FIRST.get_or_init(|| Box::new(Self::new()));
         while timer.is_foreign() {
             timer = timer.next.get_or_init(|| Box::new(Self::new()));
         }

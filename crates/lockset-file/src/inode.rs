@@ -7,10 +7,11 @@ use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, LazyLock, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::{io, mem};
 
 use lockset_api::Error;
+use once_cell::race::OnceBox;
 
 use crate::state::{Deferred, Helper, State};
 use crate::sync::{AtomicBool, AtomicU64, Condvar, Mutex, MutexGuard, kernel, spawn};
@@ -211,8 +212,9 @@ type Inodes = HashMap<(Identity, Extent), Weak<Inode>>;
 
 /// Locks the table of this process.
 fn table() -> std::sync::MutexGuard<'static, Inodes> {
-    static TABLE: LazyLock<PerProcess<std::sync::Mutex<Inodes>>> = LazyLock::new(PerProcess::new);
-    TABLE.get().lock().unwrap_or_else(PoisonError::into_inner)
+    static TABLE: OnceBox<PerProcess<std::sync::Mutex<Inodes>>> = OnceBox::new();
+    let tables = TABLE.get_or_init(|| Box::new(PerProcess::new()));
+    tables.get().lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The descriptors of one lock file in this process. They are opened separately, so the kernel

@@ -1,7 +1,7 @@
 //! What the system reports about processes: their [`command`] and their [`start`]. Linux also
 //! reports their locks.
 
-use std::sync::OnceLock;
+use once_cell::race::OnceBox;
 
 use crate::sys::Process;
 
@@ -36,8 +36,8 @@ pub(crate) fn start(_pid: u32) -> Option<u64> {
 
 /// Returns when this process started; 0 if that is unknown.
 pub(crate) fn own_start() -> u64 {
-    static OWN: OnceLock<(Process, u64)> = OnceLock::new();
+    static OWN: OnceBox<(Process, u64)> = OnceBox::new();
     let find = || start(std::process::id()).unwrap_or(0);
-    let (process, start) = OWN.get_or_init(|| (Process::current(), find()));
+    let (process, start) = OWN.get_or_init(|| Box::new((Process::current(), find())));
     if process.is_gone() { find() } else { *start }
 }

@@ -3,11 +3,12 @@
 
 use std::fs::{File, OpenOptions};
 use std::path::Path;
-use std::sync::OnceLock;
 use std::time::Duration;
 use std::{io, iter, thread};
 
 use lockset_api::{Error, ErrorKind};
+pub(crate) use lockset_sync::Process;
+use once_cell::race::OnceBox;
 
 #[cfg(unix)]
 mod unix;
@@ -300,29 +301,6 @@ fn explain_why(path: &Path, doing: &str, why: &str, error: io::Error) -> Error {
         .with_source(error)
 }
 
-/// Remembers a process, so that its forked children can detect that they are children.
-#[derive(Debug)]
-pub(crate) struct Process(#[cfg(unix)] forkguard::Guard);
-
-impl Process {
-    pub(crate) fn current() -> Self {
-        #[cfg(unix)]
-        return Self(forkguard::new());
-        #[cfg(not(unix))]
-        Self()
-    }
-
-    /// Returns whether the current process is a forked child of the remembered one. The check needs
-    /// no system call, because a forked child increments a counter when it starts.
-    #[inline]
-    pub(crate) fn is_gone(&self) -> bool {
-        #[cfg(unix)]
-        return self.0.clone().detected_fork();
-        #[cfg(not(unix))]
-        false
-    }
-}
-
 /// A value of which each process has its own instance, even after a fork.
 ///
 /// A forked child has a copy of its parent's memory, but not the parent's threads, and must not
@@ -334,12 +312,12 @@ impl Process {
 pub(crate) struct PerProcess<T> {
     process: Process,
     value: T,
-    next: OnceLock<Box<Self>>,
+    next: OnceBox<Self>,
 }
 
 impl<T: Default> PerProcess<T> {
     pub(crate) fn new() -> Self {
-        Self { process: Process::current(), value: T::default(), next: OnceLock::new() }
+        Self { process: Process::current(), value: T::default(), next: OnceBox::new() }
     }
 
     pub(crate) fn get(&self) -> &T {

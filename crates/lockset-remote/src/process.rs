@@ -13,6 +13,8 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind};
+pub(crate) use lockset_sync::Process;
+use once_cell::race::OnceBox;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::Semaphore;
 
@@ -21,22 +23,6 @@ use crate::mutex::Mutex;
 /// The longest time that an exiting process waits for unfinished work. A working server answers
 /// much faster. If the server does not answer, the locks become free when their leases expire.
 const LONGEST: Duration = Duration::from_millis(500);
-
-/// Remembers a process, so that its forked children can detect that they are children.
-#[derive(Clone, Debug)]
-pub(crate) struct Process(forkguard::Guard);
-
-impl Process {
-    pub(crate) fn current() -> Self {
-        Self(forkguard::new())
-    }
-
-    /// Returns whether the current process is a forked child of the remembered process. This takes
-    /// no system call, because a forked child increments a counter when it starts.
-    pub(crate) fn is_gone(&self) -> bool {
-        self.0.clone().detected_fork()
-    }
-}
 
 /// The state of one process. In a child that was forked from this process, `next` holds the child's
 /// state.
@@ -56,7 +42,7 @@ pub(crate) struct Home {
     ending: Semaphore,
     /// Whether `finish` has returned. Exit handlers that run after `finish` can use locks as usual.
     is_over: AtomicBool,
-    next: OnceLock<Box<Self>>,
+    next: OnceBox<Self>,
 }
 
 impl Home {
@@ -70,16 +56,17 @@ impl Home {
             finished: Condvar::new(),
             ending: Semaphore::const_new(0),
             is_over: AtomicBool::new(false),
-            next: OnceLock::new(),
+            next: OnceBox::new(),
         }
     }
 
     pub(crate) fn current() -> &'static Self {
-        static FIRST: OnceLock<Home> = OnceLock::new();
+        static FIRST: OnceBox<Home> = OnceBox::new();
         let mut home = FIRST.get_or_init(|| {
-            // One call is enough, because forked children inherit the registered function.
+            // Forked children inherit the registered function. Threads that come here together each
+            // register it.
             finish_at_exit();
-            Self::new()
+            Box::new(Self::new())
         });
         while home.process.is_gone() {
             home = home.next.get_or_init(|| Box::new(Self::new()));
@@ -114,6 +101,9 @@ impl Home {
 
     /// Waits until all work is finished, but not for longer than [`LONGEST`].
     fn finish(&self) {
+        if self.ending.is_closed() {
+            return;
+        }
         self.ending.close();
         let unfinished = self.unfinished.lock();
         drop(self.finished.wait_timeout_while(unfinished, LONGEST, |count| *count > 0));

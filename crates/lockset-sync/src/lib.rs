@@ -1,9 +1,8 @@
 //! Atomics, sleeping and deadlines for locks between threads, both on the real machine and under
 //! model checkers.
 //!
-//! **Internal**: `lockset-mutex`, `lockset-semaphore` and `lockset-file` share this crate, and its
-//! API changes whenever those crates need a change. Do not depend on it directly; use one of those
-//! three crates.
+//! **Internal**: the other crates of Lockset share this crate, and its API changes whenever they
+//! need a change. Do not depend on it directly; use `lockset`.
 //!
 //! ```
 //! # #[cfg(not(any(lockset_loom, lockset_shuttle)))] {
@@ -60,10 +59,12 @@
 //!
 //! `system.rs` has the real atomics, and `model.rs` has the same items for the checkers. On the
 //! real machine, a parked thread sleeps on a [`Bell`], which has a model of its own.
+//! [`Process`] detects forks, and is the same in every build.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod bell;
+mod process;
 
 #[cfg(not(any(lockset_loom, lockset_shuttle)))]
 #[path = "system.rs"]
@@ -90,6 +91,7 @@ pub use imp::{
 };
 #[cfg(any(lockset_loom, lockset_shuttle))]
 pub use imp::{expire_deadlines, explore};
+pub use process::Process;
 
 /// How a wait ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -51,7 +51,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("lockset-mutex", &["lockset-api", "lockset-sync"]),
     ("lockset-semaphore", &["lockset-api", "lockset-sync"]),
     ("lockset-file", &["lockset-api", "lockset-sync"]),
-    ("lockset-remote", &["lockset-api"]),
+    ("lockset-remote", &["lockset-api", "lockset-sync"]),
     ("lockset-checked", &["lockset-api", "lockset-semaphore"]),
     ("lockset-trace", &["lockset-api"]),
     ("lockset-conformance", &["lockset-api", "lockset-trace", "lockset-checked"]),

@@ -227,6 +227,31 @@ fn a_child_forked_from_busy_threads_can_lock() {
     assert_eq!(hung, None, "of {CHILDREN} children");
 }
 
+/// The first use of a lock sets up what the whole process shares. A child that is forked meanwhile
+/// must not wait for the thread that does so.
+#[test]
+fn a_child_forked_during_the_first_use_can_lock() {
+    const ROUNDS: usize = 200;
+    alone("process::a_child_forked_during_the_first_use_can_lock", || {
+        let (_dir, path) = lock_file();
+        let uses = || Options::new().record("a test").open(&path)?.try_lock().map(drop);
+        let round = || {
+            let start = std::sync::Barrier::new(2);
+            thread::scope(|scope| {
+                scope.spawn(|| {
+                    start.wait();
+                    uses().expect("no error");
+                });
+                start.wait();
+                crate::spin_at_random(4000);
+                in_a_child(|| uses().is_ok())
+            })
+        };
+        let hung = (0..ROUNDS).find(|_| !in_a_child(round));
+        assert_eq!(hung, None, "of {ROUNDS} rounds");
+    });
+}
+
 /// The child gets a copy of the future. A lock granted to the parent's future still belongs to the
 /// parent.
 #[test]

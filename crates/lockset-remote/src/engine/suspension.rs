@@ -41,22 +41,22 @@ fn suspended() -> Duration {
 /// suspension, while `ALWAYS` continues.
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn measured() -> Duration {
-    use std::sync::OnceLock;
     use std::sync::atomic::{AtomicI64, Ordering};
 
     use clocks::{ALWAYS, AWAKE, read};
+    use once_cell::race::OnceBox;
 
     /// The shortest suspension that counts, in nanoseconds. The clocks are read one after the
     /// other, so their difference varies slightly even without a suspension.
     const SHORTEST: i64 = 1_000_000;
-    static FIRST: OnceLock<i64> = OnceLock::new();
+    static FIRST: OnceBox<i64> = OnceBox::new();
     static KNOWN: AtomicI64 = AtomicI64::new(0);
 
     // `first` and `total` read the two clocks in opposite orders. So a delay between two readings
     // makes the total smaller, and never looks like a suspension.
     let first = FIRST.get_or_init(|| {
         let monotonic = read(AWAKE);
-        read(ALWAYS) - monotonic
+        Box::new(read(ALWAYS) - monotonic)
     });
     let total = read(ALWAYS) - read(AWAKE) - first;
     // Relaxed: the number guards no other data.

@@ -80,7 +80,6 @@ fn enter() {
 
 #[cfg(unix)]
 mod handlers {
-    use std::sync::Once;
     use std::time::Instant;
 
     use super::*;
@@ -92,31 +91,43 @@ mod handlers {
     thread_local! {
         /// Whether all sections had ended before this thread's latest fork.
         static WAS_CLEAR: Cell<bool> = const { Cell::new(true) };
+        /// Whether this thread is counted in `FORKS`.
+        static IS_FORKING: Cell<bool> = const { Cell::new(false) };
     }
 
+    /// A `Once` would block a child that was forked while another thread ran it. So threads that come
+    /// together each register the handlers, which may then run several times for one fork.
     #[allow(unsafe_code, reason = "neither std nor rustix has `pthread_atfork`")]
     pub(super) fn register() {
-        static REGISTERED: Once = Once::new();
-        REGISTERED.call_once(|| {
-            // SAFETY: the call only stores the functions. They do not unwind, and the one that runs
-            // in the child uses only atomics and a thread-local without a destructor.
-            let failed = unsafe { libc::pthread_atfork(Some(before), Some(parent), Some(child)) };
-            // Without memory to store the functions, forks do not wait.
-            let _ = failed;
-        });
+        static IS_REGISTERED: AtomicBool = AtomicBool::new(false);
+        if IS_REGISTERED.load(SeqCst) {
+            return;
+        }
+        // SAFETY: the call only stores the functions. They do not unwind, and the one that runs in
+        // the child uses only atomics and thread-locals without a destructor.
+        let failed = unsafe { libc::pthread_atfork(Some(before), Some(parent), Some(child)) };
+        // Without memory to store the functions, forks do not wait.
+        let _ = failed;
+        IS_REGISTERED.store(true, SeqCst);
     }
 
     extern "C" fn before() {
+        if IS_FORKING.replace(true) {
+            return;
+        }
         life::close_dropped_stores();
         FORKS.fetch_add(1, SeqCst);
         WAS_CLEAR.set(wait_for(Instant::now() + LONGEST, || INSIDE.load(SeqCst) == 0));
     }
 
     extern "C" fn parent() {
-        FORKS.fetch_sub(1, SeqCst);
+        if IS_FORKING.replace(false) {
+            FORKS.fetch_sub(1, SeqCst);
+        }
     }
 
     extern "C" fn child() {
+        IS_FORKING.set(false);
         FORKS.store(0, SeqCst);
         INSIDE.store(DEPTH.get().min(1) as usize, SeqCst);
         HAS_INTERRUPTED.fetch_or(!WAS_CLEAR.get(), SeqCst);
