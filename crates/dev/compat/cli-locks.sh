@@ -255,6 +255,12 @@ for release in "$here"/data/*; do
     sed -E "2,\$s/^[0-9]+/$began/" "$release/once.lock.slots" >"$version.lock.slots"
     prints '' "${daily[@]}" "./$version.lock" echo ran
 done
+# The notes of each release since 0.1.2 still say who has run a slot.
+for notes in "$here"/data/*/once.lock.runs; do
+    cp "$notes" "${notes%runs}slots" .
+    exits 0 status once.lock
+    holds "status: the notes in $notes are not read" grep 'succeeded.* on example' stdout
+done
 
 # The exit codes of lockset itself.
 refuses 64 run

@@ -12,7 +12,9 @@ mod files;
 mod forms;
 mod locks;
 mod mariadb;
+mod plain_keys;
 mod postgres;
+mod postgres_rows;
 mod quorum;
 mod redis;
 mod slots;
@@ -31,21 +33,25 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 type Step = fn(&Path) -> Result;
 
 /// Every kind of storage, with the functions that make and check its data.
-const KINDS: [(&str, Step, Step); 10] = [
+const KINDS: [(&str, Step, Step); 12] = [
     ("files, tickets, traces", files::make, files::check),
     ("values of serde", forms::make, forms::check),
     ("SQLite, slots", sqlite::make, sqlite::check),
     ("holders in SQLite", sqlite_holders::make, sqlite_holders::check),
     ("Redis", redis::make, redis::check),
+    ("plain keys of Redis", plain_keys::make, plain_keys::check),
     ("a quorum of Redis servers", quorum::make, quorum::check),
     ("MariaDB", mariadb::make, mariadb::check),
     ("PostgreSQL", postgres::make, postgres::check),
+    ("rows of PostgreSQL", postgres_rows::make, postgres_rows::check),
     ("etcd", etcd::make, etcd::check),
     ("ZooKeeper", zookeeper::make, zookeeper::check),
 ];
 
 /// The kinds that 0.1.0 did not store.
 const SINCE_SECOND_RELEASE: [&str; 2] = ["values of serde", "holders in SQLite"];
+/// The kinds that neither 0.1.0 nor 0.1.1 stored.
+const SINCE_THIRD_RELEASE: [&str; 2] = ["plain keys of Redis", "rows of PostgreSQL"];
 
 fn main() -> ExitCode {
     let args: Vec<String> = env::args().skip(1).collect();
@@ -59,6 +65,9 @@ fn main() -> ExitCode {
     let mut failed = 0;
     for (name, make, check) in KINDS {
         if is_first_release(dir) && SINCE_SECOND_RELEASE.contains(&name) {
+            continue;
+        }
+        if is_before_third_release(dir) && SINCE_THIRD_RELEASE.contains(&name) {
             continue;
         }
         let step = if verb == "make" { make } else { check };
@@ -75,4 +84,8 @@ fn main() -> ExitCode {
 /// so that data that is missing from a later release fails the check.
 fn is_first_release(dir: &Path) -> bool {
     dir.ends_with("0.1.0")
+}
+
+fn is_before_third_release(dir: &Path) -> bool {
+    is_first_release(dir) || dir.ends_with("0.1.1")
 }

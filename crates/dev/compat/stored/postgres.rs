@@ -39,7 +39,11 @@ pub fn make(dir: &Path) -> Result {
     );
     db.runtime.block_on(db.client.batch_execute(&ahead))?;
     table::make(Dialect::Postgres, &mut db)?;
+    save(&server, &dir.join(DUMP))
+}
 
+/// Saves a server's data as SQL.
+pub fn save(server: &Server, to: &Path) -> Result {
     let (host, port) = server.address.split_once(':').expect("HOST:PORT");
     let dump = Command::new("pg_dump")
         .args(["--inserts", "--no-owner", "--no-comments", "--username=postgres"])
@@ -51,19 +55,14 @@ pub fn make(dir: &Path) -> Result {
     let is_sql =
         |line: &&str| !(line.is_empty() || line.starts_with('\\') || line.starts_with("--"));
     let dump = String::from_utf8(dump.stdout)?;
-    fs::write(
-        dir.join(DUMP),
-        dump.lines().filter(is_sql).map(|l| format!("{l}\n")).collect::<String>(),
-    )?;
+    fs::write(to, dump.lines().filter(is_sql).map(|l| format!("{l}\n")).collect::<String>())?;
     Ok(())
 }
 
 pub fn check(dir: &Path) -> Result {
     let server = servers::postgres()?;
     // The dump changes the settings of its session, so it gets a session of its own.
-    let loader = Client::connect(&server)?;
-    let dump = fs::read_to_string(dir.join(DUMP))?;
-    loader.runtime.block_on(loader.client.batch_execute(&dump))?;
+    execute(&server, &fs::read_to_string(dir.join(DUMP))?)?;
     // This session holds the same advisory locks as a process of the earlier version.
     let holder = Client::connect(&server)?;
     let hold = format!(
@@ -83,6 +82,12 @@ pub fn check(dir: &Path) -> Result {
     drop(holder);
     locks::goes_on_from(&locks, locks::HELD, 0)?;
     table::check(Dialect::Postgres, &mut Client::connect(&server)?)
+}
+
+/// Runs statements in a new session.
+pub fn execute(server: &Server, sql: &str) -> Result {
+    let db = Client::connect(server)?;
+    Ok(db.runtime.block_on(db.client.batch_execute(sql))?)
 }
 
 struct Client {

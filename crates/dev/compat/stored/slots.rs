@@ -3,18 +3,19 @@
 use std::path::Path;
 
 use lockset::recipes::{OncePerSlot, Slot, Turn};
-use lockset::remote::SlotState;
+use lockset::remote::{SlotNotes, SlotState};
 use lockset::{Deadline, Locks, Released};
 
-use crate::{Result, is_first_release};
+use crate::{Result, is_before_third_release, is_first_release};
 
 /// The slash shows how a store encodes names.
 const JOB: &str = "backup/nightly";
 /// A slot that a program has numbered, one that `lockset once` has numbered by its start in seconds
 /// since 1970, and a number that a floating-point value cannot hold.
 const BEGUN: [u64; 3] = [7, 1_798_243_200, (1 << 62) + 1];
+const NOTE: &str = r#"{"slot":7,"said":"done"}"#;
 
-/// Begins the job in each of the slots.
+/// Begins the job in each of the slots, and leaves a note on them.
 pub fn make(locks: &Locks) -> Result {
     let job = OncePerSlot::in_store(locks.lock(JOB)?);
     for slot in BEGUN {
@@ -22,11 +23,16 @@ pub fn make(locks: &Locks) -> Result {
         let Turn::Ours(lease) = turn else { panic!("{turn:?}") };
         assert_eq!(lease.release()?, Released::InTime);
     }
-    Ok(())
+    Ok(locks.note_slots(JOB, &SlotNotes::new(NOTE, &[])?)?)
 }
 
 /// Checks that the stored slots are taken, and that the slots after them are free.
 pub fn check(dir: &Path, locks: &Locks) -> Result {
+    if !is_before_third_release(dir) {
+        let stored = locks.slots(JOB)?;
+        assert_eq!(stored.recorded, BEGUN.into());
+        assert_eq!(stored.notes, [NOTE.to_owned()].into());
+    }
     // 0.1.0 kept slots only in a file.
     if !is_first_release(dir) {
         for slot in BEGUN {
