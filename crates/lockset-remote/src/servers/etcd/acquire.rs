@@ -241,7 +241,7 @@ pub(super) async fn renew(store: &Arc<Inner>, request: &Request) -> Result<Renew
     let key = claim.key.as_str();
     let kept = store.cluster.run(|link| {
         session.with_keep_alive(Arc::clone(&link), async move {
-            let read = link.client.range(Range::key(key).keys_only()).await?;
+            let read = link.client.range(Range::with_session(key)).await?;
             let own = read.kvs.first().filter(|kv| kv.create_revision == revision);
             Ok((own.map(|kv| kv.lease), term(read.header)))
         })

@@ -76,6 +76,11 @@ impl Range {
         Self::between(&prefix, after(prefix.as_ref()))
     }
 
+    /// Reads one key, including its session: see [`keys_only`](Self::keys_only).
+    pub(super) fn with_session(key: &str) -> Self {
+        Self::key(key)
+    }
+
     /// Reads the keys from `from` up to, but not including, `end`.
     pub(super) fn between(from: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
         Self { key: from.as_ref().into(), range_end: end.as_ref().into(), ..Self::default() }
@@ -91,6 +96,7 @@ impl Range {
         Self { sort_order: DESCEND, sort_target: BY_CREATE_REVISION, ..self }
     }
 
+    /// Leaves out the values. etcd 3.7 also leaves out the sessions, and reports 0 for them.
     pub(super) fn keys_only(self) -> Self {
         Self { keys_only: true, ..self }
     }
@@ -404,4 +410,14 @@ pub(super) fn after(stem: &[u8]) -> Vec<u8> {
         }
     }
     key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn read_of_session_asks_for_more_than_keys() {
+        assert!(!Range::with_session("key").keys_only);
+    }
 }

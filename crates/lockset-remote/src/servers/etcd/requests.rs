@@ -192,7 +192,7 @@ impl Inner {
                     let recall = Txn::always([recall(self.keys(), &claim.session)]);
                     client.txn(recall).await?;
                 }
-                let read = client.range(Range::key(key).keys_only()).await?;
+                let read = client.range(Range::with_session(key)).await?;
                 let Some(own) = read.kvs.iter().find(|kv| kv.lease == claim.session.id) else {
                     return Ok(());
                 };
