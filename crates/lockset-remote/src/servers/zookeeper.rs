@@ -62,7 +62,9 @@
 //!
 //! Each grant of a lock has a *fence*, a number that must be greater than the fences of all earlier
 //! grants. The fence is the number of the transaction that created the node (its `czxid`). These
-//! numbers only rise, and grants are in the order of the nodes.
+//! numbers rise, also across restarts and elections, and grants are in the order of the nodes. The
+//! numbers go back only if the ensemble is rebuilt with empty data, or restored from a backup. A
+//! resource that remembers the highest fence then refuses new holders until it is reset.
 //!
 //! # Sessions
 //!
