@@ -97,8 +97,11 @@ impl Queue {
         self.read_before(link, own, all(&self.prefix)).await
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) {
-        self.earlier.retain(|earlier| earlier.key != key);
+    /// Removes a key whose deletion a watch has reported, unless the key was created again later.
+    pub(super) fn remove(&mut self, deleted: &KeyValue) {
+        self.earlier.retain(|earlier| {
+            earlier.key != deleted.key || earlier.created >= deleted.mod_revision
+        });
     }
 
     /// Returns the requests that together block this request, and the request just before them.

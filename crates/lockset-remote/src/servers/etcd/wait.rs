@@ -101,8 +101,8 @@ async fn watch_all(link: &Link, own: i64, mut queue: Queue) -> Result<(), StoreE
     watch.started().await?;
     queue.complete(link, own).await?;
     while !queue.is_its_turn() {
-        for kv in watch.deletions().await?.events.into_iter().filter_map(|event| event.kv) {
-            queue.remove(&kv.key);
+        for deleted in watch.deletions().await? {
+            queue.remove(&deleted);
         }
     }
     Ok(())

@@ -4,6 +4,10 @@
 //! A watch reports only what happens after it has started. etcd could also report earlier events,
 //! but it looks for those only ten times a second, which would delay a waiter. So the watcher reads
 //! the key, too.
+//!
+//! A server that lags behind the others starts a watch at its own, older revision. The watch may
+//! then report the deletion of an earlier key of the same name. So a deletion counts only if its
+//! revision is greater than the revision at which the key was created.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -13,7 +17,7 @@ use tokio::sync::mpsc::{
 
 use super::client::{Client, Duplex};
 use super::connection::Link;
-use super::messages::{Range, WatchRequest, WatchResponse, revision};
+use super::messages::{KeyValue, Range, WatchRequest, WatchResponse, revision};
 use crate::mutex::Mutex;
 use crate::store::StoreError;
 
@@ -28,7 +32,11 @@ pub(super) async fn until_deleted(link: &Link, key: &[u8], created: i64) -> Resu
     if seen < watch.started().await? && last_seen(link, key, created).await?.is_none() {
         return Ok(());
     }
-    watch.deletions().await.map(drop)
+    loop {
+        if watch.deletions().await?.iter().any(|deleted| deleted.mod_revision > created) {
+            return Ok(());
+        }
+    }
 }
 
 /// Returns the store's current revision if the key exists.
@@ -59,12 +67,12 @@ impl Watch {
         Ok(revision(self.message().await?.header))
     }
 
-    /// Waits for deletions. The result has at least one event.
-    pub(super) async fn deletions(&mut self) -> Result<WatchResponse, StoreError> {
+    /// Waits for deletions. The `mod_revision` of each key is the revision of its deletion.
+    pub(super) async fn deletions(&mut self) -> Result<Vec<KeyValue>, StoreError> {
         loop {
             let message = self.message().await?;
             if !message.events.is_empty() {
-                return Ok(message);
+                return Ok(message.events.into_iter().filter_map(|event| event.kv).collect());
             }
         }
     }

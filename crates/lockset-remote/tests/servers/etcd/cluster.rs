@@ -5,11 +5,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, block_on};
-use lockset_remote::{RemoteLease, RemoteLock, Renewal};
+use lockset_remote::etcd::Etcd;
+use lockset_remote::{LeaseStore, RemoteLease, RemoteLock, Renewal};
 use testbed::{Etcd as Server, EtcdCluster, Proxy, eventually};
+use tokio::time::{sleep, timeout};
 
-use super::figure;
-use crate::server::{LONG, Server as _, drain, job, locks, release, until_waiting};
+use super::{figure, named_request};
+use crate::server::{LONG, Server as _, drain, job, locks, release, run, until_waiting};
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -202,4 +204,42 @@ fn keep_alives(server: &Server) -> u64 {
     let name = r#"grpc_server_msg_sent_total{grpc_method="LeaseKeepAlive","#;
     let rest = r#"grpc_service="etcdserverpb.Lease",grpc_type="bidi_stream"} "#;
     figure(server, &format!("{name}{rest}"))
+}
+
+/// A request has left the queue and joined it again, so its key has had an earlier life. The store
+/// then watches the key on a server that lags behind, and that reports the earlier deletion.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn deletion_of_older_key_is_no_loss() {
+    let cluster = EtcdCluster::own();
+    let leading = cluster.leader().unwrap();
+    let leader = cluster.node(leading);
+    let lagging = cluster.node((leading + 1) % 3);
+    let to_leader = Proxy::start(leader.addr()).unwrap();
+    let to_lagging = Proxy::start(lagging.addr()).unwrap();
+    to_lagging.sever();
+    let store = Etcd::new(&format!("etcd://{},{}", to_leader.addr(), to_lagging.addr())).unwrap();
+    let _held = job(&leader.url(), LONG).lock().unwrap();
+    lagging.pause().unwrap();
+    // The server has to work through these writes, so the watch starts before the deletion.
+    let filler = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "A".repeat(400_000));
+    for _ in 0..40 {
+        leader.post("/v3/kv/put", &filler).unwrap();
+    }
+    run(async {
+        let own = named_request("job", LONG);
+        store.attempt(&own, LONG).await?;
+        store.release(&own).await?;
+        store.attempt(&own, LONG).await?;
+        to_leader.sever();
+        to_lagging.heal();
+        // The greeting of a connection is shorter than the requests that watch and read the key.
+        while to_lagging.traffic().iter().all(|traffic| traffic.requests < 300) {
+            sleep(Duration::from_millis(20)).await;
+        }
+        lagging.resume().unwrap();
+        let wake = timeout(Duration::from_secs(3), store.wait(&own, 1, LONG)).await;
+        assert!(wake.is_err(), "the waiter takes its key for deleted: {wake:?}");
+        Ok(())
+    });
 }
