@@ -56,10 +56,11 @@ mod telemetry;
 use core::mem;
 use core::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
+use once_cell::race::OnceBox;
 use tokio::time::sleep;
 
 use crate::clock::{limited, now};
@@ -113,7 +114,7 @@ pub(crate) struct Parts {
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
     is_used: AtomicBool,
-    heir: OnceLock<Engine>,
+    heir: OnceBox<Engine>,
 }
 
 impl Deref for Engine {
@@ -136,7 +137,7 @@ impl Engine {
             gate: Arc::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
-            heir: OnceLock::new(),
+            heir: OnceBox::new(),
         });
         Self { _owner: Some(Arc::new(Owner(Arc::clone(&parts)))), parts }
     }
@@ -154,7 +155,7 @@ impl Engine {
                 Some(heir) => heir,
                 None => {
                     let heir = engine.for_child()?;
-                    engine.heir.get_or_init(|| heir)
+                    engine.heir.get_or_init(|| Box::new(heir))
                 }
             };
         }

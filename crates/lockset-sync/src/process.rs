@@ -1,14 +1,26 @@
 //! Lets a forked child detect that its memory is a copy of its parent's.
+//!
+//! One word, the *mark*, holds a number that no ancestor of this process has had. In a forked child
+//! the mark is 0, until the child draws a number of its own.
+//!
+//! # Notes about memory ordering
+//!
+//! The mark is set once in each process, and guards no other data, so it is read Relaxed. It is set
+//! with Release, and read with Acquire by [`Process::current`]. So a thread that uses a number, and
+//! then forks, leaves its child a count that includes this number.
 
-use core::sync::atomic::{AtomicUsize, Ordering};
+#![allow(unsafe_code, reason = "std has no way to detect a fork")]
 
-/// Rises in every forked child, before `fork` returns there.
-static FORKS: AtomicUsize = AtomicUsize::new(0);
+use core::sync::atomic::AtomicUsize;
+use core::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
+
+use once_cell::race::OnceRef;
 
 /// Remembers a process, so that its forked children can detect that they are children.
 #[derive(Clone, Debug)]
 pub struct Process {
-    forks: usize,
+    mark: &'static AtomicUsize,
+    number: usize,
 }
 
 impl Process {
@@ -20,10 +32,18 @@ impl Process {
     /// If the C library has no memory to store a fork handler.
     #[must_use]
     pub fn current() -> Self {
-        #[cfg(unix)]
-        count_forks();
-        // Relaxed: the count changes only while a process has a single thread.
-        Self { forks: FORKS.load(Ordering::Relaxed) }
+        /// Threads that come together each prepare a mark, and all use the first.
+        static MARK: OnceRef<'static, AtomicUsize> = OnceRef::new();
+        /// How many numbers this process and its ancestors have drawn.
+        static DRAWN: AtomicUsize = AtomicUsize::new(0);
+
+        let mark = MARK.get_or_init(|| wiped_by_kernel().unwrap_or_else(wiped_by_handler));
+        let mut number = mark.load(Acquire);
+        if number == 0 {
+            let drawn = DRAWN.fetch_add(1, Relaxed) + 1;
+            number = mark.compare_exchange(0, drawn, AcqRel, Acquire).err().unwrap_or(drawn);
+        }
+        Self { mark, number }
     }
 
     /// Returns whether the current process is a forked child of the remembered one. The check needs
@@ -31,34 +51,51 @@ impl Process {
     #[inline]
     #[must_use]
     pub fn is_gone(&self) -> bool {
-        // Relaxed: see `current`.
-        FORKS.load(Ordering::Relaxed) != self.forks
+        // Relaxed: see the notes above.
+        self.mark.load(Relaxed) != self.number
     }
 }
 
-/// Makes every later fork raise [`FORKS`] in its child.
-///
-/// A `Once` would block a child that was forked while another thread ran it. So threads that come
-/// together each register the handler, and a fork then raises the count several times.
-#[cfg(unix)]
-#[allow(unsafe_code, reason = "neither std nor rustix has `pthread_atfork`")]
-fn count_forks() {
-    use core::sync::atomic::AtomicBool;
+/// Returns a mark in a page that the kernel clears in every child. Linux can do that since 4.14.
+#[cfg(target_os = "linux")]
+fn wiped_by_kernel() -> Option<&'static AtomicUsize> {
+    const LENGTH: usize = size_of::<AtomicUsize>();
+    const ACCESS: i32 = libc::PROT_READ | libc::PROT_WRITE;
+    const KIND: i32 = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
 
-    static IS_REGISTERED: AtomicBool = AtomicBool::new(false);
-
-    extern "C" fn count() {
-        // Relaxed: the child has only this thread.
-        FORKS.fetch_add(1, Ordering::Relaxed);
+    // SAFETY: the kernel chooses the address, so the new page replaces no other memory.
+    let page = unsafe { libc::mmap(core::ptr::null_mut(), LENGTH, ACCESS, KIND, -1, 0) };
+    if page == libc::MAP_FAILED {
+        return None;
     }
+    // SAFETY: the advice concerns only the new page, and does not change it in this process.
+    let accepts = |advice| unsafe { libc::madvise(page, LENGTH, advice) } == 0;
+    // Some emulators ignore all advice, and so also accept advice that does not exist.
+    let is_wiped = !accepts(-1) && accepts(libc::MADV_WIPEONFORK);
+    // SAFETY: the page is aligned, filled with zeros, never unmapped, and used for nothing else.
+    is_wiped.then(|| unsafe { AtomicUsize::from_ptr(page.cast()) })
+}
 
-    // Acquire, and Release below: a thread that skips the registration must fork after it.
-    if IS_REGISTERED.load(Ordering::Acquire) {
-        return;
+#[cfg(not(target_os = "linux"))]
+const fn wiped_by_kernel() -> Option<&'static AtomicUsize> {
+    None
+}
+
+/// Returns a mark that a fork handler clears. The handler misses a fork that has already begun, and
+/// runs after the handlers that the program has registered earlier.
+fn wiped_by_handler() -> &'static AtomicUsize {
+    static MARK: AtomicUsize = AtomicUsize::new(0);
+
+    #[cfg(unix)]
+    {
+        extern "C" fn wipe() {
+            // Relaxed: the child has only this thread.
+            MARK.store(0, Relaxed);
+        }
+
+        // SAFETY: the call only stores the function, which does not unwind and uses only an atomic.
+        let failed = unsafe { libc::pthread_atfork(None, None, Some(wipe)) };
+        assert_eq!(failed, 0, "no memory for a fork handler");
     }
-    // SAFETY: the call only stores the function, which does not unwind and uses only an atomic.
-    let failed = unsafe { libc::pthread_atfork(None, None, Some(count)) };
-    assert_eq!(failed, 0, "no memory for a fork handler");
-    // Release: see above.
-    IS_REGISTERED.store(true, Ordering::Release);
+    &MARK
 }

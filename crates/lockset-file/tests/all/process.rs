@@ -13,15 +13,16 @@ use std::fs::{self, File, Permissions};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::task::Poll;
 use std::thread;
 
 use lockset_api::{AsyncLock, ErrorKind, OnThread, block_on};
 use lockset_conformance::alone;
-use lockset_file::{FileLock, Options, RangeLock};
+use lockset_file::{FileGuard, FileLock, Options, RangeLock};
 use nix::libc;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
@@ -225,6 +226,44 @@ fn a_child_forked_from_busy_threads_can_lock() {
         || (0..CHILDREN).find(|_| !in_a_child(|| lock.try_read().is_ok())),
     );
     assert_eq!(hung, None, "of {CHILDREN} children");
+}
+
+/// The program has registered its handler before it first used a lock, so that handler runs first.
+#[test]
+fn a_fork_handler_does_not_release_the_parents_lock() {
+    static GUARD: Mutex<Option<FileGuard>> = Mutex::new(None);
+    extern "C" fn drop_guard() {
+        drop(GUARD.lock().expect("no panic").take());
+    }
+
+    alone("process::a_fork_handler_does_not_release_the_parents_lock", || {
+        // SAFETY: the call only stores the function, and no thread has its mutex during the fork.
+        assert_eq!(unsafe { libc::pthread_atfork(None, None, Some(drop_guard)) }, 0);
+        let (_dir, path, lock) = new_lock();
+        *GUARD.lock().expect("no panic") = Some(lock.lock().expect("locks"));
+        assert!(in_a_child(|| true));
+        assert!(!is_free(&path));
+    });
+}
+
+/// The C library does not run a handler for the fork during which it was registered.
+#[test]
+fn a_lock_that_is_first_used_during_a_fork_stays_with_the_parent() {
+    static PATH: OnceLock<PathBuf> = OnceLock::new();
+    static GUARD: Mutex<Option<FileGuard>> = Mutex::new(None);
+    extern "C" fn take_lock() {
+        let lock = FileLock::open(PATH.wait()).expect("opens");
+        *GUARD.lock().expect("no panic") = Some(lock.lock().expect("locks"));
+    }
+
+    alone("process::a_lock_that_is_first_used_during_a_fork_stays_with_the_parent", || {
+        let (_dir, path) = lock_file();
+        PATH.get_or_init(|| path.clone());
+        // SAFETY: the call only stores the function, which runs in the parent.
+        assert_eq!(unsafe { libc::pthread_atfork(Some(take_lock), None, None) }, 0);
+        assert!(in_a_child(|| GUARD.lock().expect("no panic").take().is_some()));
+        assert!(!is_free(&path));
+    });
 }
 
 /// The first use of a lock sets up what the whole process shares. A child that is forked meanwhile
