@@ -66,11 +66,13 @@ impl FileGuard {
     fn follow_as_reader(&self) -> Result<Place, Error> {
         // The state stays locked, so that readers that were granted together get the same answer.
         let mut state = self.inode().lock();
-        if state.is_path_checked {
+        if state.checked_path.as_ref() == Some(&self.handle.path) {
             return Ok(Place::Kept);
         }
         let place = self.handle.follow(self.inode())?;
-        state.is_path_checked = place == Place::Kept;
+        if place == Place::Kept {
+            state.checked_path = Some(Arc::clone(&self.handle.path));
+        }
         Ok(place)
     }
 
@@ -216,7 +218,8 @@ impl FileGuard {
                 state.held = Held::Readers(1);
                 // Another process may have held the lock during the conversion, and removed the file.
                 place = self.place();
-                state.is_path_checked = matches!(place, Ok(Place::Kept));
+                let is_kept = matches!(place, Ok(Place::Kept));
+                state.checked_path = is_kept.then(|| Arc::clone(&self.handle.path));
                 self.mode = Mode::Shared;
                 self.on_drop = OnDrop::Unlock;
             } else {

@@ -1,6 +1,6 @@
 //! The handle: the path of an opened lock, and the file that is at that path.
 
-use std::path::{self, Path, PathBuf};
+use std::path::{self, Path};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::sys::{self, Extent, PerProcess, explain};
 /// one lock on a byte range.
 #[derive(Debug)]
 pub(crate) struct Handle {
-    pub(crate) path: PathBuf,
+    pub(crate) path: Arc<Path>,
     pub(crate) first: Arc<Inode>,
     /// The file to use instead of `first`. It is set in a forked child, and after another file has
     /// replaced `first` at the path.
@@ -56,7 +56,7 @@ impl Handle {
             path::absolute(path).map_err(|error| explain(path, "resolve the path of", error))?;
         let first = admitted(&options, &path, extent)?;
         Ok(Arc::new(Self {
-            path,
+            path: path.into(),
             first,
             later: PerProcess::new(),
             is_replaced: AtomicBool::new(false),

@@ -106,6 +106,12 @@ impl Inode {
             }
             state.serve(&self.files, &mut deferred);
         }
+        if deferred.start_scout {
+            let inode = Arc::clone(self);
+            if spawn(move || inode.scout()).is_err() {
+                self.lock().has_scout = false;
+            }
+        }
         if deferred.notify_helper {
             self.wakes_helper.notify_all();
         }
@@ -188,6 +194,26 @@ impl Inode {
             state = self.lock();
         }
         state.helper = Helper::Absent;
+    }
+
+    /// Sleeps in the kernel until it admits readers, and then serves the queue.
+    ///
+    /// This thread is needed only if a reader is first while the helper still asks on behalf of a
+    /// writer that has given up. If this thread fails, the reader waits for the helper.
+    fn scout(self: Arc<Self>) {
+        let extent = self.files.extent;
+        let admitted = sys::open_again(&self.files.main, &self.files.path)
+            .and_then(|file| kernel::lock(&file, extent, Mode::Shared).map(|()| file));
+        let mut deferred = Deferred::default();
+        let mut state = self.lock();
+        state.has_scout = false;
+        let Ok(file) = admitted else { return };
+        // This thread's lock keeps writers out until the readers have their own.
+        state.serve(&self.files, &mut deferred);
+        let _ = kernel::unlock(&file, extent);
+        drop(state);
+        // The panic hook has already reported the panic of a waker.
+        let _ = catch_unwind(AssertUnwindSafe(|| self.run(deferred)));
     }
 }
 

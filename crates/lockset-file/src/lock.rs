@@ -49,7 +49,7 @@ use crate::waiter::WaitKind;
 /// 5. No thread polls. A waiter spins for some microseconds at most before it sleeps. The first
 ///    waiter sleeps in the kernel's queue if it is a thread without a deadline. If the first waiter
 ///    has a deadline or is a task, a helper thread sleeps there instead. A file has at most one
-///    helper.
+///    helper. If that helper still asks for a writer that has given up, readers get a second one.
 /// 6. The helper ends when no waiter is left. If it sleeps in the kernel at that moment, it cannot
 ///    be interrupted. The helper then waits until the kernel grants the lock, releases the lock at
 ///    once, and ends. A waiter that gives up leaves nothing else behind.
@@ -68,8 +68,9 @@ use crate::waiter::WaitKind;
 ///   child that keeps the lock.
 /// - If the process cannot create more threads or descriptors, a wait that needs a new helper fails
 ///   with `Unavailable`.
-/// - A child that was created by the bare `clone` system call, bypassing the C library, is not
-///   recognized as a child.
+/// - Except on Linux since 4.14, a fork handler tells a child from its parent. It runs after the
+///   handlers that the program has registered earlier, which must not use or drop locks. It also
+///   misses a fork that bypasses the C library, or that began before the first lock was opened.
 /// - A thread that holds the lock and waits for it again may block forever, as with all of
 ///   Lockset's locks.
 #[derive(Clone)]

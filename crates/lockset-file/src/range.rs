@@ -62,7 +62,7 @@ use crate::waiter::WaitKind;
 /// behalf. Ranges that overlap but are not identical have separate queues. The kernel makes
 /// overlapping ranges exclude each other, even within one process.
 ///
-/// So ten thousand abandoned waits for one range leave only one helper thread behind, which ends
+/// So ten thousand abandoned waits for one range leave at most two helper threads behind, which end
 /// when the range is free. But abandoned waits for ten thousand different ranges leave ten thousand
 /// threads, because a wait in the kernel cannot be interrupted.
 #[derive(Clone, Debug)]

@@ -162,7 +162,11 @@ impl Request {
                 Fate::Asks => inode.ask_and_wait(&waiter),
                 Fate::Granted => {
                     self.queued = None;
-                    return Poll::Ready(Ok(self.guard(inode)));
+                    // The waiter may still have a waker. If dropping it panics, the guard releases
+                    // the lock.
+                    let guard = self.guard(inode);
+                    drop(waiter);
+                    return Poll::Ready(Ok(guard));
                 }
                 Fate::Failed => {
                     self.queued = None;

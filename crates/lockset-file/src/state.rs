@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -102,12 +103,15 @@ struct Turn {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) held: Held,
-    /// While readers hold the lock: whether one of them has found the file at its path.
-    pub(crate) is_path_checked: bool,
+    /// While readers hold the lock: the path at which one of them has found the file. Several paths
+    /// may lead to one file.
+    pub(crate) checked_path: Option<Arc<Path>>,
     pub(crate) kernel: Option<Grant>,
     /// Whether the first waiter sleeps in the kernel, in a call that locks the main descriptor.
     pub(crate) is_asking: bool,
     pub(crate) helper: Helper,
+    /// Whether a second helper waits until readers are admitted: see `Inode::scout`.
+    pub(crate) has_scout: bool,
     pub(crate) queue: Queue,
     next_ticket: u64,
     turn: Turn,
@@ -165,7 +169,7 @@ impl State {
     fn hold(&mut self, mode: Mode) {
         self.turn.grants = self.turn.grants.saturating_add(1);
         if self.held == Held::Free {
-            self.is_path_checked = false;
+            self.checked_path = None;
         }
         self.held = match (mode, self.held) {
             (Mode::Exclusive, _) => Held::Writer,
@@ -301,7 +305,11 @@ impl State {
                         self.granted(files, Mode::Shared, By::Main);
                         return Step::Again;
                     }
-                    Ok(Answer::Busy) => {}
+                    Ok(Answer::Busy) if self.has_scout => {}
+                    Ok(Answer::Busy) => {
+                        self.has_scout = true;
+                        deferred.start_scout = true;
+                    }
                     Err(error) => return self.fail_first(error, deferred),
                 }
             }
@@ -447,6 +455,7 @@ enum Step {
 pub(crate) struct Deferred {
     pub(crate) wake: Vec<Arc<Waiter>>,
     pub(crate) start_helper: bool,
+    pub(crate) start_scout: bool,
     pub(crate) notify_helper: bool,
 }
 

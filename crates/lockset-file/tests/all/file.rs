@@ -225,6 +225,19 @@ fn readers_that_are_granted_together_follow_the_path() {
     assert_eq!(peer.ask("try"), "busy", "the second reader locked a removed file");
 }
 
+/// Two paths lead to one file, until one of them is pointed to another file.
+#[cfg(unix)]
+#[test]
+fn a_reader_does_not_rely_on_the_check_of_another_path() {
+    let (dir, path, lock) = new_lock();
+    let other = dir.path().join("other");
+    fs::hard_link(&path, &other).expect("links");
+    let _reader = FileLock::open(&other).expect("opens").read().expect("locks");
+    fs::remove_file(&path).expect("removes");
+    let _writer = Peer::holding(&path, "lock");
+    assert!(lock.try_read().expect("no error").is_none(), "a reader ignored a writer");
+}
+
 /// Otherwise a writer of this process could lock the new file while the first reader still reads.
 // Not on Windows: an open lock file cannot be removed.
 #[cfg(unix)]

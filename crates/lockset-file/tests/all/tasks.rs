@@ -1,5 +1,5 @@
 //! Tests of waiting tasks. A *helper* thread sleeps in the kernel on their behalf. If thousands of
-//! tasks give up, they leave at most this one thread behind, and it ends once the lock is released.
+//! tasks give up, they leave at most one thread for each mode, until the lock is released.
 //!
 //! The wakers of tasks are foreign code: they may panic, or use the lock whenever they are called
 //! or dropped. No waiter gets stuck because of that.
@@ -96,6 +96,25 @@ fn a_waker_that_panics_when_dropped_does_not_keep_the_lock() {
     }));
     assert!(polled.is_err(), "the request dropped no waker");
     assert!(lock.try_lock().expect("no error").is_some());
+}
+
+/// The helper still asks the kernel for an exclusive lock, which it does not get.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_reader_after_a_departed_writer_is_woken_by_a_downgrade() {
+    let (_dir, path, lock) = new_lock();
+    let other = File::open(&path).expect("opens");
+    other.lock().expect("locks");
+    let writer = queued(lock.lock_async());
+    until("the helper waits in the kernel", || asks_the_kernel(&path));
+    drop(writer);
+    let mut reader = pin!(lock.read_async());
+    let wakes = Arc::new(Counts::default());
+    poll(reader.as_mut(), Arc::clone(&wakes));
+    other.lock_shared().expect("locks");
+    // Relaxed: the count guards no data.
+    until("the reader is woken", || wakes.0.load(Ordering::Relaxed) > 0);
+    assert!(poll_once(reader).is_ready());
 }
 
 #[test]
@@ -230,11 +249,12 @@ fn ten_thousand_abandoned_waits_leave_one_helper_and_then_none() {
             let soon = Deadline::after(Duration::from_micros(100));
             assert!(lock.lock_until(soon).expect("no error").is_none());
         }
-        drop(queued(lock.read_async()));
         assert!(helpers() <= 1, "{} helpers", helpers());
+        (0..TIMES).for_each(|_| drop(queued(lock.read_async())));
+        assert!(helpers() <= 2, "{} helpers, with the one for readers", helpers());
         assert_eq!(waiting(&lock), 0, "a waiter is still in the queue");
 
-        // Only the helper still waits in the kernel, so it is granted the lock, and releases it.
+        // Only helpers still wait in the kernel, so they are granted the lock, and release it.
         assert_eq!(peer.ask("release"), "released");
         until("the helper ends", || helpers() == 0);
         assert!(lock.status().expect("a readable status").holders.is_empty());
