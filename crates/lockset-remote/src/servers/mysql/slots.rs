@@ -70,7 +70,8 @@ fn note_row(name: &Name, note: &str) -> String {
 }
 
 /// Returns SQL that removes the slots below the kept ones, and then adds `slot`. In that order, a
-/// failed removal leaves the slot unrecorded.
+/// failed removal leaves the slot unrecorded. No statement after the insertion uses a table, so the
+/// server cannot refuse a call that has recorded its slot.
 fn record_sql(slots: &str, name: &Name, slot: u64, call: RequestId) -> String {
     let name = hex(name.as_str().as_bytes());
     // No name begins with a control character.
@@ -86,10 +87,12 @@ fn record_sql(slots: &str, name: &Name, slot: u64, call: RequestId) -> String {
          DELETE FROM {slots} WHERE name = {name} AND slot < @lockset_least; \
          DELETE FROM {slots} WHERE name > {first} AND name < {last} \
          AND slot < @lockset_least; \
-         SELECT COUNT(*) = 0 AND {slot} >= @lockset_least INTO @lockset_is_new \
-         FROM {slots} WHERE name = {name} AND slot = {slot}; \
+         SELECT COUNT(*) = 0 AND {slot} >= @lockset_least, \
+         COALESCE(MAX(name = {receipt}), 0) AND {slot} >= @lockset_least \
+         INTO @lockset_is_new, @lockset_is_own \
+         FROM {slots} WHERE name IN ({name}, {receipt}) AND slot = {slot}; \
          INSERT INTO {slots} (name, slot) SELECT name, {slot} \
          FROM (SELECT {name} AS name UNION ALL SELECT {receipt}) AS pair WHERE @lockset_is_new; \
-         SELECT COUNT(*) > 0 AND {slot} >= {least} FROM {slots} WHERE name = {receipt}"
+         SELECT @lockset_is_new OR @lockset_is_own"
     )
 }

@@ -26,7 +26,7 @@ const SLOTS: &str =
     "CREATE TABLE IF NOT EXISTS lockset.slots (name text, slot bigint, PRIMARY KEY (name, slot))";
 
 const DURABLY: &str = "SELECT set_config('synchronous_commit', 'on', true) \
-    WHERE current_setting('synchronous_commit') = 'off'";
+    WHERE current_setting('synchronous_commit') IN ('off', 'local')";
 
 /// How often a call is made if its outcome stays unknown.
 const TRIES: u32 = 3;

@@ -4,9 +4,10 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_remote::SlotState;
+use mysql_async::prelude::Queryable;
 use testbed::{Direction, MariaDb, eventually};
 
-use super::{SERVER, ask};
+use super::{SERVER, ask, runtime, server};
 use crate::server::{LONG, behind, job, locks, release, wired};
 
 #[test]
@@ -29,6 +30,36 @@ fn refused_slot_is_not_recorded() {
     ask(&SERVER, "CREATE USER adder; GRANT SELECT, INSERT ON lockset.* TO adder");
     locks(&SERVER.url_of("adder")).record_slot("repeats/refused", 2).unwrap_err();
     assert_eq!(owner.record_slot("repeats/refused", 2).unwrap(), SlotState::New);
+}
+
+/// Bug to avoid: the slot is recorded, a later statement is refused, and the repeated call takes the
+/// record for that of another call.
+#[test]
+fn slot_is_reported_although_its_table_is_locked_after_the_insert() {
+    let server = server();
+    let locks = locks(&server.url());
+    locks.record_slot("job", 1).unwrap();
+    let gate = "CREATE TRIGGER gate AFTER INSERT ON lockset_slot FOR EACH ROW \
+                SET @passed = GET_LOCK('gate', 60)";
+    ask(&server, gate);
+    let is_in_state = |state: &str| {
+        let found =
+            format!("SELECT id FROM information_schema.processlist WHERE state = '{state}'");
+        !ask(&server, &found).is_empty()
+    };
+    let runtime = runtime();
+    let mut keeper = runtime.block_on(super::library::connect(&server.url_of("root")));
+    let mut dump = runtime.block_on(super::library::connect(&server.url_of("root")));
+    runtime.block_on(keeper.query_drop("DO GET_LOCK('gate', 0)")).unwrap();
+    thread::scope(|scope| {
+        let recording = scope.spawn(|| locks.record_slot("job", 2));
+        eventually("the insert waits", || is_in_state("User lock"));
+        scope
+            .spawn(|| runtime.block_on(dump.query_drop("LOCK TABLES lockset_slot WRITE")).unwrap());
+        eventually("the dump waits", || is_in_state("Waiting for table metadata lock"));
+        runtime.block_on(keeper.query_drop("DO RELEASE_LOCK('gate')")).unwrap();
+        assert_eq!(recording.join().unwrap().unwrap(), SlotState::New);
+    });
 }
 
 /// An attempt is late, and is repeated on a new connection. The first copy arrives after the release.

@@ -346,16 +346,35 @@ fn lease_survives_failover() {
 fn grant_waits_for_the_standby_whatever_the_default() {
     let rows = Rows::own();
     release(job(&rows.url(), LONG).lock().unwrap());
-    let server = &rows.server;
+    waits_for_the_standby(&rows.server, || job(&rows.url(), LONG).request(soon()));
+}
+
+#[test]
+fn slot_waits_for_the_standby_whatever_the_default() {
+    let rows = Rows::own();
+    let locks = locks(&rows.url());
+    locks.record_slot("job", 1).unwrap();
+    waits_for_the_standby(&rows.server, || std::thread::spawn(move || locks.record_slot("job", 2)));
+}
+
+/// A promoted standby learns from such a record how long the old primary's leases may last.
+#[test]
+fn longer_ttl_of_an_advisory_lock_waits_for_the_standby_whatever_the_default() {
+    let server = Rows::own().server;
+    release(job(&server.url(), LONG).lock().unwrap());
+    waits_for_the_standby(&server, || job(&server.url(), LONG * 10).request(soon()));
+}
+
+fn waits_for_the_standby<T>(server: &Server, start: impl FnOnce() -> T) {
     server.query("ALTER SYSTEM SET synchronous_commit = local").unwrap();
     server.query("ALTER SYSTEM SET synchronous_standby_names = 'missing'").unwrap();
     server.query("SELECT pg_reload_conf()").unwrap();
     eventually("it applies", || server.query("SHOW synchronous_commit").unwrap() == [["local"]]);
     // The checkpointer has to read the new setting before any commit waits.
     server.query("CHECKPOINT").unwrap();
-    let _request = job(&rows.url(), LONG).request(soon());
+    let _started = start();
     let waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    eventually("the grant waits for the standby", || !server.query(waits).unwrap().is_empty());
+    eventually("a commit waits for the standby", || !server.query(waits).unwrap().is_empty());
 }
 
 /// Each grant is on the standby before its holder learns of it.

@@ -48,7 +48,8 @@ pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), St
 ///
 /// `synchronous_commit`: each grant has a fence, a number that must rise from grant to grant.
 /// Fences are reserved in advance, and the reservation must be on disk before the first of these
-/// fences is granted. Otherwise the same fences could be granted again after a crash.
+/// fences is granted. Otherwise the same fences could be granted again after a crash. A
+/// synchronous standby needs the reservation and the longest TTL, too.
 /// `plan_cache_mode`: planning a statement takes longer than executing it. So a session plans each
 /// statement once, instead of at each of the first five executions. Such a plan has
 /// to use the indexes, however small the tables are at the time (`enable_seqscan`). A scan that
@@ -73,7 +74,8 @@ const SETTINGS: &str = "SELECT set_config('lockset.session', $1, false),
         set_config('jit', 'off', false),
         set_config('plan_cache_mode', 'force_generic_plan', false),
         set_config('synchronous_commit', CASE current_setting('synchronous_commit')
-            WHEN 'off' THEN 'on' ELSE current_setting('synchronous_commit') END, false)";
+            WHEN 'off' THEN 'on' WHEN 'local' THEN 'on'
+            ELSE current_setting('synchronous_commit') END, false)";
 
 /// Lets the server detect a lost client, if the server's operating system supports that.
 async fn detect_lost_clients(client: &Client) -> Result<(), StoreError> {
