@@ -9,7 +9,7 @@ use std::iter::successors;
 use lockset::ErrorKind;
 
 /// The arguments are wrong. This code and the next three come from `sysexits.h`.
-pub(crate) const USAGE: u8 = 64;
+pub const USAGE: u8 = 64;
 const UNAVAILABLE: u8 = 69;
 /// The lock is busy.
 pub const BUSY: u8 = 75;

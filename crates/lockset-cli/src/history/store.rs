@@ -105,7 +105,8 @@ fn read_files(path: &Path) -> Result<Slots, Error> {
     }
     if let Some(runs) = existing("runs") {
         let content = FencedFile::open(&runs)?.read().map_err(|error| {
-            let why = "the file is damaged; delete it, which forgets only who has run the slots";
+            let why = "the file is damaged; delete it, after which each recorded slot counts as run \
+                       by all jobs of this lock";
             let damaged = || Error::new(ErrorKind::Config, why).with_lock(runs.display());
             if error.kind() == ErrorKind::Config { damaged() } else { error }
         })?;

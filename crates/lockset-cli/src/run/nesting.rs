@@ -73,6 +73,16 @@ impl Wrapper<'_> {
         }
     }
 
+    /// Returns whether the process with this id on this host is a wrapper above this process. Where
+    /// the ancestors are unknown, the environment has to name this lock and a slot.
+    pub(super) fn is_inside(&self, pid: u32) -> bool {
+        if cfg!(target_os = "linux") {
+            return wrappers().contains(&pid);
+        }
+        env::var("LOCKSET_LOCK").is_ok_and(|lock| lock == self.lock.label())
+            && env::var_os("LOCKSET_SLOT").is_some()
+    }
+
     /// Returns whether the environment has the fence of the lock's only holder.
     fn has_inherited(&self, state: &State) -> bool {
         let fence = env::var("LOCKSET_FENCE").ok().and_then(|fence| fence.parse().ok());

@@ -11,6 +11,7 @@ mod schedule;
 mod turn;
 mod verdict;
 
+use std::ffi::OsStr;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -102,8 +103,8 @@ impl Once {
         if self.name.is_none() {
             let command = self.run.job.words();
             // Machines may have the program in different folders. `Site` compares those.
-            words.extend(command.first().map(|program| file_name(program)));
-            words.extend(command.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
+            words.extend(command.first().map(|program| exact(name_of(program))));
+            words.extend(command.iter().skip(1).map(|word| exact(word)));
         }
         hash(&words.join("\0")) as u32
     }
@@ -278,8 +279,17 @@ impl<'w> Call<'w> {
     }
 }
 
-fn file_name(program: &std::ffi::OsStr) -> String {
-    Path::new(program).file_name().unwrap_or(program).to_string_lossy().into_owned()
+fn file_name(program: &OsStr) -> String {
+    name_of(program).to_string_lossy().into_owned()
+}
+
+fn name_of(program: &OsStr) -> &OsStr {
+    Path::new(program).file_name().unwrap_or(program)
+}
+
+/// Returns a text that differs for different words, even if they are not Unicode.
+fn exact(word: &OsStr) -> String {
+    word.to_str().map_or_else(|| word.as_encoded_bytes().escape_ascii().to_string(), str::to_owned)
 }
 
 fn refused(option: clap::Arg) -> clap::Arg {

@@ -154,6 +154,18 @@ def second_job_without_a_name_is_skipped_aloud(b):
     equal(once(b, "2027-01-10 01:30:03", named, ["echo", "web-2"]), SILENT)
 
 
+@case()
+def arguments_that_are_not_unicode_are_told_apart(b):
+    equal(once(b, "2027-01-10 01:30:01", NIGHTLY, ["true", b"\xff"]), SILENT)
+    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["true", b"\xfe"]), 0, "--job NAME")
+
+
+@case()
+def call_inside_the_run_of_its_own_slot_is_refused(b):
+    named = [*NIGHTLY, "--job", "report"]
+    said(once(b, "2027-01-10 01:30:01", named, words(b, named)), 64, "its own wrapper")
+
+
 def on_host(name):
     """Returns the words that start a command on a host of this name."""
     unshare = ["unshare", "--uts"] + ["--map-root-user"] * (os.geteuid() != 0)

@@ -4,13 +4,14 @@
 //! early because of a wrong clock, zone or `--at`. Only the job's earlier calls tell the two apart:
 //! a scheduler that calls several times in a slot does not mind such a call.
 
-use lockset_cli::error::LEFT_OUT;
+use lockset::remote::holder::host;
+use lockset_cli::error::{LEFT_OUT, USAGE};
 use serde_json::json;
 
 use super::Call;
 use super::verdict::{Settled, Wish};
 use crate::history::History;
-use crate::history::note::{Note, Run, Skip, Stage};
+use crate::history::note::{Note, Run, Skip, Stage, abridged};
 use crate::state::roughly;
 
 /// Shorter slots, in seconds, are polled by a loop, because cron cannot start them.
@@ -23,6 +24,12 @@ impl Call<'_> {
     pub(super) fn leave(&self, history: &History, why: &Settled) -> u32 {
         let start = self.slot.start;
         let fields = json!({ "slot": start.to_string() });
+        if matches!(why, Settled::Begun(run) if self.is_part_of(run)) {
+            let text = "the job has not run: its own wrapper has taken the slot; call `lockset \
+                        once` in only one of the two places";
+            self.wrapper.warn("error", text, fields);
+            return USAGE.into();
+        }
         self.note_skip(history);
         if let Some(text) = self.refusal(history, why) {
             self.wrapper.warn("error", &format!("the job has not run: {text}"), fields);
@@ -40,6 +47,13 @@ impl Call<'_> {
         // A person who types the command would take silence for a run.
         self.wrapper.inform("skipped", &text, fields);
         0
+    }
+
+    /// Returns whether the command of `run` has made this call.
+    fn is_part_of(&self, run: &Run) -> bool {
+        run.stage == Stage::Started
+            && run.host == abridged(&host(), Run::LONGEST_HOST)
+            && self.wrapper.is_inside(run.pid)
     }
 
     /// Returns why the call has to fail, if it has to.

@@ -70,7 +70,7 @@ fn working_folder() -> PathBuf {
 fn hash_of_path(path: &Path) -> u32 {
     // This removes each `.` and each repeated `/`.
     let plain: PathBuf = path.components().collect();
-    short_hash(&plain.to_string_lossy())
+    short_hash(&super::exact(plain.as_os_str()))
 }
 
 fn hash_of_content(path: &Path) -> io::Result<u32> {
