@@ -169,7 +169,8 @@
 //!
 //! If the database is full (`database space exceeded`), leases are still renewed and released, and
 //! waiters get their turn. New requests fail until an administrator has made room: see
-//! [above](#etcd-needs-compaction).
+//! [above](#etcd-needs-compaction). etcd may report that error for a write that it has carried out.
+//! So the store then reads the request's key or the slot's record, and succeeds if it exists.
 
 mod acquire;
 mod client;

@@ -10,6 +10,7 @@ mod access;
 mod cluster;
 mod costs;
 mod failovers;
+mod full;
 mod list;
 mod neighbours;
 mod queue;

@@ -20,11 +20,12 @@ use lockset_api::Fence;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
-use super::connection::Answer;
-use super::error::{after_write, ends_in_not_now};
+use super::connection::{Answer, Link};
+use super::error::{after_write, ends_in_not_now, is_full};
 use super::keys::Keys;
 use super::messages::{
-    Compare, Delete, OpResponse, Put, Range, Txn, TxnOp, TxnResponse, revision, term,
+    Compare, Delete, OpResponse, Put, Range, ResponseHeader, Txn, TxnOp, TxnResponse, revision,
+    term,
 };
 use super::queue::{Queue, nearest};
 use super::requests::{Claim, Inner, MOST_ATTEMPTS, recall};
@@ -101,12 +102,18 @@ async fn attempt_in(
         let taken = store.cluster.run_within(request.ttl, |link| {
             let txn = transaction(store.keys(), request, &claim, session, recalls, allowed);
             session.with_keep_alive(Arc::clone(&link), async move {
-                let answer = link.client.txn(txn).await?;
-                let mut taken = taken(store.keys(), request, recalls, &answer)?;
+                let (mut taken, header) = match link.client.txn(txn).await {
+                    Ok(answer) => (taken(store.keys(), request, recalls, &answer)?, answer.header),
+                    Err(full) if is_full(&full) => {
+                        let found = find_place(&link, store.keys(), request, session).await;
+                        found.map_err(after_write)?.ok_or(full)?
+                    }
+                    Err(error) => return Err(error),
+                };
                 if let Taken::There(_, queue) | Taken::NotThere(_, queue) = &mut taken {
                     queue.settle(&link).await.map_err(after_write)?;
                 }
-                Ok((taken, term(answer.header)))
+                Ok((taken, term(header)))
             })
         });
         let taken = taken.await.inspect_err(|error| {
@@ -221,6 +228,23 @@ fn taken(
     })
 }
 
+/// Reads the request's place, after a full database has refused the attempt. The key may exist all
+/// the same, from this attempt or an earlier one. Returns `None` if the request has no key.
+async fn find_place(
+    link: &Link,
+    keys: Keys<'_>,
+    request: &Request,
+    session: &Session,
+) -> Result<Option<(Taken, Option<ResponseHeader>)>, StoreError> {
+    let read = link.client.range(Range::with_session(&keys.request(request))).await?;
+    let Some(own) = read.kvs.iter().find(|kv| kv.lease == session.id) else { return Ok(None) };
+    let created = own.create_revision;
+    let ahead = nearest(&keys.queue(&request.names[0]), request.mode).created_before(created);
+    let ahead = link.client.range(ahead).await?;
+    let queue = Queue::new(keys, request, Some(created), &ahead);
+    Ok(Some((Taken::There(created, queue), read.header)))
+}
+
 /// Converts a revision to a fence. Revisions start at 1, and rise with each change in the store.
 pub(super) fn fence(revision: i64) -> Fence {
     Fence::new(revision.cast_unsigned())
@@ -324,26 +348,51 @@ pub(super) async fn release(store: &Inner, request: &Request) -> Result<Withdraw
 async fn remove(store: &Inner, request: &Request) -> Result<Answer<bool>, StoreError> {
     let claim = store.requests.of(request.id);
     let txn = removal(store.keys(), request, claim.as_ref());
+    let key = &store.keys().request(request);
+    let had_key = claim.as_ref().is_some_and(Claim::has_key);
     let removed = store.cluster.run(|link| {
         let txn = txn.clone();
         Box::pin(async move {
-            let answer = link.client.txn(txn).await?;
-            let delete = answer.responses.into_iter().find_map(|part| part.delete);
-            Ok(delete.is_some_and(|delete| delete.deleted > 0))
+            match link.client.txn(txn).await {
+                Ok(answer) => {
+                    let delete = answer.responses.into_iter().find_map(|part| part.delete);
+                    let existed = delete.is_some_and(|delete| delete.deleted > 0);
+                    Ok(Removed { existed, is_complete: true })
+                }
+                // A full database accepts a deletion outside of a transaction. If that finds no
+                // key, the refused transaction may have removed the key.
+                Err(error) if is_full(&error) => {
+                    let delete = link.client.delete(Delete::key(key)).await.map_err(after_write)?;
+                    Ok(Removed { existed: delete.deleted > 0 || had_key, is_complete: false })
+                }
+                Err(error) => Err(error),
+            }
         })
     });
-    let removed = match removed.await {
+    let Answer { value: removed, repeated } = match removed.await {
         Ok(removed) => removed,
         Err(error) => {
-            if claim.is_none_or(|claim| !claim.session.is_lost_after(&error)) {
+            if claim.as_ref().is_none_or(|claim| !claim.session.is_lost_after(&error)) {
                 return Err(error);
             }
             // The key has ended with its session.
-            Answer { value: false, repeated: false }
+            Answer { value: Removed { existed: false, is_complete: true }, repeated: false }
         }
     };
-    store.requests.forget(request.id);
-    Ok(removed)
+    if !removed.is_complete && claim.is_some_and(|claim| claim.in_doubt) {
+        // The session's maintenance recalls the attempt when the database has room.
+        store.requests.end(request.id);
+    } else {
+        store.requests.forget(request.id);
+    }
+    Ok(Answer { value: removed.existed, repeated })
+}
+
+/// The outcome of the removal of a key.
+struct Removed {
+    existed: bool,
+    /// Whether the whole [`removal`] has run, including its recall if it has one.
+    is_complete: bool,
 }
 
 /// Returns the transaction that removes a request's key.

@@ -74,6 +74,10 @@ fn is_for_now(message: &str) -> bool {
 const FULL: &str = "database space exceeded";
 
 /// The refusal of a server whose database is full.
+///
+/// The server checks its quota when a write arrives, and again when it applies the write. If only
+/// the second check fails, the write takes effect in spite of this error. So the sender of a write
+/// that matters has to read what has become of it.
 #[derive(Debug)]
 struct Full;
 
@@ -89,6 +93,10 @@ impl fmt::Display for Full {
 }
 
 impl core::error::Error for Full {}
+
+pub(super) fn is_full(error: &StoreError) -> bool {
+    error.source().is_some_and(|source| source.is::<Full>())
+}
 
 /// Part of the error message of a server that is electing a leader, or is cut off from the majority.
 const NO_LEADER: &str = "no leader";
@@ -111,10 +119,9 @@ pub(super) fn ends_in_not_now(error: &StoreError) -> bool {
 /// Whether the request may succeed on another connection, which goes to another server or has a new
 /// login.
 pub(super) fn is_about_connection(error: &StoreError) -> bool {
-    // If one server is full, so are the others. Renewals and most releases still work, so the
+    // If one server is full, so are the others. Renewals and releases still work, so the
     // connection is kept for them.
-    let is_full = error.source().is_some_and(|source| source.is::<Full>());
-    !error.is_refusal() && !is_full
+    !error.is_refusal() && !is_full(error)
 }
 
 /// Part of the server's error message for a lease that has ended.

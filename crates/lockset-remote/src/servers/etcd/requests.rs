@@ -9,6 +9,7 @@ use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::connection::{Cluster, Flag, Link};
+use super::error::is_full;
 use super::keys::Keys;
 use super::loss;
 use super::messages::{Compare, Delete, Put, Range, Txn, TxnOp, term};
@@ -188,18 +189,30 @@ impl Inner {
         let removed = self.cluster.run(|link| {
             Box::pin(async move {
                 let client = &link.client;
+                let mut recalled = Ok(());
                 if claim.in_doubt {
                     let recall = Txn::always([recall(self.keys(), &claim.session)]);
-                    client.txn(recall).await?;
+                    match client.txn(recall).await {
+                        // The key need not wait until the database has room for the recall.
+                        Err(error) if is_full(&error) => recalled = Err(error),
+                        answer => drop(answer?),
+                    }
                 }
                 let read = client.range(Range::with_session(key)).await?;
                 let Some(own) = read.kvs.iter().find(|kv| kv.lease == claim.session.id) else {
-                    return Ok(());
+                    return recalled;
                 };
                 // The request may queue again. A late copy must not delete its new key.
                 let unchanged = Compare::modified_at(key, own.mod_revision);
                 let txn = Txn::when([unchanged], [Delete::key(key).into()]);
-                client.txn(txn).await.map(drop)
+                match client.txn(txn).await {
+                    // If its database is full, an old etcd such as 3.4.16 accepts a deletion only
+                    // outside of a transaction, and so without the condition.
+                    Err(error) if is_full(&error) => {
+                        client.delete(Delete::key(key)).await.and(recalled)
+                    }
+                    answer => answer.and(recalled),
+                }
             })
         });
         match removed.await {
@@ -335,6 +348,15 @@ impl Requests {
         }
     }
 
+    /// Leaves a request to its session's maintenance. The request's key is gone, but an attempt
+    /// may still create the key again.
+    pub(super) fn end(&self, id: RequestId) {
+        if let Some(claim) = self.0.lock().claims.get_mut(&id) {
+            claim.life = Life::Ends;
+            claim.gone.set();
+        }
+    }
+
     /// Marks a session's expired claims, so that they cannot be renewed any more, and returns them.
     fn end_expired(&self, session: &Arc<Session>) -> Vec<(RequestId, Claim)> {
         let now = now();
@@ -445,7 +467,7 @@ enum Life {
     Until(Instant),
     /// A waiter needs the claim, so the claim does not expire during the wait.
     Waits,
-    /// The claim has expired, and its key is being removed.
+    /// The claim has expired or was released, and its key is being removed.
     Ends,
 }
 

@@ -3,6 +3,7 @@
 use lockset_api::Name;
 
 use super::connection::Link;
+use super::error::{after_write, is_full};
 use super::messages::{Compare, Delete, OpResponse, Put, Range, RangeResponse, Txn, TxnOp};
 use super::requests::Inner;
 use crate::store::{SlotState, StoreError};
@@ -69,16 +70,33 @@ async fn add(link: &Link, prefix: &str, key: &str, call: &str) -> Result<SlotSta
     // Since the read, other calls may have recorded this slot, and removed it as too old. So count
     // the slots from this one on. A colon is the character after the digits.
     let from_here = Range::between(key, format!("{prefix}:")).count_only();
-    let reads = vec![Range::key(key).into(), from_here.into()];
+    let reads = vec![Range::key(key).into(), from_here.clone().into()];
     let is_missing = Compare::has_version(key, 0);
     let txn = Txn::when([is_missing], [add, reads.clone()].concat()).or_else(reads);
-    let answers = link.client.txn(txn).await?.responses;
+    let answers = match link.client.txn(txn).await {
+        Ok(answer) => answer.responses,
+        // The slot may be recorded all the same, and no later call would recognise the record.
+        Err(full) if is_full(&full) => {
+            let record = link.client.range(Range::key(key)).await.map_err(after_write)?;
+            if record.kvs.is_empty() {
+                return Err(full);
+            }
+            let from_here = link.client.range(from_here).await.map_err(after_write)?;
+            return Ok(state(call, &record, &from_here));
+        }
+        Err(error) => return Err(error),
+    };
     let [.., OpResponse { range: Some(record), .. }, OpResponse { range: Some(from_here), .. }] =
         &answers[..]
     else {
         return Err(StoreError::refused("etcd sent an unexpected answer"));
     };
+    Ok(state(call, record, from_here))
+}
+
+/// Returns a call's result, given the slot's record and the count of the slots from that slot on.
+fn state(call: &str, record: &RangeResponse, from_here: &RangeResponse) -> SlotState {
     let is_ours = record.kvs.iter().any(|kv| kv.value == call.as_bytes());
     let is_kept = usize::try_from(from_here.count).is_ok_and(|count| count <= SlotState::KEPT);
-    Ok(SlotState::new_if(is_ours && is_kept))
+    SlotState::new_if(is_ours && is_kept)
 }
