@@ -68,8 +68,9 @@
 //!
 //! # Sessions
 //!
-//! Each [`ZooKeeper`] value uses one session for all its locks that have the same TTL. The
-//! session's timeout is a third longer than the TTL, and at least the server's `minSessionTimeout`.
+//! The locks of a [`ZooKeeper`] value that have the same TTL share a session,
+//! [as long as it has room](#how-many-leases-a-store-can-have). The session's timeout is a third
+//! longer than the TTL, and at least the server's `minSessionTimeout`.
 //! Up to four TTLs at a time get a session each. A further TTL shares a session whose TTL is at most
 //! twice as long, or one second, so a dead holder may keep such a lock for that long.
 //!
@@ -86,13 +87,26 @@
 //! A [`Ticket`](crate::Ticket) passes a lease to another holder. The ticket can be resumed only
 //! through the [`ZooKeeper`] value that acquired the lease, because that value has the session.
 //!
+//! # How many leases a store can have
+//!
+//! The paths of a session's nodes and watches may have 100 KiB in all. With many more, the client
+//! library could not reconnect, and a server could not restart: see `zookeeper/budget.rs`. When a
+//! session is full, the store opens another, up to 32 for all TTLs together. Beyond that, a request
+//! fails with [`ErrorKind::Denied`].
+//!
+//! A path counts as the length of `CHROOT/lockset/NAME` plus 71 bytes. A holder needs one path. Any
+//! other request needs three, because it may have to watch a writer. So with a NAME of 20 bytes and
+//! no CHROOT, a store has room for about 32,000 holders or 10,000 waiters. A waiter behind readers
+//! or permits may need more watches. If they do not fit in its session, the waiter keeps its place,
+//! and polls about ten times a second.
+//!
 //! # Costs
 //!
 //! These bounds hold for one [`ZooKeeper`] value, whatever the number of names, waiters and TTLs:
 //!
 //! | what | at most |
 //! |---|---|
-//! | sessions, each with one connection | 10 with the default `maxSessionTimeout` of 40 s, and 22 with any |
+//! | sessions, each with one connection | 32; while no session is full, 10 with the default `maxSessionTimeout` of 40 s, and 22 with any |
 //! | threads | 1 of the client library, for the whole process |
 //! | while no connection succeeds | 1 more thread and connection, to ask the servers why |
 //! | queues of free locks | the 1,000 that it has created last |
@@ -169,6 +183,7 @@
 //! path. It cannot notice a program that starts later, or that has been idle for a minute.
 
 mod acquire;
+mod budget;
 mod config;
 mod connection;
 mod join;

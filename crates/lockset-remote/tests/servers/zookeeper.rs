@@ -3,6 +3,7 @@
 //! behind.
 
 mod access;
+mod budget;
 mod costs;
 mod failovers;
 mod list;

@@ -11,6 +11,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, sleep_until};
 use zookeeper_client::Error;
 
+use super::budget::Reservation;
 use super::connection::{Session, failed, is_interrupted};
 use super::join::Joined;
 use super::queue::{Ahead, Node, in_order};
@@ -100,8 +101,9 @@ async fn create_place(
     request: &Request,
     until: Instant,
 ) -> Result<OwnNode, StoreError> {
-    let session = store.sessions.of(request.ttl, until).await?;
-    let at = Location { session, lock: store.path(&request.names[0]) };
+    let lock = store.path(&request.names[0]);
+    let (session, reservation) = store.sessions.of(request.ttl, &lock, until).await?;
+    let at = Location { session, lock, reservation: Arc::new(reservation) };
     let data = status::record(request, at.session.lasts);
     let prefix = Node::prefix(request.id, request.mode);
     // From here on the node may exist, even if the answer is lost or this future is dropped.
@@ -143,7 +145,8 @@ async fn find_again(request: &Request, place: Place) -> Result<Option<OwnNode>, 
     let mut own = match place {
         Place::Waits(own) | Place::Holds(own, _) => own,
         Place::Unknown(at) => {
-            let Some(node) = find_nodes(&at, request.id).await?.pop() else { return Ok(None) };
+            let mut nodes = find_nodes(&at.session, &at.lock, request.id).await?;
+            let Some(node) = nodes.pop() else { return Ok(None) };
             let Some(zxid) = at.session.zxid(&at.path(&node.name)).await? else { return Ok(None) };
             OwnNode { at, node, zxid, ahead: Ahead::UNKNOWN, confirmed: now() }
         }
@@ -164,8 +167,12 @@ async fn find_again(request: &Request, place: Place) -> Result<Option<OwnNode>, 
 
 /// Finds the nodes of a request by the request's id, which is part of each node's name. A request
 /// has at most one node.
-pub(super) async fn find_nodes(at: &Location, id: RequestId) -> Result<Vec<Node>, Error> {
-    let names = match at.session.retried(|| at.session.synced_queue(&at.lock)).await {
+pub(super) async fn find_nodes(
+    session: &Session,
+    lock: &str,
+    id: RequestId,
+) -> Result<Vec<Node>, Error> {
+    let names = match session.retried(|| session.synced_queue(lock)).await {
         Err(Error::NoNode) => Vec::new(),
         names => names?,
     };
@@ -203,8 +210,8 @@ pub(super) async fn renew(store: &ZooKeeper, request: &Request) -> Result<Renewe
 /// is refused, because only that value can renew the lease.
 async fn renew_unknown(store: &ZooKeeper, request: &Request) -> Result<Renewed, StoreError> {
     let session = store.sessions.any().await?;
-    let at = Location { session, lock: store.path(&request.names[0]) };
-    if find_nodes(&at, request.id).await.map_err(failed)?.is_empty() {
+    let lock = store.path(&request.names[0]);
+    if find_nodes(&session, &lock, request.id).await.map_err(failed)?.is_empty() {
         return Ok(Renewed::Gone);
     }
     let why = "a lease in ZooKeeper belongs to the session that acquired it: it can be resumed only \
@@ -244,6 +251,7 @@ impl Requests {
     /// node is removed at `since + ttl`. ZooKeeper itself keeps the node as long as the session
     /// lives.
     pub(super) fn hold(self: &Arc<Self>, own: OwnNode, since: Instant, ttl: Duration) {
+        own.at.reservation.shrink_to_node();
         let id = own.node.id;
         let until = since + ttl;
         let mut places = self.0.lock();
@@ -370,6 +378,8 @@ pub(super) struct Location {
     pub(super) session: Arc<Session>,
     /// The path of the lock.
     pub(super) lock: String,
+    /// The room for the request's node and watches in the session's budget.
+    pub(super) reservation: Arc<Reservation>,
 }
 
 impl Location {
@@ -490,7 +500,7 @@ async fn try_to_remove(place: &Place, id: RequestId) -> Outcome {
         Place::Waits(own) => session.remove(&own.path()).await.map(|_| Withdrawn::NotHeld),
         Place::Unknown(at) | Place::Removing(at, _) => {
             // Find the node by the request's id, because the node's name is unknown.
-            for node in find_nodes(at, id).await? {
+            for node in find_nodes(session, &at.lock, id).await? {
                 session.remove(&at.path(&node.name)).await?;
             }
             Ok(Withdrawn::NotHeld)

@@ -11,6 +11,7 @@ use zookeeper_client::{
     Acls, CheckWriteError, Client, Connector, Error, EventType, OneshotWatcher, SessionState,
 };
 
+use super::budget::Budget;
 use super::config::Ensemble;
 use crate::process::Process;
 use crate::store::{Pauses, StoreError, Withdrawn};
@@ -54,6 +55,7 @@ pub(super) struct Session {
     pub(super) acls: Acls<'static>,
     /// The session's timeout: how long the servers keep it without hearing from this process.
     pub(super) lasts: Duration,
+    pub(super) budget: Budget,
 }
 
 /// Returns how long a server may be silent before the client gives up the connection.
@@ -94,7 +96,7 @@ impl Session {
             check_unused(&client, chroot).await?;
         }
         let acls = if login.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
-        Ok(Self { lasts: client.session_timeout(), client, acls })
+        Ok(Self { lasts: client.session_timeout(), client, acls, budget: Budget::default() })
     }
 
     /// Fails if the session's timeout is too short for leases of this TTL.

@@ -1,13 +1,13 @@
 //! The sessions of a store: which session a lease belongs to, and how long a request waits for one.
 
 use core::future::pending;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{sleep, timeout_at};
 
+use super::budget::{self, Reservation};
 use super::config::Ensemble;
 use super::connection::{Session, Transport};
 use super::probe::{Finding, Probe};
@@ -21,6 +21,10 @@ const ANY_TTL: Duration = Duration::from_secs(10);
 
 /// A session that has not been used for this long is closed when another session is needed.
 const IDLE: Duration = Duration::from_secs(60);
+
+/// The most sessions of a store. Each has a connection, and by default a server accepts 60
+/// connections from one address (`maxClientCnxns`).
+const MOST_SESSIONS: usize = 32;
 
 /// Returns how long the engine lets one exchange take.
 pub(super) fn time_limit(ttl: Duration) -> Duration {
@@ -38,8 +42,8 @@ pub(super) fn connect_deadline(ttl: Duration) -> Instant {
 pub(super) struct Sessions {
     pub(super) ensemble: Ensemble,
     transport: Transport,
-    /// By the TTL for which each session was requested.
-    by_ttl: Mutex<HashMap<Duration, Entry>>,
+    /// Oldest first. A request takes the first that suits it, so later sessions fall idle first.
+    entries: Mutex<Vec<Entry>>,
     /// Held while a session is created, so that concurrent requests share that session.
     connecting: AsyncMutex<()>,
     probe: Probe,
@@ -47,7 +51,17 @@ pub(super) struct Sessions {
 
 struct Entry {
     session: Arc<Session>,
+    /// The TTL for which the session was requested.
+    ttl: Duration,
     used: Instant,
+}
+
+/// The result of the search for a session.
+enum Found<R> {
+    /// A session, and the room that the caller has in it.
+    Session(Arc<Session>, R),
+    /// A session with this TTL has to be created.
+    Missing(Duration),
 }
 
 impl Sessions {
@@ -55,7 +69,7 @@ impl Sessions {
         Self {
             ensemble,
             transport,
-            by_ttl: Mutex::default(),
+            entries: Mutex::default(),
             connecting: AsyncMutex::new(()),
             probe: Probe::default(),
         }
@@ -66,19 +80,26 @@ impl Sessions {
         Self::new(self.ensemble.clone(), self.transport.clone())
     }
 
-    /// Returns a connected session for leases of this TTL.
+    /// Returns a connected session for leases of this TTL, and room in it for a request for `lock`.
     pub(super) async fn of(
         &self,
         ttl: Duration,
+        lock: &str,
         until: Instant,
-    ) -> Result<Arc<Session>, StoreError> {
-        self.shared(until, |living| session_ttl(ttl, living), |new| new.check_ttl(ttl)).await
+    ) -> Result<(Arc<Session>, Reservation), StoreError> {
+        let admit = |session: &Session| {
+            session.check_ttl(ttl)?;
+            Ok(session.budget.reserve(lock))
+        };
+        self.shared(until, |living| session_ttl(ttl, living), admit).await
     }
 
     /// Returns any connected session. Creates one if there is none.
     pub(super) async fn any(&self) -> Result<Arc<Session>, StoreError> {
         let longest = |living: &[Duration]| living.iter().copied().max().unwrap_or(ANY_TTL);
-        self.shared(connect_deadline(ANY_TTL), longest, |_| Ok(())).await
+        let (session, ()) =
+            self.shared(connect_deadline(ANY_TTL), longest, |_| Ok(Some(()))).await?;
+        Ok(session)
     }
 
     /// Waits until `session` is connected or has ended.
@@ -90,54 +111,82 @@ impl Sessions {
         self.connecting(until, session.connected_or_over()).await
     }
 
-    /// Returns the session whose TTL `choose` picks, given the TTLs of the living sessions. Creates
-    /// that session if needed. Fails if the session does not pass `check`.
-    async fn shared(
+    /// Returns a session whose TTL `choose` picks, given the TTLs of the living sessions, and the
+    /// room that `admit` has found in it. Creates a session if none of that TTL has room.
+    async fn shared<R>(
         &self,
         until: Instant,
         choose: impl Fn(&[Duration]) -> Duration,
-        check: impl Fn(&Session) -> Result<(), StoreError>,
-    ) -> Result<Arc<Session>, StoreError> {
-        if let Ok(session) = self.living(&choose) {
-            check(&session)?;
+        admit: impl Fn(&Session) -> Result<Option<R>, StoreError>,
+    ) -> Result<(Arc<Session>, R), StoreError> {
+        if let Found::Session(session, room) = self.living(&choose, &admit)? {
             self.connected(&session, until).await?;
-            return Ok(session);
+            return Ok((session, room));
         }
         let begun = self.connecting(until, async {
             let _alone = self.connecting.lock().await;
             self.close_unused(IDLE);
-            let (session, new_ttl) = match self.living(&choose) {
-                Ok(session) => (session, None),
-                Err(ttl) => {
-                    let session = Session::begin(&self.ensemble, &self.transport, ttl).await?;
-                    (Arc::new(session), Some(ttl))
-                }
-            };
-            check(&session)?;
-            if let Some(ttl) = new_ttl {
-                let entry = Entry { session: Arc::clone(&session), used: now() };
-                self.by_ttl.lock().insert(ttl, entry);
+            match self.living(&choose, &admit)? {
+                Found::Session(session, room) => Ok((session, room)),
+                Found::Missing(ttl) => self.begin(ttl, &admit).await,
             }
-            Ok(session)
         });
         // The server may allow no further connection, so make room for the next try.
         begun.await.inspect_err(|_| self.close_unused(Duration::ZERO))?
     }
 
-    /// Returns the chosen session, or its TTL if there is no such session.
-    fn living(&self, choose: impl Fn(&[Duration]) -> Duration) -> Result<Arc<Session>, Duration> {
-        let mut sessions = self.by_ttl.lock();
-        sessions.retain(|_, entry| !entry.session.is_over());
-        let ttl = choose(&sessions.keys().copied().collect::<Vec<_>>());
-        let entry = sessions.get_mut(&ttl).ok_or(ttl)?;
-        entry.used = now();
-        Ok(Arc::clone(&entry.session))
+    /// Looks for a session of the chosen TTL that has room.
+    fn living<R>(
+        &self,
+        choose: impl Fn(&[Duration]) -> Duration,
+        admit: impl Fn(&Session) -> Result<Option<R>, StoreError>,
+    ) -> Result<Found<R>, StoreError> {
+        let mut entries = self.entries.lock();
+        entries.retain(|entry| !entry.session.is_over());
+        let mut ttls: Vec<_> = entries.iter().map(|entry| entry.ttl).collect();
+        ttls.sort_unstable();
+        ttls.dedup();
+        let ttl = choose(&ttls);
+        for entry in entries.iter_mut().filter(|entry| entry.ttl == ttl) {
+            if let Some(room) = admit(&entry.session)? {
+                entry.used = now();
+                return Ok(Found::Session(Arc::clone(&entry.session), room));
+            }
+        }
+        Ok(Found::Missing(ttl))
+    }
+
+    /// Creates a session, unless [`MOST_SESSIONS`] are in use. The caller holds `connecting`.
+    async fn begin<R>(
+        &self,
+        ttl: Duration,
+        admit: impl Fn(&Session) -> Result<Option<R>, StoreError>,
+    ) -> Result<(Arc<Session>, R), StoreError> {
+        let kib = budget::BYTES >> 10;
+        let is_at_limit = || self.entries.lock().len() >= MOST_SESSIONS;
+        if is_at_limit() {
+            self.close_unused(Duration::ZERO);
+        }
+        if is_at_limit() {
+            return Err(StoreError::refused(format!(
+                "this store has too many holders and waiters: it opens at most {MOST_SESSIONS} \
+                 sessions, each for {kib} KiB of paths; release some locks, use shorter names, or \
+                 open a second store"
+            )));
+        }
+        let session = Arc::new(Session::begin(&self.ensemble, &self.transport, ttl).await?);
+        let room = admit(&session)?.ok_or_else(|| {
+            let why = format!("the lock's path is too long for a session's {kib} KiB of paths");
+            StoreError::refused(why)
+        })?;
+        self.entries.lock().push(Entry { session: Arc::clone(&session), ttl, used: now() });
+        Ok((session, room))
     }
 
     /// Closes the sessions that have no request, and were not asked for within `time`.
     fn close_unused(&self, time: Duration) {
         let is_used = |entry: &Entry| Arc::strong_count(&entry.session) > 1;
-        self.by_ttl.lock().retain(|_, entry| is_used(entry) || entry.used + time > now());
+        self.entries.lock().retain(|entry| is_used(entry) || entry.used + time > now());
     }
 
     /// Awaits a connection, but only until the given time. The error then says whether the servers

@@ -6,7 +6,7 @@ use lockset_api::{Fence, Name};
 use zookeeper_client::{Error, Stat};
 
 use super::ZooKeeper;
-use super::acquire::{Location, find_nodes};
+use super::acquire::find_nodes;
 use super::connection::{Session, failed};
 use super::queue::{Node, in_order};
 use crate::servers::room::Room;
@@ -26,11 +26,12 @@ pub(super) async fn revoke(
     name: &Name,
     holder: RequestId,
 ) -> Result<Withdrawn, StoreError> {
-    let at = Location { session: store.sessions.any().await?, lock: store.path(name) };
-    let Some(node) = find_nodes(&at, holder).await.map_err(failed)?.pop() else {
+    let session = store.sessions.any().await?;
+    let lock = store.path(name);
+    let Some(node) = find_nodes(&session, &lock, holder).await.map_err(failed)?.pop() else {
         return Ok(Withdrawn::NotHeld);
     };
-    at.session.remove(&at.path(&node.name)).await.map_err(failed)
+    session.remove(&format!("{lock}/{}", node.name)).await.map_err(failed)
 }
 
 /// Returns the status of the lock at each of these paths, in two round trips.

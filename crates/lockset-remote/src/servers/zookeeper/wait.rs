@@ -33,7 +33,8 @@ pub(super) async fn wait(
         Some(Place::Waits(own)) => {
             let watches = JoinSet::new();
             let watched = HashSet::new();
-            let waiter = Waiter { requests: &store.requests, request, own, watches, watched };
+            let waiter =
+                Waiter { requests: &store.requests, request, own, watches, watched, active: 0 };
             waiter.wait(round, held).await
         }
         Some(_) => Ok(Wake::Retry),
@@ -51,6 +52,8 @@ struct Waiter<'a> {
     watches: JoinSet<News>,
     /// The names of the nodes that are or were watched.
     watched: HashSet<String>,
+    /// How many watches the tasks in `watches` have on the server.
+    active: usize,
 }
 
 /// The result of a watch.
@@ -95,15 +98,23 @@ impl Waiter<'_> {
         let path = self.own.path();
         let mut lost = pin!(session.lost(&path));
         while !self.own.is_its_turn() {
-            self.watch();
+            if !self.watch() {
+                // The session has no room for the watches, so poll.
+                self.watches.abort_all();
+                return Pauses::COMMON.wait(round, longest).await;
+            }
             let step = tokio::select! {
                 biased;
                 // Check for the loss of the request's own node first. A user may have removed the
                 // nodes ahead as well, and their removal would look like a grant.
                 () = &mut lost => Step::Retry,
                 news = self.watches.join_next() => match news {
-                    Some(Ok(News::Gone(node))) => self.node_removed(&node).await,
+                    Some(Ok(News::Gone(node))) => {
+                        self.active -= watches_on(&node);
+                        self.node_removed(&node).await
+                    }
                     Some(Ok(News::FirstGone(node))) => {
+                        self.active -= watches_on(&node);
                         self.own.ahead.remove_first(&node);
                         Step::Continue
                     }
@@ -132,14 +143,21 @@ impl Waiter<'_> {
         Ok(Wake::Granted(Grant::new(fence, since)))
     }
 
-    /// Starts the watches that are missing.
-    fn watch(&mut self) {
-        for node in self.own.ahead.watched(&self.own.node) {
-            if !self.watched.contains(&node.name) {
-                self.watched.insert(node.name.clone());
-                self.watches.spawn(news(self.own.at.clone(), node.clone()));
-            }
+    /// Starts the watches that are missing. Returns false, and starts none, if they do not fit in
+    /// the session's budget.
+    fn watch(&mut self) -> bool {
+        let mut missing = self.own.ahead.watched(&self.own.node);
+        missing.retain(|node| !self.watched.contains(&node.name));
+        let active = self.active + missing.iter().copied().map(watches_on).sum::<usize>();
+        if !self.own.at.reservation.fit_watches(active) {
+            return false;
         }
+        self.active = active;
+        for node in missing {
+            self.watched.insert(node.name.clone());
+            self.watches.spawn(news(self.own.at.clone(), node.clone()));
+        }
+        true
     }
 
     /// Handles the removal of a node ahead. If only that node blocked this request, the request now
@@ -175,6 +193,11 @@ impl Waiter<'_> {
             Err(error) => Step::after(error),
         }
     }
+}
+
+/// Returns how many watches [`news`] sets on a node.
+fn watches_on(node: &Node) -> usize {
+    if node.is_writer() { 2 } else { 1 }
 }
 
 /// Waits for the removal of a node.
