@@ -210,6 +210,7 @@ fn keep_alives(server: &Server) -> u64 {
 /// then watches the key on a server that lags behind, and that reports the earlier deletion.
 #[test]
 #[ignore = "slow: cargo xtask prove"]
+#[expect(clippy::disallowed_methods, reason = "the store's tasks run only while the test awaits")]
 fn deletion_of_older_key_is_no_loss() {
     let cluster = EtcdCluster::own();
     let leading = cluster.leader().unwrap();

@@ -75,6 +75,7 @@ fn release_after_unanswered_attempt_frees_lock() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the store's tasks run only while the test awaits")]
 fn unrenewed_lease_ends() {
     let server = small_server();
     let store = Etcd::new(&server.url()).unwrap();
