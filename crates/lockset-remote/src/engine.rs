@@ -55,8 +55,8 @@ mod telemetry;
 
 use core::mem;
 use core::ops::Deref;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};

@@ -354,8 +354,8 @@ mod tests {
         };
         assert_eq!(findings("lockset-file", "lockset-file", None, "=1"), 0);
         assert_eq!(findings("lockset-file", "lockset-file", None, "^1"), 1);
-        assert_eq!(findings("lockset-remote", "lockset-remote", Some("dev"), "*"), 0);
-        assert_eq!(findings("lockset-remote", "lockset-remote", None, "=1"), 1);
+        assert_eq!(findings("lockset-trace", "lockset-trace", Some("dev"), "*"), 0);
+        assert_eq!(findings("lockset-trace", "lockset-trace", None, "=1"), 1);
         assert_eq!(findings("lockset-file", "file", None, "=1"), 1);
         // This package does not say `publish = false`.
         assert_eq!(findings("testbed", "dev/testbed", Some("dev"), "*"), 1);

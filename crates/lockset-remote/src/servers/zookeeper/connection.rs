@@ -2,10 +2,10 @@
 //! ZooKeeper servers know that this process is alive.
 
 use core::future::pending;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use lockset_api::ErrorKind;
+use once_cell::race::OnceBox;
 use tokio::time::sleep;
 use zookeeper_client::{
     Acls, CheckWriteError, Client, Connector, Error, EventType, OneshotWatcher, SessionState,
@@ -35,7 +35,7 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(3);
 const UNWATCHED: Duration = Duration::from_millis(500);
 
 /// The first process that has connected to ZooKeeper.
-static CONNECTED: OnceLock<Process> = OnceLock::new();
+static CONNECTED: OnceBox<Process> = OnceBox::new();
 
 /// Fails in a forked child whose parent has connected to ZooKeeper. The ZooKeeper client library
 /// does all I/O on one thread. The child lacks that thread, and the library would not start
@@ -90,7 +90,7 @@ impl Session {
         if let Some((user, password)) = login {
             connector = connector.with_auth("digest", format!("{user}:{password}").as_bytes());
         }
-        CONNECTED.get_or_init(Process::current);
+        CONNECTED.get_or_init(|| Box::new(Process::current()));
         let client = transport.connect(connector, &ensemble.hosts).await?;
         if let Some(chroot) = &ensemble.mistaken_chroot {
             check_unused(&client, chroot).await?;
