@@ -4,12 +4,13 @@ use core::fmt;
 use core::task::{Poll, Waker};
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process;
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Wake;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
+
+use lockset_sync::Process;
 
 use crate::block_on::{Signal, block_on};
 use crate::{
@@ -235,15 +236,15 @@ impl<L: SharedLock + Send + Sync + 'static> AsyncSharedLock for OnThread<L> {
 pub struct OnThreadGuard {
     release: Option<Sender<()>>,
     released: Arc<Signal>,
-    /// The id of the process in which the separate thread runs.
-    process: u32,
+    /// The process in which the separate thread runs.
+    process: Process,
     /// The separate thread.
     holder: ThreadId,
 }
 
 impl Drop for OnThreadGuard {
     fn drop(&mut self) {
-        if self.process != process::id() {
+        if self.process.is_gone() {
             // This is a forked child. The separate thread and its lock belong to the parent.
             return;
         }
@@ -275,7 +276,7 @@ fn hold<G, E>(granted: Result<Option<G>, E>, reply: &Reply<E>) {
     let handle = OnThreadGuard {
         release: Some(release),
         released,
-        process: process::id(),
+        process: Process::current(),
         holder: thread::current().id(),
     };
     let unwanted = reply.send(Ok(Some(handle)));

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::Instant;
-use std::{process, thread};
 
+use lockset_sync::Process;
 use once_cell::race::OnceBox;
 
 /// Resolves at a given instant.
@@ -98,7 +99,7 @@ static NEXT: AtomicU64 = AtomicU64::new(0);
 /// thread does not exist in the child, so the mutex would never be released.
 #[derive(Debug)]
 struct Timer {
-    process: u32,
+    process: Process,
     alarms: Mutex<Alarms>,
     changed: Condvar,
     next: OnceBox<Self>,
@@ -107,7 +108,7 @@ struct Timer {
 impl Timer {
     fn new() -> Self {
         Self {
-            process: process::id(),
+            process: Process::current(),
             alarms: Mutex::default(),
             changed: Condvar::new(),
             next: OnceBox::new(),
@@ -125,7 +126,7 @@ impl Timer {
 
     /// Returns whether this timer belongs to an ancestor of the current process.
     fn is_foreign(&self) -> bool {
-        self.process != process::id()
+        self.process.is_gone()
     }
 
     fn lock(&self) -> MutexGuard<'_, Alarms> {

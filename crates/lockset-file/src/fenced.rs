@@ -214,8 +214,8 @@ impl FencedFile {
         let read = (&file).take(LONGEST_HEADER as u64).read_to_end(&mut start);
         read.map_err(|error| explain(&self.path, "read", error))?;
         let (fence, length) = parse(&start).ok_or_else(|| {
-            let why = "the file does not begin with a fence; move it away, and write its content \
-                       again with a fence";
+            let why = "the file does not begin with a fence, so it is damaged or another program's; \
+                       restore it, or move it away to start without its content";
             Error::new(ErrorKind::Config, why).with_lock(self.path.display())
         })?;
         let found = file.seek(SeekFrom::Start(length));

@@ -66,12 +66,12 @@ impl FileGuard {
     fn follow_as_reader(&self) -> Result<Place, Error> {
         // The state stays locked, so that readers that were granted together get the same answer.
         let mut state = self.inode().lock();
-        if state.checked_path.as_ref() == Some(&self.handle.path) {
+        if state.checked_paths.contains(&self.handle.path) {
             return Ok(Place::Kept);
         }
         let place = self.handle.follow(self.inode())?;
         if place == Place::Kept {
-            state.checked_path = Some(Arc::clone(&self.handle.path));
+            state.checked_paths.push(Arc::clone(&self.handle.path));
         }
         Ok(place)
     }
@@ -219,7 +219,8 @@ impl FileGuard {
                 // Another process may have held the lock during the conversion, and removed the file.
                 place = self.place();
                 let is_kept = matches!(place, Ok(Place::Kept));
-                state.checked_path = is_kept.then(|| Arc::clone(&self.handle.path));
+                state.checked_paths.clear();
+                state.checked_paths.extend(is_kept.then(|| Arc::clone(&self.handle.path)));
                 self.mode = Mode::Shared;
                 self.on_drop = OnDrop::Unlock;
             } else {

@@ -97,19 +97,24 @@ impl Inode {
     /// Does the deferred work: starts or notifies the helper, and wakes waiters. The caller must
     /// have unlocked the state.
     pub(crate) fn run(self: &Arc<Self>, mut deferred: Deferred) {
-        while mem::take(&mut deferred.start_helper) {
-            let Err(error) = self.start_helper() else { break };
-            let mut state = self.lock();
-            state.helper = Helper::Absent;
-            if state.needs_helper() {
-                state.refuse_first(error, &mut deferred);
+        // If a thread cannot start, the waiter that needs it fails. The next one may need a thread.
+        while deferred.start_helper || deferred.start_scout {
+            if mem::take(&mut deferred.start_helper)
+                && let Err(error) = self.start(Self::help)
+            {
+                let mut state = self.lock();
+                state.helper = Helper::Absent;
+                if state.needs_helper() {
+                    state.refuse_first(error, &mut deferred);
+                }
+                state.serve(&self.files, &mut deferred);
             }
-            state.serve(&self.files, &mut deferred);
-        }
-        if deferred.start_scout {
-            let inode = Arc::clone(self);
-            if spawn(move || inode.scout()).is_err() {
-                self.lock().has_scout = false;
+            if mem::take(&mut deferred.start_scout)
+                && let Err(error) = self.start(Self::scout)
+            {
+                let mut state = self.lock();
+                state.scout_failed(error, &mut deferred);
+                state.serve(&self.files, &mut deferred);
             }
         }
         if deferred.notify_helper {
@@ -120,9 +125,9 @@ impl Inode {
     }
 
     #[cold]
-    fn start_helper(self: &Arc<Self>) -> io::Result<()> {
+    fn start(self: &Arc<Self>, thread: fn(Arc<Self>)) -> io::Result<()> {
         let inode = Arc::clone(self);
-        spawn(move || inode.help())
+        spawn(move || thread(inode))
     }
 
     /// Requests the lock from the kernel, and sleeps in the kernel until the lock is granted. The
@@ -199,18 +204,25 @@ impl Inode {
     /// Sleeps in the kernel until it admits readers, and then serves the queue.
     ///
     /// This thread is needed only if a reader is first while the helper still asks on behalf of a
-    /// writer that has given up. If this thread fails, the reader waits for the helper.
+    /// writer that has given up.
     fn scout(self: Arc<Self>) {
         let extent = self.files.extent;
         let admitted = sys::open_again(&self.files.main, &self.files.path)
             .and_then(|file| kernel::lock(&file, extent, Mode::Shared).map(|()| file));
         let mut deferred = Deferred::default();
         let mut state = self.lock();
-        state.has_scout = false;
-        let Ok(file) = admitted else { return };
-        // This thread's lock keeps writers out until the readers have their own.
-        state.serve(&self.files, &mut deferred);
-        let _ = kernel::unlock(&file, extent);
+        match admitted {
+            Ok(file) => {
+                state.has_scout = false;
+                // This thread's lock keeps writers out until the readers have their own.
+                state.serve(&self.files, &mut deferred);
+                let _ = kernel::unlock(&file, extent);
+            }
+            Err(error) => {
+                state.scout_failed(error, &mut deferred);
+                state.serve(&self.files, &mut deferred);
+            }
+        }
         drop(state);
         // The panic hook has already reported the panic of a waker.
         let _ = catch_unwind(AssertUnwindSafe(|| self.run(deferred)));

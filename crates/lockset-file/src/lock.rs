@@ -56,9 +56,9 @@ use crate::waiter::WaitKind;
 ///
 /// Limits:
 /// - The lock does not exclude programs that ignore it, or programs that use `fcntl` record locks.
-/// - If the file is removed or replaced while a process holds the lock, a second process can lock
-///   the new file at the same time. Both processes can also hold the lock if the file was removed
-///   or replaced at most 50 µs before the first process got the lock.
+/// - If the file is removed or replaced while the lock is held, another process or another
+///   `FileLock` can lock the new file at the same time. Both can also hold the lock if the file was
+///   removed or replaced at most 50 µs before the first got the lock.
 ///   [`Options::remove_on_release`] removes the file safely.
 /// - If the readers of one process always overlap, writers of other processes wait forever, as with
 ///   `flock` itself. Writers of the readers' own process do not starve, because new readers queue

@@ -103,9 +103,9 @@ struct Turn {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) held: Held,
-    /// While readers hold the lock: the path at which one of them has found the file. Several paths
-    /// may lead to one file.
-    pub(crate) checked_path: Option<Arc<Path>>,
+    /// While readers hold the lock: the paths at which they have found the file. Several paths may
+    /// lead to one file.
+    pub(crate) checked_paths: Vec<Arc<Path>>,
     pub(crate) kernel: Option<Grant>,
     /// Whether the first waiter sleeps in the kernel, in a call that locks the main descriptor.
     pub(crate) is_asking: bool,
@@ -169,7 +169,7 @@ impl State {
     fn hold(&mut self, mode: Mode) {
         self.turn.grants = self.turn.grants.saturating_add(1);
         if self.held == Held::Free {
-            self.checked_path = None;
+            self.checked_paths.clear();
         }
         self.held = match (mode, self.held) {
             (Mode::Exclusive, _) => Held::Writer,
@@ -277,6 +277,15 @@ impl State {
     pub(crate) fn needs_helper(&self) -> bool {
         let is_asked = self.kernel.is_some() || self.is_asking;
         !is_asked && self.queue.front().is_some_and(|first| first.kind != WaitKind::Endless)
+    }
+
+    /// Records that the scout could not wait. A reader that depends on the scout fails with `error`.
+    pub(crate) fn scout_failed(&mut self, error: io::Error, deferred: &mut Deferred) {
+        self.has_scout = false;
+        let is_reader = self.queue.front().is_some_and(|first| first.mode == Mode::Shared);
+        if is_reader && self.needs_helper() && self.helper == Helper::Asks(Mode::Exclusive) {
+            self.refuse_first(error, deferred);
+        }
     }
 
     /// Makes the first waiter or the helper request the lock from the kernel.

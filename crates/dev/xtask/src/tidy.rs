@@ -46,7 +46,7 @@ type Finding = String;
 
 /// For each crate, the workspace crates on which it may depend. Its tests may depend on others.
 const CRATES: &[(&str, &[&str])] = &[
-    ("lockset-api", &[]),
+    ("lockset-api", &["lockset-sync"]),
     ("lockset-sync", &[]),
     ("lockset-mutex", &["lockset-api", "lockset-sync"]),
     ("lockset-semaphore", &["lockset-api", "lockset-sync"]),

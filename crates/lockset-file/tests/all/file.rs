@@ -238,6 +238,21 @@ fn a_reader_does_not_rely_on_the_check_of_another_path() {
     assert!(lock.try_read().expect("no error").is_none(), "a reader ignored a writer");
 }
 
+#[cfg(unix)]
+#[test]
+fn a_reader_through_another_path_does_not_make_readers_change_files() {
+    let (dir, path, lock) = new_lock();
+    let other = dir.path().join("other");
+    fs::hard_link(&path, &other).expect("links");
+    let _reader = lock.read().expect("locks");
+    drop(FileLock::open(&other).expect("opens").read().expect("locks"));
+    fs::remove_file(&path).expect("removes");
+    // Starting a process takes longer than a check of the path lasts.
+    drop(Peer::holding(&other, "read"));
+    drop(lock.read().expect("locks"));
+    assert!(lock.try_lock().expect("no error").is_none(), "a writer is beside the reader");
+}
+
 /// Otherwise a writer of this process could lock the new file while the first reader still reads.
 // Not on Windows: an open lock file cannot be removed.
 #[cfg(unix)]

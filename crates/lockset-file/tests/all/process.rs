@@ -19,8 +19,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::task::Poll;
 use std::thread;
+use std::time::Duration;
 
-use lockset_api::{AsyncLock, ErrorKind, OnThread, block_on};
+use lockset_api::{AsyncLock, Deadline, ErrorKind, OnThread, block_on};
 use lockset_conformance::alone;
 use lockset_file::{FileGuard, FileLock, Options, RangeLock};
 use nix::libc;
@@ -30,7 +31,10 @@ use nix::sys::stat::{Mode as Umask, umask};
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, fork};
 
-use crate::{Peer, late, lock_file, meanwhile, new_lock, poll_once, sections, soon, until};
+use crate::{
+    Peer, asks_the_kernel, late, lock_file, meanwhile, new_lock, poll_once, queued, sections, soon,
+    until,
+};
 
 /// Runs `inside` in a forked child, and returns the result of `inside`. Returns `false` if the
 /// child panics or hangs.
@@ -318,6 +322,47 @@ fn a_task_in_a_forked_child_times_out() {
     assert!(in_a_child(gives_up), "a child's task waited beyond its deadline");
 }
 
+/// Runs `inside` as the first process of a new namespace, and so with the pid 1. That needs root,
+/// or a system that allows namespaces of users.
+fn as_pid_one(inside: impl FnOnce() -> bool) -> bool {
+    in_a_child(|| {
+        // SAFETY: the call only changes the namespaces of this process and its children.
+        let unshare = |flags| unsafe { libc::unshare(flags) } == 0;
+        let is_new =
+            unshare(libc::CLONE_NEWPID) || unshare(libc::CLONE_NEWPID | libc::CLONE_NEWUSER);
+        assert!(is_new, "no namespace: {}", std::io::Error::last_os_error());
+        in_a_child(|| {
+            extern "C" fn give_up(_: i32) {
+                // SAFETY: this ends the process at once.
+                unsafe { libc::_exit(1) }
+            }
+            // Without a handler, the first process would ignore the alarm of `in_a_child`.
+            let action =
+                SigAction::new(SigHandler::Handler(give_up), SaFlags::empty(), SigSet::empty());
+            // SAFETY: the handler makes only a call that is safe in a handler.
+            unsafe { sigaction(Signal::SIGALRM, &action) }.expect("a valid signal");
+            inside()
+        })
+    })
+}
+
+/// A pid does not tell a process from its ancestors.
+#[test]
+fn a_child_with_its_ancestors_pid_does_not_wait_for_that_ancestors_threads() {
+    let (_dir, _, lock) = new_lock();
+    let gives_up =
+        || block_on(lock.lock_until_async(soon())).is_ok_and(|granted| granted.is_none());
+    assert!(as_pid_one(|| {
+        let on_thread = OnThread::new(lock.clone());
+        let mut guard = Some(block_on(on_thread.lock_async()).expect("locks"));
+        gives_up()
+            && as_pid_one(|| {
+                drop(guard.take());
+                gives_up()
+            })
+    }));
+}
+
 /// `OnThread` holds the lock on a separate thread, which a forked child does not have. So when the
 /// child drops the guard, it must not wait for that thread.
 #[test]
@@ -583,6 +628,22 @@ fn waits_fail_if_no_thread_or_descriptor_can_be_created() {
             refused(FileLock::open(dir.path().join("third")));
             every_wait_fails(&lock);
         });
+        waiting_works(&lock, &other);
+    });
+}
+
+/// The helper still asks for a writer that has left, so a reader needs a second helper.
+#[test]
+fn a_reader_fails_if_its_own_helper_cannot_wait() {
+    alone("process::a_reader_fails_if_its_own_helper_cannot_wait", || {
+        let (_dir, path) = lock_file();
+        let (lock, other) = held(&path);
+        let writer = queued(lock.lock_async());
+        until("the helper waits in the kernel", || asks_the_kernel(&path));
+        drop(writer);
+        let reads = || refused(lock.read_until(Deadline::after(Duration::from_secs(10))));
+        limited(Resource::RLIMIT_AS, mapped() + (1 << 20), reads);
+        limited(Resource::RLIMIT_NOFILE, 3, reads);
         waiting_works(&lock, &other);
     });
 }
