@@ -140,8 +140,21 @@ impl<'a> Call<'a> {
         let is_ours = !receipt.await?.is_empty();
         // Relaxed: see `is_in_doubt`.
         self.is_in_doubt.fetch_or(is_added, Ordering::Relaxed);
-        client.batch_execute("COMMIT").await?;
+        let rewrite = if is_ours && !is_added { self.rewrite_receipt() } else { String::new() };
+        client.batch_execute(&format!("{rewrite}COMMIT")).await?;
         Ok(SlotState::new_if(is_ours))
+    }
+
+    /// Returns statements that write the receipt again. An earlier transaction of this call may
+    /// have ended before the standby had it, and only a commit that writes waits for the standby.
+    fn rewrite_receipt(&self) -> String {
+        let table = self.tables.qualify("lockset.slots");
+        let receipt = literal(&self.receipt);
+        let slot = self.slot;
+        format!(
+            "DELETE FROM {table} WHERE name = {receipt} AND slot = {slot}; \
+             INSERT INTO {table} VALUES ({receipt}, {slot}); "
+        )
     }
 }
 
@@ -171,11 +184,13 @@ impl<'a> Statement<'a> {
         let hash = hash_of(name);
         let row = |note| literal(&format!("{hash}b0{note}"));
         let added = row(notes.added());
-        let removed = notes.removed().map(row).collect::<Vec<_>>().join(", ");
+        // A note that exists is written again, so that the commit waits for the standby.
+        let removed: Vec<_> = notes.removed().chain([notes.added()]).map(row).collect();
+        let removed = removed.join(", ");
         let sql = format!(
             "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {DURABLY}; \
-             INSERT INTO {table} VALUES ({added}, 0) ON CONFLICT DO NOTHING; \
-             DELETE FROM {table} WHERE name = ANY (ARRAY[{removed}]::text[])"
+             DELETE FROM {table} WHERE name = ANY (ARRAY[{removed}]::text[]); \
+             INSERT INTO {table} VALUES ({added}, 0) ON CONFLICT DO NOTHING"
         );
         Self { tables, sql, writes: true }
     }

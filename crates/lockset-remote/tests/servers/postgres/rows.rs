@@ -10,7 +10,9 @@ use lockset_api::{Deadline, ErrorKind, Name, block_on};
 use lockset_remote::backend::Page;
 use lockset_remote::in_memory::InMemory;
 use lockset_remote::postgres::Postgres;
-use lockset_remote::{Attempt, LeaseStore, Locks, Mode, RemoteLease, Request, SlotState};
+use lockset_remote::{
+    Attempt, LeaseStore, Locks, Mode, RemoteLease, Request, SlotNotes, SlotState,
+};
 use testbed::Direction::Requests;
 use testbed::{PgBouncer, Proxy, eventually};
 
@@ -346,7 +348,7 @@ fn lease_survives_failover() {
 fn grant_waits_for_the_standby_whatever_the_default() {
     let rows = Rows::own();
     release(job(&rows.url(), LONG).lock().unwrap());
-    waits_for_the_standby(&rows.server, || job(&rows.url(), LONG).request(soon()));
+    drop(waits_for_the_standby(&rows.server, || job(&rows.url(), LONG).request(soon())));
 }
 
 #[test]
@@ -357,24 +359,54 @@ fn slot_waits_for_the_standby_whatever_the_default() {
     waits_for_the_standby(&rows.server, || std::thread::spawn(move || locks.record_slot("job", 2)));
 }
 
+/// If a session ends while its commit waits for the standby, only the primary has that commit.
+#[test]
+fn repeated_slot_and_note_wait_for_the_standby() {
+    let rows = Rows::own();
+    let server = &rows.server;
+    let locks = locks(&rows.url());
+    locks.record_slot("job", 1).unwrap();
+    let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let end_the_waiting_session = || {
+        eventually("a commit waits for the standby", || !server.query(waits).unwrap().is_empty());
+        let pid = server.query(waits).unwrap().remove(0).remove(0);
+        server.query(&format!("SELECT pg_terminate_backend({pid})")).unwrap();
+        let is_gone = format!("SELECT 1 FROM pg_stat_activity WHERE pid = {pid}");
+        eventually("the session ends", || server.query(&is_gone).unwrap().is_empty());
+    };
+    let recorder = locks.clone();
+    let call =
+        waits_for_the_standby(server, || thread::spawn(move || recorder.record_slot("job", 2)));
+    (0..3).for_each(|_| end_the_waiting_session());
+    call.join().unwrap().unwrap_err();
+
+    thread::spawn(move || {
+        for _ in 0..2 {
+            drop(locks.note_slots("job", &SlotNotes::new("a note", &[]).unwrap()));
+        }
+    });
+    (0..2).for_each(|_| end_the_waiting_session());
+}
+
 /// A promoted standby learns from such a record how long the old primary's leases may last.
 #[test]
 fn longer_ttl_of_an_advisory_lock_waits_for_the_standby_whatever_the_default() {
     let server = Rows::own().server;
     release(job(&server.url(), LONG).lock().unwrap());
-    waits_for_the_standby(&server, || job(&server.url(), LONG * 10).request(soon()));
+    drop(waits_for_the_standby(&server, || job(&server.url(), LONG * 10).request(soon())));
 }
 
-fn waits_for_the_standby<T>(server: &Server, start: impl FnOnce() -> T) {
+fn waits_for_the_standby<T>(server: &Server, start: impl FnOnce() -> T) -> T {
     server.query("ALTER SYSTEM SET synchronous_commit = local").unwrap();
     server.query("ALTER SYSTEM SET synchronous_standby_names = 'missing'").unwrap();
     server.query("SELECT pg_reload_conf()").unwrap();
     eventually("it applies", || server.query("SHOW synchronous_commit").unwrap() == [["local"]]);
     // The checkpointer has to read the new setting before any commit waits.
     server.query("CHECKPOINT").unwrap();
-    let _started = start();
+    let started = start();
     let waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     eventually("a commit waits for the standby", || !server.query(waits).unwrap().is_empty());
+    started
 }
 
 /// Each grant is on the standby before its holder learns of it.
