@@ -218,6 +218,9 @@ impl Inode {
                 state.serve(&self.files, &mut deferred);
                 let _ = kernel::unlock(&file, extent);
             }
+            // Without `/proc`, a removed file cannot be opened again. Its holder is about to
+            // release it if it uses `remove_on_release`, and that wakes the helper.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => state.has_scout = false,
             Err(error) => {
                 state.scout_failed(error, &mut deferred);
                 state.serve(&self.files, &mut deferred);

@@ -120,7 +120,8 @@
 //! may also delay a free lock, unless its last lease was exclusive and had a TTL of over a minute.
 //! If the promoted server crashes within that TTL, its own grants count like the old primary's.
 //! The locks of earlier versions of Lockset count with a TTL of 10 s, and their processes do not
-//! wait.
+//! wait. A standby lacks the record of a longer TTL if it lags, or if the session that wrote the
+//! record was ended while it waited for the standby.
 //!
 //! The time counts from the promotion if the user may see the server's own processes
 //! (`pg_read_all_stats`). Otherwise it counts from the latest checkpoint or from the first

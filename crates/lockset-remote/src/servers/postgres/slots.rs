@@ -184,13 +184,14 @@ impl<'a> Statement<'a> {
         let hash = hash_of(name);
         let row = |note| literal(&format!("{hash}b0{note}"));
         let added = row(notes.added());
-        // A note that exists is written again, so that the commit waits for the standby.
+        // A note that exists is written again, so that the commit waits for the standby. The first
+        // insertion waits for an earlier try that is still at work, so that the deletion sees it.
+        let insert = format!("INSERT INTO {table} VALUES ({added}, 0) ON CONFLICT DO NOTHING");
         let removed: Vec<_> = notes.removed().chain([notes.added()]).map(row).collect();
         let removed = removed.join(", ");
         let sql = format!(
-            "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {DURABLY}; \
-             DELETE FROM {table} WHERE name = ANY (ARRAY[{removed}]::text[]); \
-             INSERT INTO {table} VALUES ({added}, 0) ON CONFLICT DO NOTHING"
+            "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {DURABLY}; {insert}; \
+             DELETE FROM {table} WHERE name = ANY (ARRAY[{removed}]::text[]); {insert}"
         );
         Self { tables, sql, writes: true }
     }

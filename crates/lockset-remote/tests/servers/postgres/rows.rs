@@ -360,32 +360,40 @@ fn slot_waits_for_the_standby_whatever_the_default() {
 }
 
 /// If a session ends while its commit waits for the standby, only the primary has that commit.
+/// This standby never answers, so no call may succeed.
 #[test]
 fn repeated_slot_and_note_wait_for_the_standby() {
     let rows = Rows::own();
     let server = &rows.server;
+    let other = locks(&rows.url());
     let locks = locks(&rows.url());
     locks.record_slot("job", 1).unwrap();
+    other.record_slot("job", 1).unwrap();
     let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    let end_the_waiting_session = || {
-        eventually("a commit waits for the standby", || !server.query(waits).unwrap().is_empty());
-        let pid = server.query(waits).unwrap().remove(0).remove(0);
-        server.query(&format!("SELECT pg_terminate_backend({pid})")).unwrap();
-        let is_gone = format!("SELECT 1 FROM pg_stat_activity WHERE pid = {pid}");
-        eventually("the session ends", || server.query(&is_gone).unwrap().is_empty());
+    let end_any_waiting_session = || {
+        server.query(&format!("SELECT pg_terminate_backend(pid) FROM ({waits}) AS w")).unwrap();
     };
     let recorder = locks.clone();
     let call =
         waits_for_the_standby(server, || thread::spawn(move || recorder.record_slot("job", 2)));
-    (0..3).for_each(|_| end_the_waiting_session());
+    while !call.is_finished() {
+        end_any_waiting_session();
+    }
     call.join().unwrap().unwrap_err();
 
-    thread::spawn(move || {
-        for _ in 0..2 {
-            drop(locks.note_slots("job", &SlotNotes::new("a note", &[]).unwrap()));
-        }
-    });
-    (0..2).for_each(|_| end_the_waiting_session());
+    let note = |locks: Locks| {
+        thread::spawn(move || locks.note_slots("job", &SlotNotes::new("a note", &[]).unwrap()))
+    };
+    let first = note(locks);
+    eventually("a commit waits for the standby", || !server.query(waits).unwrap().is_empty());
+    let second = note(other);
+    let is_blocked = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'transactionid'";
+    eventually("the repetition waits", || !server.query(is_blocked).unwrap().is_empty());
+    while !first.is_finished() || !second.is_finished() {
+        end_any_waiting_session();
+    }
+    first.join().unwrap().unwrap_err();
+    second.join().unwrap().unwrap_err();
 }
 
 /// A promoted standby learns from such a record how long the old primary's leases may last.
