@@ -92,11 +92,13 @@ impl Locks {
     /// real server lacks. Nothing is sent to that server.
     ///
     /// ```
+    /// # #[cfg(feature = "postgres")] {
     /// use lockset::{ErrorKind, Locks};
     ///
     /// let locks = Locks::in_memory_like(&lockset::open_server("postgres://db.example/app")?);
     /// assert!(locks.rw_lock("catalog")?.try_read()?.is_some());
     /// assert_eq!(locks.semaphore("exports", 4).unwrap_err().kind(), ErrorKind::Unsupported);
+    /// # }
     /// # Ok::<(), lockset::Error>(())
     /// ```
     #[must_use]
@@ -153,9 +155,11 @@ impl Locks {
     /// certificates and password files. For other locks, it is the label.
     ///
     /// ```
+    /// # #[cfg(feature = "postgres")] {
     /// let locks = lockset::open_server("postgres://app:secret@db.example/shop")?;
     /// assert_eq!(locks.label(), "postgres://db.example:5432/shop");
     /// assert_eq!(locks.url(), "postgres://app@db.example:5432/shop");
+    /// # }
     /// # Ok::<(), lockset::Error>(())
     /// ```
     #[must_use]
