@@ -59,15 +59,14 @@ fn file_url(path: &Path) -> String {
     format!("file:///{}", bytes.collect::<String>().trim_start_matches('/'))
 }
 
-#[cfg(test)]
+// Not on Windows: under Wine, the tests start in a folder outside of the workspace.
+#[cfg(all(test, unix))]
 mod tests {
     use clap::ValueEnum;
 
     use super::MARK;
     use crate::tour::steps::Step;
 
-    // Not on Windows: under Wine, the tests start in a folder outside of the workspace.
-    #[cfg(unix)]
     #[test]
     fn each_step_names_a_chapter_of_the_book() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

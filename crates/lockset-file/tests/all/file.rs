@@ -226,6 +226,7 @@ fn readers_that_are_granted_together_follow_the_path() {
 }
 
 /// Two paths lead to one file, until one of them is pointed to another file.
+// Not on Windows: an open lock file cannot be removed.
 #[cfg(unix)]
 #[test]
 fn a_reader_does_not_rely_on_the_check_of_another_path() {
@@ -238,6 +239,7 @@ fn a_reader_does_not_rely_on_the_check_of_another_path() {
     assert!(lock.try_read().expect("no error").is_none(), "a reader ignored a writer");
 }
 
+// Not on Windows: an open lock file cannot be removed.
 #[cfg(unix)]
 #[test]
 fn a_reader_through_another_path_does_not_make_readers_change_files() {

@@ -99,6 +99,7 @@ fn a_waker_that_panics_when_dropped_does_not_keep_the_lock() {
 }
 
 /// The helper still asks the kernel for an exclusive lock, which it does not get.
+// Not on Windows: it reads `/proc`.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_reader_after_a_departed_writer_is_woken_by_a_downgrade() {
