@@ -36,16 +36,28 @@ enum Kind {
     ZooKeeper,
 }
 
-const KINDS: [(&str, Kind); 8] = [
-    ("a lock file", Kind::File),
-    ("SQLite", Kind::Sqlite),
-    ("Redis", Kind::Redis),
-    ("a quorum of Redis servers", Kind::Quorum),
-    ("MariaDB", Kind::MariaDb),
-    ("PostgreSQL", Kind::Postgres),
-    ("etcd", Kind::Etcd),
-    ("ZooKeeper", Kind::ZooKeeper),
+/// The name of each check, its kind of lock, and the parameters of the lock's URL.
+const KINDS: &[(&str, Kind, &str)] = &[
+    ("a lock file", Kind::File, ""),
+    ("SQLite", Kind::Sqlite, ""),
+    ("Redis", Kind::Redis, ""),
+    ("a quorum of Redis servers", Kind::Quorum, ""),
+    ("MariaDB", Kind::MariaDb, ""),
+    ("PostgreSQL", Kind::Postgres, ""),
+    ("etcd", Kind::Etcd, ""),
+    ("ZooKeeper", Kind::ZooKeeper, ""),
 ];
+
+/// Like [`KINDS`], for the formats that 0.1.1 lacks.
+const SINCE_0_1_2: &[(&str, Kind, &str)] = &[
+    ("plain keys in Redis", Kind::Redis, PLAIN_KEYS),
+    ("plain keys in a quorum", Kind::Quorum, PLAIN_KEYS),
+    ("a prefix in Redis", Kind::Redis, "?prefix=app:"),
+    ("a prefix in etcd", Kind::Etcd, "?prefix=app/"),
+    ("rows in PostgreSQL", Kind::Postgres, "?leases=rows"),
+];
+
+const PLAIN_KEYS: &str = "?keys=plain";
 
 fn main() -> ExitCode {
     let programs: Vec<_> = env::args_os().skip(1).map(path::absolute).collect();
@@ -53,28 +65,37 @@ fn main() -> ExitCode {
         eprintln!("usage: old-and-new OLD NEW, the paths of two versions of the command lockset");
         return ExitCode::from(2);
     };
+    let version = Command::new(old).arg("--version").output().expect("OLD should start").stdout;
+    let version = String::from_utf8_lossy(version.trim_ascii());
+    let newer_kinds = if version == "lockset 0.1.1" { &[] } else { SINCE_0_1_2 };
     let mut failed = 0;
-    for (name, kind) in KINDS {
+    for &(name, kind, parameters) in KINDS.iter().chain(newer_kinds) {
         // If one kind of lock fails, the others are still checked.
-        let done = catch_unwind(|| check(kind, old, new).map_err(|error| eprintln!("{error:?}")));
+        let done = catch_unwind(|| {
+            check(kind, parameters, old, new).map_err(|error| eprintln!("{error:?}"))
+        });
         let is_done = matches!(done, Ok(Ok(())));
-        println!("{} old and new share {name}", if is_done { "ok    " } else { "FAILED" });
+        println!(
+            "{} {version} and the new version share {name}",
+            if is_done { "ok    " } else { "FAILED" }
+        );
         failed += u8::from(!is_done);
     }
     ExitCode::from(failed)
 }
 
-fn check(kind: Kind, old: &Path, new: &Path) -> Result {
+fn check(kind: Kind, parameters: &str, old: &Path, new: &Path) -> Result {
     let dir = tempfile::tempdir()?;
     let servers = start(kind)?;
     let urls: Vec<_> = servers.iter().map(|server| &*server.url).collect();
     let url = match kind {
         Kind::File => "job.lock".to_owned(),
         Kind::Sqlite => "sqlite:locks.db#job".to_owned(),
-        Kind::Quorum => format!("redlock:{}#job", urls.join(",")),
-        _ => format!("{}#job", urls[0]),
+        Kind::Quorum => format!("redlock:{}{parameters}#job", urls.join(",")),
+        _ => format!("{}{parameters}#job", urls[0]),
     };
-    let lock = Lock { kind, url, dir: dir.path().to_owned() };
+    let has_queue = kind != Kind::Quorum && parameters != PLAIN_KEYS;
+    let lock = Lock { has_queue, url, dir: dir.path().to_owned() };
 
     lock.hand_over(old, new)?;
     lock.hand_over(new, old)?;
@@ -102,7 +123,8 @@ fn start(kind: Kind) -> Result<Vec<Server>> {
 
 /// A lock, and the directory in which its commands run.
 struct Lock {
-    kind: Kind,
+    /// Without a queue, waiters poll, and `status` does not show them.
+    has_queue: bool,
     url: String,
     dir: PathBuf,
 }
@@ -128,8 +150,7 @@ impl Lock {
         let mut waiter = Process(follow.spawn()?);
         let event: Value = serde_json::from_str(&first_line(waiter.0.stderr.as_mut())?)?;
         assert_eq!(event["event"], "waiting", "{event}");
-        // A quorum has no queue: its waiters poll.
-        if self.kind != Kind::Quorum {
+        if self.has_queue {
             self.wait_for_a_waiter(first)?;
         }
 

@@ -13,8 +13,12 @@ use crate::report::Tally;
 use crate::tools::ensure_tool;
 use crate::{Result, test};
 
-/// The commit of the latest release, 0.1.1. It has every public item of the releases before it.
-const RELEASE: &str = "0602151066469e134c6460a395c220fda4549a2f";
+/// The commits of the releases with which the API and the command are compared. 0.1.0 has no
+/// `lockset run`, and 0.1.1 has all its public items.
+const RELEASES: &[&str] = &[
+    "0602151066469e134c6460a395c220fda4549a2f", // 0.1.1
+    "ccab69f1f34eac94c437d55e6d742044968a750e", // 0.1.2
+];
 
 /// The packages that users get: the libraries, and the command.
 pub(crate) const PUBLISHED: &[&str] = &[
@@ -35,7 +39,7 @@ pub(crate) const PUBLISHED: &[&str] = &[
 /// The published packages without the last one, the command.
 pub(crate) const LIBRARIES: &[&str] = PUBLISHED.split_at(PUBLISHED.len() - 1).0;
 
-/// The features of [`RELEASE`] whose public items are compared. `zookeeper-tls` is left out,
+/// The features of [`RELEASES`] whose public items are compared. `zookeeper-tls` is left out,
 /// because it would build another cryptography library. It adds only one public method, which
 /// `compat` calls.
 const FEATURES: &str = "asymmetric,etcd-tls,metrics,mysql-tls,postgres-tls,\
@@ -65,14 +69,18 @@ pub(crate) fn run() -> Result<Tally> {
     Ok(tally)
 }
 
-/// Lets the command of [`RELEASE`] and today's command use the same locks.
+/// Lets the command of each of [`RELEASES`] and today's command use the same locks.
 pub(crate) fn upgrade() -> Result<Tally> {
+    RELEASES.iter().map(|release| upgrade_from(release)).sum()
+}
+
+fn upgrade_from(release: &str) -> Result<Tally> {
     let target = target_dir()?;
-    let home = target.join("releases").join(RELEASE);
+    let home = target.join("releases").join(release);
     let old = home.join("lockset");
     if !old.exists() {
         let source = home.join("source");
-        unpack_release(&source)?;
+        unpack_release(release, &source)?;
         // Both trees share their compiled dependencies.
         let mut build = cargo(&["build", "--quiet", "--locked", "--package", "lockset-cli"]);
         run_command(build.current_dir(source).env("CARGO_TARGET_DIR", &target))?;
@@ -103,31 +111,39 @@ fn check(program: &mut Command) -> Result<Tally> {
     }
 }
 
-/// Writes the files of [`RELEASE`] into `folder`. Fails in a clone that lacks that commit.
-fn unpack_release(folder: &Path) -> Result<()> {
+/// Writes the files of a release into `folder`. Fails in a clone that lacks that commit.
+fn unpack_release(release: &str, folder: &Path) -> Result<()> {
     empty_dir(folder.to_owned())?;
     let archive = folder.with_extension("tar");
     let mut git = Command::new("git");
-    git.args(["archive", "--output"]).arg(&archive).arg(RELEASE).stderr(Stdio::null());
+    git.args(["archive", "--output"]).arg(&archive).arg(release).stderr(Stdio::null());
     if !git.status()?.success() {
         return Err(format!(
-            "this clone lacks the latest release, commit {RELEASE}; run `git fetch --unshallow`"
+            "this clone lacks an earlier release, commit {release}; run `git fetch --unshallow`"
         )
         .into());
     }
     output_of(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(folder)).map(drop)
 }
 
-/// Compares the public API of the libraries with their API at [`RELEASE`].
+/// Compares the public API of the libraries with their API at each of [`RELEASES`].
 pub(crate) fn semver() -> Result<Tally> {
     let home = target_dir()?.join("semver");
-    let source = home.join("source");
-    unpack_release(&source)?;
     ensure_tool("cargo-semver-checks@0.51.0")?;
-    // With the same `Cargo.lock`, the baseline and this tree share their compiled dependencies.
-    fs::copy("Cargo.lock", source.join("Cargo.lock"))?;
-    let (earlier, current) = (describe(&source, &home)?, describe(Path::new("."), &home)?);
+    let current = describe(Path::new("."), &home)?;
+    let mut tally = Tally::default();
+    for release in RELEASES {
+        let source = home.join(release);
+        unpack_release(release, &source)?;
+        // With the same `Cargo.lock`, the baseline and this tree share their compiled dependencies.
+        fs::copy("Cargo.lock", source.join("Cargo.lock"))?;
+        tally += compare(&describe(&source, &home)?, &current)?;
+    }
+    Ok(tally)
+}
 
+/// Compares two results of [`describe`].
+fn compare(earlier: &Path, current: &Path) -> Result<Tally> {
     let mut tally = Tally::default();
     for library in LIBRARIES {
         let file = format!("{}.json", library.replace('-', "_"));

@@ -118,9 +118,9 @@ enum Part {
     Mutants,
     /// Compatibility with earlier releases: programs, the command line, stored data.
     Promises,
-    /// The command of the latest release beside today's, on every kind of lock.
+    /// The commands of earlier releases beside today's, on every kind of lock.
     Upgrade,
-    /// Every public item, compared with the latest release.
+    /// Every public item, compared with earlier releases.
     Semver,
     /// The packages, and a user's program that depends on them. Also `cargo install` of the command
     /// without `protoc`, and the archive of `cargo xtask dist`; optimized only with `--deep`.
