@@ -8,15 +8,24 @@ use std::time::Duration;
 
 use crate::{Deadline, Error, Fence, Lease, LeaseLock, Lock, Lost, Released};
 
-/// Any [`Lock`], as `Box<dyn DynLock>`; implemented for every lock that threads can share.
+/// Any [`Lock`], as `&dyn DynLock` or in a `Box` or an `Arc`; implemented for every lock that
+/// threads can share.
+///
+/// The trait implies `Send` and `Sync`. Do not add them: `dyn DynLock + Send` is another type, which
+/// has only the `dyn_` methods.
 ///
 /// ```
-/// use lockset::{DynLock, Mutex};
+/// use lockset::{DynLock, Error, Mutex};
+///
+/// fn job(lock: &dyn DynLock) -> Result<(), Error> {
+///     let _guard = lock.lock()?;
+///     assert!(lock.try_lock()?.is_none());
+///     Ok(())
+/// }
 ///
 /// let chosen: Box<dyn DynLock> = Box::new(Mutex::new(()));
-/// let guard = chosen.lock().unwrap();
-/// assert!(chosen.try_lock().unwrap().is_none());
-/// # drop(guard);
+/// job(&chosen)?;
+/// # Ok::<(), Error>(())
 /// ```
 pub trait DynLock: Send + Sync {
     /// Like [`Lock::lock`], with the same guard and error type for all locks.
@@ -116,7 +125,7 @@ impl<L: Lock + Send + Sync> DynLock for L {
     }
 }
 
-impl dyn DynLock {
+impl dyn DynLock + '_ {
     /// Blocks until the lock is granted.
     ///
     /// # Errors
@@ -146,8 +155,11 @@ impl dyn DynLock {
     }
 }
 
-impl Lock for dyn DynLock {
-    type Guard<'a> = DynGuard<'a>;
+impl Lock for dyn DynLock + '_ {
+    type Guard<'a>
+        = DynGuard<'a>
+    where
+        Self: 'a;
     type Error = Error;
 
     fn lock(&self) -> Result<DynGuard<'_>, Error> {
@@ -170,7 +182,9 @@ impl Lock for dyn DynLock {
     }
 }
 
-/// Any [`LeaseLock`], as `Box<dyn DynLeaseLock>`.
+/// Any [`LeaseLock`], as `&dyn DynLeaseLock` or in a `Box` or an `Arc`.
+///
+/// To pass a `&dyn DynLeaseLock` to generic code, let that code ask for `L: LeaseLock + ?Sized`.
 ///
 /// ```
 /// use lockset::{DynLeaseLock, Locks};
@@ -306,7 +320,7 @@ impl<L: LeaseLock + Send + Sync> DynLeaseLock for L {
     }
 }
 
-impl dyn DynLeaseLock {
+impl dyn DynLeaseLock + '_ {
     /// Blocks until the lock is granted.
     ///
     /// # Errors
@@ -336,8 +350,11 @@ impl dyn DynLeaseLock {
     }
 }
 
-impl Lock for dyn DynLeaseLock {
-    type Guard<'a> = DynLease<'a>;
+impl Lock for dyn DynLeaseLock + '_ {
+    type Guard<'a>
+        = DynLease<'a>
+    where
+        Self: 'a;
     type Error = Error;
 
     fn lock(&self) -> Result<DynLease<'_>, Error> {
@@ -357,5 +374,24 @@ impl Lock for dyn DynLeaseLock {
         Self: 'a,
     {
         Lease::release(lease)
+    }
+}
+
+impl LeaseLock for dyn DynLeaseLock + '_ {
+    type Lease<'a>
+        = DynLease<'a>
+    where
+        Self: 'a;
+
+    fn lease(&self) -> Result<DynLease<'_>, Error> {
+        self.dyn_lease()
+    }
+
+    fn try_lease(&self) -> Result<Option<DynLease<'_>>, Error> {
+        self.dyn_try_lease()
+    }
+
+    fn lease_until(&self, deadline: Deadline) -> Result<Option<DynLease<'_>>, Error> {
+        self.dyn_lease_until(deadline)
     }
 }

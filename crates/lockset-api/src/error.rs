@@ -3,6 +3,7 @@
 use core::fmt::{self, Write};
 use core::iter::successors;
 use std::error::Error as StdError;
+use std::io;
 use std::time::Duration;
 
 type Source = Box<dyn StdError + Send + Sync>;
@@ -148,6 +149,37 @@ impl StdError for Error {
 impl From<core::convert::Infallible> for Error {
     fn from(never: core::convert::Infallible) -> Self {
         match never {}
+    }
+}
+
+/// Lets `?` pass the error on in a function that returns [`io::Result`].
+///
+/// The result has the same text, and [`io::Error::downcast`] returns the original. If an I/O error
+/// is among the causes, the result has its kind. But the kind is never `WouldBlock`, which means a
+/// held lock to callers of std's `File::try_lock`, nor `Interrupted`, which makes callers retry.
+///
+/// ```
+/// use std::io;
+///
+/// fn back_up() -> io::Result<()> {
+///     let _guard = lockset::FileLock::open("no/such/folder/backup.lock")?.lock()?;
+///     Ok(())
+/// }
+///
+/// assert_eq!(back_up().unwrap_err().kind(), io::ErrorKind::NotFound);
+/// ```
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        let of_cause = successors(error.source(), |&cause| cause.source())
+            .find_map(|cause| cause.downcast_ref().map(Self::kind))
+            .filter(|kind| !matches!(kind, io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted));
+        let kind = of_cause.unwrap_or(match error.kind() {
+            ErrorKind::Denied => io::ErrorKind::PermissionDenied,
+            ErrorKind::InvalidName | ErrorKind::Config => io::ErrorKind::InvalidInput,
+            ErrorKind::Unsupported => io::ErrorKind::Unsupported,
+            _ => io::ErrorKind::Other,
+        });
+        Self::new(kind, error)
     }
 }
 

@@ -167,3 +167,9 @@ impl From<StaleFence> for Error {
         Self::new(ErrorKind::Lost, "the write was refused").with_source(stale)
     }
 }
+
+impl From<StaleFence> for std::io::Error {
+    fn from(stale: StaleFence) -> Self {
+        Error::from(stale).into()
+    }
+}

@@ -206,6 +206,12 @@ impl From<Loss> for Error {
     }
 }
 
+impl From<Loss> for std::io::Error {
+    fn from(loss: Loss) -> Self {
+        Error::from(loss).into()
+    }
+}
+
 /// How a lease ended.
 ///
 /// ```

@@ -231,6 +231,36 @@ pub trait Permits {
 /// block_on(three_ways(&AsyncMutex::new(())))?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
+///
+/// # Spawning generic code
+///
+/// A guard need not be `Send`. So generic code that spawns a task, and holds the guard across an
+/// `.await`, needs the bound `for<'a> L::Guard<'a>: Send`. The same goes for
+/// [`SharedGuard`](AsyncSharedLock::SharedGuard) and [`Permit`](AsyncPermits::Permit).
+///
+/// ```
+/// use lockset::{AsyncLock, AsyncMutex};
+/// use std::sync::Arc;
+/// # fn spawn(task: impl Future<Output: Send> + Send + 'static) { lockset::block_on(task); }
+///
+/// fn spawn_alone<L>(lock: Arc<L>, job: impl Future<Output = ()> + Send + 'static)
+/// where
+///     L: AsyncLock + Send + 'static,
+///     for<'a> L::Guard<'a>: Send,
+/// {
+///     // Such as `tokio::spawn`.
+///     spawn(async move {
+///         let _guard = lock.lock_async().await?;
+///         job.await;
+///         Ok::<(), L::Error>(())
+///     });
+/// }
+///
+/// spawn_alone(Arc::new(AsyncMutex::new(())), async { println!("alone") });
+/// ```
+///
+/// Spawn inside the generic function, as here. If a caller spawns a generic `async fn`, and the
+/// lock's type contains a reference or a `dyn`, the compiler may refuse it as "not general enough".
 pub trait AsyncLock: Sync {
     /// Holds the lock, and releases it when dropped.
     type Guard<'a>

@@ -2,6 +2,7 @@
 
 use core::fmt;
 use std::error::Error as StdError;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -141,6 +142,28 @@ impl FileLock {
     /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
+    /// # Coming from std or fs4
+    ///
+    /// Their `File::try_lock` returns an error if the lock is held. This method does not, so
+    /// **`let _guard = lock.try_lock()?;` goes on without the lock**. To fail by `?`, call
+    /// [`lock_within`](Self::lock_within) with a timeout of zero:
+    ///
+    /// ```
+    /// use lockset::{FileGuard, FileLock};
+    /// use std::io;
+    /// use std::time::Duration;
+    ///
+    /// fn only_instance() -> io::Result<FileGuard> {
+    ///     Ok(FileLock::open("app.lock")?.lock_within(Duration::ZERO)?)
+    /// }
+    ///
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # std::env::set_current_dir(&dir).unwrap();
+    /// let _guard = only_instance()?;
+    /// assert_eq!(only_instance().unwrap_err().kind(), io::ErrorKind::TimedOut);
+    /// # Ok::<(), io::Error>(())
+    /// ```
+    ///
     /// # Errors
     ///
     /// As [`lock`](Self::lock).
@@ -244,6 +267,9 @@ impl FileLock {
     }
 
     /// Shares the lock if that is possible at once; returns `Ok(None)` otherwise.
+    ///
+    /// To fail by `?`, as with `try_lock_shared` of std or fs4, call
+    /// [`read_within`](Self::read_within) with a timeout of zero.
     ///
     /// # Errors
     ///
@@ -561,6 +587,16 @@ impl From<WaitError> for Error {
                 Self::new(ErrorKind::Unavailable, timed_out.to_string()).with_waited(waited)
             }
             WaitError::Failed(error) => error,
+        }
+    }
+}
+
+/// A timeout has the kind [`TimedOut`](io::ErrorKind::TimedOut).
+impl From<WaitError> for io::Error {
+    fn from(error: WaitError) -> Self {
+        match error {
+            WaitError::TimedOut(_) => Self::new(io::ErrorKind::TimedOut, error),
+            WaitError::Failed(error) => error.into(),
         }
     }
 }

@@ -262,6 +262,12 @@ impl From<AcquireError> for Error {
     }
 }
 
+impl From<AcquireError> for std::io::Error {
+    fn from(error: AcquireError) -> Self {
+        Error::from(error).into()
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// Not polled yet.

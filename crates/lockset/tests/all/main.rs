@@ -11,6 +11,7 @@ mod long_queues;
 mod park_token;
 #[cfg(feature = "sqlite")]
 mod recipes;
+mod signatures;
 #[cfg(all(
     feature = "etcd-store",
     feature = "mysql",
