@@ -20,6 +20,8 @@ mod write;
 pub use checked::Checked;
 pub use guard::CheckedGuard;
 pub use holder::{Task, task};
+#[doc(no_inline)]
+pub use lockset_api::{self, Deadline};
 pub use report::{Cycle, Step, on_cycle, panic_with};
 pub use upgradable::Downgrade;
 pub use write::LockError;

@@ -19,6 +19,8 @@
 //! ```
 //!
 //! The examples import from the crate `lockset`, which has `lockset-file` as `lockset::file`.
+//! If you depend on this crate alone, import from `lockset_file`. The traits and `block_on`
+//! are in its re-export of [`lockset_api`].
 //!
 //! # Which type to use
 //!
@@ -89,6 +91,8 @@ mod waiter;
 pub use fenced::{Content, FencedFile};
 pub use guard::{FileGuard, Upgrade};
 pub use lock::{FileLock, TimedOut, WaitError};
+#[doc(no_inline)]
+pub use lockset_api::{self, Deadline, Error, ErrorKind, Fence, StaleFence};
 pub use network::NetworkFs;
 pub use options::Options;
 pub use range::{RangeGuard, RangeLock, Region};

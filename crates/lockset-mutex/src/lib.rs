@@ -17,6 +17,8 @@
 //! mutex of `lock_api`. It also implements [`lockset_api::Lock`].
 //!
 //! The examples import from the crate `lockset`, which has `lockset-mutex` as `lockset::mutex`.
+//! If you depend on this crate alone, import from `lockset_mutex`. The traits and `block_on`
+//! are in its re-export of [`lockset_api`].
 //!
 //! # The choices
 //!
@@ -84,6 +86,9 @@ mod waiters;
 pub use cancel::{Cancel, LockUnless};
 pub use condvar::RawCondvar;
 pub use lock_api::{self, WaitTimeoutResult};
+// The traits stay in their crate: imported by `*`, `Lock` would change `lock` of an `Arc<Mutex<_>>`.
+#[doc(no_inline)]
+pub use lockset_api;
 pub use lockset_api::{Poison, PoisonGuard, Poisoned};
 pub use mutex::RawMutex;
 pub use policy::{

@@ -37,6 +37,10 @@ pub use lease::{RemoteLease, Ticket};
 pub use list::{Listed, Listing};
 pub use lock::{RemoteLock, RemoteRwLock, RemoteSemaphore};
 pub use locks::{Locks, Observer};
+#[doc(no_inline)]
+pub use lockset_api::{
+    self, Deadline, End, Error, ErrorKind, Fence, Loss, Lost, Name, Released, StaleFence,
+};
 pub use request::RequestId;
 #[cfg(feature = "etcd-store")]
 pub use servers::etcd;

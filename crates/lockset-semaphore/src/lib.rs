@@ -32,6 +32,8 @@
 //!
 //! The examples import from the crate `lockset`, which has `lockset-semaphore` as
 //! `lockset::semaphore`.
+//! If you depend on this crate alone, import from `lockset_semaphore`. The traits and `block_on`
+//! are in its re-export of [`lockset_api`].
 //!
 //! # The choices
 //!
@@ -92,6 +94,8 @@ pub mod tasks;
 pub use acquire::{Acquire, AcquireError};
 pub use keyed::{KeyLock, Keyed, KeyedGuard};
 pub use limit::{LimitError, MAX_PERMITS};
+#[doc(no_inline)]
+pub use lockset_api;
 pub use lockset_api::Deadline;
 pub use permit::{Handle, Permit};
 pub use policy::{Barging, Bounded, Fifo, Policy};

@@ -31,7 +31,7 @@ pub(crate) fn run() -> Result<Tally> {
         findings.extend(check_map(&member, &map));
     }
     for package in LIGHT {
-        let args = ["tree", "--package", package, "--edges", "normal", "--prefix", "none"];
+        let args = ["tree", "--package", package, "--edges", "no-dev", "--prefix", "none"];
         findings.extend(check_tree(package, &output_of(&mut cargo(&args))?));
     }
     for finding in &findings {
@@ -104,11 +104,12 @@ const CRATES: &[(&str, &[&str])] = &[
     ("xtask", &["testbed"]),
 ];
 
-/// The crates with locks between threads. They must not depend on any crate in [`HEAVY`].
-const LIGHT: &[&str] = &["lockset-mutex", "lockset-semaphore", "lockset-sync"];
+/// The crates with the locks of one machine. They must not depend on any crate in [`HEAVY`].
+const LIGHT: &[&str] = &["lockset-mutex", "lockset-semaphore", "lockset-file"];
 
-/// Runtimes, clients and TLS stacks. The entry `tokio` also matches names like `tokio-util`.
-const HEAVY: &[&str] = &["tokio", "async-std", "smol", "redis", "rusqlite", "openssl", "rustls"];
+/// Runtimes, clients, TLS stacks and C code. The entry `tokio` also matches names like `tokio-util`.
+const HEAVY: &[&str] =
+    &["tokio", "async-std", "smol", "redis", "rusqlite", "openssl", "rustls", "cc"];
 
 /// Suffixes in the names of types that release a lock when dropped, or do nothing until polled.
 const MUST_USE: &[&str] = &["Guard", "Permit", "Permits", "Lease", "Future"];
