@@ -21,8 +21,6 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
     steps:
-      - name: Keep the line endings, which some tests compare
-        run: git config --global core.autocrlf false
       - uses: actions/checkout@v5
       - run: rustup update stable
       - name: Test the locks

@@ -1,6 +1,6 @@
 //! A wrapper for any lock. The wrapper reports deadlocks before they happen.
 //!
-// `lockset::checked` shows the same text, through a link to that file.
+// `lockset::checked` shows a copy of this text.
 #![doc = include_str!("overview.md")]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]

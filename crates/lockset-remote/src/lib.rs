@@ -1,6 +1,6 @@
 //! Leases with fences: locks that a server keeps for a limited time.
 //!
-// `lockset::remote` shows the same text, through a link to that file.
+// `lockset::remote` shows a copy of this text.
 #![doc = include_str!("overview.md")]
 #![allow(clippy::disallowed_methods, reason = "renewals and retries wait for a time")]
 #![warn(clippy::print_stdout, clippy::print_stderr)]

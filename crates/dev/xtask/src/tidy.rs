@@ -25,6 +25,7 @@ pub(crate) fn run() -> Result<Tally> {
     }
     let mut findings: Vec<Finding> = files.iter().flat_map(check_file).collect();
     findings.extend(dead_files(&files));
+    findings.extend(check_copies()?);
     let map = fs::read_to_string(MAP)?;
     for member in members()? {
         findings.extend(check_package(&member));
@@ -123,6 +124,31 @@ const CHECKERS: &[&str] = &["lockset_loom", "lockset_shuttle"];
 
 /// The page whose map shows every crate.
 const MAP: &str = "ARCHITECTURE.md";
+
+/// Texts that two packages show: the original, and its copy.
+const SHARED_TEXTS: [(&str, &str); 2] = [
+    ("crates/lockset-checked/src/overview.md", "crates/lockset/src/checked.md"),
+    ("crates/lockset-remote/src/overview.md", "crates/lockset/src/remote.md"),
+];
+
+/// Checks the files that several packages need. They are copies, because a package has only the
+/// files of its own folder, and a clone on Windows has no symbolic links.
+fn check_copies() -> Result<Vec<Finding>> {
+    let mut copies = Vec::from(SHARED_TEXTS.map(|(original, copy)| (original, copy.to_owned())));
+    for licence in ["LICENSE-APACHE", "LICENSE-MIT"] {
+        copies.extend(PUBLISHED.iter().map(|name| (licence, format!("crates/{name}/{licence}"))));
+    }
+    let mut findings = Vec::new();
+    for (original, copy) in copies {
+        if fs::read(&copy).ok() != Some(fs::read(original)?) {
+            findings.push(format!("{copy}:1: make this file a copy of {original}"));
+        }
+    }
+    for link in files_of_the_tree()?.iter().filter(|file| file.is_symlink()) {
+        findings.push(format!("{}:1: replace this symbolic link by a copy", link.display()));
+    }
+    Ok(findings)
+}
 
 fn is_outside_of_sync(path: &str) -> bool {
     let allowed = ["/sync/", "/sync.rs", "/lockset-sync/", "/tests/loom", "/tests/shuttle"];
