@@ -34,3 +34,14 @@ jobs:
           cache: false
       - run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
       - run: cargo xtask prove
+
+  miri:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      # Each seed is another schedule of the threads.
+      MIRIFLAGS: -Zmiri-many-seeds=0..16
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install nightly --profile minimal --component miri,rust-src
+      - run: cargo +nightly miri test --locked -p lockset-mutex -p lockset-semaphore --test all miri

@@ -2,6 +2,9 @@
 //!
 //! The first alarm starts one thread for the whole process. The thread sleeps until the earliest
 //! alarm is due, and then wakes the task that set this alarm.
+//!
+//! Miri fails a program that ends before one of its threads. So under Miri, the thread ends whenever
+//! no alarm is set.
 
 use core::pin::Pin;
 use core::task::{Context, Poll, Waker};
@@ -79,6 +82,9 @@ impl Alarm {
         {
             let waker = timer.lock().set.remove(&(at, self.id));
             drop(waker);
+            if cfg!(miri) {
+                timer.changed.notify_one();
+            }
         }
     }
 }
@@ -139,6 +145,10 @@ impl Timer {
         loop {
             let now = Instant::now();
             match alarms.set.first_key_value().map(|((at, _), _)| *at) {
+                None if cfg!(miri) => {
+                    alarms.has_thread = false;
+                    return;
+                }
                 None => alarms = self.changed.wait(alarms).unwrap_or_else(PoisonError::into_inner),
                 Some(at) if at > now => {
                     let waited = self.changed.wait_timeout(alarms, at - now);

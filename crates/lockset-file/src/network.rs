@@ -78,6 +78,9 @@ fn excludes_itself(files: &Files, path: &Path) -> Result<Answer, Error> {
 
 #[cfg(target_os = "linux")]
 fn network_fs(files: &Files) -> std::io::Result<Option<&'static str>> {
+    if cfg!(miri) {
+        return Ok(None);
+    }
     let magic = rustix::fs::fstatfs(&files.main)?.f_type;
     // The type of `f_type` differs between architectures, but a magic number always has 32 bits.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "see above")]

@@ -108,7 +108,7 @@ const EXPEDITED: u8 = 2;
 /// change yet executes an ordinary fence, which pairs with both kinds of heavy fence.
 static FENCES: AtomicU8 = AtomicU8::new(UNKNOWN);
 
-#[cfg(all(target_os = "linux", not(any(lockset_portable, lockset_loom, lockset_shuttle))))]
+#[cfg(all(target_os = "linux", not(any(miri, lockset_portable, lockset_loom, lockset_shuttle))))]
 mod kernel {
     use rustix::io::Errno;
     use rustix::thread::{MembarrierCommand, membarrier};
@@ -122,7 +122,7 @@ mod kernel {
     }
 }
 
-#[cfg(any(not(target_os = "linux"), lockset_portable, lockset_loom, lockset_shuttle))]
+#[cfg(any(not(target_os = "linux"), miri, lockset_portable, lockset_loom, lockset_shuttle))]
 mod kernel {
     use super::Refused;
 

@@ -88,6 +88,10 @@ pub fn host() -> String {
 
 /// Returns the default text for all requests of this process.
 pub(crate) fn of_this_program() -> Arc<str> {
+    if cfg!(miri) {
+        // Miri knows neither the program's path nor the machine's name.
+        return "a program in Miri".into();
+    }
     let path = std::env::current_exe().unwrap_or_default();
     describe(&path.file_name().map_or_else(|| "?".into(), |name| name.to_string_lossy()), &[])
         .into()

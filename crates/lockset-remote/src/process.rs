@@ -200,6 +200,9 @@ pub(crate) fn spawn_unfinished(work: impl Future<Output = ()> + Send + 'static) 
 /// wait for unfinished work.
 #[allow(unsafe_code, reason = "neither std nor rustix has `atexit`")]
 fn finish_at_exit() {
+    if cfg!(miri) {
+        return;
+    }
     // SAFETY: `atexit` only stores the function, which the C library calls at most once, on the
     // thread that ends the process. `finish` may run there: it does not panic, and uses no
     // thread-local variable that has been destroyed.

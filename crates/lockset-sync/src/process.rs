@@ -57,7 +57,7 @@ impl Process {
 }
 
 /// Returns a mark in a page that the kernel clears in every child. Linux can do that since 4.14.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(miri)))]
 fn wiped_by_kernel() -> Option<&'static AtomicUsize> {
     const LENGTH: usize = size_of::<AtomicUsize>();
     const ACCESS: i32 = libc::PROT_READ | libc::PROT_WRITE;
@@ -76,7 +76,7 @@ fn wiped_by_kernel() -> Option<&'static AtomicUsize> {
     is_wiped.then(|| unsafe { AtomicUsize::from_ptr(page.cast()) })
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), miri))]
 const fn wiped_by_kernel() -> Option<&'static AtomicUsize> {
     None
 }
@@ -86,7 +86,8 @@ const fn wiped_by_kernel() -> Option<&'static AtomicUsize> {
 fn wiped_by_handler() -> &'static AtomicUsize {
     static MARK: AtomicUsize = AtomicUsize::new(0);
 
-    #[cfg(unix)]
+    // Miri cannot fork.
+    #[cfg(all(unix, not(miri)))]
     {
         extern "C" fn wipe() {
             // Relaxed: the child has only this thread.

@@ -74,7 +74,8 @@ pub(super) fn open_for_reading(path: &Path) -> io::Result<File> {
 }
 
 pub(super) fn is_only_for_reading(file: &File) -> bool {
-    fcntl_getfl(file).is_ok_and(|flags| !flags.intersects(OFlags::WRONLY | OFlags::RDWR))
+    !cfg!(miri)
+        && fcntl_getfl(file).is_ok_and(|flags| !flags.intersects(OFlags::WRONLY | OFlags::RDWR))
 }
 
 /// Makes opening fail for a symbolic link.
@@ -106,9 +107,10 @@ fn create_with(options: &mut OpenOptions, path: &Path, mode: Option<u32>) -> io:
     Ok(file)
 }
 
-/// Returns a path that leads to the open file itself, on Linux.
+/// Returns a path that leads to the open file itself, on Linux. Miri's descriptors are not those of
+/// the kernel, so there the path would lead to another file.
 pub(super) fn link_to(file: &File) -> Option<PathBuf> {
-    Some(format!("/proc/self/fd/{}", file.as_raw_fd()).into())
+    (!cfg!(miri)).then(|| format!("/proc/self/fd/{}", file.as_raw_fd()).into())
 }
 
 /// Returns whether the file cannot be opened for writing, because it is a running program.

@@ -17,6 +17,7 @@ macro_rules! tests {
 mod anywhere;
 mod condvar;
 mod ladder;
+mod miri;
 mod on_thread;
 mod rwlock;
 

@@ -34,7 +34,8 @@ fn suspended() -> Duration {
     let simulated = tests::SIMULATED.get();
     #[cfg(not(test))]
     let simulated = Duration::ZERO;
-    measured() + simulated
+    // Miri lacks the clock that counts suspensions.
+    if cfg!(miri) { simulated } else { measured() + simulated }
 }
 
 /// Measures suspensions by comparing two clocks. `AWAKE`, which std uses, stands still during a

@@ -8,6 +8,7 @@
 mod keys;
 mod ladder;
 mod locks;
+mod miri;
 mod wakers;
 
 use std::alloc::{GlobalAlloc, Layout, System};

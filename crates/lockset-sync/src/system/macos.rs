@@ -101,6 +101,9 @@ struct Calls {
 
 /// The calls are looked up once, so sleepers and wakers always use the same mechanism.
 static CALLS: LazyLock<Option<Calls>> = LazyLock::new(|| {
+    if cfg!(miri) {
+        return None;
+    }
     let find = |name: &CStr| {
         // SAFETY: the name ends with a zero byte.
         let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };

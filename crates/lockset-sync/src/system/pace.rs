@@ -67,7 +67,7 @@ fn measure() -> u32 {
 /// thread that is pinned alone still spins, because the holder may run elsewhere.
 ///
 /// std's `available_parallelism` would allocate, and would look only at the calling thread.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(miri)))]
 fn has_one_processor() -> bool {
     use rustix::thread::{Pid, sched_getaffinity};
 
@@ -75,7 +75,8 @@ fn has_one_processor() -> bool {
     sched_getaffinity(None).is_ok_and(|own| own.count() == 1 && sched_getaffinity(main) == Ok(own))
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), miri))]
 fn has_one_processor() -> bool {
-    std::thread::available_parallelism().is_ok_and(|processors| processors.get() == 1)
+    // Miri runs one thread at a time.
+    cfg!(miri) || std::thread::available_parallelism().is_ok_and(|processors| processors.get() == 1)
 }
