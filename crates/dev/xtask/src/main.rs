@@ -9,6 +9,7 @@ mod examples;
 mod features;
 mod inputs;
 mod install;
+mod lowest;
 mod models;
 mod mutants;
 mod orderings;

@@ -13,8 +13,8 @@ use crate::programs::Selection;
 use crate::promises::{LIBRARIES, PUBLISHED};
 use crate::report::{Report, Tally};
 use crate::{
-    Result, asan, bench, features, install, mutants, orderings, platforms, promises, survivors,
-    test, tools, tsan,
+    Result, asan, bench, features, install, lowest, mutants, orderings, platforms, promises,
+    survivors, test, tools, tsan,
 };
 
 #[derive(Args)]
@@ -127,6 +127,8 @@ enum Part {
     Packages,
     /// Each feature, built alone.
     Features,
+    /// The published crates, with the lowest versions of the dependencies that they declare.
+    Lowest,
     /// The licences and sources of all dependencies, and banned crates: `deny.toml`.
     Dependencies,
     /// The workflows in `.github/`, checked by actionlint.
@@ -192,6 +194,7 @@ impl Part {
                 Inputs::new(&published_and(&["testbed"]), &files)
             }
             Self::Features => Inputs::new(&published_and(&[bench::PACKAGE]), &[".clippy.toml"]),
+            Self::Lowest => Inputs::new(PUBLISHED, &[promises::USER]),
             Self::Dependencies => Inputs::new(&[], &["deny.toml", "*Cargo.toml"]),
             Self::Workflows => Inputs::new(&[], &[".github"]),
             Self::Instructions => bench::inputs_of_instructions(),
@@ -214,7 +217,7 @@ impl Part {
             Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER, FOR_INSTRUCTIONS],
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
-            Self::Semver | Self::Features => &[FOR_BUILDS],
+            Self::Semver | Self::Features | Self::Lowest => &[FOR_BUILDS],
             Self::Packages => &[FOR_INSTALLS],
             Self::Learn | Self::Benches => &[REDIS],
             Self::Book => &[BROWSER],
@@ -243,6 +246,7 @@ impl Part {
                 Ok(tally)
             }
             Self::Features => features::each_alone(&[PUBLISHED, &[bench::PACKAGE]].concat()),
+            Self::Lowest => lowest::prove(),
             Self::Dependencies => tools::dependencies(),
             Self::Workflows => tools::workflows(),
             Self::Instructions => bench::prove_instructions(),
@@ -308,25 +312,25 @@ mod tests {
             (
                 "crates/lockset-mutex/src/mutex.rs",
                 "slow portable models shuttle tsan asan learn mutants promises upgrade semver \
-                 packages features instructions benches platforms",
+                 packages features lowest instructions benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
-                "slow promises upgrade semver packages features benches platforms",
+                "slow promises upgrade semver packages features lowest benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redlock.rs",
-                "slow seeds mutants promises upgrade semver packages features benches platforms",
+                "slow seeds mutants promises upgrade semver packages features lowest benches platforms",
             ),
-            ("docs/src/learn/01-a-counter-that-forgets.md", "learn book"),
-            ("docs/src/run.md", "slow book"),
-            ("crates/dev/protocols/src/lib.rs", "protocols"),
-            ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches"),
+            ("docs/src/learn/01-a-counter-that-forgets.md", "learn platforms book"),
+            ("docs/src/run.md", "slow platforms book"),
+            ("crates/dev/protocols/src/lib.rs", "protocols platforms"),
+            ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches platforms"),
             (".github/workflows/gate.yml", "workflows"),
-            ("crates/lockset-mutex/mutants/a.patch", "mutants"),
+            ("crates/lockset-mutex/mutants/a.patch", "mutants platforms"),
             (".clippy.toml", "features"),
             ("LICENSE-MIT", "packages"),
-            ("README.md", "book"),
+            ("README.md", "platforms book"),
             (".gitignore", ""),
         ];
         for (file, names) in expected {

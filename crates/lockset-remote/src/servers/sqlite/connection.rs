@@ -69,6 +69,7 @@ impl Database {
         if is_inherited(&path) {
             return Err(DatabaseError::new(&path, Problem::Inherited));
         }
+        #[allow(unused_mut, reason = "only recent versions of rusqlite need it")]
         let mut connection = Connection::open(&path).map_err(failed)?;
         let place = Place::of(&path).map_err(|problem| DatabaseError::new(&path, problem))?;
         connection.busy_handler(Some(pause)).map_err(failed)?;
@@ -164,7 +165,7 @@ impl Database {
         let boot = clock::boot().ok_or_else(|| DatabaseError::new(path, Problem::NoBoot))?;
         // An immediate transaction would not show that the file is read-only: on such a file,
         // SQLite begins a transaction that only reads, and reports no error.
-        if self.connection.is_readonly("main").map_err(failed)? {
+        if self.connection.is_readonly(rusqlite::MAIN_DB).map_err(failed)? {
             return Err(DatabaseError::new(path, Problem::ReadOnly));
         }
         let offset = clock::adjust().ok_or_else(|| DatabaseError::new(path, Problem::NoOffset))?;
