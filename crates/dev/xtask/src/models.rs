@@ -32,8 +32,6 @@ pub(crate) const QUIET: &str = "-A warnings";
 
 /// The dependencies in which a loom model spends its time.
 const BUSY_IN_LOOM: &[&str] = &["loom", "generator", "scoped-tls", "tracing", "tracing-core"];
-/// The other dependencies. To optimize them would take longer than to run the quick models.
-const IDLE_IN_LOOM: &[&str] = &["*", "lockset-checked", "lockset-conformance", "lockset-trace"];
 
 /// What a model says about the code.
 pub(crate) enum Verdict {
@@ -87,30 +85,42 @@ pub(crate) enum Code<'a> {
 /// Compiles one test target of each package. The targets `loom` and `shuttle` are built for the
 /// model checker of that name.
 pub(crate) fn build(packages: &[&str], target: &str, code: Code) -> Result<Vec<Program>> {
-    let mut build = cargo(&["test", "--release", "--all-features", "--test", target]);
-    build.args(packages.iter().flat_map(|package| ["--package", package]));
+    let mut build = cargo(&["test"]);
+    build.args(options(packages, target, &code));
     // The target `seeds` runs a simulation, and needs no checker.
     if ["loom", "shuttle"].contains(&target) {
         build.env("RUSTFLAGS", format!("--cfg lockset_{target} {QUIET}"));
-    }
-    if target == "loom" {
-        build.args(IDLE_IN_LOOM.iter().map(|package| opt_level(package, 0)));
-        build.args(BUSY_IN_LOOM.iter().map(|package| opt_level(package, 3)));
     }
     if let Code::Copy(Copy { tree, target_dir }) = code {
         build.current_dir(tree).env("CARGO_TARGET_DIR", target_dir);
         // A copy is built again after each small change.
         build.env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true");
     }
-    if !matches!(code, Code::Optimized) {
-        let plain = packages.iter().chain(&["lockset-remote"]);
-        build.args(plain.map(|package| opt_level(package, 0)));
-    }
     let programs = programs::build(&mut build)?;
     if programs.len() != packages.len() {
         return Err(format!("{packages:?} have {} targets `{target}`", programs.len()).into());
     }
     Ok(programs)
+}
+
+/// Returns the options of Cargo that select and optimize what [`build`] compiles.
+pub(crate) fn options(packages: &[&str], target: &str, code: &Code) -> Vec<String> {
+    let mut options = vec!["--release".into(), format!("--test={target}")];
+    options.extend(packages.iter().map(|package| format!("--package={package}")));
+    // No other feature has models.
+    if packages.contains(&"lockset-mutex") {
+        options.push("--features=lockset-mutex/asymmetric".into());
+    }
+    if target == "loom" {
+        // To optimize the other dependencies would take longer than to run the quick models.
+        options.extend(["*", "lockset-api"].map(|package| opt_level(package, 0)));
+        options.extend(BUSY_IN_LOOM.iter().map(|package| opt_level(package, 3)));
+    }
+    if !matches!(code, Code::Optimized) {
+        let plain = packages.iter().chain(&["lockset-remote"]);
+        options.extend(plain.map(|package| opt_level(package, 0)));
+    }
+    options
 }
 
 /// Returns the option of Cargo that sets how much a package is optimized.

@@ -72,7 +72,7 @@ const FEATURES: &str = "asymmetric,etcd-tls,lockset/metrics,mysql-tls,postgres-t
     redis-connection-manager,redis-tls,redlock,serde,servers,lockset/tracing,zookeeper";
 
 /// Selects the test programs that Cargo builds without being asked.
-const QUICK: &[&str] = &["--lib", "--bins", "--tests"];
+const QUICK: &[&str] = &["--tests"];
 
 /// Always selects the same packages and features, so that nothing is built twice.
 fn cargo_test() -> Command {
