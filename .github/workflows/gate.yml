@@ -20,9 +20,11 @@ jobs:
       image: rust:1.95-bookworm
       # Some tests create namespaces, and all keep their files in memory.
       options: --init --privileged --shm-size 4g
-    timeout-minutes: 45
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Let the tests run programs in memory
+        run: mount -o remount,exec /dev/shm
       - run: rustup component add clippy rustfmt
       - run: .ci/run

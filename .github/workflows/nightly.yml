@@ -23,6 +23,8 @@ jobs:
           # The parts `semver` and `upgrade` need the commits of earlier releases.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Let the tests run programs in memory
+        run: mount -o remount,exec /dev/shm
       - run: rustup component add clippy
       - name: Install the compiler for ThreadSanitizer
         run: rustup toolchain install nightly --profile minimal

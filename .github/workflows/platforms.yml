@@ -19,14 +19,16 @@ jobs:
       matrix:
         os: [windows-latest, macos-latest]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 45
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
       - run: rustup update stable
-      - name: Test the locks
-        run: >
-          cargo test --locked --no-fail-fast --lib --test all
-          -p lockset-sync -p lockset-mutex -p lockset-semaphore -p lockset-file -p lockset-remote
-          --features metrics,redlock,serde,tracing
+      - run: cargo run --locked --release
+      - run: cargo test --locked --no-fail-fast --features lockset/metrics,lockset/tracing
+      - run: cargo xtask test --loom
+      - run: cargo check --locked --workspace --all-targets
+      - run: cargo bench --locked -- --test
+      - run: cargo learn --help
+      - run: cargo book --no-open
       - name: Test the command
         run: cargo test --locked --test all -p lockset-cli --no-default-features --features command

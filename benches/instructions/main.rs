@@ -14,6 +14,7 @@
 //!   show in these numbers at all.
 //! - Only executed instructions count, so the size of the code does not show.
 
+#[cfg(unix)]
 mod files;
 mod mutexes;
 mod path;
@@ -27,8 +28,14 @@ use std::time::Duration;
 
 use path::{Group, NOTHING, Path};
 
-const GROUPS: &[&[Group]] =
-    &[mutexes::GROUPS, rwlocks::GROUPS, semaphores::GROUPS, tasks::GROUPS, files::GROUPS];
+const GROUPS: &[&[Group]] = &[
+    mutexes::GROUPS,
+    rwlocks::GROUPS,
+    semaphores::GROUPS,
+    tasks::GROUPS,
+    #[cfg(unix)]
+    files::GROUPS,
+];
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();

@@ -3,6 +3,7 @@
 # machine on which `cargo xtask platforms` works. Run it as root, in the workspace's root:
 #
 #   platforms.sh FOLDER setup         creates the Debian if needed, and gives it the crates
+#   platforms.sh FOLDER types TARGET  adds the types of the standard library for a target
 #   platforms.sh FOLDER COMMAND...    runs a command there, without a network
 #
 # The machine's own packages stay as they are. To undo everything, remove the folder.
@@ -59,7 +60,7 @@ install() {
 }
 
 # Debian has the standard library only for Linux, so it is compiled here, once. Only this step needs
-# unstable features of Cargo. For macOS, its types are enough.
+# unstable features of Cargo. Except for Windows, its types are enough.
 standard_library() {
     inside env RUSTC_BOOTSTRAP=1 bash -ec '
         verb=$1 target=$2
@@ -67,7 +68,7 @@ standard_library() {
         library=$rustlib/src/rust/library lib=$rustlib/$target/lib
         cargo new -q --lib --vcs none /tmp/empty
         cd /tmp/empty
-        cargo $verb -q -Zbuild-std=std,panic_unwind,test --target $target \
+        cargo $verb -q -Zbuild-std=std,panic_abort,panic_unwind,test --target $target \
             --config "source.vendored.directory=\"$library/vendor\"" \
             --config build.target-dir=\"/tmp/target\" --config profile.dev.debug-assertions=false
         mkdir -p $lib
@@ -132,12 +133,14 @@ create() {
     configure
     standard_library build $windows &
     local first=$!
-    standard_library check $macos
     prepare_wine
     wait $first
 }
 
-if [ "$*" != setup ]; then
+if [ "$1" = types ]; then
+    [ -e "$root/w/has-$2" ] || standard_library check "$2"
+    exec touch "$root/w/has-$2"
+elif [ "$*" != setup ]; then
     # In place of this shell, so that killing this script kills the command.
     exec=exec inside "$@"
 fi

@@ -1,6 +1,9 @@
 //! Ada's process is stopped for longer than its lease lasts. Then the process writes to a
 //! `FencedFile`, which refuses the write.
 
+#![cfg_attr(not(unix), allow(unused, reason = "the example needs Unix"))]
+
+#[cfg(unix)]
 mod paused;
 
 use std::error::Error;
@@ -18,6 +21,7 @@ fn lock(dir: &Path) -> Result<RemoteLock, lockset::Error> {
 }
 
 /// Ada's process, which is stopped right before its write.
+#[cfg(unix)]
 fn ada(dir: &Path) -> Result<(), Box<dyn Error>> {
     let (lock, report) = (lock(dir)?, FencedFile::open(dir.join("report"))?);
     let lease = loop {
@@ -34,6 +38,7 @@ fn ada(dir: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+#[cfg(unix)]
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     if let Some(dir) = paused::address() {
         return ada(Path::new(&dir));
@@ -56,4 +61,9 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     let kept = report.read()?.ok_or("the file is gone")?;
     assert_eq!(kept.bytes, b"by Ben\n", "Ben's text was overwritten");
     Ok(())
+}
+
+#[cfg(not(unix))]
+fn main() -> Result<(), &'static str> {
+    Err("this example stops a process by a signal, which needs Unix")
 }

@@ -1,6 +1,9 @@
 //! Ada's process is stopped for longer than its lease lasts. Then the process writes to a
 //! `FencedHash` in Redis, which refuses the write.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "the example needs Linux"))]
+
+#[cfg(target_os = "linux")]
 mod paused;
 
 use std::error::Error;
@@ -25,6 +28,7 @@ fn read(connection: &mut redis::Connection) -> redis::RedisResult<Option<String>
 }
 
 /// Ada's process, which is stopped right before its write.
+#[cfg(target_os = "linux")]
 fn ada(url: &str) -> Result<(), Box<dyn Error>> {
     let (lock, mut connection) = (lock(url)?, connect(url)?);
     let report = FencedHash::new("report:today");
@@ -42,6 +46,7 @@ fn ada(url: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+#[cfg(target_os = "linux")]
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     if let Some(url) = paused::address() {
         return ada(&url);
@@ -63,4 +68,9 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
     assert_eq!(read(&mut connection)?.as_deref(), Some("by Ben"), "Ben's text was overwritten");
     Ok(())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() -> Result<(), &'static str> {
+    Err("this example starts a real server, which needs Linux")
 }

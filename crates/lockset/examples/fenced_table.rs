@@ -1,6 +1,9 @@
 //! Ada's process is stopped for longer than its lease lasts. Then the process writes to a database,
 //! which refuses the write.
 
+#![cfg_attr(not(unix), allow(unused, reason = "the example needs Unix"))]
+
+#[cfg(unix)]
 mod paused;
 
 use std::error::Error;
@@ -55,6 +58,7 @@ impl Account {
 }
 
 /// Ada's process, which takes 30 cents, and is stopped right before it writes the new balance.
+#[cfg(unix)]
 fn ada(dir: &Path) -> Result<(), Box<dyn Error>> {
     let (lock, account) = (lock(dir)?, Account::open(dir)?);
     let (lease, cents) = loop {
@@ -71,6 +75,7 @@ fn ada(dir: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+#[cfg(unix)]
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     if let Some(dir) = paused::address() {
         return ada(Path::new(&dir));
@@ -92,4 +97,9 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
     assert_eq!(account.cents()?, 150, "Ben's write was overwritten");
     Ok(())
+}
+
+#[cfg(not(unix))]
+fn main() -> Result<(), &'static str> {
+    Err("this example stops a process by a signal, which needs Unix")
 }

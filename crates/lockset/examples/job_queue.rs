@@ -5,6 +5,7 @@
 //! even if a process dies, and no process waits for a job that another process has claimed.
 
 #![allow(clippy::disallowed_methods, reason = "an idle worker polls, and a sleep stands for work")]
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "the example needs Linux"))]
 
 mod workers;
 
@@ -22,6 +23,7 @@ const WORKERS: u32 = 4;
 /// How long to wait before querying the database again.
 const PAUSE: Duration = Duration::from_millis(10);
 
+#[cfg(target_os = "linux")]
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     if let Some((url, number)) = workers::this() {
@@ -88,4 +90,9 @@ async fn connect(url: &str) -> Result<Client, Box<dyn Error>> {
 async fn count(client: &Client, table: &str) -> Result<i64, Box<dyn Error>> {
     let row = client.query_one(&format!("SELECT count(*) FROM {table}"), &[]).await?;
     Ok(row.try_get(0)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() -> Result<(), &'static str> {
+    Err("this example starts a real server, which needs Linux")
 }

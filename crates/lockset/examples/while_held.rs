@@ -1,6 +1,9 @@
 //! Ada's process is stopped for longer than its lease lasts. Then the process writes to etcd, which
 //! refuses the write, because the write's transaction requires that Ada still holds the lock.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "the example needs Linux"))]
+
+#[cfg(target_os = "linux")]
 mod paused;
 
 use std::error::Error;
@@ -49,6 +52,7 @@ fn lock(url: &str) -> Result<RemoteLease, lockset::Error> {
 }
 
 /// Ada's process, which is stopped right before its write.
+#[cfg(target_os = "linux")]
 fn ada(url: &str) -> Result<(), Box<dyn Error>> {
     let mut report = Report::open(url)?;
     let lease = lock(url)?;
@@ -61,6 +65,7 @@ fn ada(url: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+#[cfg(target_os = "linux")]
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     if let Some(url) = paused::address() {
         return ada(&url);
@@ -82,4 +87,9 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
     assert_eq!(report.read()?, "by Ben", "Ben's text was overwritten");
     Ok(())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() -> Result<(), &'static str> {
+    Err("this example starts a real server, which needs Linux")
 }

@@ -2,6 +2,8 @@
 //!
 //! Only this file uses the crate `testbed`, whose API may change.
 
+#![cfg(target_os = "linux")]
+
 use std::any::Any;
 use std::fs;
 use std::path::{Path, PathBuf};

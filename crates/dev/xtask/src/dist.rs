@@ -3,11 +3,11 @@
 //! The archive's one folder is laid out like `/usr/local`. So unpacking it there installs the
 //! command, its manual and its completions.
 
-use std::env;
-use std::fs::{self, Permissions};
+#[cfg(unix)]
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::{env, fs};
 
 use crate::process::{cargo, empty_dir, is_installed, output_of, run as run_command, target_dir};
 use crate::{Result, install};
@@ -31,6 +31,9 @@ pub(crate) const TEXTS: &[&str] = &["README.md", "LICENSE-APACHE", "LICENSE-MIT"
 pub(crate) const DOCS: &str = "share/doc/lockset";
 
 pub(crate) fn run() -> Result<ExitCode> {
+    if cfg!(windows) {
+        return Err("the archive is for Unix; use `cargo install --path crates/lockset-cli`".into());
+    }
     let home = empty_dir(target_dir()?.join("dist"))?;
     let root = home.join("installed");
     let mut install = install::cargo_install(&root);
@@ -50,8 +53,11 @@ pub(crate) fn pack(program: &Path, home: &Path) -> Result<PathBuf> {
         let path = folder.join(&file);
         fs::create_dir_all(path.parent().unwrap_or(&folder))?;
         fs::write(&path, content)?;
-        let mode = if file == PROGRAM { 0o755 } else { 0o644 };
-        fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        #[cfg(unix)]
+        {
+            let mode = if file == PROGRAM { 0o755 } else { 0o644 };
+            fs::set_permissions(&path, fs::Permissions::from_mode(mode))?;
+        }
         files.push(format!("{name}/{file}"));
     }
     // When root unpacks an archive, tar applies the owners and modes in it, also to folders that

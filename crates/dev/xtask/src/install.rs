@@ -2,12 +2,9 @@
 //! git URL, and as the archive of [`dist`].
 
 use std::ffi::OsString;
-use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs, iter};
-
-use testbed::{Etcd, EtcdTls};
 
 use crate::process::{cargo, empty_dir, output_of, run, target_dir};
 use crate::report::Tally;
@@ -75,7 +72,7 @@ pub(crate) fn prove(profile: &str) -> Result<Tally> {
 /// Returns a `PATH` whose `protoc` always fails.
 fn path_without_protoc(home: &Path) -> Result<OsString> {
     let first = empty_dir(home.join("path"))?;
-    symlink("/usr/bin/false", first.join("protoc"))?;
+    fs::copy("/usr/bin/false", first.join("protoc"))?;
     let rest = env::var_os("PATH").unwrap_or_default();
     Ok(env::join_paths(iter::once(first).chain(env::split_paths(&rest)))?)
 }
@@ -96,9 +93,10 @@ fn snapshot(home: &Path) -> Result<String> {
 }
 
 /// Takes a lock twice in a real etcd, without and with TLS. The fence has to rise.
+#[cfg(target_os = "linux")]
 fn locks_in_etcd(program: &Path) -> Result<Tally> {
-    let plain = Etcd::start()?;
-    let secure = EtcdTls::start()?;
+    let plain = testbed::Etcd::start()?;
+    let secure = testbed::EtcdTls::start()?;
     for server in [plain.url(), format!("{}?cacert={}", secure.url(), secure.authority().display())]
     {
         let fence = || -> Result<u64> {
@@ -114,6 +112,11 @@ fn locks_in_etcd(program: &Path) -> Result<Tally> {
         }
     }
     Ok(Tally::PASSED)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn locks_in_etcd(_: &Path) -> Result<Tally> {
+    Err(crate::packages::NEEDS_LINUX.into())
 }
 
 /// Verifies the checksum of an archive, and unpacks the archive into `prefix` as the book says.

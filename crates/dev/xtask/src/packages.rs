@@ -67,8 +67,15 @@ pub(crate) const FOR_LEASES: &[Requirement] = &[
     Requirement("npm", Needed::Program("npm")),
 ];
 
+/// The error of all that needs a Debian package, on other systems.
+pub(crate) const NEEDS_LINUX: &str = "real servers and their tools need Linux; on this system, run \
+    `cargo test`, `cargo xtask test --loom` or `cargo bench`";
+
 /// Installs missing packages where permitted.
 pub(crate) fn ensure(requirements: &[Requirement]) -> Result<()> {
+    if !cfg!(target_os = "linux") && !requirements.is_empty() {
+        return Err(NEEDS_LINUX.into());
+    }
     let missing_now = || missing(requirements);
     let missing = missing_now();
     if missing.is_empty() {

@@ -1,53 +1,69 @@
-//! `cargo xtask platforms` builds the crates for Windows and tests them under Wine, and checks
-//! their types for macOS. It works in a small Debian of its own, which `platforms.sh` creates.
+//! `cargo xtask platforms` checks the types of the whole workspace for Windows and macOS, and those
+//! of the libraries for more targets. It runs the tests, the tour and the loom models under Wine. It
+//! works in a small Debian of its own, which `platforms.sh` creates.
 
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
 use crate::Result;
-use crate::process::{Ending, files_of_the_tree, is_installed, run_bounded, say, target_dir};
+use crate::models::{self, Code};
+use crate::process::{Ending, files_of_the_tree, is_installed, run, run_bounded, say, target_dir};
+use crate::promises::PUBLISHED;
 use crate::report::Tally;
 
-/// Checks both systems with these features. Fails on a machine that cannot do that.
+/// Checks all targets, Windows and macOS with these features. Fails on a machine that cannot do
+/// that.
 pub(crate) fn prove(features: &str) -> Result<Tally> {
     if let Some(why) = obstacle() {
         return Err(why.into());
     }
-    let cargo = |words, target| cargo(words, target, features);
-    let mut tally = Tally::of_command(&mut debian(&["setup"])?)?;
-    // Windows is tested even if the check for macOS fails.
-    tally += Tally::of_command(&mut cargo(&["check", "--bins"], MACOS)?).unwrap_or(Tally::FAILED);
-    tally += Tally::of_command(&mut cargo(&["test", "--no-run"], WINDOWS)?)?;
-    tally += test(cargo(&["test", "--no-fail-fast"], WINDOWS)?)?.unless_empty()?;
+    run(&mut debian(&["setup"])?)?;
+    let workspace = ["--workspace", "--no-default-features", "--features", features];
+    let mut tally = check_types(&workspace)?;
+    tally += run_under_wine(&workspace)?;
     Ok(tally)
 }
 
 const WINDOWS: &str = "x86_64-pc-windows-gnu";
 const MACOS: &str = "aarch64-apple-darwin";
 
-/// The crates whose tests run under Wine. They depend on all other published crates.
-pub(crate) const TESTED: &[&str] = &[
-    "lockset-sync",
-    "lockset-mutex",
-    "lockset-semaphore",
-    "lockset-file",
-    "lockset-remote",
-    "lockset-cli",
+/// The other rows of the table in `docs/src/platforms.md`: a target, and what builds for it.
+const OTHERS: &[(&str, &[&str])] = &[
+    ("x86_64-pc-windows-msvc", WITHOUT_C),
+    ("aarch64-unknown-linux-musl", WITHOUT_C),
+    ("i686-unknown-linux-gnu", WITHOUT_C),
+    ("aarch64-linux-android", WITHOUT_C),
+    ("x86_64-unknown-freebsd", WITHOUT_C),
+    ("wasm32-unknown-unknown", &["--package", "lockset-mutex", "--package", "lockset-semaphore"]),
+];
+
+const WITHOUT_C: &[&str] = &["--package", "lockset", "--no-default-features"];
+
+/// The packages whose tests do not run under Wine.
+const NOT_UNDER_WINE: &[&str] = &[
+    // Their tests start Cargo, rustc or git, which Wine does not have.
+    "book",
+    "learn",
+    "xtask",
+    // They only compute, and take minutes to build.
+    "fuzz",
+    "protocols",
+    "simulation",
 ];
 
 /// All features except `zookeeper-tls`, which compiles a large C library.
 pub(crate) const ALL: &str = "lockset-cli/default,lockset/metrics,lockset/serde,lockset/tracing,\
     lockset/etcd-tls,lockset/redis-connection-manager,lockset/sqlx-mysql,lockset/sqlx-postgres";
 
-/// The features whose libraries the tests need anyway. The others would add minutes.
-pub(crate) const CHEAP: &str =
-    "lockset-cli/mysql,lockset-cli/postgres,lockset/metrics,lockset/serde,lockset/tracing";
+/// The features that some test needs. TLS and sqlx would add minutes.
+pub(crate) const CHEAP: &str = "lockset-cli/etcd-store,lockset-cli/mysql,lockset-cli/postgres,\
+    lockset-cli/zookeeper,lockset/metrics,lockset/serde,lockset/tracing";
 
 /// Begins the comment that says why the next test, module or file is not compiled for Windows.
 const REASON: &str = "// Not on Windows: ";
 
-/// The limit against hangs, for all tests together.
+/// The limit against hangs, for one `cargo test` with its build.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// Returns why this machine cannot create the small Debian.
@@ -72,19 +88,55 @@ fn debian(words: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
-/// All commands for a target select the same packages and features, so nothing is built twice.
-fn cargo(words: &[&str], target: &str, features: &str) -> Result<Command> {
-    let mut cargo = debian(&["cargo"])?;
-    cargo.args(words).args(["--locked", "--target", target, "--lib", "--test", "all"]);
-    cargo.args(TESTED.iter().flat_map(|package| ["--package", package]));
-    cargo.args(["--no-default-features", "--features", features]);
+fn cargo(verb: &str, target: &str) -> Result<Command> {
+    debian(&["cargo", verb, "--locked", "--target", target])
+}
+
+/// Like [`cargo`], for the loom models.
+fn cargo_loom(verb: &str, target: &str) -> Result<Command> {
+    let mut cargo = cargo(verb, target)?;
+    cargo.arg(r#"--config=build.rustflags=["--cfg=lockset_loom"]"#);
+    cargo.args(models::options(models::PACKAGES, "loom", &Code::Plain));
     Ok(cargo)
 }
 
-fn test(mut cargo: Command) -> Result<Tally> {
+/// Runs one check. A failure does not stop the later checks.
+fn check(command: &mut Command) -> Tally {
+    Tally::of_command(command).unwrap_or(Tally::FAILED)
+}
+
+fn check_types(workspace: &[&str]) -> Result<Tally> {
+    run(&mut debian(&["types", MACOS])?)?;
+    let mut tally = check(&mut cargo_loom("check", MACOS)?);
+    for target in [MACOS, WINDOWS] {
+        tally +=
+            check(cargo("check", target)?.args(workspace).args(["--all-targets", "--keep-going"]));
+    }
+    for &(target, packages) in OTHERS {
+        run(&mut debian(&["types", target])?)?;
+        tally += check(cargo("check", target)?.args(packages));
+    }
+    Ok(tally)
+}
+
+fn run_under_wine(workspace: &[&str]) -> Result<Tally> {
+    let mut tests = cargo("test", WINDOWS)?;
+    tests.args(workspace).args(NOT_UNDER_WINE.iter().flat_map(|package| ["--exclude", package]));
+    let (mut tally, output) = test(tests, "tests")?;
+    if tally.failed == 0 {
+        tally += list_left_out(&output)?;
+    }
+    // The tour.
+    tally += check(&mut cargo("run", WINDOWS)?);
+    tally += test(cargo_loom("test", WINDOWS)?, "loom")?.0;
+    Ok(tally)
+}
+
+/// Runs `cargo test`. Returns its result and its output, which it also keeps in `NAME.log`.
+fn test(mut cargo: Command, name: &str) -> Result<(Tally, String)> {
     // Many tests mostly wait.
-    say(cargo.args(["--", "--test-threads", "4"]));
-    let log = target_dir()?.join("platforms/wine.log");
+    say(cargo.args(["--no-fail-fast", "--", "--test-threads", "4"]));
+    let log = target_dir()?.join(format!("platforms/{name}.log"));
     let ending = run_bounded(&mut cargo, LIMIT, &log)?;
     let output = String::from_utf8_lossy(&fs::read(&log)?).into_owned();
     let says_much = |line: &&str| !line.is_empty() && !line.ends_with("... ok");
@@ -93,12 +145,17 @@ fn test(mut cargo: Command) -> Result<Tally> {
     if !matches!(ending, Ending::Success) {
         // A program that aborts or hangs prints no count of failures.
         tally.failed = tally.failed.max(1);
-        return Ok(tally);
     }
+    Ok((tally.unless_empty()?, output))
+}
+
+/// Prints the tests of the published crates that `output` lacks. Each without a reason is a failure.
+fn list_left_out(output: &str) -> Result<Tally> {
+    let mut tally = Tally::default();
     println!("\nThese tests are not compiled for Windows:");
     for file in files_of_the_tree()? {
-        if TESTED.iter().any(|package| file.starts_with(format!("crates/{package}/tests/all"))) {
-            for (name, reason) in left_out(&fs::read_to_string(&file)?, &output) {
+        if PUBLISHED.iter().any(|package| file.starts_with(format!("crates/{package}/tests/all"))) {
+            for (name, reason) in left_out(&fs::read_to_string(&file)?, output) {
                 let missing = format!("FAILED: say why, in a comment `{REASON}...`");
                 println!("{}: {name}: {}", file.display(), reason.unwrap_or(&missing));
                 tally.failed += u32::from(reason.is_none());

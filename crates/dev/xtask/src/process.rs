@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+#[cfg(unix)]
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -18,6 +19,7 @@ use crate::{Result, root};
 /// long as the fastest loom model takes to run.
 const INTERVAL: Duration = Duration::from_millis(5);
 
+#[cfg(unix)]
 const SIGKILL: i32 = 9;
 
 /// Returns a `cargo` command. It uses the cargo binary that started this program, so that nested
@@ -99,6 +101,7 @@ pub(crate) fn run_bounded(command: &mut Command, limit: Duration, log: &Path) ->
         match child.try_wait()? {
             Some(status) if status.success() => return Ok(Ending::Success),
             // The program has not failed by itself, so its end says nothing about the code.
+            #[cfg(unix)]
             Some(status) if status.signal() == Some(SIGKILL) => {
                 return Err("the program was killed; perhaps the memory ran out".into());
             }
@@ -118,8 +121,9 @@ pub(crate) fn run_bounded(command: &mut Command, limit: Duration, log: &Path) ->
 }
 
 pub(crate) fn is_installed(program: &str) -> bool {
+    let file = format!("{program}{}", env::consts::EXE_SUFFIX);
     let path = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&path).any(|dir| dir.join(program).is_file())
+    env::split_paths(&path).any(|dir| dir.join(&file).is_file())
 }
 
 /// Returns the files of the working tree: tracked files, and new files that are not ignored.
@@ -173,6 +177,7 @@ fn quoted(word: &OsStr) -> String {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::{Command, Duration, Ending, run_bounded, target_dir};
 

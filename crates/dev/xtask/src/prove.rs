@@ -138,8 +138,8 @@ enum Part {
     Instructions,
     /// `cargo bench`, briefly: every benchmark, the plots of the report, and a baseline.
     Benches,
-    /// Windows under Wine, and the types for macOS: `cargo xtask platforms`. Only with `--deep`
-    /// does it include TLS and the clients of etcd, ZooKeeper and sqlx.
+    /// Windows under Wine, and the types for other targets: `cargo xtask platforms`. Only with
+    /// `--deep` does it include sqlx and etcd-client, and TLS under Wine.
     Platforms,
     /// The built book: its links, and the explorer in a browser.
     Book,
@@ -199,7 +199,7 @@ impl Part {
             Self::Workflows => Inputs::new(&[], &[".github"]),
             Self::Instructions => bench::inputs_of_instructions(),
             Self::Benches => Inputs::new(&["lockset-bench"], &["*Cargo.toml"]),
-            Self::Platforms => Inputs::new(platforms::TESTED, &[]),
+            Self::Platforms => Inputs::new(&[], &["crates", "benches", "docs", "README.md"]),
             Self::Book => Inputs::new(&["book"], &["docs", "*.md"]),
             Self::Orderings => Inputs::new(PACKAGES, &["crates/dev/evidence/orderings.md"])
                 .map(Inputs::with_mutants),
@@ -279,7 +279,8 @@ fn portable_packages() -> Vec<&'static str> {
 
 fn portable() -> Result<Tally> {
     let packages = portable_packages().into_iter();
-    let args: Vec<_> = packages.flat_map(|package| ["--package", package]).collect();
+    let mut args: Vec<_> = packages.flat_map(|package| ["--package", package]).collect();
+    args.extend(["--features", "_system-tests"]);
     count(&args, &[("RUSTFLAGS", "--cfg lockset_portable")])
 }
 

@@ -5,7 +5,7 @@
 //! second has the tests that hold leases in real time. Tests that take more than about ten seconds
 //! run in [`prove`](crate::prove).
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{self, Command, ExitCode};
 use std::time::Duration;
 use std::{env, fs, thread};
@@ -68,7 +68,7 @@ pub(crate) fn run() -> Result<ExitCode> {
 
 /// Every feature except those of sqlx, and `zookeeper-tls` with its second cryptography library.
 /// These libraries take long to compile, so [`prove`](crate::prove) tests their features.
-const FEATURES: &str = "asymmetric,etcd-tls,lockset/metrics,mysql-tls,postgres-tls,\
+const FEATURES: &str = "_system-tests,asymmetric,etcd-tls,lockset/metrics,mysql-tls,postgres-tls,\
     redis-connection-manager,redis-tls,redlock,serde,servers,lockset/tracing,zookeeper";
 
 /// Selects the test programs that Cargo builds without being asked.
@@ -139,6 +139,7 @@ fn run_in_real_time(programs: &[Program], selection: Selection) -> Result<Tally>
     programs.sort_by_key(|program| !is_longest(program));
     // While the build's output is being written to disk, loading a page of a test's own code can
     // take longer than a lease lasts.
+    #[cfg(target_os = "linux")]
     rustix::fs::sync();
     let mut tally = run_programs(&programs, selection)?;
     if !scripts.is_empty() {
@@ -162,13 +163,12 @@ pub(crate) fn run_programs(programs: &[Program], selection: Selection) -> Result
 }
 
 /// The directory for the tests' temporary files, which is removed at the end. It is in memory if
-/// there is room, because a write to disk may take a second while the compiler runs.
+/// possible, because a write to disk may take a second while the compiler runs.
 struct Scratch(PathBuf);
 
 impl Scratch {
     fn new(name: &str) -> Result<Self> {
-        let parent =
-            if has_room(Path::new(IN_MEMORY)) { IN_MEMORY.into() } else { env::temp_dir() };
+        let parent = in_memory().unwrap_or_else(env::temp_dir);
         let folder = parent.join(format!("lockset-{name}-{}", process::id()));
         fs::create_dir_all(&folder)?;
         Ok(Self(folder))
@@ -183,13 +183,23 @@ impl Drop for Scratch {
     }
 }
 
-const IN_MEMORY: &str = "/dev/shm";
+/// Returns the directory in memory, if it has room and if programs can run in it. Docker mounts it
+/// with `noexec`.
+#[cfg(target_os = "linux")]
+fn in_memory() -> Option<PathBuf> {
+    use rustix::fs::{StatVfsMountFlags, statvfs};
 
-/// Returns whether the directory has 2 GiB of free space, several times what all servers of a run
-/// need.
-fn has_room(folder: &Path) -> bool {
+    const FOLDER: &str = "/dev/shm";
+    /// Several times what all servers of a run need.
     const NEEDED: u64 = 2 << 30;
-    rustix::fs::statvfs(folder).is_ok_and(|space| space.f_bavail * space.f_frsize >= NEEDED)
+    let mount = statvfs(FOLDER).ok()?;
+    let has_room = mount.f_bavail * mount.f_frsize >= NEEDED;
+    (has_room && !mount.f_flag.contains(StatVfsMountFlags::NOEXEC)).then(|| FOLDER.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn in_memory() -> Option<PathBuf> {
+    None
 }
 
 fn doc_tests(cargo_test: &mut Command) -> Result<Tally> {

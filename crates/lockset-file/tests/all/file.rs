@@ -427,6 +427,7 @@ mod other_programs {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs Python: cargo xtask test")]
     fn flock_of_python() {
         let script = "
 import fcntl, sys
@@ -446,6 +447,7 @@ sys.stdin.readline()
 
     /// The package `filelock`, which many Python programs use to lock files.
     #[test]
+    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs Python: cargo xtask test")]
     fn filelock_of_python() {
         // Debian's package works only with Debian's Python, `/usr/bin/python3`. The first `python3`
         // in the search path may be another installation.

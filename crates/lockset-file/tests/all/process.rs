@@ -348,6 +348,7 @@ fn as_pid_one(inside: impl FnOnce() -> bool) -> bool {
 
 /// A pid does not tell a process from its ancestors.
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
 fn a_child_with_its_ancestors_pid_does_not_wait_for_that_ancestors_threads() {
     let (_dir, _, lock) = new_lock();
     let gives_up =

@@ -6,9 +6,7 @@ use std::error::Error;
 use std::io::{BufRead, BufReader, Write, stdin};
 use std::process::{Child, Command, Stdio};
 
-use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, set_parent_process_death_signal, waitpid,
-};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
 
 /// The environment variable with the address of the data: a directory or a URL. It is set only in
 /// Ada's process.
@@ -66,7 +64,8 @@ pub(crate) fn address() -> Option<String> {
     let address = env::var(ADDRESS).ok()?;
     // Asks the kernel to kill this process if the parent dies. Otherwise this process could stay
     // stopped for ever.
-    set_parent_process_death_signal(Some(Signal::KILL)).ok()?;
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).ok()?;
     Some(address)
 }
 

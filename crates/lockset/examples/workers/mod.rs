@@ -5,6 +5,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+#[cfg(target_os = "linux")]
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 /// The environment variables that tell a worker where its data is, and which number it has.
@@ -67,6 +68,7 @@ pub(crate) fn this() -> Option<(PathBuf, u32)> {
     let place = (PathBuf::from(env::var_os(PLACE)?), env::var(NUMBER).ok()?.parse().ok()?);
     // Asks the kernel to kill this process if the parent dies. Otherwise this process could run for
     // ever.
+    #[cfg(target_os = "linux")]
     set_parent_process_death_signal(Some(Signal::KILL)).ok()?;
     Some(place)
 }

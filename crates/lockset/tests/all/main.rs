@@ -25,7 +25,7 @@ mod urls;
 
 use std::time::Duration;
 
-use lockset::file::{FencedFile, Options, RangeLock};
+use lockset::file::{FencedFile, Options};
 use lockset::remote::{Attempt, LeaseStore, Op, Renewed, Request, StoreError, Withdrawn};
 use lockset::{DynLock, Error, ErrorKind, Fence, FileLock, Lock, Locks, Opened, Semaphore, open};
 
@@ -62,9 +62,9 @@ examples! {
     nightly: "../../examples/nightly.rs",
     #[cfg(feature = "sqlite")]
     jobs: "../../examples/jobs.rs",
-    #[cfg(feature = "sqlite")]
+    #[cfg(all(unix, feature = "sqlite"))]
     fenced_table: "../../examples/fenced_table.rs",
-    #[cfg(feature = "sqlite")]
+    #[cfg(all(unix, feature = "sqlite"))]
     fenced_file: "../../examples/fenced_file.rs",
 }
 
@@ -280,7 +280,7 @@ fn each_kind_of_error_explains_itself_in_one_line() {
     // No user, not even root, may write to a program's file while the program runs.
     #[cfg(target_os = "linux")]
     {
-        let program = RangeLock::open(std::env::current_exe().unwrap()).unwrap();
+        let program = lockset::file::RangeLock::open(std::env::current_exe().unwrap()).unwrap();
         let error = program.range(..).unwrap().lock().unwrap_err();
         says(error, ErrorKind::Denied, "permission to write");
     }

@@ -71,6 +71,7 @@ fn killed_reader_leaves_others() {
 // Not on Windows: it needs a network namespace.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
 fn holder_in_other_network_keeps_lock() {
     let file = File::new();
     let mut apart = Child::start_by(&APART, &file.path());
@@ -135,6 +136,7 @@ fn machine_restart_ends_leases() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
 fn containers_with_own_boot_ids_exclude_each_other() {
     let database = File::new();
     let held = job(&database).with_ttl(LONG).unwrap().lock().unwrap();
@@ -159,6 +161,7 @@ fn containers_with_own_boot_ids_exclude_each_other() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
 fn containers_keep_leases_of_earlier_version() {
     let database = File::new();
     let held = job(&database).lock().unwrap();
@@ -170,6 +173,7 @@ fn containers_keep_leases_of_earlier_version() {
 // Not on Windows: it needs a time namespace.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
 fn time_namespaces_exclude_each_other() {
     let file = File::new();
     let lock = job(&file).with_ttl(LONG).unwrap();
@@ -186,6 +190,7 @@ fn time_namespaces_exclude_each_other() {
 // Not on Windows: it needs a time namespace.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
 fn earlier_version_is_not_mixed_with_time_namespaces() {
     let file = File::new();
     drop(file.locks());
