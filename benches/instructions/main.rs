@@ -14,6 +14,8 @@
 //!   show in these numbers at all.
 //! - Only executed instructions count, so the size of the code does not show.
 
+#![cfg_attr(not(unix), allow(dead_code, reason = "the paths of files need Unix"))]
+
 #[cfg(unix)]
 mod files;
 mod mutexes;

@@ -92,7 +92,7 @@ fn every_quote_is_in_the_code() {
                 .filter(|(language, _)| is_quote(language))
                 .expect("the block has a language that is only for quotes");
             let (quote, _) = rest.split_once("```").expect("the block ends");
-            let code = fs::read_to_string(workspace().join(file)).expect("a file of the workspace");
+            let code = read(&workspace().join(file));
             assert!(code.contains(quote), "{name} has a quote that is not in {file}:\n{quote}");
             quotes += 1;
         }
@@ -166,8 +166,10 @@ fn the_summary_lists_every_page() {
     }
 }
 
+/// Reads a text, which an editor on Windows may have saved with CRLF.
 fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    let text = fs::read_to_string(path);
+    text.unwrap_or_else(|error| panic!("{}: {error}", path.display())).replace("\r\n", "\n")
 }
 
 /// If the drawing code has changed, set `LOCKSET_REDRAW` to draw the pictures again.
@@ -188,7 +190,7 @@ fn every_picture_shows_its_log() {
         if std::env::var_os("LOCKSET_REDRAW").is_some() {
             fs::write(&picture, &drawn).expect("a writable picture");
         }
-        let kept = fs::read_to_string(&picture).unwrap_or_default();
+        let kept = read(&picture);
         let picture = picture.display();
         assert!(kept == drawn, "{picture} does not show its log: set LOCKSET_REDRAW=1");
         pictures += 1;

@@ -40,6 +40,7 @@ use crate::waiter::WaitKind;
 /// use std::time::Duration;
 ///
 /// # let dir = tempfile::tempdir().unwrap();
+/// # if !cfg!(target_os = "linux") { return Ok(()); }
 /// let file = RangeLock::open(dir.path().join("pages"))?;
 /// let page = file.lock(0..4096, Mode::Exclusive)?;
 /// assert!(file.try_lock(4000..5000, Mode::Shared)?.is_none());
@@ -201,6 +202,7 @@ impl RangeLock {
 /// use lockset::block_on;
 ///
 /// # let dir = tempfile::tempdir().unwrap();
+/// # if !cfg!(target_os = "linux") { return Ok(()); }
 /// let header = RangeLock::open(dir.path().join("pages"))?.range(..64)?;
 /// let reader = block_on(header.read_async())?;
 /// assert!(header.try_lock()?.is_none());

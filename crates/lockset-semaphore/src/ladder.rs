@@ -42,8 +42,8 @@
 //! | [`Semaphore`](crate::Semaphore) | 2 | 0 | 10 | none |
 //!
 //! The number of read-modify-writes follows from the source code, and each stage's module explains
-//! it. `examples/ladder.rs`, which also runs as a test, prints and checks the other columns for the
-//! six stages.
+//! it. `examples/semaphore_ladder.rs`, which also runs as a test, prints and checks the other
+//! columns for the six stages.
 //!
 //! # The result
 //!

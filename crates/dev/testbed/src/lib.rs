@@ -16,11 +16,13 @@
 //! systems, the crate has only [`eventually`], and [`Chromium`] for the tests of pages.
 //!
 //! ```no_run
+//! # #[cfg(target_os = "linux")] {
 //! let mut redis = testbed::Redis::start()?;
 //! assert!(redis.url().starts_with("redis://127.0.0.1:"));
 //! redis.pause()?;
 //! redis.resume()?;
 //! redis.restart()?;
+//! # }
 //! # Ok::<(), testbed::Error>(())
 //! ```
 //!

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::Result;
 use crate::models::{self, Code};
 use crate::process::{Ending, files_of_the_tree, is_installed, run, run_bounded, say, target_dir};
+use crate::programs::processors;
 use crate::promises::PUBLISHED;
 use crate::report::Tally;
 
@@ -120,22 +121,28 @@ fn check_types(workspace: &[&str]) -> Result<Tally> {
 }
 
 fn run_under_wine(workspace: &[&str]) -> Result<Tally> {
-    let mut tests = cargo("test", WINDOWS)?;
-    tests.args(workspace).args(NOT_UNDER_WINE.iter().flat_map(|package| ["--exclude", package]));
-    let (mut tally, output) = test(tests, "tests")?;
+    let tests = |selection: &str| -> Result<Command> {
+        let mut tests = cargo("test", WINDOWS)?;
+        tests.args(workspace).arg(selection);
+        tests.args(NOT_UNDER_WINE.iter().flat_map(|package| ["--exclude", package]));
+        Ok(tests)
+    };
+    // Many tests mostly wait.
+    let (mut tally, output) = test(tests("--tests")?, "tests", 4)?;
     if tally.failed == 0 {
         tally += list_left_out(&output)?;
     }
+    // For another target, rustdoc runs all examples in one process, and some change its directory.
+    tally += test(tests("--doc")?, "docs", 1)?.0;
     // The tour.
     tally += check(&mut cargo("run", WINDOWS)?);
-    tally += test(cargo_loom("test", WINDOWS)?, "loom")?.0;
+    tally += test(cargo_loom("test", WINDOWS)?, "loom", processors())?.0;
     Ok(tally)
 }
 
 /// Runs `cargo test`. Returns its result and its output, which it also keeps in `NAME.log`.
-fn test(mut cargo: Command, name: &str) -> Result<(Tally, String)> {
-    // Many tests mostly wait.
-    say(cargo.args(["--no-fail-fast", "--", "--test-threads", "4"]));
+fn test(mut cargo: Command, name: &str, threads: usize) -> Result<(Tally, String)> {
+    say(cargo.args(["--no-fail-fast", "--", "--test-threads", &threads.to_string()]));
     let log = target_dir()?.join(format!("platforms/{name}.log"));
     let ending = run_bounded(&mut cargo, LIMIT, &log)?;
     let output = String::from_utf8_lossy(&fs::read(&log)?).into_owned();

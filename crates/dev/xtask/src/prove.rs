@@ -199,7 +199,7 @@ impl Part {
             Self::Workflows => Inputs::new(&[], &[".github"]),
             Self::Instructions => bench::inputs_of_instructions(),
             Self::Benches => Inputs::new(&["lockset-bench"], &["*Cargo.toml"]),
-            Self::Platforms => Inputs::new(&[], &["crates", "benches", "docs", "README.md"]),
+            Self::Platforms => Inputs::new(PUBLISHED, &["crates", "benches", "docs", "README.md"]),
             Self::Book => Inputs::new(&["book"], &["docs", "*.md"]),
             Self::Orderings => Inputs::new(PACKAGES, &["crates/dev/evidence/orderings.md"])
                 .map(Inputs::with_mutants),
@@ -328,7 +328,7 @@ mod tests {
             ("crates/dev/protocols/src/lib.rs", "protocols platforms"),
             ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches platforms"),
             (".github/workflows/gate.yml", "workflows"),
-            ("crates/lockset-mutex/mutants/a.patch", "mutants platforms"),
+            ("crates/lockset-mutex/mutants/a.patch", "mutants"),
             (".clippy.toml", "features"),
             ("LICENSE-MIT", "packages"),
             ("README.md", "platforms book"),

@@ -2,6 +2,7 @@
 //! holders, ends its waits too early or panics is reported as faulty.
 
 #![allow(clippy::disallowed_methods, reason = "the fixtures are locks that poll")]
+#![cfg_attr(not(unix), allow(unused, reason = "the test of file locks needs Unix"))]
 
 #[allow(dead_code, reason = "only the conformance suite uses all of it")]
 #[path = "../../../lockset-conformance/tests/all/fixtures/files.rs"]
@@ -164,6 +165,8 @@ fn a_semaphore_that_admits_one_too_many_is_broken() {
     is_broken(crowded(&entry::<TooMany>(Primitive::Semaphore)), "increments");
 }
 
+// Not on Windows: these flaws are those of `flock`.
+#[cfg(unix)]
 #[test]
 fn file_locks_that_unlink_or_share_a_descriptor_are_broken() {
     is_broken(crowded(&entry::<OfFile<Unlinks>>(Primitive::File)), "increments");

@@ -126,12 +126,16 @@ fn a_semaphore_that_loses_permits_when_a_waiter_gives_up() {
     assert!(!found.contains(&"no_more_than_there_are"), "{found:?}");
 }
 
+// Not on Windows: a removed file may keep its name there while it is open.
+#[cfg(unix)]
 #[test]
 fn a_file_lock_that_removes_its_file() {
     let found = broken(process::checks(), files::Dir::<files::Unlinks>::new);
     assert_eq!(found, ["processes_lose_no_update"]);
 }
 
+// Not on Windows: one handle cannot lock a file twice there.
+#[cfg(unix)]
 #[test]
 fn a_file_lock_that_excludes_processes_but_not_threads() {
     assert_eq!(broken(process::checks(), files::Dir::<files::OneDescriptor>::new), [""; 0]);

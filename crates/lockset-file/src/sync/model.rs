@@ -99,7 +99,6 @@ pub fn join_helpers() -> usize {
 pub(crate) mod kernel {
     use std::fs::File;
     use std::io;
-    use std::os::fd::AsRawFd;
 
     use super::{KERNEL, Owner};
     use crate::sys::{Answer, Extent, Mode};
@@ -108,16 +107,26 @@ pub(crate) mod kernel {
     const _: fn(&File, Extent, Mode) -> io::Result<()> = crate::sys::lock;
 
     pub(crate) fn lock(file: &File, _: Extent, mode: Mode) -> io::Result<()> {
-        KERNEL.lock(Owner::Descriptor(file.as_raw_fd()), mode)
+        KERNEL.lock(owner(file), mode)
     }
 
     pub(crate) fn try_lock(file: &File, _: Extent, mode: Mode) -> io::Result<Answer> {
-        Ok(KERNEL.try_lock(Owner::Descriptor(file.as_raw_fd()), mode))
+        Ok(KERNEL.try_lock(owner(file), mode))
     }
 
     pub(crate) fn unlock(file: &File, _: Extent) -> io::Result<()> {
-        KERNEL.unlock(Owner::Descriptor(file.as_raw_fd()));
+        KERNEL.unlock(owner(file));
         Ok(())
+    }
+
+    #[cfg(unix)]
+    fn owner(file: &File) -> Owner {
+        Owner::Descriptor(std::os::fd::AsRawFd::as_raw_fd(file) as usize)
+    }
+
+    #[cfg(windows)]
+    fn owner(file: &File) -> Owner {
+        Owner::Descriptor(std::os::windows::io::AsRawHandle::as_raw_handle(file).addr())
     }
 }
 
@@ -285,7 +294,7 @@ impl Table {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Owner {
     /// A descriptor of this process.
-    Descriptor(i32),
+    Descriptor(usize),
     /// Another process, identified by a number that the model assigns.
     Outsider(usize),
 }

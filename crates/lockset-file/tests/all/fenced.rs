@@ -203,7 +203,7 @@ fn a_killed_writer_leaves_one_complete_version_and_undoes_none() {
             break;
         }
         let mut writer = Peer::start(&path, "");
-        let order = format!("write_fenced {} {}", kept.path().display(), newest + 1);
+        let order = format!("write_fenced {} {}", newest + 1, kept.path().display());
         newest = writer.ask(&order).parse().expect("a number");
         spin_at_random(500_000);
         writer.kill();

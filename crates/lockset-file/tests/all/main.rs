@@ -142,7 +142,8 @@ fn peer() {
     say("ready");
     for order in io::stdin().lines() {
         let order = order.expect("the test still writes");
-        match order.split(' ').collect::<Vec<_>>()[..] {
+        // The third word may be a path with spaces.
+        match order.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["lock"] => hold(&mut guard, Some(lock.lock().expect("locks"))),
             ["read"] => hold(&mut guard, Some(lock.read().expect("locks"))),
             ["try"] => hold(&mut guard, lock.try_lock().expect("locks")),
@@ -177,7 +178,7 @@ fn peer() {
                 File::create_new(&path).expect("the file must not exist yet");
                 say("held");
             }
-            ["write_fenced", file, first] => {
+            ["write_fenced", first, file] => {
                 let file = FencedFile::open(file).expect("opens");
                 for fence in first.parse().expect("a number").. {
                     file.write(Fence::new(fence), fenced::content(fence)).expect("accepted");

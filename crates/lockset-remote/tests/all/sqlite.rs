@@ -231,11 +231,27 @@ fn record(seen: &mut [BTreeSet<u64>; 2], grant: &str) {
     }
 }
 
+/// A shell on macOS allows 256 open files, which is too few for several of these tests at once.
+#[cfg(unix)]
+fn raise_limit_of_open_files() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+
+    /// The most that every version of macOS accepts.
+    const WANTED: u64 = 10_240;
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current.is_some_and(|current| current < WANTED) {
+        limit.current = Some(limit.maximum.unwrap_or(WANTED).min(WANTED));
+        setrlimit(Resource::Nofile, limit).unwrap();
+    }
+}
+
 /// A database for one test.
 pub(crate) struct File(TempDir);
 
 impl File {
     pub(crate) fn new() -> Self {
+        #[cfg(unix)]
+        raise_limit_of_open_files();
         Self(tempfile::tempdir().unwrap())
     }
 

@@ -2,9 +2,9 @@
 //!
 //! *The flaws of stage 3*: first, newcomers take free permits while others sleep. So a request for
 //! two permits may never find two free permits if small requests keep coming. In
-//! `examples/ladder.rs`, ten thousand small requests overtake a large one. Second, each release
-//! wakes all remaining waiters. So if ten threads wait for one permit each, they go to sleep 55
-//! times in all, instead of 10 times.
+//! `examples/semaphore_ladder.rs`, ten thousand small requests overtake a large one. Second, each
+//! release wakes all remaining waiters. So if ten threads wait for one permit each, they go to
+//! sleep 55 times in all, instead of 10 times.
 //!
 //! So this stage has a queue. A thread that finds other waiters or too few permits joins the queue
 //! at the end, and sleeps on its own `Parker`, so that it can be woken individually. A release

@@ -1,8 +1,9 @@
 //! Stage 6, **wakers in the queue**: threads and tasks wait in one queue.
 //!
 //! *The flaw of stage 5*: a waiting task blocks its thread. So no other task of that thread can
-//! run, not even the task that holds the permit. In `examples/ladder.rs`, a hundred tasks of one
-//! thread share three permits. With stage 5, the first task that has to wait would stop them all.
+//! run, not even the task that holds the permit. In `examples/semaphore_ladder.rs`, a hundred tasks
+//! of one thread share three permits. With stage 5, the first task that has to wait would stop them
+//! all.
 //!
 //! Here the queue stores a [`Waker`] for each waiter. A waker can wake a task or a thread, so tasks
 //! and threads can wait in one queue. A thread's waker unparks the thread, which then polls its

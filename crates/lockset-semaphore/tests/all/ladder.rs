@@ -3,7 +3,7 @@
 //! stage. The other tests are for the later stages, which have a queue, deadlines or tasks.
 //!
 //! The documentation of the module `ladder` says how many system calls and sleeps each stage needs.
-//! `examples/ladder.rs`, which also runs as a test, checks these numbers.
+//! `examples/semaphore_ladder.rs`, which also runs as a test, checks these numbers.
 
 use std::future::poll_fn;
 use std::panic;

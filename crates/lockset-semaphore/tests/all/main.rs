@@ -86,7 +86,7 @@ macro_rules! examples {
 
 examples! {
     gateway: "../../examples/gateway.rs",
-    ladder_example: "../../examples/ladder.rs",
+    ladder_example: "../../examples/semaphore_ladder.rs",
     philosophers: "../../examples/philosophers.rs",
     readers_writers: "../../examples/readers_writers.rs",
     work_list: "../../examples/work_list.rs",

@@ -170,6 +170,8 @@ fn every_spelling_is_the_same_file() {
     let from_here = format!("{}/locks", dir.path().file_name().unwrap().to_str().unwrap());
     let path = env::current_dir().unwrap().join(&from_here).display().to_string();
     let encoded = encode(&path);
+    let after_host =
+        if cfg!(windows) { format!("/{}", path.replace('\\', "/")) } else { path.clone() };
     let is_taken = |url: &str| {
         let lock = open(url).unwrap_or_else(|error| panic!("{url:?}: {error}")).into_lock();
         lock.try_lock().unwrap().is_none()
@@ -191,8 +193,8 @@ fn every_spelling_is_the_same_file() {
     let _held = lock.lock().unwrap();
     for url in [
         format!("File:{path}.lock\n"),
-        format!("file://{path}.lock"),
-        format!("file://localhost{path}.lock"),
+        format!("file://{after_host}.lock"),
+        format!("file://localhost{after_host}.lock"),
         format!("file:{encoded}.lock"),
     ] {
         assert!(is_taken(&url), "{url:?}");
@@ -201,6 +203,8 @@ fn every_spelling_is_the_same_file() {
 }
 
 /// Lockset 0.1.0 treats everything after the scheme as the file's name.
+// Not on Windows: a file cannot have these names there.
+#[cfg(unix)]
 #[test]
 fn file_of_version_0_1_0_is_not_ignored() {
     let dir = tempfile::tempdir().unwrap();
@@ -252,10 +256,12 @@ fn printed_url_opens_the_same_locks() {
         ("redis://app:word@h/3?timeout=1", "redis://h:6379/3"),
         ("redis://[::1]/0?eviction=allow", "redis://[::1]:6379?eviction=allow"),
         ("redis://h/3?prefix=a", "redis://h:6379/3?prefix=a"),
+        #[cfg(unix)]
         ("unix:///a%2Cb%23?db=2", "redis+unix:///a%2Cb%23?db=2"),
         ("redis+cluster://[::1]:1,b:2", "redis+cluster://[::1]:1,b:2"),
         ("redis+sentinel://a/m%3Fn/2", "redis+sentinel://a:26379/m%3Fn/2"),
         ("postgres://a%40b:word@h/c%2Fd", "postgres://a%40b@h:5432/c%2Fd"),
+        #[cfg(unix)]
         ("postgres:///db?host=/run/pg&user=app", "postgres://app@%2Frun%2Fpg:5432/db"),
         ("postgres://app@h?sslmode=disable", "postgres://app@h:5432/app?sslmode=disable"),
         ("postgres://h/db?hostaddr=::1", "postgres://h:5432/db?hostaddr=::1"),

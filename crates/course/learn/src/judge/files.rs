@@ -251,7 +251,9 @@ impl Workers {
         begin("the judge keeps the lock file open, and locks it with `File::try_lock`");
         let path = path_of(&self.folder, LOCK);
         let cannot = |error: io::Error| format!("The judge cannot use the lock file: {error}.");
-        let mut file = File::options().create(true).append(true).open(path).map_err(cannot)?;
+        // Windows cannot lock a file that is open only for appending.
+        let mut file =
+            File::options().read(true).create(true).append(true).open(path).map_err(cannot)?;
         file.write_all(b"The content means nothing.").map_err(cannot)?;
         let advice = "Take the kernel's lock on the file at `path` itself, and never remove or \
                       replace that file. A note in the file, such as a process id, excludes no \

@@ -2,7 +2,7 @@
 //! called *stages*. This program shows in numbers what each stage improves.
 //!
 //! ```console
-//! cargo run --release -p lockset-semaphore --example ladder
+//! cargo run --release -p lockset-semaphore --example semaphore_ladder
 //! ```
 //!
 //! All numbers here are counts, which do not depend on the machine or its load. So the program can
