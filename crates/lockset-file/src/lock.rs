@@ -583,8 +583,11 @@ impl From<WaitError> for Error {
     fn from(error: WaitError) -> Self {
         match error {
             WaitError::TimedOut(timed_out) => {
-                let waited = timed_out.waited;
-                Self::new(ErrorKind::Unavailable, timed_out.to_string()).with_waited(waited)
+                // With this cause, a later conversion into `io::Error` still shows the timeout.
+                let cause = io::Error::new(io::ErrorKind::TimedOut, timed_out.to_string());
+                Self::new(ErrorKind::Unavailable, timed_out.to_string())
+                    .with_waited(timed_out.waited)
+                    .with_source(cause)
             }
             WaitError::Failed(error) => error,
         }

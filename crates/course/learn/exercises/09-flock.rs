@@ -28,7 +28,7 @@ pub struct Guard {
 /// Takes the lock, or returns `None` at once if it is held. The file may be missing.
 pub fn try_lock(path: &Path) -> io::Result<Option<Guard>> {
     //<
-    let file = File::options().create(true).write(true).open(path)?;
+    let file = File::options().write(true).create(true).truncate(false).open(path)?;
     match file.try_lock() {
         Ok(()) => Ok(Some(Guard { file })),
         Err(TryLockError::WouldBlock) => Ok(None),

@@ -76,6 +76,19 @@ fn what_converts_into_our_error_also_converts_into_an_io_error() {
     assert_eq!(kind(account.write(Fence::new(1), |()| ()).unwrap_err().into()), ErrorKind::Lost);
 }
 
+#[test]
+fn a_held_file_lock_is_a_timeout_also_by_way_of_our_error() -> io::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let lock = FileLock::open(dir.path().join("file"))?;
+    let _guard = lock.lock_within(Duration::ZERO)?;
+    let refused = || lock.read_within(Duration::ZERO).unwrap_err();
+    for error in [io::Error::from(refused()), Error::from(refused()).into()] {
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        assert_eq!(error.to_string().matches("gave up").count(), 1, "{error}");
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn generic_code_is_spawned_with_the_documented_bounds() -> io::Result<()> {
     fn write<L>(lock: Arc<L>) -> JoinHandle<()>
