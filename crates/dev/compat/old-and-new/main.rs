@@ -67,7 +67,8 @@ fn main() -> ExitCode {
     };
     let version = Command::new(old).arg("--version").output().expect("OLD should start").stdout;
     let version = String::from_utf8_lossy(version.trim_ascii());
-    let newer_kinds = if version == "lockset 0.1.1" { &[] } else { SINCE_0_1_2 };
+    // The command of 0.1.1 calls itself 0.1.0.
+    let newer_kinds = if version == "lockset 0.1.0" { &[] } else { SINCE_0_1_2 };
     let mut failed = 0;
     for &(name, kind, parameters) in KINDS.iter().chain(newer_kinds) {
         // If one kind of lock fails, the others are still checked.
