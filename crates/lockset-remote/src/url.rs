@@ -59,7 +59,8 @@ pub fn path(url: &str) -> Result<(String, Parameters), Error> {
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         // `file:///C:/locks` is the usual URL of `C:/locks`.
         let has_drive = |path: &&str| cfg!(windows) && path.get(1..2) == Some(":");
-        let path = path.strip_prefix("///").filter(has_drive).unwrap_or(path);
+        let after_host = path.strip_prefix("///").or(path.strip_prefix("//localhost/"));
+        let path = after_host.filter(has_drive).unwrap_or(path);
         Ok((decode(path)?, parameters(query)?))
     };
     read(url).map_err(refuse)

@@ -265,6 +265,7 @@ fn printed_url_opens_the_same_locks() {
         ("postgres:///db?host=/run/pg&user=app", "postgres://app@%2Frun%2Fpg:5432/db"),
         ("postgres://app@h?sslmode=disable", "postgres://app@h:5432/app?sslmode=disable"),
         ("postgres://h/db?hostaddr=::1", "postgres://h:5432/db?hostaddr=::1"),
+        #[cfg(unix)]
         ("mariadb://app:word@h/a%3Fb?socket=/s", "mysql://app@h:3306/a%3Fb?socket=/s"),
         ("etcd://app:word@h?prefix=a", "etcd://h:2379?prefix=a"),
         ("zk://app:word@h/a%20b/", "zk://h:2181/a%20b"),
