@@ -16,7 +16,7 @@ jobs:
       image: rust:1.95-bookworm
       # The small Debian with Wine needs namespaces and mounts.
       options: --init --privileged --shm-size 4g
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
         with:
