@@ -11,8 +11,8 @@ use crate::{Deadline, Error, Fence, Lease, LeaseLock, Lock, Lost, Released};
 /// Any [`Lock`], as `&dyn DynLock` or in a `Box` or an `Arc`; implemented for every lock that
 /// threads can share.
 ///
-/// The trait implies `Send` and `Sync`. Do not add them: `dyn DynLock + Send` is another type, which
-/// has only the `dyn_` methods.
+/// The trait implies `Send` and `Sync`. Do not add them: `dyn DynLock + Send` is another type,
+/// which has only the `dyn_` methods.
 ///
 /// ```
 /// use lockset::{DynLock, Error, Mutex};

@@ -3,8 +3,8 @@
 //! The first alarm starts one thread for the whole process. The thread sleeps until the earliest
 //! alarm is due, and then wakes the task that set this alarm.
 //!
-//! Miri fails a program that ends before one of its threads. So under Miri, the thread ends whenever
-//! no alarm is set.
+//! Miri fails a program that ends before one of its threads. So under Miri, the thread ends
+//! whenever no alarm is set.
 
 use core::pin::Pin;
 use core::task::{Context, Poll, Waker};

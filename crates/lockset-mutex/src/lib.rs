@@ -86,7 +86,8 @@ mod waiters;
 pub use cancel::{Cancel, LockUnless};
 pub use condvar::RawCondvar;
 pub use lock_api::{self, WaitTimeoutResult};
-// The traits stay in their crate: imported by `*`, `Lock` would change `lock` of an `Arc<Mutex<_>>`.
+// The traits stay in their crate: imported by `*`, `Lock` would change `lock` of an
+// `Arc<Mutex<_>>`.
 #[doc(no_inline)]
 pub use lockset_api;
 pub use lockset_api::{Poison, PoisonGuard, Poisoned};

@@ -2,7 +2,8 @@
 //!
 //! A program outside the workspace depends on the crates. Cargo finds the lowest versions that this
 //! program can have, and the program then requires exactly those of Lockset's direct dependencies.
-//! All other crates stay on their newest versions, because many declare lower bounds that are wrong.
+//! All other crates stay on their newest versions, because many declare lower bounds that are
+//! wrong.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -75,7 +76,8 @@ impl Program {
         Ok(cargo)
     }
 
-    /// Returns the lowest possible version of each crate that Lockset uses directly in this program.
+    /// Returns the lowest possible version of each crate that Lockset uses directly in this
+    /// program.
     fn lowest_versions(&self) -> Result<Versions> {
         let mut cargo = self.cargo(&["metadata", "--quiet", "--format-version=1"])?;
         // With `RUSTC_BOOTSTRAP`, the stable Cargo accepts the option.

@@ -63,7 +63,8 @@ enum Verb {
     },
     /// Runs the longer proofs: models, mutants, sanitizers, long-running fault tests.
     Prove(prove::Prove),
-    /// Tests the crates for Windows under Wine, and checks their types for other targets. Needs root.
+    /// Tests the crates for Windows under Wine, and checks their types for other targets. Needs
+    /// root.
     Platforms,
     /// Compares every lock with its rivals.
     Bench(bench::Bench),

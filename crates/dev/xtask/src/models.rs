@@ -19,8 +19,8 @@ use crate::report::Tally;
 pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore", "lockset-file"];
 
 /// The time limit for one model: several times the duration of the slowest model on a slow machine.
-/// With additional preemptions, a model may take six times as long. Only on Linux do the models reuse
-/// their threads' stacks, so they are several times slower on other systems.
+/// With additional preemptions, a model may take six times as long. Only on Linux do the models
+/// reuse their threads' stacks, so they are several times slower on other systems.
 pub(crate) const LIMIT: Duration =
     Duration::from_secs(if cfg!(target_os = "linux") { 300 } else { 1800 });
 

@@ -1,6 +1,6 @@
 //! `cargo xtask platforms` checks the types of the whole workspace for Windows and macOS, and those
-//! of the libraries for more targets. It runs the tests, the tour and the loom models under Wine. It
-//! works in a small Debian of its own, which `platforms.sh` creates.
+//! of the libraries for more targets. It runs the tests, the tour and the loom models under Wine.
+//! It works in a small Debian of its own, which `platforms.sh` creates.
 
 use std::fs;
 use std::process::Command;
@@ -156,7 +156,8 @@ fn test(mut cargo: Command, name: &str, threads: usize) -> Result<(Tally, String
     Ok((tally.unless_empty()?, output))
 }
 
-/// Prints the tests of the published crates that `output` lacks. Each without a reason is a failure.
+/// Prints the tests of the published crates that `output` lacks. Each without a reason is a
+/// failure.
 fn list_left_out(output: &str) -> Result<Tally> {
     let mut tally = Tally::default();
     println!("\nThese tests are not compiled for Windows:");

@@ -108,7 +108,8 @@ const CRATES: &[(&str, &[&str])] = &[
 /// The crates with the locks of one machine. They must not depend on any crate in [`HEAVY`].
 const LIGHT: &[&str] = &["lockset-mutex", "lockset-semaphore", "lockset-file"];
 
-/// Runtimes, clients, TLS stacks and C code. The entry `tokio` also matches names like `tokio-util`.
+/// Runtimes, clients, TLS stacks and C code. The entry `tokio` also matches names like
+/// `tokio-util`.
 const HEAVY: &[&str] =
     &["tokio", "async-std", "smol", "redis", "rusqlite", "openssl", "rustls", "cc"];
 
