@@ -57,11 +57,11 @@ pub fn path(url: &str) -> Result<(String, Parameters), Error> {
     let read = |url: &str| -> Result<(String, Parameters), Reason> {
         let (_, rest) = trimmed(url)?.split_once(':').unwrap_or_default();
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let path = decode(path)?;
         // `file:///C:/locks` is the usual URL of `C:/locks`.
         let has_drive = |path: &&str| cfg!(windows) && path.get(1..2) == Some(":");
-        let after_host = path.strip_prefix("///").or(path.strip_prefix("//localhost/"));
-        let path = after_host.filter(has_drive).unwrap_or(path);
-        Ok((decode(path)?, parameters(query)?))
+        let after_host = ["///", "//localhost/", "/"].iter().find_map(|it| path.strip_prefix(it));
+        Ok((after_host.filter(has_drive).unwrap_or(&path).to_owned(), parameters(query)?))
     };
     read(url).map_err(refuse)
 }

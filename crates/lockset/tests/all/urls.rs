@@ -195,6 +195,8 @@ fn every_spelling_is_the_same_file() {
         format!("File:{path}.lock\n"),
         format!("file://{after_host}.lock"),
         format!("file://localhost{after_host}.lock"),
+        format!("file://{}.lock", after_host.replace(':', "%3A")),
+        format!("file:{after_host}.lock"),
         format!("file:{encoded}.lock"),
     ] {
         assert!(is_taken(&url), "{url:?}");
@@ -267,6 +269,8 @@ fn printed_url_opens_the_same_locks() {
         ("postgres://h/db?hostaddr=::1", "postgres://h:5432/db?hostaddr=::1"),
         #[cfg(unix)]
         ("mariadb://app:word@h/a%3Fb?socket=/s", "mysql://app@h:3306/a%3Fb?socket=/s"),
+        #[cfg(windows)]
+        (r"mariadb://app:word@h/a%3Fb?socket=C:\s", r"mysql://app@h:3306/a%3Fb?socket=C:\s"),
         ("etcd://app:word@h?prefix=a", "etcd://h:2379?prefix=a"),
         ("zk://app:word@h/a%20b/", "zk://h:2181/a%20b"),
         (
