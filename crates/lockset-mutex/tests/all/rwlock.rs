@@ -117,8 +117,8 @@ fn a_waiting_upgradable_reader_does_not_hold_up_plain_readers() {
     });
 }
 
-// Not on Windows: only Linux wakes threads in order, and shows whether they sleep.
-#[cfg(target_os = "linux")]
+// Not on Windows: only Linux shows whether threads sleep, and only its futex wakes them in order.
+#[cfg(all(target_os = "linux", not(lockset_portable)))]
 #[test]
 fn a_new_reader_lines_up_behind_all_waiting_writers() {
     use std::sync::mpsc;
