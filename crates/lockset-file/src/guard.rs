@@ -218,7 +218,7 @@ impl FileGuard {
                 state.held = Held::Readers(1);
                 // Another process may have held the lock during the conversion, and removed the file.
                 place = self.place();
-                let is_kept = matches!(place, Ok(Place::Kept));
+                let is_kept = matches!(place, Ok(Place::Kept | Place::Unknown));
                 state.checked_paths.clear();
                 state.checked_paths.extend(is_kept.then(|| Arc::clone(&self.handle.path)));
                 self.mode = Mode::Shared;
@@ -230,7 +230,7 @@ impl FileGuard {
             converted
         });
         match converted {
-            Ok(Answer::Granted) if place? == Place::Kept => Ok(Some(self)),
+            Ok(Answer::Granted) if place? != Place::Lost => Ok(Some(self)),
             Ok(_) => Ok(None),
             Err(error) => Err(explain(&inode.files.path, "lock", error)),
         }

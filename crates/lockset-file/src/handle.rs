@@ -1,16 +1,16 @@
 //! The handle: the path of an opened lock, and the file that is at that path.
 
+use std::io;
 use std::path::{self, Path};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
 
 use lockset_api::{Error, ErrorKind};
 
 use crate::inode::{self, Inode};
 use crate::network::admit;
 use crate::options::Options;
-use crate::sys::{self, Extent, PerProcess, explain};
+use crate::sys::{self, Accepts, Extent, Identity, PerProcess, explain};
 
 /// The state that is shared by all clones and guards of one [`FileLock`](crate::FileLock), or of
 /// one lock on a byte range.
@@ -23,16 +23,10 @@ pub(crate) struct Handle {
     later: PerProcess<Mutex<Option<Arc<Inode>>>>,
     /// Whether another file has replaced `first` at the path.
     is_replaced: AtomicBool,
-    opened: Instant,
-    /// The time at which the last check of the path expires, in nanoseconds since `opened`.
-    relies_until: AtomicU64,
+    /// The process's root directory at the time of opening.
+    root: Option<Identity>,
     pub(crate) options: Options,
 }
-
-/// How long a check of the path stays valid. Requests within this time skip the check, which costs
-/// almost as much as locking and unlocking. So a busy lock checks its path only occasionally, and a
-/// rarely used lock checks at every request.
-const CHECK_LASTS: Duration = Duration::from_micros(50);
 
 impl Handle {
     pub(crate) fn open(options: Options, path: &Path, extent: Extent) -> Result<Arc<Self>, Error> {
@@ -60,8 +54,7 @@ impl Handle {
             first,
             later: PerProcess::new(),
             is_replaced: AtomicBool::new(false),
-            opened: Instant::now(),
-            relies_until: AtomicU64::new(0),
+            root: root(),
             options,
         }))
     }
@@ -91,46 +84,34 @@ impl Handle {
         Ok(Arc::clone(later.insert(inode)))
     }
 
-    /// Returns whether the path still leads to this file. If the system cannot tell, returns
-    /// `Place::Kept`.
+    /// Returns whether the path still leads to this file. If the system cannot distinguish files,
+    /// returns `Place::Kept`.
     pub(crate) fn place_of(&self, inode: &Inode) -> Result<Place, Error> {
         if !sys::DISTINGUISHES_FILES {
             return Ok(Place::Kept);
         }
-        match sys::identity_at(&self.path, self.options.opening().accepts) {
-            Ok(found) if found.as_ref() == Some(&inode.identity) => Ok(Place::Kept),
-            Ok(_) => Ok(Place::Lost),
-            // Many services drop their privileges after opening their files, and then cannot look
-            // up the path. They keep using the open file.
-            Err(_) if !self.options.removes => Ok(Place::Kept),
-            Err(error) => Err(explain(&self.path, "identify", error)),
+        let error = match sys::identity_at(&self.path, self.options.opening().accepts) {
+            Ok(found) if found.as_ref() == Some(&inode.identity) => return Ok(Place::Kept),
+            Ok(_) if root() == self.root => return Ok(Place::Lost),
+            Ok(_) => io::Error::other("the process has changed its root directory"),
+            Err(error) => error,
+        };
+        // Many services drop their privileges after opening their files, and then cannot look up
+        // the path. They keep using the open file, unless the other holders have left it.
+        if self.options.removes && sys::is_removed(&inode.files.main) {
+            return Err(explain(&self.path, "identify", error));
         }
+        Ok(Place::Unknown)
     }
 
     /// Returns whether the path still leads to this file. If not, the next request locks the file
     /// that is at the path by then. If there is no such file, it is created.
     #[inline]
     pub(crate) fn follow(&self, inode: &Arc<Inode>) -> Result<Place, Error> {
-        let now = self.opened.elapsed();
-        // Acquire: if the last check was of a new file, this thread must see `is_replaced`.
-        let until = Duration::from_nanos(self.relies_until.load(Ordering::Acquire));
-        // After a replacement, some threads may still lock the old file, and others the new one. So
-        // no thread relies on another thread's check. Relaxed: ordered by the load above.
-        if now < until && !self.is_replaced.load(Ordering::Relaxed) {
-            return Ok(Place::Kept);
+        match self.place_of(inode)? {
+            Place::Kept | Place::Unknown => Ok(Place::Kept),
+            Place::Lost => self.reopen(inode),
         }
-        let place = match self.place_of(inode)? {
-            Place::Kept => Place::Kept,
-            Place::Lost => self.reopen(inode)?,
-        };
-        // With `remove_on_release`, any holder may remove the file, so each request checks the
-        // path.
-        if place == Place::Kept && !self.options.removes {
-            let until = u64::try_from((now + CHECK_LASTS).as_nanos()).unwrap_or(0);
-            // Release: see the load above.
-            self.relies_until.store(until, Ordering::Release);
-        }
-        Ok(place)
     }
 
     #[cold]
@@ -158,6 +139,8 @@ pub(crate) enum Place {
     Kept,
     /// The path leads to another file, or to none.
     Lost,
+    /// This process cannot look the path up any more.
+    Unknown,
 }
 
 /// Opens the file at `path`, unless the options refuse its file system.
@@ -165,4 +148,10 @@ fn admitted(options: &Options, path: &Path, extent: Extent) -> Result<Arc<Inode>
     let inode = inode::open(path, options.opening(), extent)?;
     admit(&inode.files, path, options.network)?;
     Ok(inode)
+}
+
+/// Identifies the root directory. After chroot(2), a path does not mean what it meant before.
+fn root() -> Option<Identity> {
+    let identify = || sys::identity_at(Path::new("/"), Accepts::default());
+    sys::DISTINGUISHES_FILES.then(identify)?.ok()?
 }

@@ -21,13 +21,17 @@ use crate::waiter::{Fate, Waiter};
 /// Opens the file at this path. If there is none, creates it. If this process
 /// already has an [`Inode`] for the same part of the same file, returns that `Inode`.
 pub(crate) fn open(path: &Path, opening: Opening, extent: Extent) -> Result<Arc<Inode>, Error> {
-    let (file, for_helper) = sys::open_twice(path, opening)?;
+    let (file, for_helper) = match extent {
+        Extent::Whole => sys::open_twice(path, opening)?,
+        // Most ranges are opened for a single request: see `RangeLock::range` for the others.
+        Extent::Bytes(_) => (sys::open(path, opening)?, None),
+    };
     let identity = sys::identity(&file, path).map_err(|error| explain(path, "identify", error))?;
     let key = (identity, extent);
     let mut inodes = table();
     if let Some(inode) = inodes.get(&key).and_then(Weak::upgrade) {
-        // Returning closes the new descriptor. That releases no lock, because nothing was locked
-        // through this descriptor.
+        // Returning closes the new descriptors. That releases no lock, because nothing was locked
+        // through them.
         return Ok(inode);
     }
     let files = Files::new(path.into(), file, for_helper, extent);
@@ -179,7 +183,7 @@ impl Inode {
             match answer {
                 Ok(()) if state.kernel.is_some() || state.is_asking => {
                     // The lock that the helper has just acquired is not needed. Either this process
-                    // already has the lock through the main descriptor, or the first waiter is
+                    // already has the lock through the main descriptor, or another thread is
                     // requesting the lock through that descriptor.
                     let _ = self.files.unlock(By::Helper);
                 }
@@ -204,28 +208,20 @@ impl Inode {
     /// Sleeps in the kernel until it admits readers, and then serves the queue.
     ///
     /// This thread is needed only if a reader is first while the helper still asks on behalf of a
-    /// writer that has given up.
+    /// writer that has given up. It uses the main descriptor, which no request needs as long as a
+    /// writer of another process holds the lock.
     fn scout(self: Arc<Self>) {
-        let extent = self.files.extent;
-        let admitted = sys::open_again(&self.files.main, &self.files.path)
-            .and_then(|file| kernel::lock(&file, extent, Mode::Shared).map(|()| file));
+        let answer = self.files.lock(By::Main, Mode::Shared);
         let mut deferred = Deferred::default();
         let mut state = self.lock();
-        match admitted {
-            Ok(file) => {
-                state.has_scout = false;
-                // This thread's lock keeps writers out until the readers have their own.
-                state.serve(&self.files, &mut deferred);
-                let _ = kernel::unlock(&file, extent);
+        match answer {
+            Ok(()) => {
+                state.is_asking = false;
+                state.granted(&self.files, Mode::Shared, By::Main);
             }
-            // Without `/proc`, a removed file cannot be opened again. Its holder is about to
-            // release it if it uses `remove_on_release`, and that wakes the helper.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => state.has_scout = false,
-            Err(error) => {
-                state.scout_failed(error, &mut deferred);
-                state.serve(&self.files, &mut deferred);
-            }
+            Err(error) => state.scout_failed(error, &mut deferred),
         }
+        state.serve(&self.files, &mut deferred);
         drop(state);
         // The panic hook has already reported the panic of a waker.
         let _ = catch_unwind(AssertUnwindSafe(|| self.run(deferred)));
@@ -307,9 +303,8 @@ impl Files {
         }
     }
 
-    /// Opens the helper's descriptor. Only the helper calls this, and there is only one helper at a
-    /// time.
-    fn open_for_helper(&self) -> io::Result<()> {
+    /// Opens the helper's descriptor, if it is not open yet.
+    pub(crate) fn open_for_helper(&self) -> io::Result<()> {
         if self.for_helper.get().is_none() {
             let opened = sys::open_again(&self.main, &self.path)?;
             drop(self.for_helper.set(opened));

@@ -58,17 +58,19 @@ use crate::waiter::WaitKind;
 /// Limits:
 /// - The lock does not exclude programs that ignore it, or programs that use `fcntl` record locks.
 /// - If the file is removed or replaced while the lock is held, another process or another
-///   `FileLock` can lock the new file at the same time. Both can also hold the lock if the file was
-///   removed or replaced at most 50 µs before the first got the lock.
-///   [`Options::remove_on_release`] removes the file safely.
+///   `FileLock` can lock the new file at the same time. So a holder may replace the file only as
+///   its last step. [`Options::remove_on_release`] removes the file safely.
 /// - If the readers of one process always overlap, writers of other processes wait forever, as with
 ///   `flock` itself. Writers of the readers' own process do not starve, because new readers queue
 ///   behind those writers.
 /// - If a process dies while it holds the lock, any child that it has forked keeps the lock. A
 ///   child that has executed another program does not keep it. [`status`](Self::status) finds a
 ///   child that keeps the lock.
-/// - If the process cannot create more threads or descriptors, a wait that needs a new helper fails
-///   with `Unavailable`.
+/// - Each lock file takes two descriptors. With them, the lock keeps working after the process has
+///   given up its rights or changed its root directory. But the process then cannot follow the path
+///   to a new file, and a child that it forks cannot open the file anew.
+/// - If the process cannot create more threads, a wait that needs a new helper fails with
+///   `Unavailable`.
 /// - Except on Linux since 4.14, a fork handler tells a child from its parent. It runs after the
 ///   handlers that the program has registered earlier, which must not use or drop locks. It also
 ///   misses a fork that bypasses the C library, or that began before the first lock was opened.

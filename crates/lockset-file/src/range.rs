@@ -101,11 +101,22 @@ impl RangeLock {
 
     /// Returns a lock on one range.
     ///
+    /// The kernel tells holders apart by their descriptors, so this method and the locking methods
+    /// below open the file anew. A process that is going to give up its right to do so has to get
+    /// its ranges from this method first.
+    ///
     /// # Errors
     ///
     /// `Config` for a range that is empty or exceeds the 2⁶³ - 1 bytes that a file can have;
     /// otherwise as for [`open`](Self::open).
     pub fn range(&self, range: impl RangeBounds<u64>) -> Result<Region, Error> {
+        let region = self.open_range(range)?;
+        // If this fails, the helper tries again when it is needed, and reports the error.
+        let _ = region.handle.first.files.open_for_helper();
+        Ok(region)
+    }
+
+    fn open_range(&self, range: impl RangeBounds<u64>) -> Result<Region, Error> {
         let bytes = Bytes::of(&range).ok_or_else(|| {
             let detail = "the range is empty, or exceeds the largest possible file";
             Error::new(ErrorKind::Config, detail).with_lock(self.path.display())
@@ -121,7 +132,7 @@ impl RangeLock {
     ///
     /// As for [`range`](Self::range) and [`Lock::lock`].
     pub fn lock(&self, range: impl RangeBounds<u64>, mode: Mode) -> Result<RangeGuard, Error> {
-        let region = self.range(range)?;
+        let region = self.open_range(range)?;
         match mode {
             Mode::Exclusive => region.lock(),
             Mode::Shared => region.read(),
@@ -138,7 +149,7 @@ impl RangeLock {
         range: impl RangeBounds<u64>,
         mode: Mode,
     ) -> Result<Option<RangeGuard>, Error> {
-        self.range(range)?.try_mode(mode)
+        self.open_range(range)?.try_mode(mode)
     }
 
     /// Like [`lock`](Self::lock), but returns `Ok(None)` when `deadline` has passed.
@@ -152,7 +163,7 @@ impl RangeLock {
         mode: Mode,
         deadline: Deadline,
     ) -> Result<Option<RangeGuard>, Error> {
-        self.range(range)?.wait(mode, deadline)
+        self.open_range(range)?.wait(mode, deadline)
     }
 
     /// Like [`lock`](Self::lock), for tasks. Cancel-safe: a dropped future leaves nothing locked.
@@ -165,7 +176,7 @@ impl RangeLock {
         range: R,
         mode: Mode,
     ) -> impl Future<Output = Result<RangeGuard, Error>> + Send + use<R> {
-        let region = self.range(range);
+        let region = self.open_range(range);
         async move { region?.wait_async(mode).await }
     }
 
@@ -181,7 +192,7 @@ impl RangeLock {
         mode: Mode,
         deadline: Deadline,
     ) -> impl Future<Output = Result<Option<RangeGuard>, Error>> + Send + use<R> {
-        let region = self.range(range);
+        let region = self.open_range(range);
         async move {
             let region = region?;
             match mode {

@@ -95,11 +95,11 @@ struct Turn {
 /// 2. If the kernel has granted the lock and no guard holds it, the first waiter has been *called*,
 ///    which means that it was woken to take the lock ([`Fate::Called`]). That waiter will take the
 ///    lock or leave the queue.
-/// 3. If the kernel has granted nothing and there are waiters, either the first waiter or the
+/// 3. If the kernel has granted nothing and there are waiters, either the first waiter or a
 ///    helper sleeps in the kernel, or is about to sleep there.
 /// 4. Only one thread at a time locks or unlocks through the main descriptor. If `is_asking` is
-///    set, that thread is the first waiter. Otherwise it is the thread that has locked the mutex.
-///    The helper has a descriptor of its own.
+///    set, that thread is the first waiter or the scout. Otherwise it is the thread that has locked
+///    the mutex. The helper has a descriptor of its own.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) held: Held,
@@ -107,11 +107,10 @@ pub(crate) struct State {
     /// lead to one file.
     pub(crate) checked_paths: Vec<Arc<Path>>,
     pub(crate) kernel: Option<Grant>,
-    /// Whether the first waiter sleeps in the kernel, in a call that locks the main descriptor.
+    /// Whether a thread sleeps in the kernel, in a call that locks the main descriptor: the first
+    /// waiter, or the *scout*, a second helper (`Inode::scout`).
     pub(crate) is_asking: bool,
     pub(crate) helper: Helper,
-    /// Whether a second helper waits until readers are admitted: see `Inode::scout`.
-    pub(crate) has_scout: bool,
     pub(crate) queue: Queue,
     next_ticket: u64,
     turn: Turn,
@@ -281,7 +280,7 @@ impl State {
 
     /// Records that the scout could not wait. A reader that depends on the scout fails with `error`.
     pub(crate) fn scout_failed(&mut self, error: io::Error, deferred: &mut Deferred) {
-        self.has_scout = false;
+        self.is_asking = false;
         let is_reader = self.queue.front().is_some_and(|first| first.mode == Mode::Shared);
         if is_reader && self.needs_helper() && self.helper == Helper::Asks(Mode::Exclusive) {
             self.refuse_first(error, deferred);
@@ -314,9 +313,8 @@ impl State {
                         self.granted(files, Mode::Shared, By::Main);
                         return Step::Again;
                     }
-                    Ok(Answer::Busy) if self.has_scout => {}
                     Ok(Answer::Busy) => {
-                        self.has_scout = true;
+                        self.is_asking = true;
                         deferred.start_scout = true;
                     }
                     Err(error) => return self.fail_first(error, deferred),

@@ -4,7 +4,7 @@
 use std::fs::{File, OpenOptions};
 use std::path::Path;
 use std::time::Duration;
-use std::{io, iter, thread};
+use std::{io, thread};
 
 use lockset_api::{Error, ErrorKind};
 pub(crate) use lockset_sync::Process;
@@ -35,7 +35,7 @@ use unix as naming;
 mod bytes;
 
 pub(crate) use bytes::Bytes;
-pub(crate) use naming::{DISTINGUISHES_FILES, Identity, identity};
+pub(crate) use naming::{DISTINGUISHES_FILES, Identity, identity, is_removed};
 
 /// Which part of a file is locked. The kernel has one kind of lock for whole files, and another for
 /// byte ranges.
@@ -211,16 +211,16 @@ pub(crate) fn open_again(file: &File, path: &Path) -> io::Result<File> {
     }
 }
 
-/// Like [`open`], but may also return a second descriptor of the file, for the helper thread.
+/// Like [`open`], but also returns a second descriptor of the file, for the helper thread. By the
+/// time that the helper needs it, the process may have given up its right to open the file.
 ///
-/// Linux can open a removed file again, and Windows does not let an open lock file be removed. So
-/// there, the helper opens its descriptor when it first needs it. On other systems, that would fail
-/// if a holder has removed the file meanwhile.
+/// Some devices can be opened only once. The second descriptor is then missing, and only the waits
+/// that need the helper fail.
 pub(crate) fn open_twice(path: &Path, opening: Opening) -> Result<(File, Option<File>), Error> {
     /// A try fails only if the file is removed within microseconds after it was opened.
-    const TRIES: usize = if cfg!(any(target_os = "linux", windows)) { 0 } else { 100 };
+    const TRIES: usize = 100;
     let mut file = open(path, opening)?;
-    for () in iter::repeat_n((), TRIES) {
+    for _ in 0..TRIES {
         match open_again(&file, path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => file = open(path, opening)?,
             again => return Ok((file, again.ok())),

@@ -20,6 +20,10 @@ pub(crate) fn identity(_file: &File, path: &Path) -> io::Result<Identity> {
     identity_at(path)
 }
 
+pub(crate) const fn is_removed(_file: &File) -> bool {
+    false
+}
+
 pub(crate) fn identity_at(path: &Path) -> io::Result<Identity> {
     match fs::canonicalize(path) {
         // Some volumes of Windows, such as RAM disks, cannot name the final path of a file. There,

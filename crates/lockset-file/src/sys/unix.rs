@@ -56,6 +56,11 @@ pub(crate) fn identity(file: &File, _path: &Path) -> io::Result<Identity> {
     file.metadata().map(|found| Identity { device: found.dev(), inode: found.ino() })
 }
 
+/// Returns whether no path leads to the file any more.
+pub(crate) fn is_removed(file: &File) -> bool {
+    !file.metadata().is_ok_and(|found| found.nlink() > 0)
+}
+
 pub(super) fn identity_at(path: &Path) -> io::Result<Identity> {
     fs::symlink_metadata(path).map(|found| Identity { device: found.dev(), inode: found.ino() })
 }

@@ -2,7 +2,6 @@
 //! lock the file. `conformance.rs` tests what every lock must do.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use lockset_api::{ErrorKind, block_on};
@@ -99,8 +98,8 @@ fn a_running_program_can_be_locked() {
     drop(guard);
 }
 
-/// All `FileLock`s of a process on one file share a descriptor, even if they were opened by
-/// different paths. The kernel would treat a second descriptor as another lock owner.
+/// All `FileLock`s of a process on one file share two descriptors, even if they were opened by
+/// different paths. The kernel would treat each further descriptor as another lock owner.
 // Not on Windows: it reads `/proc`.
 #[cfg(target_os = "linux")]
 #[test]
@@ -116,11 +115,11 @@ fn a_process_opens_a_file_once_and_closes_it() {
         found.filter(|found| found.ino() == inode).count()
     };
     let others = [FileLock::open(&path).unwrap(), FileLock::open(&link).unwrap(), lock.clone()];
-    assert_eq!(openings(), 1);
+    assert_eq!(openings(), 2);
     let guard = others[1].lock().unwrap();
     assert!(others.iter().all(|other| other.try_lock().unwrap().is_none()));
     drop((lock, others));
-    assert_eq!(openings(), 1, "the guard should keep the file open");
+    assert_eq!(openings(), 2, "the guard should keep the file open");
     drop(guard);
     assert_eq!(openings(), 0);
 }
@@ -187,10 +186,6 @@ fn a_lock_follows_its_path_after_the_file_was_removed() {
         for is_replaced in [false, true] {
             let (_dir, path, lock) = new_lock();
             drop(lock.lock().expect("locks"));
-            // A lock skips the check of its path for 50 µs after the last check. Wait until that
-            // time is over.
-            let checked = Instant::now();
-            while checked.elapsed() < Duration::from_millis(1) {}
             fs::remove_file(&path).expect("removes");
             if is_replaced {
                 fs::write(&path, "new").expect("writes");
@@ -202,6 +197,28 @@ fn a_lock_follows_its_path_after_the_file_was_removed() {
             assert_eq!(peer.ask("try"), "held");
             assert!(lock.try_lock().expect("no error").is_none());
         }
+    }
+}
+
+/// However soon the holder locks again, it has to lock the new file. Only a lock's first
+/// replacement tells, since the lock then knows that its file has changed.
+// Not on Windows: an open lock file cannot be replaced.
+#[cfg(unix)]
+#[test]
+fn a_holder_that_replaces_the_file_locks_the_new_one_next() {
+    let (dir, path) = lock_file();
+    let next = dir.path().join("next");
+    for round in 0..200 {
+        let lock = FileLock::open(&path).expect("opens");
+        fs::write(&next, "").expect("writes");
+        let guard = lock.lock().expect("locks");
+        let changed =
+            if round % 2 == 0 { fs::rename(&next, &path) } else { fs::remove_file(&path) };
+        changed.expect("the file is ours");
+        drop(guard);
+        let _guard = lock.lock().expect("locks");
+        let other = fs::File::create(&path).expect("opens");
+        assert!(other.try_lock().is_err(), "two holders in round {round}");
     }
 }
 

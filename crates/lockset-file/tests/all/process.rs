@@ -3,15 +3,15 @@
 //! - A forked child does not release its parent's lock, does not keep that lock held, and does not
 //!   use that lock as its own.
 //! - A wait in the kernel continues after signals interrupt it.
-//! - If a process cannot create more threads or descriptors, a wait that needs a new thread or
-//!   descriptor fails instead of hanging.
+//! - If a process cannot create more threads, a wait that needs a new thread fails instead of
+//!   hanging.
 
 // Not on Windows: these tests fork, send signals, or change users and limits.
 #![cfg(target_os = "linux")]
 
 use std::fs::{self, File, Permissions};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, chroot};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -129,6 +129,64 @@ fn a_lock_whose_path_became_unreadable_still_works() {
     });
     permit(dir.path(), 0o700);
     assert!(works);
+}
+
+#[test]
+fn every_way_to_wait_works_without_the_right_to_open_the_file() {
+    for options in [Options::new(), Options::new().remove_on_release()] {
+        let (dir, path) = lock_file();
+        let works = in_a_child(|| {
+            let lock = options.open(&path).expect("opens");
+            let other = File::open(&path).expect("opens");
+            let ranges = RangeLock::open(&path).expect("opens");
+            let range = ranges.range(0..8).expect("opens");
+            let overlapping = ranges.range(4..12).expect("opens").lock().expect("locks");
+            other.lock().expect("it is free");
+            permit(&path, 0);
+            permit(dir.path(), 0);
+            drop_privileges();
+
+            // The helper goes on asking for this writer, so the reader needs a second helper.
+            assert!(lock.lock_until(soon()).expect("no error").is_none());
+            assert!(lock.read_until(soon()).expect("no error").is_none());
+            let reader = queued(lock.read_async());
+            other.lock_shared().expect("locks");
+            drop(block_on(reader).expect("locks"));
+            waiting_works(&lock, &other);
+            assert!(lock.lock().expect("locks").downgrade().expect("no error").is_some());
+
+            assert!(range.lock_until(soon()).expect("no error").is_none());
+            drop(overlapping);
+            block_on(range.lock_async()).is_ok()
+        });
+        permit(dir.path(), 0o700);
+        assert!(works);
+    }
+}
+
+/// In the new root directory, the lock's path leads to a file that no other process locks.
+#[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+fn a_lock_keeps_its_file_in_another_root_directory() {
+    for options in [Options::new(), Options::new().remove_on_release()] {
+        let (dir, path) = lock_file();
+        let namesake = dir.path().join(path.strip_prefix("/").unwrap());
+        fs::create_dir_all(namesake.parent().unwrap()).unwrap();
+        fs::write(&namesake, "").unwrap();
+        assert!(in_a_child(|| {
+            let lock = options.open(&path).expect("opens");
+            let other = File::open(&path).expect("opens");
+            if chroot(dir.path()).is_err() {
+                // SAFETY: the call takes no pointer. In its own namespace, any user may `chroot`.
+                unsafe { libc::unshare(libc::CLONE_NEWUSER) };
+                chroot(dir.path()).expect("this user may create namespaces");
+            }
+            other.lock().expect("it is free");
+            waiting_works(&lock, &other);
+            lock.lock().is_ok_and(|_held| other.try_lock().is_err())
+        }));
+        assert!(namesake.exists());
+    }
 }
 
 /// Runs `inside` in a forked child that is subject to file permissions. The child cannot write a
@@ -613,8 +671,8 @@ fn held(path: &Path) -> (FileLock, File) {
 }
 
 #[test]
-fn waits_fail_if_no_thread_or_descriptor_can_be_created() {
-    alone("process::waits_fail_if_no_thread_or_descriptor_can_be_created", || {
+fn waits_need_a_new_thread_but_no_new_descriptor() {
+    alone("process::waits_need_a_new_thread_but_no_new_descriptor", || {
         let (dir, path) = lock_file();
         let (lock, other) = held(&path);
         // No thread can start: its stack needs two megabytes of memory, and only one megabyte is
@@ -627,9 +685,8 @@ fn waits_fail_if_no_thread_or_descriptor_can_be_created() {
         // No file can be opened: only the descriptors 0, 1 and 2 are allowed, and they are taken.
         limited(Resource::RLIMIT_NOFILE, 3, || {
             refused(FileLock::open(dir.path().join("third")));
-            every_wait_fails(&lock);
+            waiting_works(&lock, &other);
         });
-        waiting_works(&lock, &other);
     });
 }
 
@@ -644,7 +701,6 @@ fn a_reader_fails_if_its_own_helper_cannot_wait() {
         drop(writer);
         let reads = || refused(lock.read_until(Deadline::after(Duration::from_secs(10))));
         limited(Resource::RLIMIT_AS, mapped() + (1 << 20), reads);
-        limited(Resource::RLIMIT_NOFILE, 3, reads);
         waiting_works(&lock, &other);
     });
 }

@@ -188,6 +188,25 @@ fn a_reader_is_admitted_after_the_writer_before_it_gave_up() {
     });
 }
 
+/// The helper sleeps in the kernel on behalf of a writer that has given up, so a second helper waits
+/// for the reader. That reader gives up, too, and the next writer has to get past both helpers.
+#[test]
+fn a_writer_is_served_after_a_writer_and_a_reader_gave_up() {
+    model(Some(2), Options::new(), |guarded| {
+        let process = Outsider::lock(Mode::Exclusive);
+        let mut context = Context::from_waker(Waker::noop());
+        let mut writer = Box::pin(guarded.lock.lock_async());
+        assert!(writer.as_mut().poll(&mut context).is_pending());
+        loom::thread::yield_now();
+        drop(writer);
+        assert!(Box::pin(guarded.lock.read_async()).as_mut().poll(&mut context).is_pending());
+        visit(&guarded, process);
+        let _guard = guarded.lock.lock().expect("locks");
+        assert!(Outsider::try_lock(Mode::Shared).is_none(), "the writer shares the file");
+        assert_eq!(guarded.number(), 1);
+    });
+}
+
 /// If the reader is granted the lock while it gives up, the lock is released.
 #[test]
 #[ignore = "slow: cargo xtask prove"]
