@@ -13,7 +13,6 @@ use tokio::task::unconstrained;
 
 use super::config::Replicas;
 use super::error::is_broken;
-use super::sql::CLOCK;
 use super::tls;
 use crate::RequestId;
 use crate::servers::net::Connection;
@@ -44,10 +43,6 @@ const SETUP: &str = "SET NAMES utf8mb4; \
 /// Whether the server applies another server's writes. Only MariaDB tells that to every user.
 const IS_REPLICA: &str = "0 /*M! OR EXISTS (SELECT 1 FROM information_schema.global_status \
                           WHERE variable_name = 'SLAVES_RUNNING' AND variable_value > 0) */";
-
-/// How long a session relies on the answer to [`IS_REPLICA`]. To give it, the server collects all
-/// its counters, which costs more than a lock.
-const ROLE_AGE: Duration = Duration::from_secs(1);
 
 /// The name of the column that ends the answer to [`Text::body`].
 const END: &str = "lockset_end";
@@ -109,8 +104,6 @@ pub(super) struct Session {
     /// Set when another server has become the primary.
     pub(super) is_deposed: Arc<AtomicBool>,
     replicas: Replicas,
-    /// When the session last asked whether its server is a replica.
-    role_asked: Option<Instant>,
 }
 
 impl Session {
@@ -125,7 +118,6 @@ impl Session {
             is_writable: false,
             is_deposed: Arc::default(),
             replicas,
-            role_asked: None,
         };
         let facts = session.guarded(&Text::read(format!(
             "SELECT GET_LOCK({}, 0), CONCAT_WS(' ', @@server_id, @@hostname, @@port), \
@@ -156,7 +148,7 @@ impl Session {
     /// `read_only` does not stop a user with the privilege `SUPER`, but a read-only session does.
     /// The server may also become read-only between the check and the write. So the check is
     /// repeated after the body: if it passes then, the write was logged before the switchover began.
-    fn guarded(&mut self, text: &Text) -> String {
+    fn guarded(&self, text: &Text) -> String {
         let version = self.conn.as_ref().map_or((0, 0, 0), Conn::server_version);
         let has_old_name = version < (5, 7, 20) || ((10, 0, 0)..(11, 1, 0)).contains(&version);
         let read_only = if has_old_name { "tx_read_only" } else { "transaction_read_only" };
@@ -167,20 +159,10 @@ impl Session {
         );
         let guard = format!("SET {REFUSES} = {refuses}; SET SESSION {read_only} = {REFUSES}");
         let is_replica = if self.replicas == Replicas::Allowed { "0" } else { IS_REPLICA };
-        let mut statements = Vec::new();
-        let role;
-        if self.role_asked.is_none_or(|asked| asked.elapsed() > ROLE_AGE) {
-            self.role_asked = Some(Instant::now());
-            role = format!("SET @lockset_replica = {is_replica}, @lockset_asked = {CLOCK}");
-            statements.push(&role);
-        }
-        let role_after_wait;
+        let role = format!("SET @lockset_replica = {is_replica}");
+        let mut statements = vec![&role];
         if let Some(wait) = &text.wait {
-            // Only the server knows how long the wait has taken.
-            let is_old = format!("{CLOCK} - @lockset_asked > {}", ROLE_AGE.as_micros());
-            role_after_wait =
-                format!("SET @lockset_replica = IF({is_old}, {is_replica}, @lockset_replica)");
-            statements.extend([&guard, wait, &role_after_wait]);
+            statements.extend([&guard, wait, &role]);
         }
         let end = format!("SELECT {REFUSES} OR {refuses} AS {END}");
         statements.extend([&guard, &text.body, &end]);

@@ -130,8 +130,6 @@ fn server_that_becomes_a_replica_grants_nothing_to_a_waiter() {
     let held = job(&server.url(), LONG).lock().unwrap();
     let waiting = job(&server.url(), LONG).request(Deadline::after(Duration::from_secs(6)));
     until_waiting(&locks(&server.url()), "job", 1);
-    // A session may rely on the role for a second. The waiter's first check also comes by then.
-    assert_eq!(held.lost().wait(Deadline::after(Duration::from_millis(1500))), None);
     ask(server, "UPDATE lockset_lease SET request = NULL; START SLAVE");
     eventually("it replicates", || {
         status(server, "SLAVE").get::<String, _>("Slave_IO_Running").unwrap() == "Yes"
