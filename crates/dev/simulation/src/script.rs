@@ -217,8 +217,10 @@ impl Script {
         let time_limit = self.within(self.shared.ttl * 3);
         // A single attempt may be followed by a renewal.
         let one_try = self.shared.ttl * 3 / 2;
+        // A try first waits, for up to half a second, while its process passes the lease on.
+        let behind_release = self.shared.ttl.min(Duration::from_millis(500));
         let (limit, answer) = match self.rng.u8(..10) {
-            0..=1 => (one_try, lock.try_lock_async().await),
+            0..=1 => (behind_release + one_try, lock.try_lock_async().await),
             2..=5 => {
                 let deadline = Deadline::at(asked + time_limit);
                 (time_limit.max(one_try), lock.lock_until_async(deadline).await)

@@ -297,10 +297,13 @@ impl Model for Relay {
                 },
             ),
             Property::sometimes("the line is contested", |_, state: &State| state.is_contested),
-            Property::sometimes("a call is outdated", |_, state: &State| {
+            // Only a mishap can outdate a call.
+            Property::sometimes("a call is outdated", |model: &Self, state: &State| {
                 let mut messages = state.network.iter();
-                messages
-                    .any(|sent| matches!(sent, Message::Answer { answer: Relayed::Outdated, .. }))
+                model.mishaps == 0
+                    || messages.any(|sent| {
+                        matches!(sent, Message::Answer { answer: Relayed::Outdated, .. })
+                    })
             }),
         ]
     }
