@@ -2,7 +2,9 @@
 
 use core::cell::Cell;
 use core::num::NonZeroUsize;
+use core::ptr;
 use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use lock_api::GetThreadId;
 
@@ -10,6 +12,10 @@ use lock_api::GetThreadId;
 ///
 /// No number is used twice. So a new thread does not inherit a lock whose guard an ended thread has
 /// leaked.
+///
+/// A process may contain several copies of this crate, for example in plug-ins. Each copy counts
+/// from a start of its own, a hash of its address, so threads exclude each other across copies. A
+/// thread has another number in each copy, so it can lock again only through the same copy.
 ///
 /// ```
 /// use lockset::RawThreadId;
@@ -45,6 +51,10 @@ fn next() -> NonZeroUsize {
     static USED: AtomicUsize = AtomicUsize::new(0);
     // Relaxed, both: the number only has to be unique.
     let used = USED.try_update(Relaxed, Relaxed, |used| used.checked_add(1));
-    NonZeroUsize::MIN
-        .saturating_add(used.expect("fewer than `usize::MAX` threads have ever locked"))
+    let mut hasher = DefaultHasher::new();
+    ptr::from_ref(&USED).hash(&mut hasher);
+    // The start is in the lower half, which leaves room for `isize::MAX` threads.
+    let start = NonZeroUsize::MIN.saturating_add(hasher.finish() as usize / 2);
+    let own = used.ok().and_then(|used| start.checked_add(used));
+    own.expect("fewer than `isize::MAX` threads have ever locked")
 }

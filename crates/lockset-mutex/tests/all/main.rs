@@ -20,6 +20,7 @@ mod ladder;
 mod miri;
 mod on_thread;
 mod rwlock;
+mod thread_id;
 
 use std::sync::Arc;
 use std::thread;
