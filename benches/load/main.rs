@@ -1,4 +1,4 @@
-//! Locks under load: many leases, many tasks, hot locks, and the mutex in small programs.
+//! Locks under load: many leases, many tasks, hot locks, and small threaded programs.
 //!
 //! `load [WORD]` runs each scenario whose name contains the word, three times. Each run is a process
 //! of its own, `load once NAME`, which prints its figures. The result is a table with a column for
@@ -21,6 +21,8 @@ use std::fmt::Write as _;
 use std::process::{Command, ExitCode, Stdio};
 
 use measure::{Figure, Result};
+#[cfg(feature = "mutex")]
+use programs::Subject;
 
 /// Measures once. The arguments are for scenarios that start further processes of their own.
 type Scenario = fn(&[String]) -> Result<Vec<Figure>>;
@@ -38,9 +40,13 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("64 tasks, quorum", tasks::quorum),
     #[cfg(feature = "redis")]
     ("a pair, Redis", tasks::pairs),
-    // The mutex.
+    // The locks of threads.
     #[cfg(feature = "mutex")]
-    (programs::NAME, programs::run),
+    (Subject::Mutex.scenario(), |arguments| Subject::Mutex.run(arguments)),
+    #[cfg(feature = "mutex")]
+    (Subject::RwLock.scenario(), |arguments| Subject::RwLock.run(arguments)),
+    #[cfg(feature = "mutex")]
+    (Subject::Condvar.scenario(), |arguments| Subject::Condvar.run(arguments)),
     // One lock, many threads.
     #[cfg(feature = "redis")]
     ("hot lock, Redis", hot::in_redis),

@@ -1,120 +1,164 @@
-//! `Mutex` beside the mutexes of std and parking_lot, in twelve small programs.
+//! `Mutex`, `RwLock` and `Condvar` beside those of std and parking_lot, in small programs, on an
+//! idle machine and on a busy one.
 //!
-//! Which mutex wins depends on where the system puts the threads and their data. So five processes
+//! Which lock wins depends on where the system puts the threads and their data. So five processes
 //! each run every program, and a figure is the median of the five. Figures for several programs or
-//! numbers of threads are geometric means.
+//! numbers of threads are geometric means. The speed of each single program goes to stderr.
 
-mod judging;
 mod locks;
 mod race;
-mod tuning;
+
+mod condvar {
+    pub(super) mod judging;
+    mod monitor;
+    pub(super) mod tuning;
+}
+mod mutex {
+    pub(super) mod judging;
+    pub(super) mod tuning;
+}
+mod rwlock {
+    pub(super) mod judging;
+    pub(super) mod tuning;
+}
 
 use std::time::Duration;
 
 use crate::measure::{Figure, Result, median};
 use crate::run_apart;
 use locks::{Kind, Lockset, ParkingLot, Std, Timed};
-use race::{Race, Sample};
+use race::{Race, Sample, on_busy_machine};
 
-pub(crate) const NAME: &str = "programs, mutex";
+/// The lock that a set of programs tests.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Subject {
+    Mutex,
+    RwLock,
+    Condvar,
+}
 
 const PROCESSES: usize = 5;
 const THREADS: [usize; 4] = [2, 4, 8, 16];
-const MUTEXES: [&str; 3] = ["`Mutex`", "parking_lot", "std"];
-/// How long a race lasts.
-const SPAN: Duration = Duration::from_millis(22);
-/// How long the further race lasts that measures the longest wait.
-const TIMED_SPAN: Duration = Duration::from_millis(12);
+/// Lockset, and its two rivals.
+const LIBRARIES: usize = 3;
+/// How long a race lasts on the idle machine. A further race of half that time measures the longest
+/// wait.
+const IDLE_SPAN: Duration = Duration::from_millis(25);
+/// The same for the busy machine, where a race has to cover many time slices of the scheduler.
+const BUSY_SPAN: Duration = Duration::from_millis(80);
 
-/// The samples of one program with one number of threads: one for each process and mutex.
-type Cell = Vec<[Sample; MUTEXES.len()]>;
+/// The samples of one program with one number of threads: one for each process and library.
+type Cell = Vec<[Sample; LIBRARIES]>;
 
-/// Compares the mutexes. With a number as its argument, this is one of the processes.
-pub(crate) fn run(arguments: &[String]) -> Result<Vec<Figure>> {
-    if let [process] = arguments {
-        return measure(process.parse()?);
-    }
-    let names: Vec<&str> = programs::<Lockset>().into_iter().map(|(name, _)| name).collect();
-    let mut cells = vec![Cell::new(); names.len() * THREADS.len()];
-    for process in 0..PROCESSES {
-        let samples = measure_apart(process)?;
-        for (cell, samples) in cells.iter_mut().zip(samples.as_chunks().0) {
-            cell.push(*samples);
+impl Subject {
+    pub(crate) const fn scenario(self) -> &'static str {
+        match self {
+            Self::Mutex => "programs, mutex",
+            Self::RwLock => "programs, rwlock",
+            Self::Condvar => "programs, condvar",
         }
     }
-    let mut figures = speeds(&names, &cells);
-    let mut compare = |what: &str, of: fn(&Sample) -> f64| {
-        for (nth, mutex) in MUTEXES.iter().enumerate() {
-            let of_cell = |cell: &Cell| median(cell.iter().map(|samples| of(&samples[nth])));
-            let mean = geometric_mean(&Vec::from_iter(cells.iter().map(of_cell)));
-            figures.push(Figure::new(format!("{mutex} in all programs: {what}"), mean));
+
+    /// Compares the libraries. With arguments, this is one of the processes.
+    pub(crate) fn run(self, arguments: &[String]) -> Result<Vec<Figure>> {
+        match arguments {
+            [machine, process] if machine == "busy" => {
+                on_busy_machine(|| self.measure(process.parse()?, BUSY_SPAN))
+            }
+            [_, process] => self.measure(process.parse()?, IDLE_SPAN),
+            _ => Ok(self.compare("idle")?.into_iter().chain(self.compare("busy")?).collect()),
         }
+    }
+
+    /// Returns the tuning half, and then the judging half.
+    fn programs<K: Kind>(self) -> Vec<(&'static str, Race)> {
+        match self {
+            Self::Mutex => {
+                [mutex::tuning::programs::<K>(), mutex::judging::programs::<K>()].concat()
+            }
+            Self::RwLock => {
+                [rwlock::tuning::programs::<K>(), rwlock::judging::programs::<K>()].concat()
+            }
+            Self::Condvar => {
+                [condvar::tuning::programs::<K>(), condvar::judging::programs::<K>()].concat()
+            }
+        }
+    }
+
+    fn compare(self, machine: &str) -> Result<Vec<Figure>> {
+        let programs = self.programs::<Lockset>();
+        let mut cells = vec![Cell::new(); programs.len() * THREADS.len()];
+        for process in 0..PROCESSES {
+            let samples = self.measure_apart(machine, process)?;
+            for (cell, samples) in cells.iter_mut().zip(samples.as_chunks().0) {
+                cell.push(*samples);
+            }
+        }
+        let speeds = of_best_rival(&cells, |sample| sample.speed);
+        for ((name, _), speeds) in programs.iter().zip(speeds.chunks(THREADS.len())) {
+            eprintln!("{self:?}, {machine}, {THREADS:?} threads: {speeds:.2?} in {name}");
+        }
+        let (tuning, judging) = speeds.split_at(speeds.len() / 2);
+        let mean = |merit| geometric_mean(&of_best_rival(&cells, merit));
+        let mut rows = vec![
+            ("speed in the tuning half", geometric_mean(tuning)),
+            ("speed in the judging half", geometric_mean(judging)),
+            ("speed in the worst program", least(speeds.chunks(THREADS.len()).map(geometric_mean))),
+            ("speed in the worst program and number of threads", least(speeds.iter().copied())),
+            ("Jain's index", mean(|sample| sample.fairness)),
+            ("longest wait", mean(|sample| sample.longest_wait.recip()).recip()),
+        ];
+        if cfg!(unix) {
+            rows.push(("processor time", mean(|sample| sample.processor_time.recip()).recip()));
+        }
+        let name = |what| format!("`{self:?}`, {machine}: {what}, of best rival");
+        Ok(rows.into_iter().map(|(what, value)| Figure::new(name(what), value)).collect())
+    }
+
+    /// Runs each program once with each number of threads and each library. Returns the fields of
+    /// the samples, for [`measure_apart`](Self::measure_apart) to read.
+    fn measure(self, process: usize, span: Duration) -> Result<Vec<Figure>> {
+        let plain =
+            [self.programs::<Lockset>(), self.programs::<ParkingLot>(), self.programs::<Std>()];
+        let timed = [
+            self.programs::<Timed<Lockset>>(),
+            self.programs::<Timed<ParkingLot>>(),
+            self.programs::<Timed<Std>>(),
+        ];
+        let mut fields = Vec::new();
+        for program in 0..plain[0].len() {
+            for (nth, threads) in THREADS.into_iter().enumerate() {
+                let mut samples = [Sample::default(); LIBRARIES];
+                let order = (0..LIBRARIES).map(|turn| (process + nth + turn) % LIBRARIES);
+                for library in order.clone() {
+                    let (_, race) = plain[library][program];
+                    samples[library] = race(threads, span)?;
+                }
+                for library in order {
+                    let (_, race) = timed[library][program];
+                    samples[library].longest_wait = race(threads, span / 2)?.longest_wait;
+                }
+                fields.extend(samples.into_iter().flat_map(to_fields));
+            }
+        }
+        Ok(fields.into_iter().map(|value| Figure::new("", value)).collect())
+    }
+
+    /// Runs [`measure`](Self::measure) in a new process.
+    fn measure_apart(self, machine: &str, process: usize) -> Result<Vec<Sample>> {
+        let figures = run_apart(self.scenario(), &[machine, &process.to_string()])?;
+        let fields: Vec<f64> = figures.iter().map(|figure| figure.value).collect();
+        Ok(fields.as_chunks().0.iter().copied().map(from_fields).collect())
+    }
+}
+
+/// Returns Lockset's `merit` in each cell, as a multiple of the better rival's. More is better.
+fn of_best_rival(cells: &[Cell], merit: fn(&Sample) -> f64) -> Vec<f64> {
+    let of_cell = |cell: &Cell| {
+        let against = |rival| median(cell.iter().map(|all| merit(&all[0]) / merit(&all[rival])));
+        least((1..LIBRARIES).map(against))
     };
-    compare("Jain's index", |sample| sample.fairness);
-    compare("longest wait, µs", |sample| sample.longest_wait * 1e6);
-    if cfg!(unix) {
-        compare("processor time for a step, ns", |sample| sample.processor_time * 1e9);
-    }
-    Ok(figures)
-}
-
-/// Returns the tuning half, and then the judging half.
-fn programs<K: Kind>() -> Vec<(&'static str, Race)> {
-    [tuning::programs::<K>(), judging::programs::<K>()].concat()
-}
-
-/// Returns the speeds of `Mutex`: for each program, for each half, and at worst.
-fn speeds(names: &[&str], cells: &[Cell]) -> Vec<Figure> {
-    let of_cells: Vec<f64> = cells.iter().map(relative_speed).collect();
-    let of_programs: Vec<f64> = of_cells.chunks(THREADS.len()).map(geometric_mean).collect();
-    let (tuning, judging) = of_programs.split_at(names.len() / 2);
-    let summary = [
-        ("the tuning half", geometric_mean(tuning)),
-        ("the judging half", geometric_mean(judging)),
-        ("the worst program", least(of_programs.iter().copied())),
-        ("the worst program and number of threads", least(of_cells.iter().copied())),
-    ];
-    let rows = names.iter().copied().zip(of_programs.iter().copied()).chain(summary);
-    rows.map(|(name, speed)| Figure::new(format!("`Mutex`, {name}: speed of best rival"), speed))
-        .collect()
-}
-
-/// Returns the speed of `Mutex` as a multiple of the speed of the faster rival.
-fn relative_speed(cell: &Cell) -> f64 {
-    let against = |rival: usize| median(cell.iter().map(|all| all[0].speed / all[rival].speed));
-    least((1..MUTEXES.len()).map(against))
-}
-
-/// Runs each program once with each number of threads and each mutex. Returns the fields of the
-/// samples, for [`measure_apart`] to read.
-fn measure(process: usize) -> Result<Vec<Figure>> {
-    let plain = [programs::<Lockset>(), programs::<ParkingLot>(), programs::<Std>()];
-    let timed =
-        [programs::<Timed<Lockset>>(), programs::<Timed<ParkingLot>>(), programs::<Timed<Std>>()];
-    let mut fields = Vec::new();
-    for program in 0..plain[0].len() {
-        for (nth, threads) in THREADS.into_iter().enumerate() {
-            let mut samples = [Sample::default(); MUTEXES.len()];
-            let order = (0..MUTEXES.len()).map(|turn| (process + nth + turn) % MUTEXES.len());
-            for mutex in order.clone() {
-                let (_, race) = plain[mutex][program];
-                samples[mutex] = race(threads, SPAN)?;
-            }
-            for mutex in order {
-                let (_, race) = timed[mutex][program];
-                samples[mutex].longest_wait = race(threads, TIMED_SPAN)?.longest_wait;
-            }
-            fields.extend(samples.into_iter().flat_map(to_fields));
-        }
-    }
-    Ok(fields.into_iter().map(|value| Figure::new("", value)).collect())
-}
-
-/// Runs [`measure`] in a new process.
-fn measure_apart(process: usize) -> Result<Vec<Sample>> {
-    let figures = run_apart(NAME, &[&process.to_string()])?;
-    let fields: Vec<f64> = figures.iter().map(|figure| figure.value).collect();
-    Ok(fields.as_chunks().0.iter().copied().map(from_fields).collect())
+    cells.iter().map(of_cell).collect()
 }
 
 /// Times become nanoseconds, since a figure is printed with four decimals.

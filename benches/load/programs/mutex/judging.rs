@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::fmt::Write as _;
 use std::hint::black_box;
 
-use super::locks::Kind;
-use super::race::{Program, Race, Worker, digest, race, wrapping_sum};
+use crate::programs::locks::Kind;
+use crate::programs::race::{Program, Race, Worker, digest, race, wrapping_sum};
 
-pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 6] {
+pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 8] {
     [
         ("timer queue", race::<Timers<K>>),
         ("message pool", race::<MessagePool<K>>),
@@ -17,6 +17,8 @@ pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 6] {
         ("order book", race::<OrderBook<K>>),
         ("recent events", race::<RecentEvents<K>>),
         ("warehouses", race::<Warehouses<K>>),
+        ("high scores", race::<HighScores<K>>),
+        ("sorted batches", race::<SortedBatches<K>>),
     ]
 }
 
@@ -24,7 +26,7 @@ pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 6] {
 struct Timers<K: Kind>(K::Mutex<BinaryHeap<Reverse<u64>>>);
 
 impl<K: Kind> Program for Timers<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(BinaryHeap::from([Reverse(0); 24])))
     }
 
@@ -50,7 +52,7 @@ struct Message {
 }
 
 impl<K: Kind> Program for MessagePool<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(VecDeque::new()))
     }
 
@@ -82,7 +84,7 @@ struct Requests {
 }
 
 impl<K: Kind> Program for Gauge<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(Requests::default()))
     }
 
@@ -109,7 +111,7 @@ impl<K: Kind> Program for Gauge<K> {
 struct OrderBook<K: Kind>(K::Mutex<BTreeMap<usize, u64>>);
 
 impl<K: Kind> Program for OrderBook<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(BTreeMap::new()))
     }
 
@@ -135,7 +137,7 @@ impl<K: Kind> Program for OrderBook<K> {
 struct RecentEvents<K: Kind>(K::Mutex<VecDeque<String>>);
 
 impl<K: Kind> Program for RecentEvents<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(VecDeque::from(vec![String::new(); 128])))
     }
 
@@ -159,7 +161,7 @@ impl<K: Kind> Program for RecentEvents<K> {
 struct Warehouses<K: Kind>([K::Mutex<[u64; 32]>; 3]);
 
 impl<K: Kind> Program for Warehouses<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(std::array::from_fn(|_| K::mutex([0; 32])))
     }
 
@@ -176,5 +178,50 @@ impl<K: Kind> Program for Warehouses<K> {
 
     fn total(&self) -> u64 {
         wrapping_sum(self.0.iter().map(|warehouse| K::lock(warehouse).iter().sum()))
+    }
+}
+
+/// Plays a round, and updates a sorted list of scores. The round takes several times as long.
+struct HighScores<K: Kind>(K::Mutex<Vec<u64>>);
+
+impl<K: Kind> Program for HighScores<K> {
+    fn new(_threads: usize) -> Self {
+        Self(K::mutex(vec![0; 64]))
+    }
+
+    fn step(&self, worker: &mut Worker) -> u64 {
+        let points = digest(worker.random(), 300) % 100;
+        let player = worker.below(64);
+        let mut scores = K::lock(&self.0);
+        let score = scores.remove(player) + points;
+        let rank = scores.partition_point(|other| *other < score);
+        scores.insert(rank, score);
+        points
+    }
+
+    fn total(&self) -> u64 {
+        K::lock(&self.0).iter().sum()
+    }
+}
+
+/// Computes a batch of keys, and sorts them into a table, where they replace other keys.
+struct SortedBatches<K: Kind>(K::Mutex<Vec<u64>>);
+
+impl<K: Kind> Program for SortedBatches<K> {
+    fn new(_threads: usize) -> Self {
+        Self(K::mutex(vec![0; 512]))
+    }
+
+    fn step(&self, worker: &mut Worker) -> u64 {
+        let batch = [(); 32].map(|()| digest(worker.random(), 200));
+        let first = worker.below(480);
+        let mut table = K::lock(&self.0);
+        let replaced = wrapping_sum(table.splice(first..first + 32, batch));
+        table.sort_unstable();
+        wrapping_sum(batch).wrapping_sub(replaced)
+    }
+
+    fn total(&self) -> u64 {
+        wrapping_sum(K::lock(&self.0).iter().copied())
     }
 }

@@ -4,10 +4,10 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::mem;
 
-use super::locks::Kind;
-use super::race::{Program, Race, Worker, digest, race, wrapping_sum};
+use crate::programs::locks::Kind;
+use crate::programs::race::{Program, Race, Worker, digest, race, wrapping_sum};
 
-pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 6] {
+pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 8] {
     [
         ("queue", race::<Queue<K>>),
         ("buffer pool", race::<BufferPool<K>>),
@@ -15,6 +15,8 @@ pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 6] {
         ("word count", race::<WordCount<K>>),
         ("log", race::<Log<K>>),
         ("bank", race::<Bank<K>>),
+        ("histogram", race::<Histogram<K>>),
+        ("journal", race::<Journal<K>>),
     ]
 }
 
@@ -22,7 +24,7 @@ pub(crate) fn programs<K: Kind>() -> [(&'static str, Race); 6] {
 struct Queue<K: Kind>(K::Mutex<VecDeque<u64>>);
 
 impl<K: Kind> Program for Queue<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(VecDeque::from([0; 32])))
     }
 
@@ -43,7 +45,7 @@ impl<K: Kind> Program for Queue<K> {
 struct BufferPool<K: Kind>(K::Mutex<Vec<Vec<u64>>>);
 
 impl<K: Kind> Program for BufferPool<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(Vec::new()))
     }
 
@@ -70,7 +72,7 @@ struct Lines {
 }
 
 impl<K: Kind> Program for Cache<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(Lines { lookups: 0, entries: vec![None; 256] }))
     }
 
@@ -96,7 +98,7 @@ impl<K: Kind> Program for Cache<K> {
 struct WordCount<K: Kind>(K::Mutex<HashMap<String, u64>>);
 
 impl<K: Kind> Program for WordCount<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(HashMap::new()))
     }
 
@@ -127,7 +129,7 @@ struct Appender {
 }
 
 impl<K: Kind> Program for Log<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(K::mutex(Appender { buffer: String::new(), flushed: 0 }))
     }
 
@@ -158,7 +160,7 @@ impl<K: Kind> Program for Log<K> {
 struct Bank<K: Kind>([K::Mutex<i64>; 8]);
 
 impl<K: Kind> Program for Bank<K> {
-    fn new() -> Self {
+    fn new(_threads: usize) -> Self {
         Self(std::array::from_fn(|_| K::mutex(0)))
     }
 
@@ -175,5 +177,53 @@ impl<K: Kind> Program for Bank<K> {
 
     fn total(&self) -> u64 {
         self.0.iter().map(|account| *K::lock(account)).sum::<i64>().unsigned_abs()
+    }
+}
+
+/// Computes a sample, and adds it to a histogram. The sample takes five times as long as the
+/// section.
+struct Histogram<K: Kind>(K::Mutex<[u64; 16]>);
+
+impl<K: Kind> Program for Histogram<K> {
+    fn new(_threads: usize) -> Self {
+        Self(K::mutex([0; 16]))
+    }
+
+    fn step(&self, worker: &mut Worker) -> u64 {
+        let sample = digest(worker.random(), 500);
+        let mut bins = K::lock(&self.0);
+        let bin = digest(sample ^ bins[0], 100) as usize % 16;
+        bins[bin] += 1;
+        1
+    }
+
+    fn total(&self) -> u64 {
+        K::lock(&self.0).iter().sum()
+    }
+}
+
+/// Prepares an entry, and chains its hash to that of the journal. Both take some microseconds.
+struct Journal<K: Kind>(K::Mutex<Chain>);
+
+struct Chain {
+    hash: u64,
+    entries: u64,
+}
+
+impl<K: Kind> Program for Journal<K> {
+    fn new(_threads: usize) -> Self {
+        Self(K::mutex(Chain { hash: 0, entries: 0 }))
+    }
+
+    fn step(&self, worker: &mut Worker) -> u64 {
+        let entry = digest(worker.random(), 2_000);
+        let mut chain = K::lock(&self.0);
+        chain.hash = digest(chain.hash ^ entry, 2_500);
+        chain.entries += 1;
+        1
+    }
+
+    fn total(&self) -> u64 {
+        K::lock(&self.0).entries
     }
 }
