@@ -19,6 +19,10 @@ use crate::sync::{Waited, Word};
 /// queues ten items before the only consumer has woken up, only the first notification makes a
 /// system call.
 ///
+/// A notifier often holds the mutex. If `notify_all` woke all sleepers at once, they would find the
+/// mutex locked, and fall asleep a second time. So on Linux it moves the sleepers to the word
+/// `waiters`, and wakes only one. That waiter wakes the others before it locks the mutex.
+///
 /// # Guarantees
 ///
 /// - `notify_one` wakes one of the threads that are waiting already, and `notify_all` wakes all of
@@ -54,6 +58,9 @@ use crate::sync::{Waited, Word};
 ///    decrements the count, whether it was due or not. So the count may be too low, which costs a
 ///    system call.
 /// 3. So if all waiters are due, a notification has nothing to do.
+/// 4. A notifier moves sleepers, then sets the flag `MOVED`, then wakes one of them. A waiter that
+///    leaves clears the flag. If it was set, that waiter then wakes all moved sleepers. So none of
+///    them is forgotten, and no later waiter is woken with them.
 ///
 /// `sequence` wraps around. A waiter could miss a notification only if `sequence` changed exactly
 /// 2³² times between the waiter's read and its sleep. Each change comes with a system call, so that
@@ -80,10 +87,10 @@ pub struct RawCondvar<P: Policy> {
     /// How many threads wait, and how many of them are due:
     ///
     /// ```text
-    ///  31                 10  9          0
-    /// +---------------------+-------------+
-    /// |       WAITERS       |     DUE     |
-    /// +---------------------+-------------+
+    ///  31                 10   9    8     0
+    /// +---------------------+-----+--------+
+    /// |       WAITERS       |MOVED|  DUE   |
+    /// +---------------------+-----+--------+
     /// ```
     ///
     /// [`owe_one`], [`owe_all`] and [`leave`] are the transitions of this word: pure functions from
@@ -109,7 +116,7 @@ unsafe impl<P: Policy> lock_api::RawCondvar for RawCondvar<P> {
 
     #[inline]
     fn notify_one(&self) -> bool {
-        if self.change(owe_one) {
+        if self.change(owe_one).is_some() {
             // Relaxed: see the notes above.
             self.sequence.fetch_add(1, Relaxed);
             self.sequence.wake(1);
@@ -119,10 +126,15 @@ unsafe impl<P: Policy> lock_api::RawCondvar for RawCondvar<P> {
 
     #[inline]
     fn notify_all(&self) -> usize {
-        if self.change(owe_all) {
-            // Relaxed: see the notes above.
+        if let Some(before) = self.change(owe_all) {
+            // Relaxed, both: see the notes above.
             self.sequence.fetch_add(1, Relaxed);
-            self.sequence.wake(u32::MAX);
+            if waiters(before) > 1 && self.sequence.move_sleepers(&self.waiters) {
+                self.waiters.fetch_or(MOVED, Relaxed);
+                self.waiters.wake(1);
+            } else {
+                self.sequence.wake(u32::MAX);
+            }
         }
         0
     }
@@ -167,40 +179,44 @@ impl<P: Policy> RawCondvar<P> {
         // SAFETY: the caller holds the mutex, and the caller's `guard` is consumed here.
         unsafe { mutex.unlock(core::mem::replace(guard, P::Guard::NEW)) };
         let waited = self.sequence.wait(seen, deadline);
-        self.change(leave);
-        *guard = mutex.lock();
+        if self.change(leave).is_some_and(|before| before & MOVED != 0) {
+            self.waiters.wake(u32::MAX);
+        }
+        *guard = mutex.lock_after_wake_up();
         waited
     }
 
-    /// Applies `step` to `waiters`; returns `false` if `step` had nothing to do.
+    /// Applies `step` to `waiters`, and returns the old value; `None` if `step` had nothing to do.
     #[inline]
-    fn change(&self, step: impl Fn(u32) -> Option<u32>) -> bool {
+    fn change(&self, step: impl Fn(u32) -> Option<u32>) -> Option<u32> {
         // Relaxed, here and for a failed exchange: the value is only a starting point.
         let mut state = self.waiters.load(Relaxed);
         while let Some(next) = step(state) {
             // Acquire: needed when a waiter is counted as due; see the notes on the type.
             match self.waiters.compare_exchange_weak(state, next, Acquire, Relaxed) {
-                Ok(_) => return true,
+                Ok(_) => return Some(state),
                 Err(newer) => state = newer,
             }
         }
-        false
+        None
     }
 }
 
 /// What one waiting thread adds to `waiters`. There is room for 2²² - 1 waiters, and Linux cannot
 /// have more threads.
 const WAITER: u32 = 1 << 10;
+/// Set while sleepers may have been moved to `waiters`: see invariant 4.
+const MOVED: u32 = 1 << 9;
 /// The most waiters that can be counted as due. If more waiters are due, notifications make system
 /// calls that are not needed.
-const MOST_DUE: u32 = WAITER - 1;
+const MOST_DUE: u32 = MOVED - 1;
 
 const fn waiters(state: u32) -> u32 {
     state / WAITER
 }
 
 const fn due(state: u32) -> u32 {
-    state % WAITER
+    state % MOVED
 }
 
 /// Counts one more waiter as due to wake; `None` if all are due, or if there are none.
@@ -212,13 +228,13 @@ fn owe_one(state: u32) -> Option<u32> {
 /// Counts all waiters as due to wake; `None` if they are due already.
 fn owe_all(state: u32) -> Option<u32> {
     let all = waiters(state);
-    (due(state) < all).then(|| all * WAITER + all.min(MOST_DUE))
+    (due(state) < all).then(|| state - due(state) + all.min(MOST_DUE))
 }
 
 /// Decrements the count of waiters, regardless of why the wait ended. Also decrements the count of
-/// due waiters, unless that count is zero.
+/// due waiters, unless that count is zero, and clears `MOVED`.
 fn leave(state: u32) -> Option<u32> {
-    Some(state - WAITER - u32::from(due(state) > 0))
+    Some((state & !MOVED) - WAITER - u32::from(due(state) > 0))
 }
 
 #[cfg(test)]
@@ -302,6 +318,14 @@ mod tests {
     fn a_waiter_that_leaves_lowers_the_count_of_due_waiters() {
         assert_eq!(leave(3 * WAITER + 2), Some(2 * WAITER + 1));
         assert_eq!(leave(3 * WAITER), Some(2 * WAITER));
+    }
+
+    #[test]
+    fn only_a_waiter_that_leaves_clears_the_flag_of_moved_sleepers() {
+        let state = 3 * WAITER + MOVED + 1;
+        assert_eq!(owe_one(state), Some(state + 1));
+        assert_eq!(owe_all(state), Some(state + 2));
+        assert_eq!(leave(state), Some(2 * WAITER));
     }
 
     #[test]

@@ -71,6 +71,7 @@
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod backoff;
 mod cancel;
 mod condvar;
 mod held;
@@ -81,6 +82,7 @@ mod rwlock;
 #[doc(hidden)]
 pub mod sync;
 mod thread_id;
+mod unlock;
 mod waiters;
 
 pub use cancel::{Cancel, LockUnless};

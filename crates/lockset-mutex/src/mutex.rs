@@ -1,20 +1,19 @@
 //! The mutex: one word says whether it is held, and a second word says who waits.
 
-use core::fmt::Debug;
 use core::marker::PhantomData;
 use core::ptr;
-use core::sync::atomic::Ordering::{self, AcqRel, Acquire, Relaxed, Release};
+use core::sync::atomic::Ordering::{self, Acquire, Relaxed, Release};
 use std::time::{Duration, Instant};
 
 use lock_api::{RawMutex as _, RawMutexFair, RawMutexTimed};
 
+use crate::backoff::{self, Spin, Yielding};
 use crate::cancel::Cancel;
 use crate::held::{self, HELD};
-use crate::policy::{Counters, GuardMarker, Policy};
-use crate::sync::{
-    History, Word, generation, has_passed, heavy_fence, light_fence, turns, yield_now,
-};
-use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
+use crate::policy::{Counters, Fairness, GuardMarker, Policy};
+use crate::sync::{Word, generation, has_passed};
+use crate::unlock::Unlock;
+use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER};
 
 /// The state behind [`Mutex`](crate::Mutex), in 8 bytes. [`Policy`] describes the choices for `P`.
 ///
@@ -26,17 +25,11 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 /// the role by picking up the token. So at most one wake-up is under way at a time, and most
 /// unlocks of a busy lock wake no thread.
 ///
-/// Any running thread may take a free lock, which keeps the lock busy. Once the contender has been
-/// overtaken for long enough, it reserves the lock for itself. A thread that has to wait again and
-/// again yields its processor at short intervals, so that threads without a processor get the lock,
-/// too. So does a newcomer before it joins other waiters. A wait that has a deadline or can be
-/// cancelled does neither.
+/// Any running thread may take a free lock, which keeps the lock busy while a sleeper wakes up. A
+/// contender has been overtaken for long enough, so it reserves the lock for itself.
 ///
-/// If sections are short, one thread alone may get more done than several threads that pull the
-/// lock and its data from cache to cache. The first word counts the sections, so a thread that
-/// waits often can test that: it stays away for a moment, and compares the lock's speed with the
-/// speed before. If the lock was faster, the thread marks it as *hot*. For about two milliseconds,
-/// each newcomer that finds the lock held then stays away for a moment, too.
+/// If critical sections are so short that one thread alone gets more done than several, a newcomer
+/// first stays away for a moment. `backoff.rs` decides that, and how long a thread spins.
 ///
 /// Invariants:
 /// 1. The bit `HELD` of `held` is set exactly while a thread holds the lock: only the exchange that
@@ -64,8 +57,8 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER, TOKEN};
 ///    had waited for a long time.
 /// 9. `waiters` names the *generation* of the process whose threads it describes. A forked child
 ///    has another generation, and treats an inherited value like 0. So a child never waits for a
-///    thread that exists only in its parent. Generations repeat after eight nested forks, and a
-///    child with its parent's process id (in a new namespace) has its parent's generation.
+///    thread that exists only in its parent. Generations repeat after 128 nested forks, and a child
+///    with its parent's process id (in a new namespace) has its parent's generation.
 ///
 /// # Notes about memory ordering
 ///
@@ -110,9 +103,9 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
     fn lock(&self) -> P::Guard {
         // The exchange comes first. A read before it would fetch the cache line from another
         // processor twice: once to share it, and once to own it.
-        if P::FAIRNESS.is_strict && self.is_owed() || !self.take() {
+        if P::FAIRNESS.is_strict() && self.is_owed() || !self.take() {
             self.lock_contended(Limit::NEVER);
-        } else if !P::FAIRNESS.is_strict && self.is_owed() {
+        } else if !P::FAIRNESS.is_strict() && self.is_owed() {
             self.give_back_and_wait();
         }
         P::Guard::NEW
@@ -130,7 +123,7 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
     // other thread frees it before this call does. The words are borrowed until this returns.
     #[inline]
     unsafe fn unlock(&self, _guard: P::Guard) {
-        if P::FAIRNESS.is_strict && self.waiters.load(Relaxed) != 0 {
+        if P::FAIRNESS.is_strict() && self.waiters.load(Relaxed) != 0 {
             return self.hand_over();
         }
         P::Unlock::open(&self.held);
@@ -201,6 +194,20 @@ impl<P: Policy> RawMutex<P> {
         taken.then_some(P::Guard::NEW)
     }
 
+    /// Locks the mutex after a wait on a condition variable. The thread spins only briefly: if the
+    /// notifier still holds the lock, this thread has probably taken its processor.
+    pub(crate) fn lock_after_wake_up(&self) -> P::Guard {
+        if !self.take_unless_owed() {
+            let began = self.counters.wait_begins();
+            if !self.spin(Spin::BRIEF) {
+                // Without a limit, the wait ends only with the lock.
+                let _ = self.wait(Limit::NEVER, Spin::NONE);
+            }
+            self.counters.wait_ends(began);
+        }
+        P::Guard::NEW
+    }
+
     pub(crate) fn counters(&self) -> &P::Counters {
         &self.counters
     }
@@ -213,7 +220,7 @@ impl<P: Policy> RawMutex<P> {
 
     #[inline]
     fn is_owed(&self) -> bool {
-        let owed = if P::FAIRNESS.is_strict { u32::MAX } else { RESERVED };
+        let owed = if P::FAIRNESS.is_strict() { u32::MAX } else { RESERVED };
         // Relaxed: it only decides whether to try; see the notes above.
         self.waiters.load(Relaxed) & owed != 0
     }
@@ -232,43 +239,17 @@ impl<P: Policy> RawMutex<P> {
     }
 }
 
-/// How often a newcomer yields its processor before it joins other waiters. More yields lengthen
-/// the longest waits.
-const NEWCOMER_YIELDS: u32 = 2;
-
-/// How often a newcomer checks the lock. That takes longer than a short critical section, and much
-/// less time than going to sleep and waking up.
-const NEWCOMER_CHECKS: u32 = 15;
-/// For how many times [`AWAY`] a lock stays hot. The threads then compete again until the next
-/// trial, which takes about a tenth of that time.
-const HOT_FOR: u32 = 128;
-
-/// A newcomer's pause before each check. This constant and those below are in nanoseconds.
-const NEWCOMER_PAUSE: u32 = 100;
-/// How long a newcomer stays away from a hot lock, or for a trial. That is several times as long as
-/// the lock's data takes to move to a distant processor.
-const AWAY: u32 = 16_000;
-/// The contender's first pause between two checks of the lock. Each further pause is twice as long
-/// as the one before, for as long as the contender lets others overtake it.
-const CONTENDER_FIRST: u32 = 400;
-/// The contender's longest pause. Each check takes the lock's cache line away from the thread that
-/// uses the lock, so a contender checks a busy lock rarely.
-const CONTENDER_LONGEST: u32 = 6_600;
-/// The pause of a contender for which the lock is reserved. No other thread can take the lock, so
-/// each delay holds up all threads.
-const RESERVED_PAUSE: u32 = 50;
-/// How long a contender stays awake after it has reserved the lock, or if it never reserves it. If
-/// it has not got the lock by then, the holder is asleep, or its critical section is long.
-const LONGEST: u32 = 20_000;
-
 // Waiting for the lock: as a newcomer, as a sleeper, and as the contender.
 impl<P: Policy> RawMutex<P> {
     /// Waits for the lock; returns `false` if the limit came first.
     #[cold]
     fn lock_contended(&self, limit: Limit<'_>) -> bool {
         let began = self.counters.wait_begins();
-        let taken =
-            if P::FAIRNESS.is_strict { self.wait(limit).is_ok() } else { self.arrive(limit) };
+        let taken = if P::FAIRNESS.is_strict() {
+            self.wait(limit, Spin::LONG).is_ok()
+        } else {
+            self.arrive(limit)
+        };
         if taken {
             self.counters.wait_ends(began);
         }
@@ -286,24 +267,12 @@ impl<P: Policy> RawMutex<P> {
 
     /// Waits as a newcomer that may overtake the waiters, and then as one of them.
     fn arrive(&self, limit: Limit<'_>) -> bool {
+        let new_word = backoff::give_way::<P>(&self.held, &self.counters, limit.yielding());
         // Relaxed: it only decides how to wait.
-        if held::heat(self.held.load(Relaxed)) == 0 && History::goes_unrecorded() && self.spin() {
-            return true;
-        }
-        let mut history = History::recall(ptr::from_ref(self).addr());
-        // A thread that has yielded would notice its limit only when the scheduler runs it again.
-        // With a single processor, a waiter does not spin, and soon sleeps anyway.
-        let may_yield = limit.is_never() && turns(NEWCOMER_PAUSE) > 0;
-        if may_yield && history.is_slice_over() {
-            history.end_slice();
-        }
-        let new_word = self.give_way(&mut history);
-        let mut taken = self.spin() || may_yield && self.yield_to_waiters(&mut history);
-        if !taken {
-            taken = self.wait(limit).is_ok();
-            history.resume();
-        }
-        history.keep();
+        let all_sleep = || waiters::all_sleep(self.waiters.load(Relaxed));
+        let taken = self.spin(Spin::BRIEF)
+            || all_sleep() && self.spin(Spin::LONG)
+            || self.wait(limit, Spin::LONG).is_ok();
         if taken && let Some(word) = new_word {
             // Relaxed: the lock stays held. An exchange, unlike a store, passes the Release of a
             // contender's `look` on to the unlock.
@@ -312,62 +281,24 @@ impl<P: Policy> RawMutex<P> {
         taken
     }
 
-    /// Stays away from the lock if it is hot, or if a trial is due. Returns the value that this
-    /// thread should give `held` once it has the lock, if the count is to change.
-    fn give_way(&self, history: &mut History) -> Option<u32> {
-        // Relaxed, here and below: the count only decides how to wait.
-        let before = self.held.load(Relaxed);
-        let stay_away = || {
-            self.pause(turns(AWAY));
-            // The first section may have begun long before the pause.
-            held::sections(before, self.held.load(Relaxed)).saturating_sub(1)
-        };
-        if held::heat(before) > 0 {
-            history.note_heat();
-            // If the sections have become rare, the remaining heat would last for too long.
-            let most = stay_away().saturating_mul(HOT_FOR);
-            return (most < held::heat(before)).then_some(held::with_heat(most));
-        }
-        if P::Unlock::STOPS_AT_ZERO && before <= HELD {
-            return Some(held::COUNTING);
-        }
-        let competing = history.measure(before)?;
-        let sections = stay_away();
-        if !history.is_faster(sections, competing) {
-            return None;
-        }
-        history.note_heat();
-        Some(held::with_heat(sections.saturating_mul(HOT_FOR)))
-    }
-
     /// Tries to take the lock for a moment, without announcing the thread.
-    fn spin(&self) -> bool {
-        let pause = turns(NEWCOMER_PAUSE);
-        pause > 0
-            && (0..NEWCOMER_CHECKS).any(|_| {
-                self.pause(pause);
-                !self.is_locked() && self.take_unless_owed()
-            })
+    fn spin(&self, mut spin: Spin) -> bool {
+        while spin.pause(&self.counters) {
+            if !self.is_locked() && self.take_unless_owed() {
+                return true;
+            }
+        }
+        false
     }
 
-    /// If other threads wait already, yields the processor and tries to take the lock. The holder
-    /// or the contender may be waiting for this processor.
-    fn yield_to_waiters(&self, history: &mut History) -> bool {
-        // Relaxed: it only decides whether to yield.
-        self.waiters.load(Relaxed) != 0
-            && (0..NEWCOMER_YIELDS).any(|_| {
-                history.end_slice();
-                !self.is_locked() && self.take_unless_owed()
-            })
-    }
-
-    fn wait(&self, limit: Limit<'_>) -> Result<(), GaveUp> {
+    /// Announces the thread, and waits for the lock. As the contender, the thread may `spin`.
+    fn wait(&self, limit: Limit<'_>, spin: Spin) -> Result<(), GaveUp> {
         let generation = generation();
         // Relaxed: the exchange below detects a stale value.
         let mut state = self.waiters.load(Relaxed);
         loop {
             let own = waiters::adopt(state, generation);
-            let (next, place) = waiters::announce(own, P::FAIRNESS.skips);
+            let (next, place) = waiters::announce(own);
             // Acquire: a sleeper may fall asleep without reading the word again, so this exchange
             // has to see an earlier `stir`. Relaxed: a failed exchange learns only the value.
             match self.waiters.compare_exchange_weak(state, next, Acquire, Relaxed) {
@@ -379,7 +310,7 @@ impl<P: Policy> RawMutex<P> {
                 }
             }
         }
-        self.contend(limit)
+        self.contend(limit, spin)
     }
 
     /// Sleeps until this thread gets the role of the contender. `state` is the value that its
@@ -409,10 +340,9 @@ impl<P: Policy> RawMutex<P> {
     }
 
     /// Waits as the contender, mostly awake, until this thread has taken the lock.
-    fn contend(&self, limit: Limit<'_>) -> Result<(), GaveUp> {
-        let mut pause = turns(CONTENDER_FIRST);
-        let mut spent = 0;
-        let mut has_asked = false;
+    fn contend(&self, limit: Limit<'_>, before_nap: Spin) -> Result<(), GaveUp> {
+        let mut spin = before_nap;
+        let mut has_to_reserve = P::FAIRNESS == Fairness::Bounded;
         loop {
             if !self.is_locked() && self.take() {
                 self.change(|state| Some(waiters::leave(state)));
@@ -422,32 +352,15 @@ impl<P: Policy> RawMutex<P> {
                 self.resign();
                 return Err(GaveUp);
             }
-            if !has_asked && spent < self.turns_before_reserving() {
-                spent += self.pause(pause);
-                pause = (2 * pause).min(turns(CONTENDER_LONGEST));
-            } else if !has_asked && P::FAIRNESS.reserve_after.is_some() {
+            if has_to_reserve {
                 // Relaxed: see the notes on the type.
                 self.waiters.fetch_or(RESERVED, Relaxed);
-                pause = turns(RESERVED_PAUSE);
-                spent = 0;
-                has_asked = true;
-            } else if spent < turns(LONGEST) {
-                spent += self.pause(pause);
-            } else {
+                has_to_reserve = false;
+            } else if !spin.pause(&self.counters) {
                 self.nap(limit);
-                spent = 0;
+                spin = before_nap;
             }
         }
-    }
-
-    /// Returns how many turns of the spin loop the contender waits before it reserves the lock.
-    fn turns_before_reserving(&self) -> u32 {
-        let nanoseconds = P::FAIRNESS.reserve_after.map_or(0, |time| {
-            // Relaxed: an estimate is enough.
-            let has_sleepers = self.waiters.load(Relaxed) >= SLEEPER;
-            if has_sleepers { time.with_sleepers } else { time.alone }
-        });
-        turns(nanoseconds)
     }
 
     /// Puts the contender to sleep until the next unlock.
@@ -474,14 +387,6 @@ impl<P: Policy> RawMutex<P> {
         if before.is_some_and(|state| state >= SLEEPER) {
             self.call_sleeper();
         }
-    }
-
-    /// Spins, and returns how many turns to count. That is never 0, so that a wait also stops
-    /// spinning if its pause was computed before the thread could spin.
-    fn pause(&self, turns: u32) -> u32 {
-        self.counters.spun(turns);
-        self.held.pause(HELD, turns);
-        turns.max(1)
     }
 }
 
@@ -513,13 +418,7 @@ impl<P: Policy> RawMutex<P> {
             if self.waiters.fetch_and(!NAPPING, Relaxed) & NAPPING != 0 {
                 self.waiters.wake_among(Role::Contender as u32, 1);
             }
-        } else if state & TOKEN != 0 {
-            // The new contender was woken but does not run yet. It may be waiting for this thread's
-            // processor: some schedulers do not move a thread even if another processor is idle.
-            if self.change(waiters::courtesy).is_some() {
-                yield_now();
-            }
-        } else if waiters::role_is_vacant(state) {
+        } else {
             let appoint = |state| waiters::role_is_vacant(state).then(|| waiters::appoint(state));
             if self.change(appoint).is_some() {
                 self.call_sleeper();
@@ -607,8 +506,11 @@ impl<'a> Limit<'a> {
         Self { cancel: Some(cancel), ..Self::NEVER }
     }
 
-    const fn is_never(&self) -> bool {
-        self.deadline.is_none() && self.cancel.is_none()
+    const fn yielding(&self) -> Yielding {
+        match self {
+            Self { deadline: None, cancel: None } => Yielding::Allowed,
+            _ => Yielding::Forbidden,
+        }
     }
 
     /// Returns the mask of a sleeper with this limit.
@@ -623,91 +525,3 @@ impl<'a> Limit<'a> {
 
 /// The limit ended the wait before the lock was taken.
 struct GaveUp;
-
-/// A way to free the lock and then reliably see the waiters.
-///
-/// An unlock clears `HELD` in one word and then reads another, in which waiters announce
-/// themselves. A contender that goes to sleep announces that in the second word and then reads the
-/// first. At least one of the two threads must see the other thread's write. But processors and
-/// compilers may move a read before an earlier store, so both sides have to prevent that: Dekker's
-/// problem (1965).
-///
-/// The two methods of an implementation rely on each other.
-#[doc(hidden)]
-pub trait Unlock: Debug + 'static {
-    /// Whether a count of 0 stays 0, until a waiter sets it.
-    const STOPS_AT_ZERO: bool;
-
-    /// Frees the lock and counts the section. Later reads of another word cannot move before this
-    /// write.
-    fn open(held: &Word);
-
-    /// Returns the lock's word. Earlier stores and exchanges cannot move after this read.
-    ///
-    /// Returns `None` if that order cannot be guaranteed. Then an unlock may miss the caller.
-    fn look(held: &Word) -> Option<u32>;
-}
-
-/// Solves Dekker's problem by an exchange of the lock's word on both sides.
-///
-/// # Notes about memory ordering
-///
-/// The two exchanges are ordered in the word's history. If the holder's exchange comes later, its
-/// Acquire half reads what the waiter's Release half wrote, so the holder sees the announcement. If
-/// the waiter's exchange comes later, the waiter reads that the lock is free.
-#[derive(Debug)]
-pub enum Exchange {}
-
-/// Solves Dekker's problem with a fence that acts on all processors. The waiter executes this
-/// fence: see [`heavy_fence`]. So the holder needs only a plain store and a compiler fence.
-#[derive(Debug)]
-pub enum Store {}
-
-impl Unlock for Exchange {
-    const STOPS_AT_ZERO: bool = false;
-
-    #[inline]
-    fn open(held: &Word) {
-        // Release: the next holder sees what this one did. Acquire: see the notes above.
-        held.fetch_add(1, AcqRel);
-    }
-
-    fn look(held: &Word) -> Option<u32> {
-        // Release: a holder that exchanges later sees the announcement. A plain load would not
-        // guarantee that. Acquire is not needed, since no later read depends on this one.
-        Some(held.fetch_or(0, Release))
-    }
-}
-
-impl Unlock for Store {
-    // A store that depends on a load of the same word takes most of the time that this way saves.
-    const STOPS_AT_ZERO: bool = true;
-
-    #[inline]
-    fn open(held: &Word) {
-        // Relaxed: no other thread changes the value while the lock is held.
-        let word = held.load(Relaxed);
-        if word == HELD {
-            // Release: the next holder sees what this one did.
-            held.store(0, Release);
-        } else {
-            count_and_open(held, word);
-        }
-        light_fence();
-    }
-
-    fn look(held: &Word) -> Option<u32> {
-        heavy_fence().ok()?;
-        // Relaxed: the fence has already ordered this read, and the read acquires nothing.
-        Some(held.load(Relaxed))
-    }
-}
-
-/// Frees a lock whose word is `word`. As a function of its own, it keeps the compiler from merging
-/// the two stores of `Store::open` into one that depends on the load.
-#[cold]
-#[inline(never)]
-fn count_and_open(held: &Word, word: u32) {
-    // Release: the next holder sees what this one did.
-    held.store(word.wrapping_add(1), Release);
-}

@@ -24,7 +24,8 @@ use std::time::{Duration, Instant};
 
 use lock_api::{GuardNoSend, GuardSend};
 
-use crate::mutex::{Exchange, RawMutex, Store, Unlock};
+use crate::mutex::RawMutex;
+use crate::unlock::{Exchange, Store, Unlock};
 
 /// How a [`RawMutex`] behaves. This trait is sealed, because the model checker has verified only
 /// these policies.
@@ -42,11 +43,9 @@ pub trait Policy: sealed::Sealed + Debug + 'static {
 /// Newcomers may overtake a waiter for a while, and then the waiter gets the lock. No thread
 /// starves.
 ///
-/// This is the default policy. One waiter at a time stays awake. Other threads may overtake that
-/// waiter until the waiter has spun for some microseconds. Then the lock is reserved for that
-/// waiter. Once the waiter has the lock, another waiter stays awake in its place. At most twice in
-/// a row, a newcomer may become the waiter that stays awake. After that, this role goes to the
-/// thread that has slept longest.
+/// This is the default policy. A thread that finds the lock held competes for some microseconds,
+/// and then lines up. The first waiter of the line reserves the lock. If that waiter is asleep,
+/// other threads may take the lock until it has woken up.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Bounded {}
@@ -136,27 +135,9 @@ macro_rules! policy {
     };
 }
 
-// The contender is the waiter that stays awake. Other threads may overtake the contender for about
-// as long as one wake-up takes. If other waiters are asleep, that time is three times as long. The
-// reason is that each new contender then has to be woken, so the contender should change less
-// often.
-policy!(
-    Bounded,
-    Fairness {
-        reserve_after: Some(SpinTime { alone: 8_000, with_sleepers: 24_000 }),
-        skips: 2,
-        is_strict: false,
-    }
-);
-policy!(Barging, Fairness { reserve_after: None, skips: 3, is_strict: false });
-policy!(
-    Fifo,
-    Fairness {
-        reserve_after: Some(SpinTime { alone: 0, with_sleepers: 0 }),
-        skips: 0,
-        is_strict: true
-    }
-);
+policy!(Bounded, Fairness::Bounded);
+policy!(Barging, Fairness::Barging);
+policy!(Fifo, Fairness::Strict);
 
 impl<P: Policy> Policy for Sendable<P> {
     const FAIRNESS: Fairness = P::FAIRNESS;
@@ -183,23 +164,20 @@ impl<P: Policy> Policy for Counted<P> {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Fairness {
-    /// How long the contender lets others overtake it before it reserves the lock; `None` if the
-    /// contender never reserves the lock.
-    pub(crate) reserve_after: Option<SpinTime>,
-    /// How many newcomers in a row may become the contender while others sleep.
-    pub(crate) skips: u32,
-    /// Whether a free lock always goes to a waiter before a newcomer.
-    pub(crate) is_strict: bool,
+pub enum Fairness {
+    /// The contender reserves the lock.
+    Bounded,
+    /// The contender never reserves the lock.
+    Barging,
+    /// A free lock always goes to a waiter before a newcomer.
+    Strict,
 }
 
-/// How long a contender waits before it reserves the lock, in nanoseconds of spinning.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SpinTime {
-    /// While no other waiter sleeps.
-    pub(crate) alone: u32,
-    /// While other waiters sleep.
-    pub(crate) with_sleepers: u32,
+impl Fairness {
+    #[inline]
+    pub(crate) const fn is_strict(self) -> bool {
+        matches!(self, Self::Strict)
+    }
 }
 
 /// Decides whether a guard may be sent to another thread.

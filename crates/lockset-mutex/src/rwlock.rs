@@ -8,18 +8,24 @@ use lock_api::{
     RawRwLockUpgradeDowngrade, RawRwLockUpgradeFair, RawRwLockUpgradeTimed,
 };
 
-use crate::sync::{Word, YIELDS, has_passed, step_aside, turns};
-use crate::{FairMutex, FairMutexGuard};
+use crate::backoff::Spin;
+use crate::policy::NoCounters;
+use crate::sync::{Word, has_passed};
+use crate::{FairMutex, Mutex, MutexGuardWith, MutexWith, Policy};
 
 /// The state behind [`RwLock`](crate::RwLock).
 ///
 /// A thread takes the lock by one atomic operation on the word `state`. If that fails, the thread
-/// yields a few times and then locks the mutex `line`. The holder of that mutex is the **head**.
+/// spins for a moment and then locks the mutex `line`. The holder of that mutex is the **head**.
 /// The head reserves the lock against the threads that it would have to wait for, and waits for the
-/// holders to leave. Then it takes the lock and unlocks `line`. The mutex serves threads strictly
-/// in order, and a head waits only for threads that already hold the lock. So neither readers nor
+/// holders to leave. Then it takes the lock and unlocks `line`. The mutex serves its waiters in
+/// order, and a head waits only for threads that already hold the lock. So neither readers nor
 /// writers starve, and writers that have lined up together do not each wait for new readers. On
 /// systems other than Linux, the threads that sleep in `line` keep no order among themselves.
+///
+/// While the next waiter of `line` is waking up, a running thread may become the head. Otherwise
+/// each thread that met an obstacle would fall asleep behind the others, and `line` would never
+/// become empty: a lock convoy.
 ///
 /// An upgradable reader shares the lock with plain readers, and may be waiting for one. So a thread
 /// that has to wait for the upgradable reader must not hold up `line`. It waits in a second mutex,
@@ -72,7 +78,7 @@ use crate::{FairMutex, FairMutexGuard};
 #[derive(Debug)]
 pub struct RawRwLock {
     state: Word,
-    line: FairMutex<()>,
+    line: Mutex<()>,
     aside: FairMutex<()>,
 }
 
@@ -128,7 +134,7 @@ impl Mode {
 // panic, for too many readers, happens while the caller holds nothing.
 unsafe impl lock_api::RawRwLock for RawRwLock {
     const INIT: Self =
-        Self { state: Word::new(0), line: FairMutex::new(()), aside: FairMutex::new(()) };
+        Self { state: Word::new(0), line: Mutex::new(()), aside: FairMutex::new(()) };
 
     type SharedGuard = GuardNoSend;
     type ExclusiveGuard = GuardNoSend;
@@ -308,12 +314,6 @@ unsafe impl RawRwLockUpgradeTimed for RawRwLock {
     }
 }
 
-/// How long the head spins before it sleeps, in nanoseconds: about as long as a wake-up takes.
-const HEAD: u32 = 20_000;
-/// The head's pause between two checks, in nanoseconds. It is short, because the reserved lock is
-/// idle until the head takes it.
-const HEAD_PAUSE: u32 = 50;
-
 // Taking the lock.
 impl RawRwLock {
     /// Takes the lock if that needs no waiting, and the lock is not reserved.
@@ -362,12 +362,12 @@ impl RawRwLock {
     #[cold]
     fn read_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
         self.require_room();
-        self.try_for_a_moment(READ, deadline).or_else(|| self.read_in_line(deadline))
+        self.try_for_a_moment(READ).or_else(|| self.read_in_line(deadline))
     }
 
     #[cold]
     fn write_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
-        if let Some(guard) = self.try_for_a_moment(WRITE, deadline) {
+        if let Some(guard) = self.try_for_a_moment(WRITE) {
             return Some(guard);
         }
         let mut outcome = match self.state.load(Relaxed) & (UPGRADABLE | FOR_SUCCESSOR) {
@@ -392,7 +392,7 @@ impl RawRwLock {
         self.as_successor(deadline, || {
             // The thread enters as a plain reader, so it never keeps readers out. A writer may have
             // downgraded to an upgradable reader meanwhile.
-            self.try_for_a_moment(READ, deadline).or_else(|| self.read_in_line(deadline))?;
+            self.try_for_a_moment(READ).or_else(|| self.read_in_line(deadline))?;
             let promote = |state| (state & UPGRADABLE == 0).then(|| state - READER + UPGRADABLE);
             let Ok(before) = self.exchange(promote) else {
                 self.leave_as_reader();
@@ -410,18 +410,10 @@ impl RawRwLock {
         assert!(has_room, "an `RwLock` has at most 2^24 readers; are guards being leaked?");
     }
 
-    /// Yields the processor a few times, and tries to take the lock after each yield. The holder
-    /// may be waiting for this processor. A waiter that only spun would keep the holder, and the
-    /// other waiters, off the processor until the scheduler's next tick.
-    fn try_for_a_moment(&self, mode: Mode, deadline: Option<Instant>) -> Option<GuardNoSend> {
-        for _ in YIELDS {
-            // If only readers are in a writer's way, new readers would keep coming. So the writer
-            // lines up at once, and reserves the lock.
-            let is_read = || self.state.load(Relaxed) & (WRITER | FOR_WRITER | FOR_READER) == 0;
-            if mode.unit == WRITER && is_read() || deadline.is_some_and(has_passed) {
-                break;
-            }
-            step_aside();
+    /// Tries to take the lock for a moment, without lining up.
+    fn try_for_a_moment(&self, mode: Mode) -> Option<GuardNoSend> {
+        let mut spin = Spin::BRIEF;
+        while spin.pause(&NoCounters) {
             if let Some(guard) = self.try_take(mode) {
                 return Some(guard);
             }
@@ -507,7 +499,7 @@ impl RawRwLock {
     /// Like [`exchange`](Self::exchange), but waits until `change` accepts the value. Returns
     /// `None` if the deadline passes first.
     fn wait(&self, change: impl Fn(u32) -> Option<u32>, deadline: Option<Instant>) -> Option<u32> {
-        let mut spent = 0;
+        let mut spin = Spin::LONG;
         loop {
             let state = match self.exchange(&change) {
                 Ok(before) => return Some(before),
@@ -516,11 +508,10 @@ impl RawRwLock {
             if deadline.is_some_and(has_passed) {
                 return None;
             }
-            if spent < turns(HEAD) {
-                let pause = turns(HEAD_PAUSE);
-                self.state.pause(state, pause);
-                spent += pause;
-            } else if self.state.compare_exchange(state, state | ASLEEP, Relaxed, Relaxed).is_ok() {
+            if spin.pause(&NoCounters) {
+                continue;
+            }
+            if self.state.compare_exchange(state, state | ASLEEP, Relaxed, Relaxed).is_ok() {
                 self.state.wait(state | ASLEEP, deadline);
             }
         }
@@ -571,7 +562,10 @@ fn upgraded(state: u32) -> u32 {
     state & !(UPGRADABLE | UPGRADING) | WRITER
 }
 
-fn line_up(line: &FairMutex<()>, deadline: Option<Instant>) -> Option<FairMutexGuard<'_, ()>> {
+fn line_up<P: Policy>(
+    line: &MutexWith<P, ()>,
+    deadline: Option<Instant>,
+) -> Option<MutexGuardWith<'_, P, ()>> {
     match deadline {
         Some(deadline) => line.try_lock_until(deadline),
         None => Some(line.lock()),

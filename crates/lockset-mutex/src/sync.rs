@@ -23,9 +23,11 @@ pub(crate) use lockset_sync::checker;
 #[cfg(any(lockset_loom, lockset_shuttle))]
 pub use {imp::hot, imp::inherited, lockset_sync::expire_deadlines};
 
-pub(crate) use imp::{BUCKETS, History, SPINS, YIELDS, generation, global, local, step_aside};
+pub(crate) use imp::{BUCKETS, SPINS, YIELDS, few, generation, global, local, now, step_aside};
+#[cfg(feature = "asymmetric")]
+pub(crate) use lockset_sync::yield_now;
 pub(crate) use lockset_sync::{
-    Parker, Pointer, Waited, Word, has_passed, spin_hint, turns, yield_now,
+    Parker, Pointer, Waited, Word, has_passed, may_spin, spin_hint, turns,
 };
 
 /// The fence for an unlock, which has to be fast. If the kernel supports membarrier(2), this fence

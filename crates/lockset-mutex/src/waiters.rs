@@ -2,10 +2,10 @@
 //! the word's bits, and the transitions between its values.
 //!
 //! ```text
-//!  31    13 12      10 9      8 7   6  5     4       3        2      1       0
-//! +--------+----------+--------+-----+----+-----+--------+-------+-----+---------+
-//! |SLEEPERS|GENERATION|COURTESY|SKIPS|STIR|STRAY|RESERVED|NAPPING|TOKEN|CONTENDER|
-//! +--------+----------+--------+-----+----+-----+--------+-------+-----+---------+
+//!  31    13 12       6  5     4       3        2      1       0
+//! +--------+----------+----+-----+--------+-------+-----+---------+
+//! |SLEEPERS|GENERATION|STIR|STRAY|RESERVED|NAPPING|TOKEN|CONTENDER|
+//! +--------+----------+----+-----+--------+-------+-----+---------+
 //! ```
 //!
 //! The whole word is 0 exactly while no thread waits. The transitions are pure functions from one
@@ -28,22 +28,9 @@ pub(crate) const RESERVED: u32 = 1 << 3;
 const STRAY: u32 = 1 << 4;
 /// Flipped to change the word, so that a waiter that is about to fall asleep checks once more.
 const STIR: u32 = 1 << 5;
-/// Counts consecutive newcomers that became the contender although other waiters were asleep.
-const SKIP: u32 = 1 << 6;
-/// The mask of that count, and its largest value.
-const SKIPS: u32 = 0b11 * SKIP;
-/// Counts unlocks that yielded their processor to a contender that was woken but is not running
-/// yet.
-const COURTESY: u32 = 1 << 8;
-/// The mask of that count.
-const COURTESIES: u32 = 0b11 * COURTESY;
-/// How often unlocks yield to one contender. Yielding once may not help, since the contender may be
-/// waiting to run on a different processor. Yielding more than a few times costs more than it
-/// gains.
-const COURTESIES_DUE: u32 = 3 * COURTESY;
 /// The unit of the *generation* of the process whose threads wait. A forked child has another
 /// generation than its parent, and none of the parent's threads.
-const GENERATION: u32 = 1 << 10;
+const GENERATION: u32 = 1 << 6;
 /// How many generations the word can tell apart.
 pub(crate) const GENERATIONS: u32 = SLEEPER / GENERATION;
 /// One *sleeper*: a thread that sleeps, or is about to, and is not the contender. While `TOKEN` is
@@ -62,7 +49,7 @@ pub(crate) const fn adopt(state: u32, generation: u32) -> u32 {
 }
 
 /// Whether an unlock has to attend to the waiters. It has nothing to do if no thread waits, or if
-/// the contender is awake and will find the free lock by itself.
+/// the contender is awake or being woken, and will find the free lock by itself.
 #[inline]
 pub(crate) const fn needs_attention(state: u32) -> bool {
     if state == 0 {
@@ -70,12 +57,17 @@ pub(crate) const fn needs_attention(state: u32) -> bool {
     }
     // Without this hint, an uncontended unlock would compute the second condition, too.
     core::hint::cold_path();
-    state & (CONTENDER | TOKEN | NAPPING) != CONTENDER
+    state & (CONTENDER | NAPPING) != CONTENDER
 }
 
 /// Whether there are sleepers but no contender.
 pub(crate) const fn role_is_vacant(state: u32) -> bool {
     state & CONTENDER == 0 && state >= SLEEPER
+}
+
+/// Whether threads wait, but none of them acts as the contender yet.
+pub(crate) const fn all_sleep(state: u32) -> bool {
+    state & TOKEN != 0 || role_is_vacant(state)
 }
 
 /// What a newcomer becomes when it begins to wait.
@@ -85,29 +77,18 @@ pub(crate) enum Place {
     Sleeper,
 }
 
-/// Announces a newcomer. It becomes the contender if there is no contender yet and the role is not
-/// owed to the sleepers.
-///
-/// Up to `skips` newcomers in a row may get the role while others sleep. That saves time, because a
-/// newcomer is running already, whereas waking a sleeper takes as long as many critical sections.
-pub(crate) const fn announce(state: u32, skips: u32) -> (u32, Place) {
-    if state & CONTENDER != 0 || (state >= SLEEPER && state & SKIPS >= skips * SKIP) {
-        return (state + SLEEPER, Place::Sleeper);
+/// Announces a newcomer. It becomes the contender if no other thread waits.
+pub(crate) const fn announce(state: u32) -> (u32, Place) {
+    if state & CONTENDER != 0 || state >= SLEEPER {
+        (state + SLEEPER, Place::Sleeper)
+    } else {
+        (state | CONTENDER, Place::Contender)
     }
-    let skipping = if state >= SLEEPER { SKIP } else { 0 };
-    ((state | CONTENDER) + skipping, Place::Contender)
 }
 
 /// Offers the role to the sleepers. `state` has sleepers and no contender.
 pub(crate) const fn appoint(state: u32) -> u32 {
-    ((state & !(SKIPS | COURTESIES)) | CONTENDER | TOKEN) - SLEEPER
-}
-
-/// Counts an unlock that yields its processor. Returns `None` if `TOKEN` is not set, or if enough
-/// unlocks have already yielded for the same token.
-pub(crate) const fn courtesy(state: u32) -> Option<u32> {
-    let is_owed = state & TOKEN != 0 && state & COURTESIES < COURTESIES_DUE;
-    if is_owed { Some(state + COURTESY) } else { None }
+    (state | CONTENDER | TOKEN) - SLEEPER
 }
 
 /// Whether a sleeper that has read `state` may pick up the token. `is_called` means that a wake-up
@@ -124,7 +105,7 @@ pub(crate) const fn may_pick_up(state: u32, is_called: bool) -> bool {
 
 /// Lets a sleeper pick up the token, and so become the contender.
 pub(crate) const fn pick_up(state: u32) -> u32 {
-    state & !(TOKEN | STRAY | COURTESIES)
+    state & !(TOKEN | STRAY)
 }
 
 /// Marks the token as stray after a wake-up call has woken no thread, so that any sleeper may pick
@@ -159,7 +140,6 @@ pub(crate) const fn stir(state: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::iter;
 
     use super::*;
 
@@ -186,10 +166,10 @@ mod tests {
 
         /// The states after each possible next step. Every step is at most one exchange of the
         /// word.
-        fn next(self, skips: u32) -> Vec<Self> {
+        fn next(self) -> Vec<Self> {
             let mut next = Vec::new();
             if self.sleepers + u32::from(self.contends) < THREADS {
-                next.push(match announce(adopt(self.state, LAST), skips) {
+                next.push(match announce(adopt(self.state, LAST)) {
                     (state, Place::Contender) => Self { state, contends: true, ..self },
                     (state, Place::Sleeper) => Self { state, sleepers: self.sleepers + 1, ..self },
                 });
@@ -214,7 +194,6 @@ mod tests {
                 }
             }
             next.extend(stray(self.state).map(|state| Self { state, ..self }));
-            next.extend(courtesy(self.state).map(|state| Self { state, ..self }));
             next.push(Self { state: self.state & !NAPPING, ..self });
             next.push(Self { state: stir(self.state), ..self });
             if role_is_vacant(self.state) {
@@ -234,11 +213,11 @@ mod tests {
             assert!(!is_inherited(state, LAST), "the generation is lost");
             assert_eq!(state / SLEEPER + u32::from(has(TOKEN)), sleepers, "wrong count");
             assert_eq!(has(CONTENDER), contends || has(TOKEN), "wrong flag `CONTENDER`");
+            assert_eq!(all_sleep(state), sleepers > 0 && !contends);
             assert!(!(contends && has(TOKEN)), "a token beside a contender");
             assert!(!has(NAPPING) || contends, "napping without a contender");
             assert!(!has(RESERVED) || has(CONTENDER), "reserved without a contender");
             assert!(!has(STRAY) || has(TOKEN), "stray without a token");
-            assert!(!has(COURTESIES) || has(TOKEN), "courtesies without a token");
             assert!(!role_is_vacant(state) || owes_an_unlock, "no thread will serve the sleepers");
             assert!(
                 !(has(TOKEN) && sleepers == 1) || may_pick_up(state, false),
@@ -250,49 +229,36 @@ mod tests {
     /// Walks through every state that a few threads can reach.
     #[test]
     fn every_step_keeps_the_invariants() {
-        for skips in [0, 2, 3] {
-            let mut seen = BTreeSet::new();
-            let mut new = vec![Situation::IDLE];
-            while let Some(situation) = new.pop() {
-                if seen.insert(situation) {
-                    situation.require_the_invariants();
-                    new.extend(situation.next(skips));
-                }
+        let mut seen = BTreeSet::new();
+        let mut new = vec![Situation::IDLE];
+        while let Some(situation) = new.pop() {
+            if seen.insert(situation) {
+                situation.require_the_invariants();
+                new.extend(situation.next());
             }
-            // The walk has set every flag. The count of skips does not matter here: it depends on
-            // `skips`.
-            let flags = seen.iter().fold(0, |flags, situation| flags | situation.state);
-            assert_eq!(flags & (SLEEPER - 1) | SKIPS, SLEEPER - 1, "with {skips} skips");
         }
+        // The walk has set every flag.
+        let flags = seen.iter().fold(0, |flags, situation| flags | situation.state);
+        assert_eq!(flags % SLEEPER, SLEEPER - 1);
     }
 
     #[test]
-    fn newcomers_get_the_role_before_sleepers_at_most_skips_times() {
-        for skips in [0, 1, 2, 3] {
-            let mut state = 3 * SLEEPER;
-            for _ in 0..skips {
-                let (next, place) = announce(state, skips);
-                assert_eq!(place, Place::Contender);
-                state = leave(next);
-            }
-            assert_eq!(announce(state, skips).1, Place::Sleeper);
-            // One of the sleepers has had the role, so the count starts again.
-            let state = leave(pick_up(appoint(state)));
-            assert_eq!(announce(state, skips).1 == Place::Contender, skips > 0);
-        }
+    fn no_newcomer_gets_the_role_before_a_sleeper() {
+        assert_eq!(announce(0), (CONTENDER, Place::Contender));
+        assert_eq!(announce(SLEEPER), (2 * SLEEPER, Place::Sleeper));
     }
 
     #[test]
     fn an_unlock_has_to_act_unless_the_contender_is_awake() {
-        let idle = [0, CONTENDER, CONTENDER | RESERVED, CONTENDER + SLEEPER];
-        let urgent = [SLEEPER, CONTENDER | NAPPING, CONTENDER | TOKEN, CONTENDER | TOKEN | STRAY];
+        let idle = [0, CONTENDER, CONTENDER | RESERVED, CONTENDER + SLEEPER, CONTENDER | TOKEN];
+        let urgent = [SLEEPER, CONTENDER | NAPPING];
         assert!(idle.into_iter().all(|state| !needs_attention(state)));
         assert!(urgent.into_iter().all(needs_attention));
     }
 
     #[test]
     fn the_role_is_vacant_if_sleepers_have_no_contender() {
-        let vacant = [SLEEPER, SLEEPER | STIR, 2 * SLEEPER + SKIPS];
+        let vacant = [SLEEPER, SLEEPER | STIR, 2 * SLEEPER];
         assert!(vacant.into_iter().all(role_is_vacant));
         let others =
             [0, CONTENDER, CONTENDER + SLEEPER, CONTENDER | TOKEN, (CONTENDER | TOKEN) + SLEEPER];
@@ -318,17 +284,8 @@ mod tests {
     }
 
     #[test]
-    fn unlocks_yield_at_most_three_times_for_each_token() {
-        let token = CONTENDER | TOKEN;
-        let all = |state| iter::successors(Some(state), |state| courtesy(*state)).skip(1);
-        assert_eq!(all(token).count(), 3);
-        assert_eq!(all(appoint(SLEEPER + COURTESIES)).count(), 3, "the count must restart");
-        assert_eq!(all(CONTENDER).count(), 0, "an unlock must not yield without a token");
-    }
-
-    #[test]
     fn only_the_waiters_of_another_generation_are_forgotten() {
-        let parents = announce(adopt(0, 1), 0).0 | RESERVED | (3 * SLEEPER);
+        let parents = announce(adopt(0, 1)).0 | RESERVED | (3 * SLEEPER);
         assert_eq!(adopt(parents, 1), parents);
         for child in (0..GENERATIONS).filter(|generation| *generation != 1) {
             assert_eq!(adopt(parents, child), adopt(0, child));
@@ -337,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_stir_changes_the_value_but_not_its_meaning() {
-        for state in [CONTENDER, SLEEPER, CONTENDER | TOKEN | RESERVED | SKIPS | STIR] {
+        for state in [CONTENDER, SLEEPER, CONTENDER | TOKEN | RESERVED | STIR] {
             assert_ne!(stir(state), state);
             assert_eq!(stir(state) & !STIR, state & !STIR);
         }

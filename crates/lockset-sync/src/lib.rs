@@ -50,7 +50,8 @@
 //!
 //! - In loom, a read-modify-write is not atomic if a plain **store** races with it
 //!   (tokio-rs/loom#254). So in a model, `store` is implemented as an atomic swap.
-//! - **Spinning** has infinitely many interleavings. So a spinning waiter calls `pause` between two
+//! - **Spinning** has infinitely many interleavings. So a waiter that spins for a limited time
+//!   checks only once in a model. A waiter that spins without a limit calls `pause` between two
 //!   reads of the word, and in a model `pause` sleeps until the word has another value. That
 //!   wake-up orders memory, which could hide a missing ordering. But a waiter that finds the
 //!   awaited value at its first read does not pause, so loom tests the orderings in that case.

@@ -19,6 +19,7 @@
 #[path = "model/stacks.rs"]
 mod stacks;
 
+use core::cell::Cell;
 use core::fmt;
 use core::sync::atomic::Ordering;
 use std::collections::VecDeque;
@@ -34,14 +35,37 @@ pub use checker::thread::{Thread, current, yield_now};
 /// Explores a model with at most this number of preemptions, or without a limit if `preemptions` is
 /// `None`.
 ///
+/// At first, waiters do not spin, as on a single processor. If one of them would have spun on
+/// several processors, the model is explored again with spinning. That multiplies the interleavings,
+/// so the limit is then lower by one, or is three instead of `None`.
+///
 /// `cargo xtask prove --deep` sets the environment variable `LOCKSET_DEEPER`, whose value is added
-/// to this number.
+/// to each limit. A limit of 0 stays: such a model relies on the order in which its threads run.
 #[cfg(lockset_loom)]
 pub fn explore(preemptions: Option<usize>, model: impl Fn() + Sync + Send + 'static) {
     let deeper = std::env::var("LOCKSET_DEEPER").ok().and_then(|more| more.parse().ok());
-    let mut builder = loom::model::Builder::new();
-    builder.preemption_bound = preemptions.map(|bound| bound + deeper.unwrap_or(0));
-    builder.check(model);
+    let model = Arc::new(model);
+    let check = |preemptions: Option<usize>| {
+        let mut builder = loom::model::Builder::new();
+        let deepen = |bound| if bound == 0 { 0 } else { bound + deeper.unwrap_or(0) };
+        builder.preemption_bound = preemptions.map(deepen);
+        let model = Arc::clone(&model);
+        builder.check(move || model());
+    };
+    MAY_SPIN.set(false);
+    WANTS_TO_SPIN.set(false);
+    check(preemptions);
+    MAY_SPIN.set(true);
+    if WANTS_TO_SPIN.get() {
+        check(Some(preemptions.map_or(3, |bound| bound.saturating_sub(1))));
+    }
+}
+
+// A checker runs all threads of a model on one real thread, so they share these values.
+thread_local! {
+    static MAY_SPIN: Cell<bool> = const { Cell::new(true) };
+    /// Whether a waiter has called [`may_spin`].
+    static WANTS_TO_SPIN: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs a model on `schedules` random schedules, and on the same number of schedules from PCT. PCT
@@ -95,13 +119,14 @@ pub fn has_passed(_deadline: Instant) -> bool {
 /// which this thread falls asleep before anything has changed.
 pub fn spin_hint() {}
 
-/// Returns 0: spinning would only add equivalent interleavings.
+/// Returns 1 at most, since time does not pass in a model.
 pub fn turns(_nanoseconds: u32) -> u32 {
-    0
+    may_spin().into()
 }
 
 pub fn may_spin() -> bool {
-    false
+    WANTS_TO_SPIN.set(true);
+    MAY_SPIN.get()
 }
 
 /// Sleeps until this thread is unparked or deadlines expire; may also return spuriously.
@@ -219,6 +244,15 @@ impl Word {
 
     pub fn wake(&self, count: u32) {
         self.wake_among(u32::MAX, count);
+    }
+
+    pub fn move_sleepers(&self, other: &Self) -> bool {
+        // Relaxed, both: they only tell the checker that the order of the steps on each list matters.
+        self.atomic().fetch_or(0, Ordering::Relaxed);
+        let moved = core::mem::take(&mut *self.sleepers.queue.lock().unwrap());
+        other.atomic().fetch_or(0, Ordering::Relaxed);
+        other.sleepers.queue.lock().unwrap().extend(moved);
+        true
     }
 
     pub fn wait_among(&self, mask: u32, expected: u32, deadline: Option<Instant>) -> bool {

@@ -37,6 +37,15 @@ mod portable;
 #[path = "system/portable.rs"]
 mod sleep;
 
+#[cfg(all(target_os = "linux", not(lockset_portable)))]
+use sleep::requeue;
+
+/// Returns `false`: only the futex of Linux can move sleepers.
+#[cfg(any(not(target_os = "linux"), lockset_portable))]
+const fn requeue(_from: &AtomicU32, _to: &AtomicU32) -> bool {
+    false
+}
+
 /// Returns whether a deadline has passed.
 #[must_use]
 pub fn has_passed(deadline: Instant) -> bool {
@@ -163,6 +172,13 @@ impl Word {
     /// Wakes up to `count` threads that sleep on this word. Systems other than Linux may wake more.
     pub fn wake(&self, count: u32) {
         sleep::wake(&self.0, count);
+    }
+
+    /// Lets the threads that sleep on this word sleep on `other` instead. Returns `false` if the
+    /// system cannot do that.
+    #[must_use]
+    pub fn move_sleepers(&self, other: &Self) -> bool {
+        requeue(&self.0, &other.0)
     }
 
     /// Like [`wait`](Self::wait), but a call of [`wake_among`](Self::wake_among) ends the sleep

@@ -1,7 +1,8 @@
 //! Replaces `system.rs` under a model checker.
 
-use core::convert::Infallible;
+use core::cell::Cell;
 use core::ops::Range;
+use std::time::{Duration, Instant};
 
 use crate::waiters::{CONTENDER, RESERVED, SLEEPER, adopt};
 use crate::{Policy, RawMutex, held};
@@ -33,37 +34,19 @@ pub fn hot<P: Policy>() -> RawMutex<P> {
     RawMutex::with_words(held::with_heat(2) - held::HELD, 0)
 }
 
-/// Records nothing, since a thread neither spins nor yields in a model.
-pub(crate) struct History;
+/// Returns 1. Further repetitions would add no new case to a model.
+pub(crate) const fn few(_times: u32) -> u32 {
+    1
+}
 
-impl History {
-    pub(crate) fn goes_unrecorded() -> bool {
-        false
+/// Reads a clock that advances by a nanosecond with each read. So a schedule measures the same
+/// times whenever the checker repeats it.
+pub(crate) fn now() -> Instant {
+    std::thread_local! {
+        /// A checker runs all threads of a model on one real thread.
+        static NOW: Cell<Instant> = Cell::new(Instant::now());
     }
-
-    pub(crate) fn recall(_lock: usize) -> Self {
-        Self
-    }
-
-    pub(crate) fn is_slice_over(&self) -> bool {
-        false
-    }
-
-    pub(crate) fn end_slice(&mut self) {}
-
-    pub(crate) fn resume(&mut self) {}
-
-    pub(crate) fn measure(&mut self, _held: u32) -> Option<Infallible> {
-        None
-    }
-
-    pub(crate) fn is_faster(&self, _sections: u32, speed: Infallible) -> bool {
-        match speed {}
-    }
-
-    pub(crate) fn note_heat(&mut self) {}
-
-    pub(crate) fn keep(self) {}
+    NOW.replace(NOW.get() + Duration::from_nanos(1))
 }
 
 /// The parking table is a hash table of sleeping threads, which stage 10 in the module `ladder`

@@ -1,26 +1,31 @@
 //! Decides how long a waiter spins, and defines macros for statics. This module is for a real
 //! machine, as opposed to a model checker.
 
-#[path = "history.rs"]
-mod history;
-
 use core::ops::Range;
+use std::time::Instant;
 
 #[cfg(unix)]
 use crate::waiters::GENERATIONS;
 
-pub(crate) use history::History;
+/// Returns `times`. A model runs too few steps to repeat something that often.
+pub(crate) const fn few(times: u32) -> u32 {
+    times
+}
+
+pub(crate) fn now() -> Instant {
+    Instant::now()
+}
 
 /// How often a waiter checks the lock before it sleeps, in stages 9 to 11 of the ladder (this
 /// crate's series of mutexes). These checks take no longer than going to sleep and waking up. std's
 /// mutex makes the same number of checks.
 pub(crate) const SPINS: Range<u32> = 0..100;
 
-/// How often a waiter yields its processor before it sleeps, in stage 7 of the ladder and in the
-/// reader-writer lock. The number is large enough to let a preempted owner run again.
+/// How often a waiter yields its processor before it sleeps, in stage 7 of the ladder. The number
+/// is large enough to let a preempted owner run again.
 pub(crate) const YIELDS: Range<u32> = 0..4;
 
-/// Yields the processor: see [`YIELDS`].
+/// Yields the processor.
 pub(crate) use lockset_sync::yield_now as step_aside;
 
 /// How many lists the parking table has (stage 10 of the ladder). With this many lists, if a few

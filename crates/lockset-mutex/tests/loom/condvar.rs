@@ -172,6 +172,69 @@ fn all_waiters_are_notified_at_once() {
     });
 }
 
+/// The notifier still uses the data when the waiter wakes up.
+#[test]
+fn a_woken_waiter_waits_for_the_mutex() {
+    model(Some(3), || {
+        let gate = Gate::new();
+        let waiter = gate.start(Gate::pass);
+        thread::yield_now();
+        let mut passes = gate.passes.lock();
+        *passes += 1;
+        gate.changed.notify_all();
+        thread::yield_now();
+        assert_eq!(*passes, 1, "the waiter has passed while the mutex was locked");
+        drop(passes);
+        waiter.join().unwrap();
+    });
+}
+
+/// `notify_all` wakes one sleeper, which wakes the other. The notifier waits next, for a
+/// notification that comes only when both have passed.
+#[test]
+fn notify_all_wakes_all_earlier_waiters_and_no_later_one() {
+    model(Some(1), || {
+        let gate = Gate::new();
+        let pass = |gate: &Gate| {
+            let mut passes = gate.passes.lock();
+            gate.changed.wait_while(&mut passes, |passes| *passes == 0);
+            *passes -= 1;
+            if *passes == 0 {
+                gate.changed.notify_one();
+            }
+        };
+        let waiters = [gate.start(pass), gate.start(pass)];
+        thread::yield_now();
+        let mut passes = gate.passes.lock();
+        *passes += 2;
+        gate.changed.notify_all();
+        gate.changed.wait(&mut passes);
+        assert_eq!(*passes, 0, "the notifier was woken by its own notification");
+        drop(passes);
+        waiters.into_iter().for_each(|waiter| waiter.join().unwrap());
+    });
+}
+
+/// The waiter with a deadline may leave at any step of `notify_all`.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn a_waiter_that_gives_up_strands_no_moved_sleeper() {
+    model(Some(2), || {
+        let gate = Gate::new();
+        let timed = gate.start(|gate| {
+            gate.changed.wait_until(&mut gate.passes.lock(), Instant::now());
+        });
+        thread::yield_now();
+        let staying = gate.start(Gate::pass);
+        thread::yield_now();
+        *gate.passes.lock() += 1;
+        expire_deadlines();
+        gate.changed.notify_all();
+        timed.join().unwrap();
+        staying.join().unwrap();
+    });
+}
+
 #[test]
 fn a_timed_wait_ends_at_its_deadline() {
     model(None, || {

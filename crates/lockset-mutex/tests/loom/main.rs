@@ -17,11 +17,11 @@
 //!
 //! Small models are explored exhaustively. The other models limit the number of preemptions:
 //! `Some(3)` allows three preemptions. Some models have three threads, because a classic bug needs
-//! three threads to appear: an unlock wakes one waiter, and forgets that another one sleeps.
+//! three threads to appear: an unlock wakes one waiter, and forgets that another one sleeps. Each
+//! model is explored twice: without spinning, and then with spinning and a lower limit.
 //!
 //! Of the threads that wait for the shipped mutex, the first is the *contender*, and the others are
-//! *sleepers*. A contender that has been overtaken for long enough *reserves* the lock, so that no
-//! other thread can take it.
+//! *sleepers*. The contender *reserves* the lock, so that no other thread can take it.
 
 #![cfg(lockset_loom)]
 
@@ -36,11 +36,34 @@ use lock_api::{Mutex, MutexGuard, RawMutex as Raw, RawMutexTimed};
 use lockset_mutex::sync::{expire_deadlines, hot, inherited};
 use lockset_mutex::{
     Asymmetric, Barging, Bounded, Cancel, Counted, Fifo, HasCounts, LockUnless, MutexGuardWith,
-    Policy, RawMutex,
+    Policy, RawMutex, Sendable,
 };
 use lockset_sync::explore as model;
 use loom::cell::UnsafeCell;
 use loom::thread::{self, JoinHandle};
+
+/// A whole model, to copy: two threads add to a number in a mutex. Loom runs the closure once for
+/// each interleaving. It fails on a data race, a deadlock or a panic.
+#[test]
+fn two_threads_add_to_a_number() {
+    loom::model(|| {
+        let mutex = Arc::new(lockset_mutex::Mutex::new(UnsafeCell::new(0)));
+        // The mutex creates loom's atomics at their first use, which has to precede `spawn`.
+        drop(mutex.lock());
+
+        let shared = Arc::clone(&mutex);
+        let other = thread::spawn(move || {
+            // SAFETY: this thread holds the lock. If not, loom reports the data race.
+            shared.lock().with_mut(|number| unsafe { *number += 1 });
+        });
+        // SAFETY: as above.
+        mutex.lock().with_mut(|number| unsafe { *number += 1 });
+        other.join().unwrap();
+
+        // SAFETY: as above.
+        assert_eq!(mutex.lock().with(|number| unsafe { *number }), 2);
+    });
+}
 
 /// A counter whose accesses loom checks. Loom reports a data race for an access without the lock,
 /// and for an access that the lock does not order.
@@ -55,7 +78,7 @@ fn counter<R: Raw>() -> Arc<Counter<R>> {
 }
 
 fn cancel() -> Arc<Cancel> {
-    let cancel = Arc::new(Cancel::new());
+    let cancel = Arc::new(Cancel::default());
     // As in `counter`, every atomic is used once: `is_cancelled` uses the flag, and printing uses
     // the mutex around the list of waits.
     assert!(!cancel.is_cancelled());
@@ -213,6 +236,18 @@ fn a_waiter_with_time_left_gets_the_lock<P: Policy>() {
     assert!(timed.join().unwrap());
     assert!(cancellable.join().unwrap());
     assert_eq!(count(&counter), 2);
+}
+
+#[test]
+fn a_timeout_beyond_the_range_of_the_clock_never_expires() {
+    model(Some(2), || {
+        let counter = counter::<RawMutex<Bounded>>();
+        expire_deadlines();
+        let other = lock_times(&counter, 1);
+        add_one(&counter.try_lock_for(Duration::MAX).unwrap());
+        other.join().unwrap();
+        assert_eq!(count(&counter), 2);
+    });
 }
 
 /// The waiter with a deadline may give up just after it was woken, or while it is the contender.
@@ -410,6 +445,26 @@ fn a_waiter_that_gives_up_leaves_a_hot_lock_alone<P: Policy>() {
     assert!(!counter.is_locked());
 }
 
+/// A thread measures the lock's speed in its first wait, and makes a trial in its second. If the
+/// other thread completes enough sections meanwhile, the waiter marks the lock as hot.
+#[test]
+fn a_waiter_that_makes_a_trial_is_excluded() {
+    model(Some(3), || {
+        let counter = counter::<RawMutex<Sendable<Bounded>>>();
+        expire_deadlines();
+        let held = counter.lock_arc();
+        assert!(counter.try_lock_until(Instant::now()).is_none());
+        let shared = Arc::clone(&counter);
+        let other = thread::spawn(move || {
+            drop(held);
+            add_one(&shared.lock());
+        });
+        add_one(&counter.lock());
+        other.join().unwrap();
+        assert_eq!(count(&counter), 2);
+    });
+}
+
 /// Defines a test for each entry `name(bound)`. The test runs the model `name` with the mutex or
 /// policy `$Type`. `bound` limits the number of preemptions.
 macro_rules! models {
@@ -490,6 +545,32 @@ fn a_newcomer_finds_the_lock_owed<P: Policy>(unlock: fn(Guard<'_, P>)) {
         }
         other.join().unwrap();
         assert_eq!(count(&counter), 1);
+    });
+}
+
+/// The first holder returns while the contender holds the lock, and the other waiter still sleeps.
+/// As a newcomer, it then spins for longer.
+#[test]
+fn a_newcomer_beside_a_sleeper_is_excluded() {
+    model(Some(1), || {
+        let counter = counter::<RawMutex<Counted<Bounded>>>();
+        let held = counter.lock();
+        let others = [(); 2].map(|()| {
+            let counter = Arc::clone(&counter);
+            thread::spawn(move || {
+                let held = counter.lock();
+                thread::yield_now();
+                add_one(&held);
+            })
+        });
+        while counter.counts().parks < 2 {
+            thread::yield_now();
+        }
+        drop(held);
+        thread::yield_now();
+        add_one(&counter.lock());
+        others.into_iter().for_each(|other| other.join().unwrap());
+        assert_eq!(count(&counter), 3);
     });
 }
 

@@ -4,9 +4,11 @@
 //! The others wait in a mutex behind it. The *successor* waits for an upgradable reader to leave.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use lock_api::{RawRwLock as Raw, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard};
+use lock_api::{
+    RawRwLock as Raw, RwLock, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard,
+};
 use lockset_mutex::RawRwLock;
 use lockset_mutex::sync::expire_deadlines;
 use loom::cell::UnsafeCell;
@@ -377,5 +379,48 @@ fn a_reader_that_gives_up_lets_an_upgrade_begin() {
         add_one(&RwLockUpgradableReadGuard::upgrade(upgradable));
         reader.join().unwrap();
         assert_eq!(count(&counter), 1);
+    });
+}
+
+/// Returns whether a reader, an upgradable reader and a writer would be admitted. All ways to ask
+/// have to agree, once the deadlines have expired.
+fn admitted(lock: &Counter) -> [bool; 3] {
+    let now = Instant::now();
+    let time = Duration::from_secs(1);
+    let reads = lock.try_read().is_some();
+    assert_eq!(lock.try_read_for(time).is_some(), reads);
+    assert_eq!(lock.try_read_until(now).is_some(), reads);
+    let reads_upgradable = lock.try_upgradable_read().is_some();
+    assert_eq!(lock.try_upgradable_read_for(time).is_some(), reads_upgradable);
+    assert_eq!(lock.try_upgradable_read_until(now).is_some(), reads_upgradable);
+    let writes = lock.try_write().is_some();
+    assert_eq!(lock.try_write_for(time).is_some(), writes);
+    assert_eq!(lock.try_write_until(now).is_some(), writes);
+    assert_eq!(lock.is_locked(), !writes);
+    assert_eq!(lock.is_locked_exclusive(), !reads);
+    [reads, reads_upgradable, writes]
+}
+
+#[test]
+fn every_method_respects_the_holders() {
+    model(None, || {
+        let lock = counter::<RawRwLock>();
+        expire_deadlines();
+        let reader = lock.read();
+        assert_eq!(admitted(&lock), [true, true, false]);
+        let upgradable =
+            RwLockUpgradableReadGuard::try_upgrade(lock.upgradable_read()).unwrap_err();
+        let upgraded = RwLockUpgradableReadGuard::try_upgrade_for(upgradable, Duration::ZERO);
+        let upgradable = upgraded.unwrap_err();
+        RwLockReadGuard::unlock_fair(reader);
+        assert_eq!(admitted(&lock), [true, false, false]);
+        let writer = RwLockUpgradableReadGuard::try_upgrade(upgradable).unwrap();
+        assert_eq!(admitted(&lock), [false; 3]);
+        RwLockWriteGuard::unlock_fair(writer);
+        RwLockUpgradableReadGuard::unlock_fair(lock.upgradable_read());
+        let reader = RwLockUpgradableReadGuard::downgrade(lock.upgradable_read());
+        assert_eq!(admitted(&lock), [true, true, false]);
+        drop(reader);
+        assert_eq!(admitted(&lock), [true; 3]);
     });
 }

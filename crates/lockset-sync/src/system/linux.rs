@@ -47,6 +47,11 @@ pub(super) fn wake_among(word: &AtomicU32, mask: u32, count: u32) -> bool {
     futex::wake_bitset(word, queue_of(mask), count, mask).is_ok_and(|woken| woken > 0)
 }
 
+/// Moves all sleepers to another word. Returns `false` if the call is not available.
+pub(super) fn requeue(from: &AtomicU32, to: &AtomicU32) -> bool {
+    !cfg!(miri) && futex::requeue(from, Flags::PRIVATE, 0, i32::MAX.unsigned_abs(), to).is_ok()
+}
+
 fn sleep(
     word: &AtomicU32,
     mask: u32,

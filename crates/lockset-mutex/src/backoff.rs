@@ -1,0 +1,219 @@
+//! How a thread waits before it sleeps: how long it spins, and when it stays away from a lock.
+//!
+//! Nothing here takes a lock or wakes a thread, so these rules affect only speed.
+//!
+//! **Spinning.** A waiter checks the lock for a limited time before it sleeps ([`Spin`]). It does
+//! not yield its processor meanwhile: beside other work, it might not run again for milliseconds.
+//!
+//! **Heat.** If critical sections are short, one thread alone may get more done than several
+//! threads that pull the lock and its data from cache to cache. The word `held` counts the sections,
+//! so a thread that waits often can make a *trial*: it stays away for a moment, and compares the
+//! lock's speed with the speed before. If the lock was faster, the thread marks it as *hot*. For
+//! about two milliseconds, each newcomer that finds the lock held then stays away, too, and
+//! yields its processor. That is the only yield.
+
+use core::cell::Cell;
+use core::ptr;
+use core::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use crate::held::{self, HELD};
+use crate::policy::{Counters, Policy};
+use crate::sync::{Word, few, local, may_spin, now, spin_hint, step_aside, turns};
+use crate::unlock::Unlock;
+
+/// The pause before each check of a lock, in nanoseconds. Each check takes the lock's cache line
+/// away from the holder.
+const PAUSE: u32 = 100;
+/// How many checks a brief spin has. They outlast a short critical section.
+const BRIEF: u32 = few(15);
+/// How many checks a long spin has. They take about as long as waking a thread.
+const LONG: u32 = few(200);
+/// How long a newcomer stays away from a hot lock, or for a trial, in nanoseconds. That is several
+/// times as long as the lock's data takes to move to a distant processor.
+const AWAY: u32 = 16_000;
+/// For how many times [`AWAY`] a lock stays hot. The threads then compete until the next trial.
+const HOT_FOR: u32 = 128;
+/// For how many waits a thread measures a lock's speed before a trial.
+const WAITS: u32 = few(128);
+/// The longest time that these waits may take. A thread that waits less often loses little by
+/// competing. And the lock may have been idle, so that it would seem faster in any trial.
+const LONGEST: Duration = Duration::from_millis(1);
+
+/// A limited series of pauses, between which the caller checks a lock.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Spin {
+    left: u32,
+}
+
+impl Spin {
+    pub(crate) const NONE: Self = Self { left: 0 };
+    /// For a thread that has just found the lock held.
+    pub(crate) const BRIEF: Self = Self { left: BRIEF };
+    /// For a thread that would leave the lock idle if it slept, because no other waiter runs.
+    pub(crate) const LONG: Self = Self { left: LONG };
+
+    /// Pauses for a moment. Returns `false` at once if the series is over, or if the holder would
+    /// need this thread's processor, since there is no other.
+    pub(crate) fn pause(&mut self, counters: &impl Counters) -> bool {
+        if self.left == 0 || !may_spin() {
+            return false;
+        }
+        self.left -= 1;
+        pause(PAUSE, counters);
+        true
+    }
+}
+
+/// Whether a waiter may yield its processor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Yielding {
+    Allowed,
+    /// The wait has a limit, which the thread would notice only when the scheduler runs it again.
+    Forbidden,
+}
+
+/// Stays away from a mutex if it is hot, or if a trial is due. Returns the value that the caller
+/// should give `held` once it has the lock, if the count is to change.
+pub(crate) fn give_way<P: Policy>(
+    held: &Word,
+    counters: &P::Counters,
+    yielding: Yielding,
+) -> Option<u32> {
+    if !may_spin() {
+        return None;
+    }
+    // Relaxed, here and below: the count only decides how to wait.
+    let before = held.load(Relaxed);
+    let stay_away = || {
+        pause(AWAY, counters);
+        // The first section may have begun long before the pause.
+        held::sections(before, held.load(Relaxed)).saturating_sub(1)
+    };
+    if held::heat(before) > 0 {
+        Measurement::forget();
+        // If the sections have become rare, the remaining heat would last for too long.
+        let most = stay_away().saturating_mul(HOT_FOR);
+        // The lock gets more done without this thread, so other work may have the processor.
+        if most > 0 && yielding == Yielding::Allowed {
+            step_aside();
+        }
+        return (most < held::heat(before)).then_some(held::with_heat(most));
+    }
+    if P::Unlock::STOPS_AT_ZERO && before <= HELD {
+        return Some(held::COUNTING);
+    }
+    let competing = Measurement::count_wait(ptr::from_ref(held).addr(), before, now)?;
+    let left = now();
+    let away = Speed { sections: stay_away(), time: now() - left };
+    away.exceeds(competing).then(|| held::with_heat(away.sections.saturating_mul(HOT_FOR)))
+}
+
+fn pause(nanoseconds: u32, counters: &impl Counters) {
+    let turns = turns(nanoseconds);
+    counters.spun(turns);
+    (0..turns).for_each(|_| spin_hint());
+}
+
+/// A thread's measurement of the speed that a lock has while the thread competes for it.
+#[derive(Clone, Copy)]
+struct Measurement {
+    /// The address of the lock. It is only compared.
+    lock: usize,
+    began: Instant,
+    /// The lock's word `held` at that time.
+    word: u32,
+    /// How often the thread has waited since then, for any lock.
+    waits: u32,
+}
+
+local! {
+    /// A lock has no room for this.
+    static MEASUREMENT: Cell<Option<Measurement>> = Cell::new(None)
+}
+
+impl Measurement {
+    /// Counts a wait for the cold lock at this address, whose word `held` has this value. If a
+    /// trial is due, returns the lock's speed.
+    fn count_wait(lock: usize, word: u32, now: impl Fn() -> Instant) -> Option<Speed> {
+        let count = |current: &Cell<Option<Self>>| {
+            let next = match current.take() {
+                Some(done) if done.waits >= WAITS && done.lock == lock => {
+                    let sections = held::sections(done.word, word);
+                    let time = now() - done.began;
+                    return (time < LONGEST).then_some(Speed { sections, time });
+                }
+                Some(open) if open.waits < 2 * WAITS => Self { waits: open.waits + 1, ..open },
+                // The thread measures no lock yet, or one to which it does not return.
+                _ => Self { lock, began: now(), word, waits: 1 },
+            };
+            current.set(Some(next));
+            None
+        };
+        // A thread that is ending may have no thread-locals any more, but may still wait.
+        MEASUREMENT.try_with(count).ok()?
+    }
+
+    /// Drops the measurement, because the thread does not compete for now.
+    fn forget() {
+        let _ = MEASUREMENT.try_with(Cell::take);
+    }
+}
+
+/// How many sections all threads together have completed in a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Speed {
+    sections: u32,
+    time: Duration,
+}
+
+impl Speed {
+    fn exceeds(self, other: Self) -> bool {
+        u128::from(self.sections) * other.time.as_nanos()
+            > u128::from(other.sections) * self.time.as_nanos()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCK: usize = 8;
+    const OTHER: usize = 16;
+    const GAP: Duration = Duration::from_micros(3);
+
+    /// Plays waits at intervals of `gap`, between which 10 sections end. `lock` gets the number of
+    /// a wait. Returns the numbers of the waits with a trial, and the speeds before them.
+    fn trials(gap: Duration, lock: fn(u32) -> usize) -> Vec<(u32, Speed)> {
+        Measurement::forget();
+        let start = Instant::now();
+        let wait = |nth| Measurement::count_wait(lock(nth), 20 * nth, || start + gap * nth);
+        (0..=3 * WAITS).filter_map(|nth| Some((nth, wait(nth)?))).collect()
+    }
+
+    #[test]
+    fn a_thread_measures_before_each_trial() {
+        let speed = Speed { sections: 10 * WAITS, time: GAP * WAITS };
+        assert_eq!(trials(GAP, |_| LOCK), [(WAITS, speed), (2 * WAITS + 1, speed)]);
+    }
+
+    #[test]
+    fn a_thread_that_waits_rarely_makes_no_trial() {
+        assert_eq!(trials(2 * LONGEST / WAITS, |_| LOCK), []);
+    }
+
+    #[test]
+    fn a_trial_is_for_the_lock_that_was_measured() {
+        let first_trial = |lock| trials(GAP, lock)[0].0;
+        assert_eq!(first_trial(|nth| if nth % 50 == 0 { LOCK } else { OTHER }), 150);
+        assert_eq!(first_trial(|nth| if nth == 0 { LOCK } else { OTHER }), 3 * WAITS);
+    }
+
+    #[test]
+    fn speeds_are_compared_by_sections_in_equal_times() {
+        let speed = |sections, micros| Speed { sections, time: Duration::from_micros(micros) };
+        assert!(speed(11, 1).exceeds(speed(100, 10)));
+        assert!(!speed(10, 1).exceeds(speed(100, 10)));
+        assert!(!speed(0, 1).exceeds(speed(0, 10)));
+    }
+}
