@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use lockset_api::{Deadline, Error, ErrorKind};
 
-use crate::limit::Try;
+use crate::limit::{MAX_PERMITS, Try};
 use crate::permit::Reach;
 use crate::queue::{Fate, Joined, Node, Place, Wake};
 use crate::{Handle, Permit, Policy, SemaphoreWith, sync};
@@ -135,14 +135,10 @@ impl<S: Handle> Acquire<S> {
         let semaphore = self.semaphore();
         let mut found = semaphore.take(self.node.wants);
         if found == Try::Busy && waker.is_none() {
-            let mut last = found;
-            let is_over = sync::spin(SPIN_WOKEN, || {
-                last = semaphore.take(self.node.wants);
-                last != Try::Busy
+            sync::spin(SPIN_WOKEN, || {
+                found = semaphore.take(self.node.wants);
+                found != Try::Busy
             });
-            if is_over {
-                found = last;
-            }
         }
         let permit = (found == Try::Taken).then(|| self.permit());
         let mut wake = (found == Try::Busy).then(|| Wake::of(waker));
@@ -229,7 +225,8 @@ impl<S: Handle> fmt::Debug for Acquire<S> {
 pub enum AcquireError {
     /// The semaphore was closed, and grants no more permits.
     Closed,
-    /// The request was for more permits than the semaphore has in total.
+    /// The request was for more permits than the semaphore has in total. To wait for permits that
+    /// are added later, create the semaphore with [`growing`](SemaphoreWith::growing).
     TooMany {
         /// The requested number of permits.
         asked: usize,
@@ -244,7 +241,16 @@ impl fmt::Display for AcquireError {
             Self::Closed => f.write_str("the semaphore is closed"),
             Self::TooMany { asked, limit } => {
                 let permits = if *asked == 1 { "permit" } else { "permits" };
-                write!(f, "{asked} {permits} requested, but the semaphore has {limit} in total")
+                // A growing semaphore, too, refuses a request beyond the maximum.
+                let advice = if *limit == 0 && *asked <= MAX_PERMITS {
+                    "; to wait for permits that are added later, create it with `growing`"
+                } else {
+                    ""
+                };
+                write!(
+                    f,
+                    "{asked} {permits} requested, but the semaphore has {limit} in total{advice}"
+                )
             }
         }
     }

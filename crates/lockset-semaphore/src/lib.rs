@@ -41,7 +41,7 @@
 //! |---|---|
 //! | grant permits in the order of the requests | [`Semaphore`] |
 //! | let small requests pass a large request while too few permits are free for the large request | [`SemaphoreWith`] with the policy [`Bounded`] |
-//! | get the highest throughput if permits change hands every microsecond | [`SemaphoreWith`] with the policy [`Barging`] |
+//! | get the highest throughput if permits change hands every microsecond | [`UnfairSemaphore`] |
 //! | give up after some time | [`acquire_until`](SemaphoreWith::acquire_until) |
 //! | hold a permit without borrowing the semaphore | [`acquire_owned`](SemaphoreWith::acquire_owned) |
 //! | change the number of permits | [`set_limit`](SemaphoreWith::set_limit), [`add_permits`](SemaphoreWith::add_permits) |
@@ -101,7 +101,9 @@ pub use permit::{Handle, Permit};
 pub use policy::{Barging, Bounded, Fifo, Policy};
 pub use semaphore::SemaphoreWith;
 
-/// A semaphore that grants permits in the order of the requests.
+/// A semaphore that grants permits in the order of the requests. Take it if no request may starve,
+/// or if permits are held for long. If many threads hold permits for only microseconds,
+/// [`UnfairSemaphore`] is several times as fast.
 ///
 /// A request for several permits keeps its place until it gets all of them. Smaller requests that
 /// came later wait behind it, so a large request never starves. For another order, use
@@ -139,6 +141,31 @@ pub use semaphore::SemaphoreWith;
 /// # Ok::<(), lockset::AcquireError>(())
 /// ```
 pub type Semaphore = SemaphoreWith<Fifo>;
+
+/// A semaphore that lets running threads overtake its waiters. Take it if many threads hold permits
+/// for only microseconds: it is then several times as fast as [`Semaphore`]. Take `Semaphore` if no
+/// request may starve, or if permits are held for long.
+///
+/// It is faster because no permit is set aside for a thread that first has to wake up. [`Barging`]
+/// describes the policy, and [`SemaphoreWith`] has all methods.
+///
+/// # Examples
+///
+/// ```
+/// use lockset::UnfairSemaphore;
+///
+/// static BUFFERS: UnfairSemaphore = UnfairSemaphore::new(2);
+///
+/// std::thread::scope(|scope| {
+///     for _ in 0..8 {
+///         scope.spawn(|| {
+///             let _permit = BUFFERS.acquire(1).expect("it is never closed");
+///             assert!(BUFFERS.in_use() <= 2);
+///         });
+///     }
+/// });
+/// ```
+pub type UnfairSemaphore = SemaphoreWith<Barging>;
 
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]

@@ -61,7 +61,8 @@ pub enum Fifo {}
 pub enum Bounded<const PASSES: u32 = 16> {}
 
 /// Newcomers take free permits even if others wait. This has the highest throughput, but a request
-/// may starve, especially a large request that competes with small requests.
+/// may starve, especially a large request that competes with small requests. This is the policy of
+/// [`UnfairSemaphore`](crate::UnfairSemaphore).
 ///
 /// When permits are free, the semaphore checks the first seventeen waiters, and wakes the first
 /// waiter for which enough permits are free. That waiter competes for the permits with running

@@ -1,4 +1,29 @@
-//! The semaphore.
+//! The semaphore: an atomic word that counts the free permits, and a queue of waiters in a mutex.
+//!
+//! # The algorithm
+//!
+//! Besides the count, the word has two flags: `CLOSED`, and `WAITERS`, which tells a release to
+//! serve the queue (`limit.rs`).
+//!
+//! 1. **Acquire.** If enough permits are free and no flag is set, one compare-and-swap takes them.
+//! 2. **Wait.** Otherwise the request locks the queue, and reads the word again. One
+//!    compare-and-swap then either takes the permits after all, or sets `WAITERS`. The request links
+//!    its node into the queue, unlocks the queue, and sleeps (`acquire.rs`). The node is in the
+//!    waiter's future or on its stack, so waiting does not allocate.
+//! 3. **Release.** One `fetch_add` returns the permits. If the old value has no `WAITERS`, that is
+//!    all.
+//! 4. **Serve.** Otherwise the releasing thread locks the queue (`queue.rs`). If enough permits are
+//!    free for the first waiter, the thread takes them on its behalf, and marks its node as granted.
+//!    It wakes the waiter with the queue unlocked, and then serves the next one.
+//! 5. **Give up.** A waiter that times out or is dropped unlinks its node, or returns the permits
+//!    if it was granted them meanwhile. Then it serves the queue.
+//!
+//! No wake-up is lost, because the count and the flag share a word. A release before step 2 makes
+//! the compare-and-swap see the permits, and a release after it sees the flag.
+//!
+//! That is the policy `Fifo`. With `Bounded`, a smaller request may pass a first waiter whose
+//! permits are not free yet. With `Barging`, step 1 ignores `WAITERS`, and step 4 only wakes one
+//! waiter, which then competes for the permits.
 
 use core::fmt;
 use core::marker::PhantomData;
@@ -77,6 +102,9 @@ pub struct SemaphoreWith<P: Policy> {
 impl<P: Policy> SemaphoreWith<P> {
     /// Creates a semaphore with this many permits.
     ///
+    /// A request for more permits than exist fails at once. To start with no permits and wait for a
+    /// signal, use [`growing`](Self::growing).
+    ///
     /// # Panics
     ///
     /// If `permits` is more than [`MAX_PERMITS`].
@@ -147,7 +175,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// ```
     #[inline]
     pub fn acquire(&self, n: usize) -> Result<Permit<&Self>, AcquireError> {
-        forever(|| acquire::acquire_until(self, n, Deadline::NEVER))
+        acquire::acquire_until(self, n, Deadline::NEVER).map(granted)
     }
 
     /// Like [`acquire`](Self::acquire), but the permits own a share of the semaphore (an [`Arc`])
@@ -158,7 +186,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Like [`acquire`](Self::acquire).
     #[inline]
     pub fn acquire_owned(self: &Arc<Self>, n: usize) -> Result<Permit<Arc<Self>>, AcquireError> {
-        forever(|| acquire::acquire_until(Arc::clone(self), n, Deadline::NEVER))
+        acquire::acquire_until(Arc::clone(self), n, Deadline::NEVER).map(granted)
     }
 
     /// Blocks the thread until `n` permits are granted. Returns `Ok(None)` if `deadline` passes
@@ -484,17 +512,10 @@ impl<P: Policy> Drop for ServeRest<'_, P> {
     }
 }
 
-/// Calls `acquire`, which has no deadline and so never returns `Ok(None)`. The loop therefore runs
-/// only once, and exists only to avoid a call of `expect`.
+/// Returns the permits of a wait without a deadline.
 #[inline]
-fn forever<T>(
-    mut acquire: impl FnMut() -> Result<Option<T>, AcquireError>,
-) -> Result<T, AcquireError> {
-    loop {
-        if let Some(permit) = acquire()? {
-            return Ok(permit);
-        }
-    }
+fn granted<T>(permits: Option<T>) -> T {
+    permits.expect("there is no deadline")
 }
 
 #[cfg(test)]

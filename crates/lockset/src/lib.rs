@@ -170,7 +170,7 @@ pub use lockset_remote::{Locks, RemoteLease, RemoteLock, RemoteRwLock, RemoteSem
 pub use lockset_semaphore::tasks::{self, Mutex as AsyncMutex, RwLock as AsyncRwLock};
 #[doc(inline)]
 pub use lockset_semaphore::{
-    self as semaphore, AcquireError, Keyed, KeyedGuard, Permit, Semaphore,
+    self as semaphore, AcquireError, Keyed, KeyedGuard, Permit, Semaphore, UnfairSemaphore,
 };
 #[doc(hidden)]
 pub use open::open_server_to_read;

@@ -88,9 +88,9 @@ pub(crate) fn spin(_time: Duration, mut is_over: impl FnMut() -> bool) -> bool {
     is_over()
 }
 
-/// Returns `false`: the caller has just called [`spin`], and another check would add no new case.
-pub(crate) fn spin_if_it_pays(_time: Duration, _is_over: impl FnMut() -> bool) -> bool {
-    false
+/// Calls `is_over` once, in the explorations in which waiters may spin.
+pub(crate) fn spin_if_it_pays(_time: Duration, mut is_over: impl FnMut() -> bool) -> bool {
+    lockset_sync::may_spin() && is_over()
 }
 
 /// Runs `touch`, which uses the atomics of a new value once, as [`Word`] requires.

@@ -37,6 +37,36 @@ use loom::cell::UnsafeCell;
 use loom::future::block_on;
 use loom::thread::{self, JoinHandle};
 
+/// A whole model, to copy: two threads add to a number, each with the only permit. Loom runs the
+/// closure once for each interleaving. It fails on a data race, a deadlock or a panic.
+#[test]
+fn two_threads_add_to_a_number() {
+    loom::model(|| {
+        let semaphore = Arc::new(lockset_semaphore::Semaphore::new(1));
+        let number = loom::sync::Arc::new(UnsafeCell::new(0));
+        // The semaphore creates loom's atomics at their first use, which has to precede `spawn`.
+        assert_eq!(semaphore.in_use(), 0);
+
+        let other = thread::spawn({
+            let semaphore = semaphore.clone();
+            let number = number.clone();
+            move || {
+                let _permit = semaphore.acquire(1).unwrap();
+                // SAFETY: this thread has the only permit. If not, loom reports the data race.
+                number.with_mut(|number| unsafe { *number += 1 });
+            }
+        });
+        let permit = semaphore.acquire(1).unwrap();
+        // SAFETY: as above.
+        number.with_mut(|number| unsafe { *number += 1 });
+        drop(permit);
+        other.join().unwrap();
+
+        // SAFETY: the other thread has ended.
+        assert_eq!(number.with(|number| unsafe { *number }), 2);
+    });
+}
+
 /// A semaphore, and a number that it protects. Loom reports a data race if the semaphore does not
 /// put two accesses to the number in order.
 struct Guarded<S> {
@@ -398,10 +428,15 @@ fn permits_of_two_semaphores_are_not_merged<P: Policy>() {
 /// for one permit and for several permits.
 fn the_traits_behave_like_the_methods<P: Policy>() {
     // Imported only here, so that all other models call the semaphore's own methods.
-    use lockset_api::{AsyncLock, AsyncPermits, Lock, Permits};
+    use lockset_api::{Admission, AsyncLock, AsyncPermits, Lock, Permits};
 
     let semaphore = &*shared::<P>(2);
+    assert_eq!(Permits::admission_rules(semaphore), Admission::Permits(2));
+    assert_eq!(AsyncPermits::admission_rules(semaphore), Admission::Permits(2));
+    assert_eq!(Lock::admission_rules(semaphore), Admission::Permits(2));
+    assert_eq!(AsyncLock::admission_rules(semaphore), Admission::Permits(2));
     let two = Permits::acquire(semaphore, 2).unwrap();
+    assert_eq!(Permits::acquire(semaphore, 0).unwrap().count(), 0);
     assert_eq!(two.count(), 2);
     assert_eq!(semaphore.available(), 0);
     assert!(Permits::try_acquire(semaphore, 1).unwrap().is_none());
@@ -452,6 +487,9 @@ fn every_type_can_be_printed<P: Policy>() {
     let error = semaphore.acquire(4).unwrap_err();
     assert_eq!(error.to_string(), "4 permits requested, but the semaphore has 3 in total");
     assert_eq!(Error::from(error).kind(), ErrorKind::Config);
+    let empty = shared::<P>(0);
+    assert!(empty.acquire(1).unwrap_err().to_string().ends_with("create it with `growing`"));
+    assert!(empty.acquire(usize::MAX).unwrap_err().to_string().ends_with("has 0 in total"));
     let error = semaphore.set_limit(usize::MAX).unwrap_err();
     assert!(error.to_string().starts_with("a limit of 18446744073709551615 permits is too high"));
     drop((two, waiting));
@@ -459,6 +497,7 @@ fn every_type_can_be_printed<P: Policy>() {
     let error = semaphore.acquire(1).unwrap_err();
     assert_eq!(error.to_string(), "the semaphore is closed");
     assert_eq!(Error::from(error).kind(), ErrorKind::Closed);
+    assert!(std::io::Error::from(error).to_string().contains("the semaphore is closed"));
 }
 
 /// A task and a thread wait for one permit each. One release serves both.
