@@ -25,7 +25,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Let the tests run programs in memory
         run: mount -o remount,exec /dev/shm
-      - run: rustup component add clippy
+      - run: rustup component add clippy llvm-tools
       - name: Install the compiler for ThreadSanitizer
         run: rustup toolchain install nightly --profile minimal
       - name: Install ip, for the network of the small Debian

@@ -4,6 +4,7 @@
 mod asan;
 mod bench;
 mod check;
+mod coverage;
 mod dist;
 mod examples;
 mod features;
@@ -20,6 +21,7 @@ mod programs;
 mod promises;
 mod prove;
 mod report;
+mod reviews;
 mod source;
 mod stalls;
 mod survivors;

@@ -6,6 +6,7 @@
 //! process has a time limit, because a lost wake-up may also make the model hang.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -82,6 +83,8 @@ pub(crate) enum Code<'a> {
     Plain,
     /// Like `Plain`, from a copy of the workspace.
     Copy(&'a Copy),
+    /// Like `Plain`, with a counter for each line. Build scripts write their counts to this folder.
+    Counted(&'a Path),
 }
 
 /// Compiles one test target of each package. The targets `loom` and `shuttle` are built for the
@@ -92,6 +95,10 @@ pub(crate) fn build(packages: &[&str], target: &str, code: Code) -> Result<Vec<P
     // The target `seeds` runs a simulation, and needs no checker.
     if ["loom", "shuttle"].contains(&target) {
         build.env("RUSTFLAGS", format!("--cfg lockset_{target} {QUIET}"));
+    }
+    if let Code::Counted(folder) = code {
+        build.env("RUSTFLAGS", format!("--cfg lockset_{target} {QUIET} -C instrument-coverage"));
+        build.env("LLVM_PROFILE_FILE", folder.join("build.profraw"));
     }
     if let Code::Copy(Copy { tree, target_dir }) = code {
         build.current_dir(tree).env("CARGO_TARGET_DIR", target_dir);

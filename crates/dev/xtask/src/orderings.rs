@@ -16,8 +16,8 @@ use crate::mutants::Copy;
 use crate::process::files_of_the_tree;
 use crate::programs::Selection;
 use crate::report::Tally;
+use crate::reviews::Reviews;
 use crate::source::{Orderings, SourceFile};
-use crate::survivors::Reviews;
 
 /// One weakened ordering, and the model that refuted it, or the reason for keeping it.
 struct Row {
@@ -243,7 +243,7 @@ fn weaker(order: &str, r#use: Use) -> &'static [&'static str] {
 }
 
 /// Returns the name of the function that contains a line: the nearest `fn` above it.
-fn function_around(file: &SourceFile, line: usize) -> String {
+pub(crate) fn function_around(file: &SourceFile, line: usize) -> String {
     let name = |code: &String| {
         let (_, rest) = code.split_once("fn ")?;
         Some(rest.split(|c: char| !is_name(c)).next()?.to_owned())

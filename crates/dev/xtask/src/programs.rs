@@ -35,10 +35,13 @@ impl Selection {
 
 /// Builds test programs with this `cargo test` command.
 pub(crate) fn build(cargo: &mut Command) -> Result<Vec<Program>> {
-    cargo.args(["--no-run", "--quiet", "--message-format", "json-render-diagnostics"]);
-    // Builds in a copy of the workspace are not announced: there is one for each planted bug.
+    cargo.args(["--no-run", "--quiet", "--message-format"]);
+    // Builds in a copy of the workspace are not announced: there is one for each planted bug. Nor
+    // are their errors shown, because hundreds of generated bugs do not compile.
     if cargo.get_current_dir().is_none() {
-        say(cargo);
+        say(cargo.arg("json-render-diagnostics"));
+    } else {
+        cargo.arg("json");
     }
     let messages = output_of(cargo)?;
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());

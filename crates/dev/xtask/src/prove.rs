@@ -13,8 +13,8 @@ use crate::programs::Selection;
 use crate::promises::{LIBRARIES, PUBLISHED};
 use crate::report::{Report, Tally};
 use crate::{
-    Result, asan, bench, features, install, lowest, mutants, orderings, platforms, promises,
-    survivors, test, tools, tsan,
+    Result, asan, bench, coverage, features, install, lowest, mutants, orderings, platforms,
+    promises, survivors, test, tools, tsan,
 };
 
 #[derive(Args)]
@@ -100,6 +100,9 @@ enum Part {
     Portable,
     /// The larger loom models.
     Models,
+    /// The lines of the mutex, the reader-writer lock, the condition variable and the semaphore: a
+    /// quick loom model must reach each, or a review explain why none does.
+    Coverage,
     /// Models of many threads, on random schedules.
     Shuttle,
     /// The locks under ThreadSanitizer: no data race in the shipped code, but one in every test
@@ -203,7 +206,9 @@ impl Part {
             Self::Book => Inputs::new(&["book"], &["docs", "*.md"]),
             Self::Orderings => Inputs::new(PACKAGES, &["crates/dev/evidence/orderings.md"])
                 .map(Inputs::with_mutants),
-            Self::Survivors => Inputs::new(survivors::PACKAGES, &[]).map(Inputs::with_mutants),
+            Self::Coverage | Self::Survivors => {
+                Inputs::new(survivors::PACKAGES, &[]).map(Inputs::with_mutants)
+            }
         }
     }
 
@@ -230,6 +235,7 @@ impl Part {
             Self::Slow => test::run_slow(),
             Self::Portable => portable(),
             Self::Models => models::run_all(Selection::Slow, 0),
+            Self::Coverage => coverage::run(),
             Self::Shuttle => shuttle(),
             Self::Tsan => tsan::run(),
             Self::Asan => asan::run(),
@@ -312,8 +318,8 @@ mod tests {
         let expected = [
             (
                 "crates/lockset-mutex/src/mutex.rs",
-                "slow portable models shuttle tsan asan learn mutants promises upgrade semver \
-                 packages features lowest instructions benches platforms",
+                "slow portable models coverage shuttle tsan asan learn mutants promises upgrade \
+                 semver packages features lowest instructions benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
@@ -328,7 +334,7 @@ mod tests {
             ("crates/dev/protocols/src/lib.rs", "protocols platforms"),
             ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches platforms"),
             (".github/workflows/gate.yml", "workflows"),
-            ("crates/lockset-mutex/mutants/a.patch", "mutants"),
+            ("crates/lockset-mutex/mutants/a.patch", "coverage mutants"),
             (".clippy.toml", "features"),
             ("LICENSE-MIT", "packages"),
             ("README.md", "platforms book"),

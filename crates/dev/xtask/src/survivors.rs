@@ -5,237 +5,237 @@
 //! removes match arms. A change that survives all tests is either harmless, or a bug that the tests
 //! miss. Reviewers list the harmless changes, with the reason, in
 //! `crates/*/mutants/accepted-survivors.txt`.
+//!
+//! There are some two thousand changes, so the tool only lists them. This module plants each in a
+//! copy of the tree, runs the likeliest test first, and stops at the first failure.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use serde_json::Value;
 
 use crate::Result;
-use crate::models::QUIET;
+use crate::models::{self, Code, QUIET};
 use crate::mutants::Copy;
 use crate::orderings::algorithms_of;
-use crate::process::say;
+use crate::process::{Ending, cargo, output_of, run_bounded};
+use crate::programs::{self, Program, Selection, processors, side_by_side};
 use crate::report::Tally;
+use crate::reviews::Reviews;
 use crate::tools::ensure_tool;
 
 /// The crates whose code is mutated.
 pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
 
-/// The exit codes of `cargo mutants` if some mutants (changes) survive the tests or make them hang.
-const FOUND_SOME: &[i32] = &[2, 3];
-
-/// One round of tests. It runs on the mutants that survived the earlier rounds. The first rounds
-/// are fast, and catch nearly all mutants.
-struct Round {
-    /// The arguments for `cargo test`.
-    build: &'static [&'static str],
-    /// The arguments for the tests.
-    run: &'static [&'static str],
-    /// The model checker for which the locks are built; `None` for real threads.
-    checker: Option<&'static str>,
-    /// The time limit for the tests of one mutant, in seconds. It suffices even on a busy machine.
-    limit: u32,
-}
-
-const ROUNDS: &[Round] = &[
-    Round { build: &["--test=loom"], run: &[], checker: Some("lockset_loom"), limit: 300 },
-    Round { build: &["--lib", "--test=all"], run: &[], checker: None, limit: 120 },
-    Round { build: &["--test=shuttle"], run: &[], checker: Some("lockset_shuttle"), limit: 300 },
-    Round {
-        build: &["--test=loom"],
-        run: &["--ignored"],
-        checker: Some("lockset_loom"),
-        limit: 900,
-    },
-];
-
 /// Mutates the source files whose path contains `only`. A mutant counts as passed if a test notices
 /// it, or if a reviewer has accepted it.
 pub(crate) fn run(only: &str) -> Result<Tally> {
     ensure_tool("cargo-mutants")?;
-    let copy = Copy::new(0)?;
+    let copies = (0..processors()).map(Copy::new).collect::<Result<Vec<_>>>()?;
     let reviews = Reviews::read("survivors", PACKAGES, only)?;
-    let (mut tally, mut survivors) = (Tally::default(), Vec::new());
+    let mut tally = Tally::default();
+    let mut survivors = Vec::new();
     for package in PACKAGES {
-        for file in algorithms_of(package)?.iter().filter(|file| file.contains(only)) {
-            tally.passed += mutate(&copy, package, file, &reviews, &mut survivors)?;
+        let mut files = algorithms_of(package)?;
+        files.retain(|file| file.contains(only));
+        for file in &files {
+            let hunt = Hunt { package, file, failures: Mutex::default() };
+            // Otherwise a broken build or test would seem to notice every mutant.
+            if hunt.judge(&copies[0], FIRST_ROUNDS)? != Fate::Survived {
+                return Err(format!("the tests of {file} fail without any mutant").into());
+            }
+            let mutants = list(&copies[0], package, file)?;
+            let fates = side_by_side(copies.iter().collect(), &mutants, |copy, mutant| {
+                let fate = hunt.plant(copy, mutant, &reviews).map_err(|error| error.to_string())?;
+                println!("{file}:{}: {} ... {fate:?}", mutant.place, mutant.what);
+                Ok::<_, String>((mutant.what.clone(), fate))
+            });
+            for fate in fates {
+                match fate? {
+                    (_, Fate::DoesNotCompile) => {}
+                    (_, Fate::NoticedBy(_)) => tally += Tally::PASSED,
+                    (what, Fate::Survived) => survivors.push((file.clone(), what)),
+                }
+            }
         }
     }
     tally += reviews.judge(&survivors);
     Ok(tally)
 }
 
-/// Adds the survivors of all rounds to `survivors`; returns how many mutants were killed.
-fn mutate(
-    copy: &Copy,
-    package: &str,
-    file: &str,
-    reviews: &Reviews,
-    survivors: &mut Vec<(String, String)>,
-) -> Result<u32> {
-    let out = copy.target_dir.join("survivors");
-    fs::create_dir_all(&out)?;
-    let (mut killed, mut missed) = (0, Vec::new());
-    for (number, round) in ROUNDS.iter().enumerate() {
-        let is_accepted = |what: &String| reviews.reason(file, what).is_some();
-        if number > 0 && missed.iter().all(is_accepted) {
-            break;
-        }
-        let mut mutants = Command::new("cargo-mutants");
-        mutants.args(["mutants", "--in-place", "--all-features", "--package", package]);
-        mutants.args(["--timeout", &round.limit.to_string(), "--no-shuffle", "--colors", "never"]);
-        mutants.args(["--file", file]).arg("--output").arg(&out);
-        let cfg = round.checker.map(|checker| format!("--cfg {checker} ")).unwrap_or_default();
-        mutants.env("RUSTFLAGS", cfg + QUIET).env("CARGO_TARGET_DIR", &copy.target_dir);
-        if round.checker.is_some() {
-            // A mutant changes only one function, so incremental builds are fast.
-            mutants.args(["--profile=release"]).env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true");
-        }
-        if number > 0 {
-            // Accepted mutants are known to survive, so only the first round tries them.
-            let accepted =
-                reviews.accepted_in(file).map(|what| format!("--exclude-re={}", escaped(what)));
-            mutants.arg("--iterate").args(accepted);
-        }
-        mutants.args(round.build.iter().map(|target| format!("--cargo-arg={target}")));
-        // One `--` ends cargo-mutants' arguments, and the next ends `cargo test`'s arguments.
-        mutants.args(["--", "--"]).args(round.run);
-        say(&mutants);
-        let status = mutants.current_dir(&copy.tree).status()?;
-        if !status.success() && !status.code().is_some_and(|code| FOUND_SOME.contains(&code)) {
-            return Err(format!("cargo-mutants could not try {file}: {status}").into());
-        }
-        let read = |list: &str| fs::read_to_string(out.join("mutants.out").join(list));
-        let mut caught = read("caught.txt")?;
-        let mut unnoticed = read("missed.txt")?;
-        // On real threads, a lost wake-up shows only as a hang. A checker reports it instead, so a
-        // model that runs out of time has noticed nothing.
-        match round.checker {
-            None => caught += &read("timeout.txt")?,
-            Some(_) => unnoticed += &read("timeout.txt")?,
-        }
-        killed += u32::try_from(caught.lines().count())?;
-        // The next round skips the caught mutants.
-        fs::write(out.join("mutants.out/caught.txt"), caught)?;
-        let accepted = missed.into_iter().filter(is_accepted).collect::<Vec<_>>();
-        missed = unnoticed.lines().map(without_place).chain(accepted).collect();
-    }
-    survivors.extend(missed.into_iter().map(|what| (file.to_owned(), what)));
-    Ok(killed)
+/// One change to a file.
+struct Mutant {
+    /// The line and the column.
+    place: String,
+    /// The change in the words of cargo-mutants.
+    what: String,
+    /// The whole file with this change.
+    text: String,
 }
 
-fn escaped(text: &str) -> String {
-    let one = |c: char| if r"\.+*?()|[]{}^$".contains(c) { format!(r"\{c}") } else { c.into() };
-    text.chars().map(one).collect()
+fn list(copy: &Copy, package: &str, file: &str) -> Result<Vec<Mutant>> {
+    let mut list = Command::new("cargo-mutants");
+    list.args(["mutants", "--list", "--json", "--package", package, "--file", file]);
+    let entries: Vec<Value> = serde_json::from_str(&output_of(list.current_dir(&copy.tree))?)?;
+    let healthy = fs::read_to_string(copy.tree.join(file))?;
+    let mutants = entries.iter().map(|entry| parse(entry, &healthy)).collect::<Option<_>>();
+    Ok(mutants.ok_or("cargo-mutants lists its changes in an unknown form")?)
 }
 
-/// Returns the part `what` of a line `file:line:column: what`. The position is left out because it
-/// changes with every edit.
-fn without_place(line: &str) -> String {
-    line.splitn(4, ':').nth(3).unwrap_or(line).trim().to_owned()
+fn parse(entry: &Value, healthy: &str) -> Option<Mutant> {
+    // Lines and columns count from 1, and columns count characters.
+    let offset = |position: &Value| {
+        let index = |name: &str| usize::try_from(position[name].as_u64()?).ok()?.checked_sub(1);
+        let line: usize = healthy.split_inclusive('\n').take(index("line")?).map(str::len).sum();
+        Some(line + healthy[line..].char_indices().nth(index("column")?)?.0)
+    };
+    let span = offset(&entry["span"]["start"])?..offset(&entry["span"]["end"])?;
+    let mut text = healthy.to_owned();
+    text.replace_range(span, entry["replacement"].as_str()?);
+    let (_file, name) = entry["name"].as_str()?.split_once(':')?;
+    let (place, what) = name.split_once(": ")?;
+    Some(Mutant { place: place.into(), what: what.into(), text })
 }
 
-/// The accepted changes to the selected files: no test notices them, but they count as harmless.
-pub(crate) struct Reviews(Vec<Review>);
+#[derive(Debug, PartialEq, Eq)]
+enum Fate {
+    DoesNotCompile,
+    NoticedBy(String),
+    Survived,
+}
 
-impl Reviews {
-    /// Reads the list `accepted-TOOL.txt` of each package, if there is one. The tool is `orderings`
-    /// or `survivors`.
-    pub(crate) fn read(tool: &str, packages: &[&str], only: &str) -> Result<Self> {
-        let mut reviews = Vec::new();
-        for package in packages {
-            let list = format!("crates/{package}/mutants/accepted-{tool}.txt");
-            reviews.extend(parse(&fs::read_to_string(list).unwrap_or_default()));
-        }
-        reviews.retain(|review| review.file.contains(only));
-        Ok(Self(reviews))
-    }
+/// A set of tests. It runs on the mutants that have survived the earlier rounds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Round {
+    /// The first interleavings of each loom model.
+    LoomSample,
+    /// Tests on real threads, in the target that this option of Cargo selects.
+    Threads(&'static str),
+    Checker(&'static str, Selection),
+}
 
-    /// Returns why this change to the file is accepted.
-    pub(crate) fn reason(&self, file: &str, what: &str) -> Option<&str> {
-        let review = self.0.iter().find(|review| review.is_about(file, what));
-        review.map(|review| review.why.as_str())
-    }
+/// These rounds are fast, and notice nearly all mutants.
+const FIRST_ROUNDS: &[Round] =
+    &[Round::LoomSample, Round::Threads("--lib"), Round::Threads("--test=all")];
+/// Accepted mutants are known to survive, and skip these rounds.
+const LAST_ROUNDS: &[Round] = &[
+    Round::Checker("loom", Selection::Quick),
+    Round::Checker("shuttle", Selection::All),
+    Round::Checker("loom", Selection::Slow),
+];
 
-    /// Returns the accepted changes to the file, in the words of cargo-mutants.
-    pub(crate) fn accepted_in<'a>(&'a self, file: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |review| review.file == file).map(|review| review.what.as_str())
-    }
+/// The time limit for a test of the first rounds. The slowest takes a few seconds.
+const LIMIT: Duration = Duration::from_secs(20);
 
-    /// Prints why each survivor is accepted. A survivor without a review is a failure. A review
-    /// also fails if its count differs from the number of survivors that it matches.
-    pub(crate) fn judge(&self, survivors: &[(String, String)]) -> Tally {
-        let mut tally = Tally::default();
-        for (file, what) in survivors {
-            let reason = self.reason(file, what);
-            println!("{file}: {what} ... {}", reason.unwrap_or("SURVIVED without a review"));
-            tally += if reason.is_some() { Tally::PASSED } else { Tally::FAILED };
-        }
-        for review in &self.0 {
-            let is_about = |(file, what): &&(String, String)| review.is_about(file, what);
-            let count = survivors.iter().filter(is_about).count();
-            if count != review.count {
-                let Review { file, count: listed, what, .. } = review;
-                println!("{file}: {what} ... the list has {listed}, but {count} survive");
-                tally += Tally::FAILED;
+impl Round {
+    fn build(self, copy: &Copy, package: &str) -> Result<Vec<Program>> {
+        match self {
+            Self::LoomSample => models::build(&[package], "loom", Code::Copy(copy)),
+            Self::Checker(target, _) => models::build(&[package], target, Code::Copy(copy)),
+            Self::Threads(target) => {
+                let mut build = cargo(&["test", "--all-features", "--package", package, target]);
+                build.current_dir(&copy.tree).env("CARGO_TARGET_DIR", &copy.target_dir);
+                programs::build(build.env("RUSTFLAGS", QUIET).env("CARGO_INCREMENTAL", "1"))
             }
         }
-        tally
     }
-}
 
-/// One line of a list `crates/PACKAGE/mutants/accepted-*.txt`.
-struct Review {
-    file: String,
-    count: usize,
-    what: String,
-    why: String,
-}
-
-impl Review {
-    fn is_about(&self, file: &str, what: &str) -> bool {
-        self.file == file && what.contains(&self.what)
-    }
-}
-
-/// Reads a list of reviews. A line that is a path begins the reviews of that file. A review is a
-/// line `COUNT WHAT -- WHY`. All other lines are prose.
-fn parse(list: &str) -> Vec<Review> {
-    let mut file = "";
-    let mut reviews = Vec::new();
-    for line in list.lines() {
-        if line.starts_with("crates/") {
-            file = line;
-        }
-        let parts = line.split_once(' ').and_then(|(count, rest)| {
-            Some((count.parse::<usize>().ok()?, rest.split_once(" -- ")?))
-        });
-        if let Some((count, (what, why))) = parts {
-            let (file, what, why) = (file.to_owned(), what.to_owned(), why.to_owned());
-            reviews.push(Review { file, count, what, why });
+    const fn selection(self) -> Selection {
+        match self {
+            Self::LoomSample => Selection::All,
+            Self::Threads(_) => Selection::Quick,
+            Self::Checker(_, selection) => selection,
         }
     }
-    reviews
+
+    fn run(self, program: &Program, test: &str) -> Result<Ending> {
+        let mut run = program.command();
+        run.args(["--exact", test, "--include-ignored"]).env("RUST_BACKTRACE", "0");
+        if self == Self::LoomSample {
+            run.env("LOOM_MAX_PERMUTATIONS", "200").env("LOOM_CHECKPOINT_INTERVAL", "200");
+        }
+        let limit = if matches!(self, Self::Checker(..)) { models::LIMIT } else { LIMIT };
+        run_bounded(&mut run, limit, &program.executable.with_extension("log"))
+    }
+}
+
+/// The search for the survivors in one file.
+struct Hunt<'a> {
+    package: &'a str,
+    file: &'a str,
+    /// How many mutants each test has noticed.
+    failures: Mutex<BTreeMap<String, usize>>,
+}
+
+impl Hunt<'_> {
+    fn plant(&self, copy: &Copy, mutant: &Mutant, reviews: &Reviews) -> Result<Fate> {
+        let path = copy.tree.join(self.file);
+        let healthy = fs::read_to_string(&path)?;
+        fs::write(&path, &mutant.text)?;
+        let is_accepted = reviews.reason(self.file, &mutant.what).is_some();
+        let last_rounds = if is_accepted { &[] } else { LAST_ROUNDS };
+        let fate = self.judge(copy, &[FIRST_ROUNDS, last_rounds].concat());
+        fs::write(&path, healthy)?;
+        fate
+    }
+
+    /// Tests the copy as it is.
+    fn judge(&self, copy: &Copy, rounds: &[Round]) -> Result<Fate> {
+        let failures = || self.failures.lock().expect("no thread panics while it holds the lock");
+        for round in rounds {
+            let programs = match round.build(copy, self.package) {
+                Err(_) if FIRST_ROUNDS.contains(round) => return Ok(Fate::DoesNotCompile),
+                built => built?,
+            };
+            let mut tests = programs[0].tests(round.selection())?;
+            tests.retain(|test| may_use(test, self.file));
+            tests.sort_by_cached_key(|test| Reverse(failures().get(test).copied()));
+            for test in tests {
+                match round.run(&programs[0], &test)? {
+                    Ending::Success => {}
+                    // On real threads, a lost wake-up shows only as a hang. A checker reports it
+                    // instead, so a model that runs out of time has noticed nothing.
+                    Ending::TimedOut if !matches!(round, Round::Threads(_)) => break,
+                    Ending::TimedOut | Ending::Failure => {
+                        *failures().entry(test.clone()).or_default() += 1;
+                        return Ok(Fate::NoticedBy(test));
+                    }
+                }
+            }
+        }
+        Ok(Fate::Survived)
+    }
+}
+
+/// Returns whether a test may run the code of a file, as far as their names tell.
+fn may_use(test: &str, file: &str) -> bool {
+    let module = file.rsplit("/src/").next().unwrap_or(file).trim_end_matches(".rs");
+    match module.split_once('/').unwrap_or((module, "")) {
+        ("ladder", "") => test.contains("ladder"),
+        ("ladder", stage) => test.contains(stage),
+        ("rwlock" | "condvar", _) => test.contains(module),
+        _ => !test.contains("ladder"),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Reviews, escaped, parse, without_place};
+    use serde_json::json;
 
     #[test]
-    fn a_mutant_is_named_without_its_position_and_matched_literally() {
-        let line = "src/a.rs:66:9: replace <impl A for B>::c -> Option<D> with None";
-        assert_eq!(without_place(line), "replace <impl A for B>::c -> Option<D> with None");
-        assert_eq!(escaped("replace | with ^ in a"), r"replace \| with \^ in a");
-    }
-
-    #[test]
-    fn an_unreviewed_survivor_and_a_wrong_count_fail() {
-        let list = "Prose.\n\ncrates/a/src/x.rs\n2 replace | with ^ -- No bit in common.\n";
-        let reviews = Reviews(parse(list));
-        let survivor = |what: &str| ("crates/a/src/x.rs".to_owned(), what.to_owned());
-        let known = [survivor("replace | with ^ in f"), survivor("replace | with ^ in g")];
-        assert_eq!(reviews.judge(&known).failed, 0);
-        assert_eq!(reviews.judge(&known[..1]).failed, 1);
-        assert_eq!(reviews.judge(&[&known[..], &[survivor("delete !")]].concat()).failed, 1);
+    fn a_mutant_replaces_exactly_its_span() {
+        let entry = json!({
+            "name": "src/a.rs:2:5: replace && with || in B::c",
+            "replacement": "||",
+            "span": { "start": { "line": 2, "column": 5 }, "end": { "line": 2, "column": 7 } },
+        });
+        let mutant = super::parse(&entry, "// µs\n'µ' && b\n").unwrap();
+        assert_eq!(mutant.text, "// µs\n'µ' || b\n");
+        assert_eq!(mutant.place, "2:5");
+        assert_eq!(mutant.what, "replace && with || in B::c");
     }
 }

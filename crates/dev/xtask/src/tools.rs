@@ -1,10 +1,11 @@
 //! Installs the tools that Debian does not have, and runs those that check the configuration.
 
-use std::path::PathBuf;
+use std::env::consts::EXE_EXTENSION;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::Result;
-use crate::process::{cargo, is_installed, run, target_dir};
+use crate::process::{cargo, is_installed, output_of, run, target_dir};
 use crate::report::Tally;
 
 /// Installs a program from crates.io if it is missing. `package` is `NAME` or `NAME@VERSION`.
@@ -36,18 +37,41 @@ fn actionlint() -> Result<PathBuf> {
     if is_installed("actionlint") {
         return Ok("actionlint".into());
     }
-    let folder = target_dir()?.join("actionlint");
-    let program = folder.join("bin/actionlint");
+    from_conda_forge("actionlint", "actionlint", "put it into PATH")
+}
+
+/// Returns a program of the LLVM version that the compiler has. No other reads its profiles.
+pub(crate) fn llvm(program: &str) -> Result<PathBuf> {
+    let libraries = output_of(Command::new("rustc").args(["--print", "target-libdir"]))?;
+    let of_rustup = Path::new(libraries.trim_end()).with_file_name("bin").join(program);
+    if of_rustup.with_extension(EXE_EXTENSION).exists() {
+        return Ok(of_rustup);
+    }
+    let about = output_of(Command::new("rustc").arg("-vV"))?;
+    let version = about.split_once("LLVM version: ").and_then(|(_, rest)| rest.split_once('.'));
+    let (major, _) = version.ok_or("`rustc -vV` names no version of LLVM")?;
+    from_conda_forge(
+        &format!("llvm-tools={major}"),
+        program,
+        "run `rustup component add llvm-tools`",
+    )
+}
+
+/// Returns a program of a package, which it installs into the build directory. `advice` names
+/// another way to get the program.
+fn from_conda_forge(package: &str, name: &str, advice: &str) -> Result<PathBuf> {
+    let folder = target_dir()?.join(package.replace('=', "-"));
+    let program = folder.join("bin").join(name);
     if program.exists() {
         return Ok(program);
     }
     if !is_installed("micromamba") {
         return Err(
-            "actionlint is missing; put it into PATH, or install micromamba to fetch it".into()
+            format!("{name} is missing; {advice}, or install micromamba to fetch it").into()
         );
     }
     let mut create = Command::new("micromamba");
-    create.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "actionlint"]);
+    create.args(["create", "--yes", "--quiet", "--channel", "conda-forge", package]);
     run(create.arg("--prefix").arg(folder))?;
     Ok(program)
 }
