@@ -6,11 +6,11 @@
 //! not yield its processor meanwhile: beside other work, it might not run again for milliseconds.
 //!
 //! **Heat.** If critical sections are short, one thread alone may get more done than several
-//! threads that pull the lock and its data from cache to cache. The word `held` counts the sections,
-//! so a thread that waits often can make a *trial*: it stays away for a moment, and compares the
-//! lock's speed with the speed before. If the lock was faster, the thread marks it as *hot*. For
-//! about two milliseconds, each newcomer that finds the lock held then stays away, too, and
-//! yields its processor. That is the only yield.
+//! threads that pull the lock and its data from cache to cache. The word `held` counts the
+//! sections, so a thread that waits often can make a *trial*: it stays away for a moment, and
+//! compares the lock's speed with the speed before. If the lock was faster, the thread marks it as
+//! *hot*. For about two milliseconds, each newcomer that finds the lock held then stays away, too,
+//! and yields its processor. That is the only yield.
 
 use core::cell::Cell;
 use core::ptr;
@@ -18,7 +18,7 @@ use core::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use crate::held::{self, HELD};
-use crate::policy::{Counters, Policy};
+use crate::policy::Counters;
 use crate::sync::{Word, few, local, may_spin, now, spin_hint, step_aside, turns};
 use crate::unlock::Unlock;
 
@@ -75,18 +75,27 @@ pub(crate) enum Yielding {
 
 /// Stays away from a mutex if it is hot, or if a trial is due. Returns the value that the caller
 /// should give `held` once it has the lock, if the count is to change.
-pub(crate) fn give_way<P: Policy>(
+pub(crate) fn give_way<U: Unlock>(
     held: &Word,
-    counters: &P::Counters,
+    counters: &impl Counters,
     yielding: Yielding,
 ) -> Option<u32> {
     if !may_spin() {
         return None;
     }
+    let give_processor = || {
+        if yielding == Yielding::Allowed {
+            step_aside();
+        }
+    };
+    give_way_by::<U>(held, || pause(AWAY, counters), give_processor)
+}
+
+fn give_way_by<U: Unlock>(held: &Word, pause: impl Fn(), give_processor: impl Fn()) -> Option<u32> {
     // Relaxed, here and below: the count only decides how to wait.
     let before = held.load(Relaxed);
     let stay_away = || {
-        pause(AWAY, counters);
+        pause();
         // The first section may have begun long before the pause.
         held::sections(before, held.load(Relaxed)).saturating_sub(1)
     };
@@ -95,12 +104,12 @@ pub(crate) fn give_way<P: Policy>(
         // If the sections have become rare, the remaining heat would last for too long.
         let most = stay_away().saturating_mul(HOT_FOR);
         // The lock gets more done without this thread, so other work may have the processor.
-        if most > 0 && yielding == Yielding::Allowed {
-            step_aside();
+        if most > 0 {
+            give_processor();
         }
         return (most < held::heat(before)).then_some(held::with_heat(most));
     }
-    if P::Unlock::STOPS_AT_ZERO && before <= HELD {
+    if U::STOPS_AT_ZERO && before <= HELD {
         return Some(held::COUNTING);
     }
     let competing = Measurement::count_wait(ptr::from_ref(held).addr(), before, now)?;
@@ -177,10 +186,36 @@ impl Speed {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::unlock::{Exchange, Store};
 
     const LOCK: usize = 8;
     const OTHER: usize = 16;
     const GAP: Duration = Duration::from_micros(3);
+
+    /// Arrives at a lock whose word is `word`. If the thread stays away, `sections` end meanwhile.
+    /// Returns the word to set, and whether the thread has yielded.
+    fn arrive<U: Unlock>(word: u32, sections: u32) -> (Option<u32>, bool) {
+        let held = Word::new(word);
+        let has_yielded = Cell::new(false);
+        // Relaxed: there is one thread.
+        let pause = || _ = held.fetch_add(2 * sections, Relaxed);
+        (give_way_by::<U>(&held, pause, || has_yielded.set(true)), has_yielded.get())
+    }
+
+    #[test]
+    fn a_newcomer_yields_to_a_hot_lock_and_cools_it_if_sections_are_rare() {
+        let hot = held::with_heat(10 * HOT_FOR);
+        assert_eq!(arrive::<Exchange>(hot, 11), (None, true));
+        assert_eq!(arrive::<Exchange>(hot, 3), (Some(held::with_heat(2 * HOT_FOR)), true));
+        assert_eq!(arrive::<Exchange>(hot, 1), (Some(HELD), false));
+    }
+
+    #[test]
+    fn a_newcomer_at_a_cold_lock_only_starts_a_count_that_has_stopped() {
+        assert_eq!(arrive::<Exchange>(HELD, 11), (None, false));
+        assert_eq!(arrive::<Store>(HELD, 11), (Some(held::COUNTING), false));
+        assert_eq!(arrive::<Store>(held::COUNTING, 11), (None, false));
+    }
 
     /// Plays waits at intervals of `gap`, between which 10 sections end. `lock` gets the number of
     /// a wait. Returns the numbers of the waits with a trial, and the speeds before them.

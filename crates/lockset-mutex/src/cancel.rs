@@ -154,6 +154,18 @@ mod tests {
 
     use super::*;
 
+    /// A word that stayed in the list would dangle.
+    #[test]
+    fn a_word_is_listed_exactly_while_a_thread_waits_on_it() {
+        let cancel = Cancel::new();
+        let word = Word::new(0);
+        let first = cancel.register(&word);
+        drop(cancel.register(&word));
+        assert_eq!(cancel.waits.lock().len(), 1);
+        drop(first);
+        assert_eq!(cancel.waits.lock().len(), 0);
+    }
+
     /// A thread that spun instead would keep a waiter of a lower real-time priority from running.
     #[test]
     fn cancel_sleeps_until_the_waits_have_ended() {

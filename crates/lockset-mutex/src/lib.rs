@@ -52,13 +52,14 @@
 //! - A panic of the holder releases the lock, and may leave the data half changed.
 //! - At most 2¹⁹ threads may wait for one mutex.
 //! - A forked child can use a mutex, unless a thread other than the forking one held it. It cannot
-//!   use an [`RwLock`] or a [`Cancel`] with which another thread was waiting.
+//!   use an [`RwLock`] or a [`Cancel`] with which another thread was waiting. Nor can two copies of
+//!   this crate, such as those of a program and its plug-in, share a lock in the child.
 //!
 //! # How it works
 //!
 //! Locking and unlocking take one atomic exchange each, and no system call unless a thread waits.
-//! One waiter at a time stays awake, and the others sleep. For some microseconds, newcomers may
-//! overtake the waiter that is awake. Then the lock is reserved for that waiter. [`RawMutex`] has
+//! One waiter at a time stays awake, and the others sleep. Running threads may overtake a waiter
+//! until it is the one that is awake. Then the lock is reserved for that waiter. [`RawMutex`] has
 //! the invariants.
 //!
 //! Small tests, called models, run the shipped code under the model checker loom. Loom explores
@@ -102,9 +103,10 @@ pub use thread_id::RawThreadId;
 
 /// A mutex of 8 bytes and its data, for threads of one process.
 ///
-/// A running thread may overtake a waiter, but only for some microseconds, so on Linux no thread
-/// starves. A panic releases the mutex, and does not poison it: for that, put the data into a
-/// [`Poison`]. A thread that locks it twice waits forever. Do not hold the guard across an `.await`.
+/// A running thread may overtake a waiter, but only until that waiter is first and awake, so on
+/// Linux no thread starves. A panic releases the mutex, and does not poison it: for that, put the
+/// data into a [`Poison`]. A thread that locks it twice waits forever. Do not hold the guard across
+/// an `.await`.
 ///
 /// On Linux and Windows, it does not allocate, so a global allocator can use it. It also works
 /// across a fork, and with real-time priorities.

@@ -267,7 +267,7 @@ impl<P: Policy> RawMutex<P> {
 
     /// Waits as a newcomer that may overtake the waiters, and then as one of them.
     fn arrive(&self, limit: Limit<'_>) -> bool {
-        let new_word = backoff::give_way::<P>(&self.held, &self.counters, limit.yielding());
+        let new_word = backoff::give_way::<P::Unlock>(&self.held, &self.counters, limit.yielding());
         // Relaxed: it only decides how to wait.
         let all_sleep = || waiters::all_sleep(self.waiters.load(Relaxed));
         let taken = self.spin(Spin::BRIEF)

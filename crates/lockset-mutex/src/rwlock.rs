@@ -511,8 +511,9 @@ impl RawRwLock {
             if spin.pause(&NoCounters) {
                 continue;
             }
-            if self.state.compare_exchange(state, state | ASLEEP, Relaxed, Relaxed).is_ok() {
-                self.state.wait(state | ASLEEP, deadline);
+            let asleep = state | ASLEEP;
+            if self.state.compare_exchange(state, asleep, Relaxed, Relaxed).is_ok() {
+                self.state.wait(asleep, deadline);
             }
         }
     }

@@ -293,6 +293,11 @@ mod tests {
     }
 
     #[test]
+    fn a_sleeper_that_gives_up_leaves_the_other_one_counted() {
+        assert_eq!(withdraw(2 * SLEEPER), SLEEPER);
+    }
+
+    #[test]
     fn a_stir_changes_the_value_but_not_its_meaning() {
         for state in [CONTENDER, SLEEPER, CONTENDER | TOKEN | RESERVED | STIR] {
             assert_ne!(stir(state), state);

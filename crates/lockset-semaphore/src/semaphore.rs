@@ -7,14 +7,14 @@
 //!
 //! 1. **Acquire.** If enough permits are free and no flag is set, one compare-and-swap takes them.
 //! 2. **Wait.** Otherwise the request locks the queue, and reads the word again. One
-//!    compare-and-swap then either takes the permits after all, or sets `WAITERS`. The request links
-//!    its node into the queue, unlocks the queue, and sleeps (`acquire.rs`). The node is in the
-//!    waiter's future or on its stack, so waiting does not allocate.
+//!    compare-and-swap then either takes the permits after all, or sets `WAITERS`. The request
+//!    links its node into the queue, unlocks the queue, and sleeps (`acquire.rs`). The node is in
+//!    the waiter's future or on its stack, so waiting does not allocate.
 //! 3. **Release.** One `fetch_add` returns the permits. If the old value has no `WAITERS`, that is
 //!    all.
 //! 4. **Serve.** Otherwise the releasing thread locks the queue (`queue.rs`). If enough permits are
-//!    free for the first waiter, the thread takes them on its behalf, and marks its node as granted.
-//!    It wakes the waiter with the queue unlocked, and then serves the next one.
+//!    free for the first waiter, the thread takes them on its behalf, and marks its node as
+//!    granted. It wakes the waiter with the queue unlocked, and then serves the next one.
 //! 5. **Give up.** A waiter that times out or is dropped unlinks its node, or returns the permits
 //!    if it was granted them meanwhile. Then it serves the queue.
 //!
@@ -533,7 +533,9 @@ mod tests {
     #[test]
     fn free_permits_are_acquired_without_locking_the_queue() {
         fn case<P: Policy>() {
-            let semaphore = &SemaphoreWith::<P>::new(2);
+            let semaphore = &SemaphoreWith::<P>::new(1);
+            // This serves the queue, which must leave no flag behind.
+            semaphore.add_permits(1).unwrap();
             let queue = semaphore.queue.lock();
             thread::scope(|scope| {
                 let (done, is_done) = mpsc::channel();

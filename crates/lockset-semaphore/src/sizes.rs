@@ -84,3 +84,19 @@ impl<W: Copy + Ord> Index<W> {
         self.ranks.insert(waiter, rank);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Sizes;
+
+    #[test]
+    fn equal_requests_are_all_found_in_their_order() {
+        let queue = [('b', 2), ('a', 2)];
+        let mut sizes = Sizes::new();
+        queue.into_iter().for_each(|(waiter, wants)| sizes.add(waiter, wants));
+        for (waiter, wants) in queue {
+            assert_eq!(sizes.larger_than(1, queue.into_iter()), Some(waiter));
+            sizes.remove(waiter, wants);
+        }
+    }
+}

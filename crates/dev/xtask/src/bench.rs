@@ -33,7 +33,7 @@ enum Part {
     Semaphore,
     File,
     Lease,
-    /// Many leases, many tasks, hot locks, and the mutex in small programs.
+    /// Many leases, many tasks, hot locks, and small threaded programs.
     Load,
     /// Deprecated: the goals for speed.
     #[value(hide = true)]

@@ -110,6 +110,18 @@ pub(crate) fn algorithms_of(package: &str) -> Result<Vec<String>> {
     Ok(paths.filter(is_algorithm).collect())
 }
 
+/// Returns whether a test may run the code of a file, as far as their names tell.
+pub(crate) fn may_use(test: &str, file: &str) -> bool {
+    let module = file.rsplit("/src/").next().unwrap_or(file).trim_end_matches(".rs");
+    match module.split_once('/').unwrap_or((module, "")) {
+        // Later stages build on these.
+        ("ladder", "" | "parking_table" | "fifo_queue") => test.contains("ladder"),
+        ("ladder", stage) => test.contains(stage),
+        ("rwlock" | "condvar", _) => test.contains(module),
+        _ => !test.contains("ladder"),
+    }
+}
+
 /// Returns the first model that fails with the weakened code. Returns an error if that model fails
 /// with the healthy code as well.
 fn hunt(
@@ -127,6 +139,7 @@ fn hunt(
     let program = &weakened?[0];
     let stem = file.rsplit('/').next().and_then(|name| name.strip_suffix(".rs")).unwrap_or(file);
     let mut names = program.tests(Selection::All)?;
+    names.retain(|name| may_use(name, file));
     names.sort_by_key(|name| {
         let count = refuted.get(&(file.clone(), name.clone())).copied();
         Reverse((

@@ -9,8 +9,8 @@ use crate::report::Tally;
 pub(crate) struct Reviews(Vec<Review>);
 
 impl Reviews {
-    /// Reads the list `accepted-TOOL.txt` of each package, if there is one. The tool is `orderings`,
-    /// `survivors` or `unreached`.
+    /// Reads the list `accepted-TOOL.txt` of each package, if there is one. The tool is
+    /// `orderings`, `survivors` or `unreached`.
     pub(crate) fn read(tool: &str, packages: &[&str], only: &str) -> Result<Self> {
         let mut reviews = Vec::new();
         for package in packages {

@@ -21,7 +21,7 @@ use serde_json::Value;
 use crate::Result;
 use crate::models::{self, Code, QUIET};
 use crate::mutants::Copy;
-use crate::orderings::algorithms_of;
+use crate::orderings::{algorithms_of, may_use};
 use crate::process::{Ending, cargo, output_of, run_bounded};
 use crate::programs::{self, Program, Selection, processors, side_by_side};
 use crate::report::Tally;
@@ -208,17 +208,6 @@ impl Hunt<'_> {
             }
         }
         Ok(Fate::Survived)
-    }
-}
-
-/// Returns whether a test may run the code of a file, as far as their names tell.
-fn may_use(test: &str, file: &str) -> bool {
-    let module = file.rsplit("/src/").next().unwrap_or(file).trim_end_matches(".rs");
-    match module.split_once('/').unwrap_or((module, "")) {
-        ("ladder", "") => test.contains("ladder"),
-        ("ladder", stage) => test.contains(stage),
-        ("rwlock" | "condvar", _) => test.contains(module),
-        _ => !test.contains("ladder"),
     }
 }
 

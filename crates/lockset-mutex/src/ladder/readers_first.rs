@@ -111,3 +111,14 @@ impl ReadersFirst {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{WRITER, one_more_reader};
+
+    #[test]
+    fn no_number_of_readers_looks_like_a_writer() {
+        assert_eq!(one_more_reader(WRITER - 2), Some(WRITER - 1));
+        assert_eq!(one_more_reader(WRITER - 1), None);
+    }
+}

@@ -117,3 +117,14 @@ impl WritersFirst {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{HOLDERS, one_more_reader};
+
+    #[test]
+    fn no_number_of_readers_looks_like_a_writer() {
+        assert_eq!(one_more_reader(HOLDERS - 2), Some(HOLDERS - 1));
+        assert_eq!(one_more_reader(HOLDERS - 1), None);
+    }
+}

@@ -605,6 +605,21 @@ fn a_newcomer_does_not_take_a_fifo_lock_that_is_owed() {
     a_newcomer_gives_a_reserved_lock_back::<Fifo>();
 }
 
+/// Without preemptions, the waiter is still asleep when the first holder returns.
+#[test]
+fn a_newcomer_overtakes_a_barging_waiter_without_waiting() {
+    model(Some(0), || {
+        let counter = counter::<RawMutex<Counted<Barging>>>();
+        let held = counter.lock();
+        let other = lock_times(&counter, 1);
+        thread::yield_now();
+        drop(held);
+        assert_eq!(count(&counter), 0);
+        assert_eq!(counter.counts().waits, 1);
+        other.join().unwrap();
+    });
+}
+
 /// A contender reserves the lock before it sleeps.
 #[test]
 fn no_thread_overtakes_a_bounded_waiter_that_has_reserved_the_lock() {

@@ -117,6 +117,7 @@ fn no_reader_overtakes_a_waiting_writer() {
         let held = counter.read();
         let writer = spawn(&counter, |counter| add_one(&counter.write()));
         let_the_waiter_fall_asleep();
+        assert!(counter.try_upgradable_read().is_none());
         drop(held);
         assert_eq!(read(&counter.read()), 1, "the reader overtook the writer");
         writer.join().unwrap();
@@ -352,6 +353,53 @@ fn a_waiting_reader_keeps_no_reader_out() {
         assert!(counter.try_read().is_some());
         assert!(counter.try_upgradable_read().is_some());
         reader.join().unwrap();
+    });
+}
+
+#[test]
+fn no_reader_overtakes_a_waiting_upgrade() {
+    model(Some(0), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.read();
+        let upgrade =
+            spawn(&counter, |counter| counter.upgradable_read().with_upgraded(|c| add_one(c)));
+        let_the_waiter_fall_asleep();
+        drop(held);
+        assert_eq!(read(&counter.read()), 1, "the reader overtook the upgrade");
+        upgrade.join().unwrap();
+    });
+}
+
+/// The upgrading reader and the head both sleep on the lock's word.
+#[test]
+fn a_second_sleeper_does_not_hide_the_first() {
+    model(Some(1), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.read();
+        let upgrade =
+            spawn(&counter, |counter| counter.upgradable_read().with_upgraded(|c| add_one(c)));
+        let_the_waiter_fall_asleep();
+        let reader = spawn(&counter, |counter| read(&counter.read()));
+        let_the_waiter_fall_asleep();
+        drop(held);
+        upgrade.join().unwrap();
+        reader.join().unwrap();
+        assert_eq!(count(&counter), 1);
+    });
+}
+
+#[test]
+fn a_head_that_resigns_leaves_no_reservation() {
+    model(Some(1), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.write();
+        let writer = spawn(&counter, |counter| add_one(&counter.write()));
+        let_the_waiter_fall_asleep();
+        let upgradable = RwLockWriteGuard::downgrade_to_upgradable(held);
+        let_the_waiter_fall_asleep();
+        drop(upgradable);
+        writer.join().unwrap();
+        assert_eq!(count(&counter), 1);
     });
 }
 

@@ -113,6 +113,7 @@ mod tests {
         assert_eq!(table.remove(removed), Some('a'));
         table.add(7, 'c');
         table.add(7, 'd');
+        assert_eq!(table.len(), 5);
         let mut from = Slot { hash: 7, id: 0 };
         let found = iter::from_fn(|| {
             let (slot, value) = table.first_from(from)?;

@@ -286,3 +286,35 @@ fn a_waker_that_panics_leaks_no_guard() {
     });
     assert!(lock.try_write().is_ok());
 }
+
+#[test]
+fn a_wait_with_a_deadline_takes_a_free_lock() {
+    let keys = Keyed::new();
+    let _guard = block_on(keys.lock_until_async("ada", Deadline::NEVER)).unwrap();
+    assert!(!keys.is_empty());
+    assert!(block_on(RwLock::new(()).write_until(Deadline::NEVER)).is_some());
+}
+
+#[test]
+fn a_semaphore_reports_its_permits_and_its_closing() {
+    let semaphore = Semaphore::new(5);
+    assert_eq!(semaphore.forget_permits(2), 2);
+    assert_eq!(semaphore.available_permits(), 3);
+    assert!(!semaphore.is_closed());
+    semaphore.close();
+    assert!(semaphore.is_closed());
+    assert!(semaphore.try_acquire().unwrap_err().to_string().contains("closed"));
+}
+
+#[test]
+fn locks_and_guards_print_what_they_hold() {
+    let keys = Keyed::new();
+    let guard = keys.lock(7);
+    assert_eq!(format!("{keys:?}"), "Keyed { keys: 1, .. }");
+    assert_eq!(format!("{guard:?}"), "KeyedGuard { key: 7, .. }");
+    let lock = RwLock::new(7);
+    assert!(format!("{lock:?}").contains('7'));
+    let reader = block_on(lock.upgradable_read());
+    assert_eq!(format!("{reader:?}"), "7");
+    assert!(lock.try_write().unwrap_err().to_string().contains("held"));
+}

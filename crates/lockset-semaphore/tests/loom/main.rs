@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use lockset_api::{Deadline, Error, ErrorKind};
 use lockset_semaphore::sync::expire_deadlines;
-use lockset_semaphore::{Acquire, AcquireError, Policy, SemaphoreWith};
+use lockset_semaphore::{Acquire, AcquireError, Policy, SemaphoreWith, UnfairSemaphore};
 use loom::cell::UnsafeCell;
 use loom::future::block_on;
 use loom::thread::{self, JoinHandle};
@@ -510,6 +510,27 @@ fn one_release_serves_a_task_and_a_thread<P: Policy>() {
     thread.join().unwrap().unwrap();
     releaser.join().unwrap();
     require_idle(&semaphore, 2);
+}
+
+/// The task was woken to take its permits itself. While it tries, they become unavailable for good.
+/// No further wake-up will come, so that poll has to end the wait.
+#[test]
+fn a_woken_task_learns_that_it_cannot_be_served() {
+    let changes: [fn(&UnfairSemaphore); 2] =
+        [UnfairSemaphore::close, |semaphore| _ = semaphore.set_limit(0)];
+    for change in changes {
+        lockset_sync::explore(Some(3), move || {
+            let semaphore = shared(1);
+            let held = semaphore.acquire(1).unwrap();
+            let mut task = Box::pin(semaphore.acquire_async(1));
+            assert!(poll(&mut task).is_pending());
+            drop(held);
+            let _newcomer = semaphore.acquire(1).unwrap();
+            let changer = spawn(&semaphore, change);
+            assert!(block_on(task).is_err());
+            changer.join().unwrap();
+        });
+    }
 }
 
 model_each_policy! {
