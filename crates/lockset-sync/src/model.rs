@@ -36,8 +36,8 @@ pub use checker::thread::{Thread, current, yield_now};
 /// `None`.
 ///
 /// At first, waiters do not spin, as on a single processor. If one of them would have spun on
-/// several processors, the model is explored again with spinning. That multiplies the interleavings,
-/// so the limit is then lower by one, or is three instead of `None`.
+/// several processors, the model is explored again with spinning. That multiplies the
+/// interleavings, so the limit is then lower by one, or is three instead of `None`.
 ///
 /// `cargo xtask prove --deep` sets the environment variable `LOCKSET_DEEPER`, whose value is added
 /// to each limit. A limit of 0 stays: such a model relies on the order in which its threads run.
@@ -247,7 +247,8 @@ impl Word {
     }
 
     pub fn move_sleepers(&self, other: &Self) -> bool {
-        // Relaxed, both: they only tell the checker that the order of the steps on each list matters.
+        // Relaxed, both: they only tell the checker that the order of the steps on each list
+        // matters.
         self.atomic().fetch_or(0, Ordering::Relaxed);
         let moved = core::mem::take(&mut *self.sleepers.queue.lock().unwrap());
         other.atomic().fetch_or(0, Ordering::Relaxed);

@@ -3,7 +3,7 @@
 //! | to exclude | use | more of its kind |
 //! |---|---|---|
 //! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`ReentrantMutex`], [`FairMutex`], [`mutex`] |
-//! | all but N threads or tasks | [`Semaphore`] | [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
+//! | all but N threads or tasks | [`Semaphore`] | [`UnfairSemaphore`], [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
 //! | processes of one machine | [`FileLock`] | [`file`](mod@file) |
 //! | machines | [`Locks`] | [`open_server`], [`RemoteLock`], [`recipes`], [`remote`] |
 //!

@@ -188,8 +188,9 @@ fn a_reader_is_admitted_after_the_writer_before_it_gave_up() {
     });
 }
 
-/// The helper sleeps in the kernel on behalf of a writer that has given up, so a second helper waits
-/// for the reader. That reader gives up, too, and the next writer has to get past both helpers.
+/// The helper sleeps in the kernel on behalf of a writer that has given up, so a second helper
+/// waits for the reader. That reader gives up, too, and the next writer has to get past both
+/// helpers.
 #[test]
 fn a_writer_is_served_after_a_writer_and_a_reader_gave_up() {
     model(Some(2), Options::new(), |guarded| {
