@@ -70,9 +70,11 @@ thread_local! {
 
 /// Runs a model on `schedules` random schedules, and on the same number of schedules from PCT. PCT
 /// is an algorithm that preempts threads only at a few random points. If the environment variable
-/// `LOCKSET_SCHEDULE` is set, runs only the schedule that it contains.
+/// `LOCKSET_SCHEDULE` is set, runs only the schedule that it contains. Waiters spin in half of the
+/// schedules.
 #[cfg(all(lockset_shuttle, not(lockset_loom)))]
 pub fn explore(schedules: usize, model: impl Fn() + Copy + Send + Sync + 'static) {
+    use shuttle::rand::{Rng, thread_rng};
     use shuttle::scheduler::{PctScheduler, RandomScheduler, ReplayScheduler, Scheduler};
 
     /// How often PCT preempts a thread in a schedule. Known bugs in locks appear with two or three
@@ -87,7 +89,11 @@ pub fn explore(schedules: usize, model: impl Fn() + Copy + Send + Sync + 'static
         config.stack_size = STACK;
         // Silences the warning that shuttle treats every ordering as the strongest.
         config.silence_warnings = true;
-        shuttle::Runner::new(scheduler, config).run(model);
+        shuttle::Runner::new(scheduler, config).run(move || {
+            // The schedule records this choice, so a replay makes the same one.
+            MAY_SPIN.set(thread_rng().gen_bool(0.5));
+            model();
+        });
     }
 
     if let Ok(schedule) = std::env::var("LOCKSET_SCHEDULE") {

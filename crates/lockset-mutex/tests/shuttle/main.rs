@@ -214,7 +214,7 @@ fn each_of_many_waiters_is_notified() {
 /// reader.
 #[test]
 fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
-    explore(SCHEDULES, || {
+    explore(10 * SCHEDULES, || {
         let lock = Arc::new(RwLock::new(0));
         // Uses every atomic before it is shared, as `lockset-sync` requires under a model checker.
         // SAFETY: the raw lock is only printed.
