@@ -98,8 +98,8 @@ impl Handle {
         };
         // Many services drop their privileges after opening their files, and then cannot look up
         // the path. They keep using the open file, unless the other holders have left it.
-        if self.options.removes && sys::is_removed(&inode.files.main) {
-            return Err(explain(&self.path, "identify", error));
+        if sys::is_removed(&inode.files.main) {
+            return Err(explain(&self.path, "find what has replaced", error));
         }
         Ok(Place::Unknown)
     }

@@ -68,7 +68,9 @@ use crate::waiter::WaitKind;
 ///   child that keeps the lock.
 /// - Each lock file takes two descriptors. With them, the lock keeps working after the process has
 ///   given up its rights or changed its root directory. But the process then cannot follow the path
-///   to a new file, and a child that it forks cannot open the file anew.
+///   to a new file. If the file was removed or replaced, requests fail. If it was renamed, the
+///   process does not notice, and goes on locking that file. A child that it forks cannot open the
+///   file anew.
 /// - If the process cannot create more threads, a wait that needs a new helper fails with
 ///   `Unavailable`.
 /// - Except on Linux since 4.14, a fork handler tells a child from its parent. It runs after the

@@ -206,7 +206,7 @@ pub type MappedFairMutexGuard<'a, T> = lock_api::MappedMutexGuard<'a, RawMutex<F
 /// A mutex that the thread which holds it may lock again. The last guard unlocks it.
 ///
 /// Several guards may exist at once, so they give only shared access. To change the data, put them
-/// into a `RefCell`.
+/// into a `RefCell`. For a mutex that is shared with a plug-in, see [`RawThreadId`].
 ///
 /// ```
 /// use lockset::ReentrantMutex;

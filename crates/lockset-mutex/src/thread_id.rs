@@ -15,7 +15,8 @@ use lock_api::GetThreadId;
 ///
 /// A process may contain several copies of this crate, for example in plug-ins. Each copy counts
 /// from a start of its own, a hash of its address, so threads exclude each other across copies. A
-/// thread has another number in each copy, so it can lock again only through the same copy.
+/// thread has another number in each copy, so it can lock again only through the same copy. A
+/// plug-in that is unloaded and loaded again may repeat its numbers, so it must not leak a guard.
 ///
 /// ```
 /// use lockset::RawThreadId;

@@ -164,6 +164,21 @@ fn every_way_to_wait_works_without_the_right_to_open_the_file() {
     }
 }
 
+/// The other processes lock the new file, which this process cannot reach.
+#[test]
+fn a_removed_file_is_not_granted_if_the_path_became_unreadable() {
+    let (dir, path) = lock_file();
+    let fails = in_a_child(|| {
+        let lock = FileLock::open(&path).expect("opens");
+        fs::remove_file(&path).expect("removes");
+        permit(dir.path(), 0);
+        drop_privileges();
+        lock.lock().is_err_and(|error| error.kind() == ErrorKind::Denied) && lock.read().is_err()
+    });
+    permit(dir.path(), 0o700);
+    assert!(fails);
+}
+
 /// In the new root directory, the lock's path leads to a file that no other process locks.
 #[test]
 #[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
