@@ -76,8 +76,7 @@ fn parse(list: &str) -> Vec<Review> {
             Some((count.parse::<usize>().ok()?, rest.split_once(" -- ")?))
         });
         if let Some((count, (what, why))) = parts {
-            let (file, what, why) = (file.to_owned(), what.to_owned(), why.to_owned());
-            reviews.push(Review { file, count, what, why });
+            reviews.push(Review { file: file.into(), count, what: what.into(), why: why.into() });
         }
     }
     reviews
