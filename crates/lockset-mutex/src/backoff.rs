@@ -10,7 +10,11 @@
 //! sections, so a thread that waits often can make a *trial*: it stays away for a moment, and
 //! compares the lock's speed with the speed before. If the lock was faster, the thread marks it as
 //! *hot*. For about two milliseconds, each newcomer that finds the lock held then stays away, too,
-//! and yields its processor. That is the only yield.
+//! and yields its processor.
+//!
+//! **Turns.** A reader-writer lock has no count of sections. If its sections are short, every spin
+//! succeeds, so the running threads never sleep. A waiter that has lost its processor would get it
+//! back only after milliseconds. So a thread that waits every few microseconds yields now and then.
 
 use core::cell::Cell;
 use core::ptr;
@@ -39,6 +43,10 @@ const WAITS: u32 = few(128);
 /// The longest time that these waits may take. A thread that waits less often loses little by
 /// competing. And the lock may have been idle, so that it would seem faster in any trial.
 const LONGEST: Duration = Duration::from_millis(1);
+/// How many waits for reader-writer locks make a thread's turn.
+const TURN: u32 = few(16);
+/// A thread yields after a turn that was shorter than this.
+const SHORT_TURN: Duration = Duration::from_micros(125);
 
 /// A limited series of pauses, between which the caller checks a lock.
 #[derive(Clone, Copy, Debug)]
@@ -116,6 +124,27 @@ fn give_way_by<U: Unlock>(held: &Word, pause: impl Fn(), give_processor: impl Fn
     let left = now();
     let away = Speed { sections: stay_away(), time: now() - left };
     away.exceeds(competing).then(|| held::with_heat(away.sections.saturating_mul(HOT_FOR)))
+}
+
+/// Counts a wait for a reader-writer lock, and yields at the end of a short turn. A wait with a
+/// deadline does not yield, since the thread might not run again in time.
+pub(crate) fn take_turns(deadline: Option<Instant>) {
+    if deadline.is_none() && ends_short_turn(now) {
+        step_aside();
+    }
+}
+
+fn ends_short_turn(now: impl Fn() -> Instant) -> bool {
+    local! {
+        /// When the thread's turn began, and the number of its next wait.
+        static CURRENT: Cell<Option<(Instant, u32)>> = Cell::new(None)
+    }
+    let count = |current: &Cell<Option<_>>| {
+        let (began, nth) = current.get().unwrap_or_else(|| (now(), 1));
+        current.set((nth < TURN).then_some((began, nth + 1)));
+        nth == TURN && now() - began < SHORT_TURN
+    };
+    CURRENT.try_with(count).unwrap_or(false)
 }
 
 fn pause(nanoseconds: u32, counters: &impl Counters) {
@@ -242,6 +271,16 @@ mod tests {
         let first_trial = |lock| trials(GAP, lock)[0].0;
         assert_eq!(first_trial(|nth| if nth % 50 == 0 { LOCK } else { OTHER }), 150);
         assert_eq!(first_trial(|nth| if nth == 0 { LOCK } else { OTHER }), 3 * WAITS);
+    }
+
+    #[test]
+    fn a_thread_yields_only_at_the_end_of_a_short_turn() {
+        let start = Instant::now();
+        let yields = |time: &dyn Fn(u32) -> Duration| -> Vec<u32> {
+            (1..=2 * TURN).filter(|nth| ends_short_turn(|| start + time(*nth))).collect()
+        };
+        assert_eq!(yields(&|nth| GAP * nth), [TURN, 2 * TURN]);
+        assert_eq!(yields(&|nth| SHORT_TURN * (nth / TURN)), []);
     }
 
     #[test]

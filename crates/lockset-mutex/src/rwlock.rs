@@ -8,7 +8,7 @@ use lock_api::{
     RawRwLockUpgradeDowngrade, RawRwLockUpgradeFair, RawRwLockUpgradeTimed,
 };
 
-use crate::backoff::Spin;
+use crate::backoff::{Spin, take_turns};
 use crate::policy::NoCounters;
 use crate::sync::{Word, has_passed};
 use crate::{FairMutex, Mutex, MutexGuardWith, MutexWith, Policy};
@@ -362,11 +362,13 @@ impl RawRwLock {
     #[cold]
     fn read_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
         self.require_room();
+        take_turns(deadline);
         self.try_for_a_moment(READ).or_else(|| self.read_in_line(deadline))
     }
 
     #[cold]
     fn write_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
+        take_turns(deadline);
         if let Some(guard) = self.try_for_a_moment(WRITE) {
             return Some(guard);
         }
