@@ -22,7 +22,7 @@ use crate::waiter::{Fate, WaitKind, Waiter, Wake};
 
 /// How often running threads may overtake the first waiter while it wakes up.
 ///
-/// Waking a thread takes as long as hundreds of short critical sections. Until that thread runs,
+/// Waking a thread takes as long as several short critical sections. Until that thread runs,
 /// other threads of the process may take the lock, at most this many times. Under a model checker,
 /// `few` lowers the limit.
 const PASSES: u32 = few(256);

@@ -112,9 +112,10 @@
 //! TTL. The statements are safe with every `binlog_format`.
 //!
 //! A server that is read-only grants, renews and releases nothing, even for a user who may write
-//! there. Nor does a MariaDB server that replicates from another one; each request checks that. If
-//! the primary itself replicates, as in a ring of two, add `allow_replica=true` to the URL. A
-//! replica whose replication is stopped looks like a primary, and MySQL does not tell an ordinary
+//! there. Nor does a MariaDB server that replicates from another one; each request checks that,
+//! which costs the server more than the lock does. If the primary itself replicates, as in a ring
+//! of two, or if every replica is read-only, add `allow_replica=true` to the URL to skip the check.
+//! A replica whose replication is stopped looks like a primary, and MySQL does not tell an ordinary
 //! user whether it replicates at all. So set `read_only` on every replica.
 //!
 //! If the URL lists several hosts, the store connects to all of them at once, and uses the one that
