@@ -266,8 +266,8 @@ fn apart(wanted: &[f64]) -> Vec<f64> {
         places[*nth] = places[*nth].max(least);
         least = places[*nth] + LABEL;
     }
-    // Labels below the bottom move up, and push the others up.
-    let mut most = LINES_HEIGHT - 8.0;
+    // Labels below the axis would cover its last tick. They move up, and push the others up.
+    let mut most = LINES_BOTTOM;
     for nth in order.iter().rev() {
         places[*nth] = places[*nth].min(most);
         most = places[*nth] - LABEL;
@@ -277,13 +277,13 @@ fn apart(wanted: &[f64]) -> Vec<f64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LABEL, apart};
+    use super::{LABEL, LINES_BOTTOM, apart};
 
     #[test]
     fn no_label_covers_another() {
         let mut places = apart(&[300.0, 100.0, 101.0, 370.0, 371.0, 372.0, 102.0]);
         places.sort_by(f64::total_cmp);
         assert!(places.windows(2).all(|two| two[1] - two[0] > LABEL - 0.01), "{places:?}");
-        assert!(places.iter().all(|place| (0.0..380.0).contains(place)), "{places:?}");
+        assert!(places.iter().all(|place| (0.0..=LINES_BOTTOM).contains(place)), "{places:?}");
     }
 }
