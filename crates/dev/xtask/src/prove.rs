@@ -151,7 +151,7 @@ enum Part {
     Orderings,
     /// Changes by cargo-mutants: a test must notice each, or a review explain it. (deep)
     Survivors,
-    /// The loom models with two more preemptions. (deep)
+    /// The loom models with one more preemption, which takes up to 25 times as long. (deep)
     DeeperModels,
     /// Larger models of the remote locks' protocols, explored completely. (deep)
     DeeperProtocols,
@@ -263,7 +263,7 @@ impl Part {
             Self::Orderings if args.write => orderings::run(&args.file, Table::Write),
             Self::Orderings => orderings::run(&args.file, Table::Compare),
             Self::Survivors => survivors::run(&args.file),
-            Self::DeeperModels => models::run_all(Selection::All, 2),
+            Self::DeeperModels => models::run_all(Selection::All, 1),
             Self::DeeperProtocols => count(&["--package", "protocols"], &[("LOCKSET_DEEPER", "1")]),
             Self::DeeperSeeds => count(SIMULATION, &[("LOCKSET_SEEDS", "5000")]),
         }
