@@ -161,7 +161,7 @@ fn without_decimals(figure: &str) -> String {
 
 const LINES_HEIGHT: f64 = 380.0;
 const LINES_LEFT: f64 = 90.0;
-const LINES_RIGHT: f64 = 640.0;
+const LINES_RIGHT: f64 = 624.0;
 const LINES_TOP: f64 = 16.0;
 const LINES_BOTTOM: f64 = 336.0;
 /// The smallest readable distance between two labels.
@@ -237,7 +237,7 @@ impl Line {
         let path: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1} {y:.1}")).collect();
         let last = points.last().map_or(LINES_RIGHT, |(x, _)| *x);
         let (class, path, kind) = (self.class, path.join("L"), nth % 8);
-        let to = LINES_RIGHT + 22.0;
+        let to = LINES_RIGHT + 38.0;
         let _ = writeln!(
             svg,
             "<g class=\"{class} line{kind}\"><path class=\"line\" d=\"M{path}\"/>\
@@ -247,7 +247,7 @@ impl Line {
             let _ = write!(svg, "<circle class=\"dot\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3.5\"/>");
         }
         let words = self.points.last().map_or_else(String::new, |(_, value)| rate(*value));
-        let (x, y, name) = (LINES_RIGHT + 28.0, label + 4.0, escaped(&self.label));
+        let (x, y, name) = (LINES_RIGHT + 44.0, label + 4.0, escaped(&self.label));
         let _ = writeln!(
             svg,
             "<text class=\"label\" x=\"{x:.1}\" y=\"{y:.1}\">{name} \
@@ -266,8 +266,8 @@ fn apart(wanted: &[f64]) -> Vec<f64> {
         places[*nth] = places[*nth].max(least);
         least = places[*nth] + LABEL;
     }
-    // Labels below the axis would cover its last tick. They move up, and push the others up.
-    let mut most = LINES_BOTTOM;
+    // Labels below the bottom move up, and push the others up.
+    let mut most = LINES_HEIGHT - 8.0;
     for nth in order.iter().rev() {
         places[*nth] = places[*nth].min(most);
         most = places[*nth] - LABEL;
@@ -277,13 +277,13 @@ fn apart(wanted: &[f64]) -> Vec<f64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LABEL, LINES_BOTTOM, apart};
+    use super::{LABEL, apart};
 
     #[test]
     fn no_label_covers_another() {
         let mut places = apart(&[300.0, 100.0, 101.0, 370.0, 371.0, 372.0, 102.0]);
         places.sort_by(f64::total_cmp);
         assert!(places.windows(2).all(|two| two[1] - two[0] > LABEL - 0.01), "{places:?}");
-        assert!(places.iter().all(|place| (0.0..=LINES_BOTTOM).contains(place)), "{places:?}");
+        assert!(places.iter().all(|place| (0.0..380.0).contains(place)), "{places:?}");
     }
 }
