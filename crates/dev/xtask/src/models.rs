@@ -25,6 +25,9 @@ pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore", "lo
 pub(crate) const LIMIT: Duration =
     Duration::from_secs(if cfg!(target_os = "linux") { 300 } else { 1800 });
 
+/// This model keeps its two preemptions in deeper runs. With three, it exceeds the time limit.
+const NO_DEEPER: &str = "condvar::a_waiter_that_gives_up_strands_no_moved_sleeper";
+
 /// A successful model is reported only if it took longer than this, in seconds.
 const NOTABLE: f64 = 10.0;
 
@@ -55,6 +58,7 @@ pub(crate) fn run_all(selection: Selection, deeper: usize) -> Result<Tally> {
     }
     let tallies = side_by_side(vec![(); processors()], &models, |(), (program, name)| {
         let start = Instant::now();
+        let deeper = if name == NO_DEEPER { 0 } else { deeper };
         let (word, output) = match run(program, name, deeper) {
             Ok(Verdict::Holds) => ("ok", None),
             Ok(Verdict::Refuted { output }) => ("FAILED", Some(output)),

@@ -151,7 +151,7 @@ enum Part {
     Orderings,
     /// Changes by cargo-mutants: a test must notice each, or a review explain it. (deep)
     Survivors,
-    /// The loom models with one more preemption, which takes up to 25 times as long. (deep)
+    /// The loom models, all but the largest with one more preemption. (deep)
     DeeperModels,
     /// Larger models of the remote locks' protocols, explored completely. (deep)
     DeeperProtocols,
