@@ -19,12 +19,13 @@
 //! take at most about 6 MB in all. A lock's keys expire ten minutes after its last lease could have
 //! ended, or after the last attempt of a waiter. That also removes what dead processes leave.
 //!
-//! Three more kinds of key are rare, and expire within ten minutes:
+//! Four more kinds of key are rare, and expire within ten minutes:
 //!
 //! | key | purpose |
 //! |---|---|
 //! | `lockset:{NAME}:void:ID` | refuses a late copy of an attempt that was repeated or given up |
 //! | `lockset:{NAME}:alive:CHANNEL` | keeps the places of a connection's waiters |
+//! | `lockset:{NAME}:lapse:CLIENT` | records that a lease expired after a hand-over to a client |
 //! | `lockset:{NAME}:slots:SLOT` | lets a repeated call recognise its own record of a slot |
 //!
 //! The [slots](crate::Locks::record_slot) of a scheduled job (its time slots, not cluster slots)
@@ -59,6 +60,12 @@
 //!
 //! These attempts also keep the waiters' places in the queue. A waiter loses its place if no such
 //! attempt comes for 30 s, or if its turn comes while it is disconnected.
+//!
+//! A frozen process stays connected, so it is granted the lock. If that lease expires, and no such
+//! attempt has come since the hand-over, the server skips the connection's other waiters for the
+//! lock. So the process costs one TTL, however many waiters it has. A living store makes an attempt
+//! within half a TTL of a hand-over, except for waiters with several names. A skipped waiter is
+//! told so, and joins the end of the queue. Waiters of Lockset 0.1.2 and earlier each get a turn.
 //!
 //! A client counts its lease from the moment at which it sent the request, or from the hand-over.
 //! It never counts from the moment at which it learnt of the grant, because the server started to

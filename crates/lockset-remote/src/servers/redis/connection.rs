@@ -478,6 +478,9 @@ fn receive(waiting: &Waiting, state: &State, info: &PushInfo) {
         PushKind::Message => {
             if let Some((id, push)) = Push::parse(info) {
                 waiting.hand_over(id, &state.channel, push, now());
+            } else if let Some(id) = Push::parse_skipped(info) {
+                // This ends the wait, so the request queues again.
+                waiting.forget(id);
             }
         }
         PushKind::Disconnection => state.close(waiting),

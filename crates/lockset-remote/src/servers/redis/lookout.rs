@@ -60,13 +60,17 @@ impl Groups {
         }
     }
 
+    /// Makes the group's next attempt due at this instant at the latest.
+    pub(super) fn hasten(&self, key: &Key, due: Instant) {
+        if let Some(group) = self.0.lock().get_mut(key) {
+            group.hasten(due);
+        }
+    }
+
     fn join(&self, key: &Key, arrival: u64, bell: &Arc<Notify>, due: Instant) {
         let mut groups = self.0.lock();
         let group = groups.entry(key.clone()).or_insert(Group { due, bells: BTreeMap::new() });
-        if due < group.due {
-            group.due = due;
-            group.wake_lookout();
-        }
+        group.hasten(due);
         group.bells.insert(arrival, Arc::clone(bell));
     }
 
@@ -97,6 +101,13 @@ struct Group {
 }
 
 impl Group {
+    fn hasten(&mut self, due: Instant) {
+        if due < self.due {
+            self.due = due;
+            self.wake_lookout();
+        }
+    }
+
     fn wake_lookout(&self) {
         if let Some(bell) = self.bells.values().next() {
             bell.notify_one();

@@ -25,13 +25,13 @@ pub(super) async fn wait(
     held: Duration,
 ) -> Result<Wake, StoreError> {
     // A request without an entry in `waiting` gets no push: it is not queued, it has no channel, or
-    // `Waiting::disconnect` has removed its entry since the attempt.
+    // it was disconnected or skipped since the attempt.
     let Some((news, channel, arrival)) = waiting.listen(request.id) else {
         return Pauses::COMMON.wait(round, held).await;
     };
     let due = async {
         let [name] = &*request.names else { return sleep(held).await };
-        let group = (channel, name.clone());
+        let group = (Arc::clone(&channel), name.clone());
         if waiting.groups.until_due(&group, arrival, held).await == Duty::ForGroup {
             waiting.appoint(request.id, group);
         }
@@ -44,6 +44,11 @@ pub(super) async fn wait(
     match news {
         Some(News::Granted(grant)) => {
             waiting.forget(request.id);
+            // If this lease expires, the other waiters must have shown that their process lives.
+            let due = grant.since + request.ttl / 2;
+            for name in &*request.names {
+                waiting.groups.hasten(&(Arc::clone(&channel), name.clone()), due);
+            }
             Ok(Wake::Granted(grant))
         }
         Some(News::Disconnected) | None => Ok(Wake::Retry),
@@ -53,7 +58,7 @@ pub(super) async fn wait(
 /// The requests that may get a push, by their ids.
 ///
 /// A request is added before it is sent, because a push can overtake the answer. The request stays
-/// until it is granted, refused or released, or until `disconnect` removes it. A push for an
+/// until it is granted, refused, skipped or released, or `disconnect` removes it. A push for an
 /// unknown request can be ignored: a waiter that gives up also releases any lock that its request
 /// has acquired.
 #[derive(Debug, Default)]
@@ -202,6 +207,11 @@ impl Push {
         let fence = words.next()?.parse().ok()?;
         let micros = words.next()?.parse().ok()?;
         Some((id, Self { fence: Fence::new(fence), micros }))
+    }
+
+    /// Parses the message for a waiter that the server has skipped. It contains only the id.
+    pub(super) fn parse_skipped(info: &PushInfo) -> Option<RequestId> {
+        from_redis_value_ref::<String>(info.data.get(1)?).ok()?.parse().ok()
     }
 }
 

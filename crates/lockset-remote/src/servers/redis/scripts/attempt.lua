@@ -32,6 +32,7 @@ local before = redis.call('HGET', waiters_of(locks[1]), id)
 
 local function enqueue()
     request.since = before and cjson.decode(before).since or now
+    request.seen = now
     request.ends = now + stay
     if #locks == 1 and request.channel ~= '' then request.deadline = now + time_left end
     -- Lets the waiter keep its place if the server is out of memory: see `renew`.
@@ -69,7 +70,6 @@ end
 local function is_free() return not has_waiters(locks) and all_have_room(request) end
 
 if is_lookout and has_waiters(locks) then
-    local PLACE = 30000 -- as in acquire.rs
     note(alive_of(locks[1], request.channel), digits(now + PLACE), PLACE)
     redis.call('PEXPIRE', queue_of(locks[1]), LINGER)
     redis.call('PEXPIRE', waiters_of(locks[1]), LINGER)

@@ -6,6 +6,8 @@
 
 -- The least number of holders for which the sum is stored.
 local MANY = 8
+-- How long a waiter keeps its place without an attempt, as in acquire.rs.
+local PLACE = 30000
 
 -- What this call knows of each lock: `out`, how much is held; `count`, the number of holders;
 -- `soonest`, a time before which no lease expires; `fence`, which is nil for a forgotten lock; and
@@ -34,6 +36,17 @@ local function read_sum(lock)
     }
 end
 
+-- The key with the time of the latest hand-over to a client whose lease then expired.
+local function lapse_of(lock, client) return lock .. ':lapse:' .. client end
+
+-- Records that a lease has expired, if it was handed over: see `is_silent` in queue.lua.
+local function note_lapse(lock, record)
+    local since, client = string.match(record, '^%d+ %d+ (%d+) %d+@(%x*) ')
+    if since and tonumber(since) > noted(lapse_of(lock, client)) then
+        note(lapse_of(lock, client), since, PLACE)
+    end
+end
+
 -- Returns a lock's state from all its holders. Removes expired leases, and the old sum.
 local function read_holders(lock)
     local state = { out = 0, count = 0, soonest = math.huge }
@@ -46,6 +59,7 @@ local function read_holders(lock)
             local ends, weight = string.match(value, '^(%d+) (%d+)')
             if tonumber(ends) <= now then
                 redis.call('HDEL', lock, field)
+                note_lapse(lock, value)
             else
                 state.out = state.out + weight
                 state.count = state.count + 1
@@ -89,14 +103,15 @@ local function next_fence(locks, floor)
     return math.max(floor or micros, latest + 1)
 end
 
--- Grants a request all its locks for `ttl`, and returns the fence.
-local function grant(id, request, ttl)
+-- Grants a request all its locks for `ttl`, and returns the fence. A hand-over records the
+-- waiter's `client` after the fence, where earlier versions of Lockset ignore it.
+local function grant(id, request, ttl, client)
     local floor = tonumber(request.floor)
     local fence = next_fence(request.locks, floor)
     if floor then remember(fence, ttl) end
     local text, ends = digits(fence), now + ttl + 1
-    local record = string.format('%.0f %d %.0f %s %s', ends, request.weight, now, text,
-        request.holder)
+    local record = string.format('%.0f %d %.0f %s %s', ends, request.weight, now,
+        client and text .. '@' .. client or text, request.holder)
     for _, lock in ipairs(request.locks) do
         local state = survey(lock)
         redis.call('HSET', lock, 'fence', '0' .. text, id, record)

@@ -56,9 +56,23 @@ local function has_turn(id, waiter)
     return not waiter.locks[at]
 end
 
+-- Returns whether a waiter seems dead: a lease that was handed over to its client has expired, and
+-- neither the waiter nor its lookout has made an attempt since that hand-over. All waiters that
+-- poll count as one client, so such a waiter must also have missed several polls.
+local function is_silent(waiter, client)
+    if client == '' and now - waiter.seen < 500 then return false end
+    for _, lock in ipairs(waiter.locks) do
+        local handed = noted(lapse_of(lock, client))
+        if handed > waiter.seen and handed > noted(alive_of(lock, waiter.channel)) - PLACE then
+            return true
+        end
+    end
+    return false
+end
+
 -- Grants a waiter its locks and tells it so, unless its channel has no listener because its
 -- connection is gone. So after a restart, the server grants nothing to waiters from its snapshot.
--- Returns whether the locks were granted.
+-- A silent waiter is only told to queue again. Returns whether the locks were granted.
 --
 -- The listeners are counted before the grant, instead of using the result of PUBLISH, for two
 -- reasons. A cluster delivers a message on every node, so a waiter on another node would receive it
@@ -71,8 +85,14 @@ end
 local function hand_over(id, waiter)
     local ttl, polls = waiter.ttl, waiter.channel == ''
     if not polls and redis.call('PUBSUB', 'NUMSUB', waiter.channel)[2] == 0 then return false end
+    -- A waiter of an earlier version lacks `seen`, and would not understand the message.
+    local client = waiter.seen and string.sub(waiter.channel, -32)
+    if client and is_silent(waiter, client) then
+        if not polls then redis.call('PUBLISH', waiter.channel, id) end
+        return false
+    end
     if polls and not tonumber(waiter.floor) then ttl = math.min(ttl, waiter.ends - now) end
-    local fence = grant(id, waiter, ttl)
+    local fence = grant(id, waiter, ttl, client)
     if not polls then
         redis.call('PUBLISH', waiter.channel, string.format('%s %.0f %.0f', id, fence, micros))
     end

@@ -18,7 +18,7 @@ if last or not records or successors == 0 then
     return type(held) == 'table' and held or { held, waiters }
 end
 
-local weight, holder = string.match(records[1], '^%d+ (%d+) %d+ %d+ (.*)')
+local weight, holder = string.match(records[1], '^%d+ (%d+) %d+ %S+ (.*)')
 local fence = math.max(micros, latest + successors)
 local text = digits(fence)
 keep(lock, ttl)
