@@ -236,8 +236,14 @@
 //! **Waiters** of all processes are served in the order of their arrival. On a direct connection, the
 //! server notifies them. Behind a pooler, a store polls for all its waiters together, after 5 ms at
 //! first and every 100 ms at last. Each waiter also repeats its attempt every 5 s, and loses its place
-//! after 20 s without one. A lock that is handed over to a dead waiter is free again within 5 s. An
-//! attempt adds up the holders of its names, so its cost grows with the number of readers.
+//! after 20 s without one. An attempt adds up the holders of its names, so its cost grows with the
+//! number of readers.
+//!
+//! **A dead process** costs one turn, however many waiters it has. A waiter has its TTL, but at
+//! least 1 s and at most 5 s, to claim its turn. Otherwise all waiters of its store for that name
+//! are skipped, and queue again if they live. The next waiter notices that within 2 s. With the
+//! functions of Lockset 0.1.2, each dead waiter gets a turn, for up to 20 s in all. A store updates
+//! these functions when it connects as their owner, if that user may create functions.
 //!
 //! **Connections.** A store opens up to eight, as it needs them, and fewer if the server allows fewer
 //! than 16. `connection_limit` sets another limit. While the store has waiters and no pooler is in

@@ -22,7 +22,7 @@ const STAY: Duration = Duration::from_secs(20);
 const REFRESH: Duration = Duration::from_secs(5);
 
 /// A waiter has its TTL, within these limits, to claim a lock that was handed over to it. That is
-/// enough for several polls, and is all that a dead waiter costs those behind it.
+/// enough for several polls, and is all that the waiters of a dead store cost those behind them.
 const SHORTEST_CLAIM: Duration = Duration::from_secs(1);
 const LONGEST_CLAIM: Duration = Duration::from_secs(5);
 

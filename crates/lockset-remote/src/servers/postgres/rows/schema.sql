@@ -1,12 +1,15 @@
 -- The tables and functions of leases in rows. Processes of several versions share them, so a
--- function that changes needs a new name.
+-- function needs a new name if its arguments or the meaning of its result change. Other changes
+-- replace all functions together (see setup.rs), and a store has to work with each revision.
 
 -- One row for each name of each request that holds or waits.
 CREATE TABLE IF NOT EXISTS lockset.leases (
     request text COLLATE "C" NOT NULL,
     name text COLLATE "C" NOT NULL,
     name_count int NOT NULL,
-    -- 0 for a holder. A waiter has the same place in the queues of all its names.
+    -- 0 for a holder. A waiter has the same place in the queues of all its names. -2 for a
+    -- waiter that was skipped: its row stays, so that a store that polls finds the call. (After -1,
+    -- the first revision of `lease_attempt` would give the next waiter the place 0.)
     place bigint NOT NULL,
     fence bigint,
     weight int NOT NULL,
@@ -51,11 +54,17 @@ BEGIN
 END $$;
 
 -- Locks the stripes in their order, removes expired leases, and returns the time of the exchange.
+--
+-- If a lease has expired unclaimed, its store seems dead. So all its waiters for that name are
+-- skipped. They are also called, so that they queue again if the store lives.
 CREATE OR REPLACE FUNCTION lockset.lease_enter(names text[]) RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
+    -- Includes revision 2.
     stripe int;
     moment timestamptz;
+    lapse record;
+    skipped record;
 BEGIN
     FOREACH stripe IN ARRAY lockset.lease_stripes(names) LOOP
         PERFORM pg_advisory_xact_lock(hashtext('lockset.leases'), stripe);
@@ -65,6 +74,25 @@ BEGIN
         PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
     moment := clock_timestamp();
+    PERFORM FROM lockset.leases WHERE name = ANY (names) AND place = 0 AND expires <= moment;
+    IF NOT FOUND THEN
+        RETURN moment;
+    END IF;
+    FOR lapse IN
+        SELECT name, array_agg(DISTINCT client) FILTER (WHERE is_called) AS clients
+        FROM lockset.leases WHERE name = ANY (names) AND place = 0 AND expires <= moment
+        GROUP BY name HAVING bool_or(is_called)
+    LOOP
+        FOR skipped IN
+            UPDATE lockset.leases
+            SET place = -2, fence = NULL, since = moment, expires = 'epoch', is_called = true
+            WHERE name = lapse.name AND client = ANY (lapse.clients)
+                AND (place > 0 OR place = 0 AND is_called AND expires <= moment)
+            RETURNING client, request
+        LOOP
+            PERFORM pg_notify(skipped.client, skipped.request);
+        END LOOP;
+    END LOOP;
     DELETE FROM lockset.leases WHERE name = ANY (names) AND place = 0 AND expires <= moment;
     RETURN moment;
 END $$;
@@ -100,7 +128,7 @@ DECLARE
     next_fence bigint := lockset.lease_next_fence(names, moment);
 BEGIN
     UPDATE lockset.leases SET place = 0, fence = next_fence, since = moment,
-        expires = least(expires, moment + claim), is_called = true
+        expires = moment + claim, is_called = true
     WHERE request = waiter.request;
     PERFORM pg_notify(waiter.client, waiter.request);
 END $$;
@@ -109,6 +137,9 @@ END $$;
 --
 -- A waiter for several names is only called, because its other stripes may not be locked. A waiter
 -- that has become first is called, too. It then learns when the lease ahead of it can expire.
+--
+-- A waiter for several names has the time `claim` to answer a call. Otherwise its store's waiters
+-- are skipped, as in `lease_enter`.
 CREATE OR REPLACE FUNCTION lockset.lease_serve(names text[], moment timestamptz, caller text)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -116,6 +147,7 @@ DECLARE
     taken bigint;
     head lockset.leases;
     has_room boolean;
+    skipped record;
 BEGIN
     FOR awaited IN SELECT DISTINCT name FROM unnest(names) AS n, LATERAL (
         SELECT name FROM lockset.leases WHERE name = n AND place > 0 AND request <> caller LIMIT 1
@@ -127,14 +159,27 @@ BEGIN
             FROM lockset.leases WHERE name = awaited AND place > 0 ORDER BY place LIMIT 1;
             EXIT WHEN NOT FOUND OR head.request = caller;
             has_room := taken + head.weight <= head.capacity;
-            IF head.expires <= moment THEN
+            IF head.expires <= moment AND head.is_called AND head.name_count > 1 THEN
+                FOR skipped IN
+                    UPDATE lockset.leases
+                    SET place = -2, fence = NULL, since = moment, expires = 'epoch',
+                        is_called = true
+                    WHERE name = awaited AND place > 0 AND client = head.client
+                        AND request <> caller
+                    RETURNING client, request
+                LOOP
+                    PERFORM pg_notify(skipped.client, skipped.request);
+                END LOOP;
+            ELSIF head.expires <= moment THEN
                 DELETE FROM lockset.leases WHERE name = awaited AND place = head.place;
             ELSIF has_room AND head.name_count = 1 THEN
                 PERFORM lockset.lease_hand_over(head, ARRAY[awaited], moment);
                 taken := taken + head.weight;
             ELSE
                 IF has_room OR NOT head.is_first THEN
-                    UPDATE lockset.leases SET is_first = true, is_called = true
+                    UPDATE lockset.leases SET is_first = true, is_called = true, expires = CASE
+                        WHEN name_count > 1 AND NOT is_called THEN moment + claim ELSE expires
+                    END
                     WHERE name = awaited AND place = head.place;
                     PERFORM pg_notify(head.client, head.request);
                 END IF;
@@ -174,10 +219,10 @@ BEGIN
     IF voids_earlier THEN
         PERFORM lockset.lease_void(id, serial, moment);
     END IF;
-    SELECT count(*), max(place), max(fence) INTO own_rows, own_place, granted
+    SELECT count(*), min(place), max(fence) INTO own_rows, own_place, granted
     FROM lockset.leases WHERE request = id;
-    IF own_rows NOT IN (0, cardinality(names)) THEN
-        -- The request has expired, and some of its rows are gone.
+    IF own_rows NOT IN (0, cardinality(names)) OR own_place < 0 THEN
+        -- The request was skipped, or it has expired and some of its rows are gone.
         DELETE FROM lockset.leases WHERE request = id;
         own_place := NULL;
         granted := NULL;
@@ -213,7 +258,7 @@ BEGIN
     ELSIF own_place IS NOT NULL THEN
         UPDATE lockset.leases SET expires = moment + stay, is_called = false WHERE request = id;
     ELSE
-        SELECT 1 + coalesce(max((SELECT max(place) FROM lockset.leases WHERE name = n)), 0)
+        SELECT 1 + greatest(max((SELECT max(place) FROM lockset.leases WHERE name = n)), 0)
         INTO own_place FROM unnest(names) AS n;
         INSERT INTO lockset.leases
         SELECT id, n, cardinality(names), own_place, NULL, wanted, most, to_claim, who, why, moment,
@@ -296,7 +341,9 @@ BEGIN
             SELECT * FROM lockset.leases WHERE name = awaited AND place > 0 ORDER BY place OFFSET 1
         LOOP
             CONTINUE WHEN waiter.expires <= moment OR waiter.request = ANY (blocked);
-            theirs := ARRAY(SELECT name FROM lockset.leases WHERE request = waiter.request);
+            theirs := ARRAY(
+                SELECT name FROM lockset.leases WHERE request = waiter.request AND place >= 0
+            );
             IF cardinality(theirs) = waiter.name_count AND lockset.lease_stripes(theirs) <@ locked
                 AND lockset.lease_has_room(theirs, waiter.weight, waiter.capacity)
             THEN
@@ -314,6 +361,9 @@ END $$;
 
 -- Removes what crashed processes have left among the 200 rows after the id `start`. Ids are random,
 -- so these rows are a fair sample. This never waits for a lock.
+--
+-- A row with an unanswered call stays for ten more seconds. By then, the other waiters have noticed
+-- it, and a skipped waiter that lives has repeated its attempt.
 CREATE OR REPLACE FUNCTION lockset.lease_sweep(start text) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -325,7 +375,9 @@ BEGIN
         UNION ALL
         (SELECT ctid, * FROM lockset.leases WHERE request < start ORDER BY request LIMIT 200)
         LIMIT 200
-    ) AS sample WHERE expires <= moment LOOP
+    ) AS sample WHERE expires <= moment
+        AND (NOT is_called OR greatest(since, expires) <= moment - interval '10 seconds')
+    LOOP
         IF pg_try_advisory_xact_lock(hashtext('lockset.leases'), hashtext(expired.name) & 63) THEN
             DELETE FROM lockset.leases WHERE ctid = expired.ctid AND expires <= moment;
         END IF;

@@ -28,6 +28,9 @@ impl Route {
 
 const SCHEMA: &str = include_str!("schema.sql");
 
+/// A text in `lease_enter` that shows that the functions are up to date. Later revisions keep it.
+const REVISION: &str = "Includes revision 2.";
+
 /// Returns the statements that let `user` use the tables and the functions.
 pub(in crate::servers::postgres) fn grants(tables: &Tables, user: &str) -> String {
     let definitions = SCHEMA.split("REPLACE FUNCTION ").skip(1);
@@ -39,11 +42,15 @@ pub(in crate::servers::postgres) fn grants(tables: &Tables, user: &str) -> Strin
     )
 }
 
-/// Creates what is missing.
+/// Creates what is missing, and updates the functions if the user may.
 pub(super) async fn prepare(primary: &Primary, tables: &Tables) -> Result<Route, StoreError> {
     let client = &primary.link.client;
     let found = Found::ask(client, tables).await?;
     if found.is_complete {
+        if found.can_update {
+            // If this fails, the earlier functions still work.
+            drop(client.batch_execute(&update(tables, found.route)).await);
+        }
         return Ok(found.route);
     }
     let schema = match found.has_schema {
@@ -70,10 +77,19 @@ pub(super) async fn prepare(primary: &Primary, tables: &Tables) -> Result<Route,
     })
 }
 
+/// Returns the statements that replace all functions. They lock no table, and keep the privileges.
+fn update(tables: &Tables, route: Route) -> String {
+    let first = SCHEMA.find("CREATE OR REPLACE FUNCTION").expect("the schema has functions");
+    let functions = tables.qualify(&SCHEMA[first..]);
+    format!("{}SET LOCAL lock_timeout = 500; {ONE_AT_A_TIME}; {functions}", route.access())
+}
+
 struct Found {
     route: Route,
     has_schema: bool,
     is_complete: bool,
+    /// Whether the functions are outdated, and the user may replace them.
+    can_update: bool,
 }
 
 impl Found {
@@ -86,12 +102,15 @@ impl Found {
                 to_regnamespace('{}') IS NOT NULL,
                 num_nulls(to_regclass('{tables}leases'), to_regclass('{tables}lease_fences'),
                     to_regclass('{tables}lease_voids'), to_regproc('{tables}lease_hand_over'),
-                    to_regproc('{tables}lease_sweep')) = 0",
+                    to_regproc('{tables}lease_sweep')) = 0,
+                EXISTS (SELECT FROM pg_proc WHERE oid = to_regproc('{tables}lease_enter')
+                    AND strpos(prosrc, '{REVISION}') = 0 AND pg_has_role(proowner, 'USAGE')
+                    AND has_schema_privilege(pronamespace, 'CREATE'))",
             tables.schema(),
         );
         let row = one(client.query_typed(&ask, &[]).await)?;
         let column = |index: usize| row.try_get(index).map_err(StoreError::refused);
         let route = Route { is_direct: column(0)?, has_read_only_default: column(1)? };
-        Ok(Self { route, has_schema: column(2)?, is_complete: column(3)? })
+        Ok(Self { route, has_schema: column(2)?, is_complete: column(3)?, can_update: column(4)? })
     }
 }

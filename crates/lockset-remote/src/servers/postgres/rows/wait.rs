@@ -20,7 +20,8 @@ use crate::servers::postgres::transport::Task;
 use crate::store::{Pauses, StoreError, Wake};
 use crate::{Request, RequestId};
 
-/// How often a lookout that listens polls all the same, in case its connection has silently broken.
+/// How often a lookout that listens polls all the same. Its connection may have silently broken,
+/// and the server sends no notification when a call expires.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a lookout keeps its connection without waiters.
@@ -146,9 +147,19 @@ async fn look_out(server: Arc<Server>) {
 async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
     let waiters = &server.waiters;
     let channel = waiters.channel()?;
+    let tables = &server.tables;
+    // Only the first waiter of a queue watches the lease ahead of it, and that waiter may be dead,
+    // too. So the poll also finds this store's first waiter behind each call that has expired.
     let poll = format!(
-        "SELECT DISTINCT request FROM {}leases WHERE client = '{channel}' AND is_called",
-        server.tables,
+        "SELECT request FROM {tables}leases WHERE client = '{channel}' AND is_called
+        UNION SELECT request FROM (
+            SELECT DISTINCT name FROM (
+                SELECT name, place, expires FROM {tables}leases WHERE is_called OFFSET 0
+            ) AS called WHERE place >= 0 AND expires <= now()
+        ) AS stuck, LATERAL (
+            SELECT request FROM {tables}leases
+            WHERE name = stuck.name AND place > 0 AND client = '{channel}' ORDER BY place LIMIT 1
+        ) AS own"
     );
     let (connection, _) = server.connection(Need::Urgent).await?;
     if connection.route.is_direct {
