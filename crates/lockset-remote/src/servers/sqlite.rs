@@ -152,6 +152,11 @@
 //! To keep its place in the queue, a waiter repeats its attempt at least every 10 s. After 30 s
 //! without an attempt, it loses its place.
 //!
+//! A frozen process costs one TTL, however many waiters it has. If a lease that it was granted
+//! expires unconfirmed, its other waiters for that lock lose their places. They queue again when
+//! the process continues. A renewal confirms a grant. Without one, a store that has waiters writes
+//! a confirmation after half the TTL. Waiters of Lockset 0.1.2 and earlier each get a turn.
+//!
 //! A waiter's lease starts with the transaction that grants it, not when the waiter learns of the
 //! grant.
 //!

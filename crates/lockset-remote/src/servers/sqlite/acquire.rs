@@ -306,9 +306,14 @@ impl<'t> Ledger<'t> {
     ) -> rusqlite::Result<bool> {
         let mut has_ended = false;
         for name in names {
-            while let dead @ [_, ..] = &self.dead_holders(name, look)?[..] {
+            let mut dead = self.dead_holders(name, look)?;
+            if !dead.is_empty() {
+                self.skip_silent_waiters(name)?;
+            }
+            while !dead.is_empty() {
                 dead.iter().try_for_each(|id| self.end_lease(name, id))?;
                 has_ended = true;
+                dead = self.dead_holders(name, look)?;
             }
         }
         Ok(has_ended)
@@ -378,6 +383,7 @@ impl<'t> Ledger<'t> {
         if holders.soonest.is_none_or(|soonest| soonest > self.now) {
             return Ok(holders);
         }
+        self.skip_silent_waiters(name)?;
         let expired = "DELETE FROM lockset_lease WHERE name = ?1 AND ends <= ?2";
         self.execute(expired, params![name, self.now])?;
         self.execute(

@@ -6,6 +6,7 @@ use std::slice;
 use rusqlite::{OptionalExtension, params};
 
 use super::acquire::{Claim, Ledger};
+use super::wake::CONFIRMS;
 use crate::store::Passed;
 
 /// The places in a queue are counted only up to this number.
@@ -161,6 +162,31 @@ impl Ledger<'_> {
         Ok(if self.signals.has_any_due() { Passed::Some } else { Passed::None })
     }
 
+    /// Ends the places in a lock's queue of each other store that has let a grant of that lock
+    /// expire without confirming it. Must be called before the expired leases are deleted.
+    pub(super) fn skip_silent_waiters(&self, name: &str) -> rusqlite::Result<()> {
+        let silent: Vec<String> = self.values(
+            "SELECT DISTINCT +bell FROM lockset_lease
+             WHERE name = ?1 AND ends <= ?2 AND +bell <> ?3",
+            params![name, self.now, self.address],
+        )?;
+        for address in silent.iter().filter(|address| address.ends_with(CONFIRMS)) {
+            self.execute(
+                "UPDATE lockset_waiter SET ends = ?3 WHERE request IN (
+                     SELECT request FROM lockset_waiter WHERE name = ?1 AND bell = ?2)",
+                params![name, address, self.now],
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Whether a request is queued, and its place has not expired.
+    pub(super) fn has_place(&self, id: &str) -> rusqlite::Result<bool> {
+        let ends =
+            self.value("SELECT ends FROM lockset_waiter WHERE request = ?1 LIMIT 1", [id])?;
+        Ok(ends.is_some_and(|ends: i64| ends > self.now))
+    }
+
     /// Whether the waiter's place has expired, or its process has ended.
     fn is_gone(&mut self, waiter: &Waiter) -> bool {
         waiter.ends <= self.now || !self.signals.may_live(&waiter.address)
@@ -169,7 +195,8 @@ impl Ledger<'_> {
     /// Takes a waiter out of its queues, and grants it its locks unless it is gone. Returns the
     /// names of the locks.
     fn admit(&mut self, waiter: Waiter) -> rusqlite::Result<Vec<String>> {
-        let is_gone = self.is_gone(&waiter);
+        // The search for room may have skipped the waiter since it was read.
+        let is_gone = self.is_gone(&waiter) || !self.has_place(&waiter.claim.id)?;
         let mut claim = waiter.claim;
         if waiter.has_other_names {
             claim.names = self.dequeue(&claim.id)?;

@@ -25,7 +25,7 @@ pub(super) async fn wait(
 ) -> Result<Wake, StoreError> {
     let (news, grant) = oneshot::channel();
     let id = request.id;
-    let listener = Listener { names: Arc::clone(&request.names), news };
+    let listener = Listener { names: Arc::clone(&request.names), since: Instant::now(), news };
     store.worker.send(Box::new(move |state| state.waiting.add(id, listener, &state.shared)))?;
     Ok(match timeout(held, grant).await {
         Ok(Ok(grant)) => Wake::Granted(grant),
@@ -44,6 +44,7 @@ pub(super) struct Waiting {
 
 struct Listener {
     names: Arc<[Name]>,
+    since: Instant,
     news: oneshot::Sender<Grant>,
 }
 
@@ -86,9 +87,10 @@ impl Waiting {
 
     fn check(&mut self, shared: &Shared) {
         self.listeners.retain(|_, listener| !listener.news.is_closed());
+        let began = Instant::now();
+        let skipped = shared.database().read(|ledger| self.skipped(ledger)).unwrap_or_default();
         let names = self.listeners.values().flat_map(|listener| &*listener.names);
         let names: HashSet<_> = names.map(Name::as_str).collect();
-        let began = Instant::now();
         let stuck = shared.database().read(|ledger| ledger.stuck(&names)).unwrap_or_default();
         // With thousands of names, the checks take at most a tenth of the time.
         self.due = began + POLL.max(began.elapsed() * 10);
@@ -99,10 +101,61 @@ impl Waiting {
         // A coarse clock may give two transactions the same time, so start from the beginning.
         self.reported = i64::MIN;
         self.report_grants(shared);
+        // A waiter repeats its attempt when its listener is dropped.
+        for id in skipped {
+            self.listeners.remove(&id);
+        }
+        if shared.database().read(|it| it.owes_confirmation(&shared.address)).unwrap_or(false) {
+            drop(shared.write(Instant::now() + POLL / 2, |it| it.confirm_grants()));
+        }
+    }
+
+    /// Returns the waiters that are no longer queued. A store's waiters for a name are skipped
+    /// together, so the others are looked up only if the earliest for some name is missing.
+    fn skipped(&self, ledger: &Ledger<'_>) -> rusqlite::Result<Vec<RequestId>> {
+        let mut earliest = HashMap::new();
+        for (&id, listener) in &self.listeners {
+            for name in &*listener.names {
+                let first = earliest.entry(name).or_insert((listener.since, id));
+                *first = (listener.since, id).min(*first);
+            }
+        }
+        let earliest: HashSet<_> = earliest.into_values().map(|(_, id)| id).collect();
+        if ledger.without_place(earliest.iter())?.is_empty() {
+            return Ok(Vec::new());
+        }
+        ledger.without_place(self.listeners.keys())
     }
 }
 
 impl Ledger<'_> {
+    fn without_place<'i>(
+        &self,
+        ids: impl Iterator<Item = &'i RequestId>,
+    ) -> rusqlite::Result<Vec<RequestId>> {
+        let mut missing = Vec::new();
+        for id in ids {
+            if !self.has_place(&id.to_string())? {
+                missing.push(*id);
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Whether [`confirm_grants`](Self::confirm_grants) has work to do for this address.
+    fn owes_confirmation(&self, address: &str) -> rusqlite::Result<bool> {
+        let old = "SELECT 1 FROM lockset_lease WHERE bell = ?1 AND ends - ?2 < ?2 - since";
+        self.transaction.prepare_cached(old)?.exists(params![address, self.now])
+    }
+
+    /// Confirms this store's grants that have gone half their TTL without a renewal. If they then
+    /// expire, the store's other waiters keep their places.
+    fn confirm_grants(&self) -> rusqlite::Result<()> {
+        let confirm =
+            "UPDATE lockset_lease SET bell = NULL WHERE bell = ?1 AND ends - ?2 < ?2 - since";
+        self.execute(confirm, params![self.address, self.now]).map(drop)
+    }
+
     /// Returns the request's grant, if it was made while the request waited at this address.
     fn grant_to(
         &self,

@@ -199,10 +199,14 @@ impl Signal {
 /// shorter prefix `lockset-`.
 const PREFIX: &str = "lockset-holder-";
 
+/// Ends the address of a store that confirms its grants, and notices when its waiters are skipped.
+/// Lockset 0.1.2 and earlier do neither.
+pub(super) const CONFIRMS: &str = "-confirms";
+
 fn random_name() -> io::Result<String> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
-    Ok(format!("{PREFIX}{:032x}", u128::from_ne_bytes(bytes)))
+    Ok(format!("{PREFIX}{:032x}{CONFIRMS}", u128::from_ne_bytes(bytes)))
 }
 
 /// Whether the leases of the process at `address` end when that process ends. This is false for a
