@@ -7,6 +7,7 @@ mod common;
 mod conformance;
 mod coordinators;
 mod cuts;
+mod dead_waiters;
 mod etcd;
 mod failovers;
 mod faults;
