@@ -193,7 +193,7 @@ fn waiter_behind_pooler_backs_off_and_does_not_listen() {
     pooled.server.query("ALTER SYSTEM SET log_statement = 'all'").unwrap();
     pooled.server.query("SELECT pg_reload_conf()").unwrap();
     let (held, waiting) = held_and_waiting(&pooled.url(), &job(&pooled.url(), LONG));
-    let polls = || super::queue::said(&pooled.server, "SELECT DISTINCT request FROM");
+    let polls = || super::queue::said(&pooled.server, "UNION SELECT request FROM");
     eventually("the pauses have grown", || polls() > 10);
     let before = polls();
     let since = Instant::now();
