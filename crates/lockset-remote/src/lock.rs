@@ -196,7 +196,9 @@ impl RemoteLock {
     /// If the first attempt fails to get an answer, the wait ends with an error at once, because the
     /// address may be wrong. Once the server has answered, the wait outlasts failovers, outages and
     /// temporary refusals, such as "starting up" or "too many connections". If the latest attempt
-    /// before the deadline has failed, the wait ends with that error instead of `Ok(None)`.
+    /// before the deadline has failed, the wait ends with that error instead of `Ok(None)`. It also
+    /// ends with an error if a limit of the store, such as `connection_limit`, has kept the request
+    /// from a lock that may be free.
     ///
     /// An attempt on a silent server takes up to 5 s to fail. If the deadline comes first, the wait
     /// ends with `Ok(None)`. So `Ok(None)` does not prove that the lock is taken; a try does.

@@ -29,6 +29,8 @@ pub mod zookeeper;
 #[allow(dead_code, reason = "no server needs all of it")]
 mod credentials;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
+mod holdings;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
 mod line;
 #[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
 mod login;

@@ -93,6 +93,15 @@ pub trait LeaseStore: Send + Sync + 'static {
         Pauses::COMMON.wait(round, held)
     }
 
+    /// Returns what keeps a waiting request from a lock that may be free, such as the store's own
+    /// limit of connections. Nothing is sent. The engine asks when the caller's deadline passes,
+    /// and ends the wait with this error instead of `Ok(None)`. By default, there is no obstacle. A
+    /// store that wraps another one has to pass this on.
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        let _ = request;
+        None
+    }
+
     /// Grants the lock to waiters that wait only because this request is ahead of them. The engine
     /// calls this now and then while a request for several names is queued. Such a waiter may hold
     /// one of the request's other names, so the two could wait for each other for ever.
@@ -660,7 +669,8 @@ impl StoreError {
     }
 
     /// Creates the error for a server that refuses only temporarily, for example because it is out
-    /// of memory. The refused request must have changed nothing.
+    /// of memory. The refused request must have changed nothing. The exception is an attempt
+    /// whose `source` is an [`interrupted`](Self::interrupted) error: the engine undoes it.
     ///
     /// The engine repeats a release that fails in this way, and a waiter continues to wait, even
     /// if this is the answer to its first attempt.
@@ -675,6 +685,14 @@ impl StoreError {
     /// Whether the request may have reached the server, but was not answered.
     pub(crate) fn may_have_acted(&self) -> bool {
         self.fault == Fault::Interrupted
+    }
+
+    /// Whether an attempt that failed in this way may have left something on the server.
+    pub(crate) fn may_leave_trace(&self) -> bool {
+        // Even a server that refuses may have done a part of the work.
+        self.may_have_acted()
+            || self.is_refusal()
+            || self.is_not_now() && self.source.downcast_ref().is_some_and(Self::may_have_acted)
     }
 
     /// Whether the server refuses only temporarily.

@@ -19,7 +19,7 @@ use super::line::Seat;
 use super::patience::Patience;
 use super::relay::Baton;
 use super::renewal::{Held, Terms};
-use super::{Engine, telemetry};
+use super::{Engine, gate, telemetry};
 use crate::clock::now;
 use crate::lease::RemoteLease;
 use crate::process::Unfinished;
@@ -203,7 +203,8 @@ impl Task {
         }
         // Boxed, because it is rare and would enlarge the future of every acquisition.
         if client.engine.gate.is_closed() && !Box::pin(client.passes_gate()).await {
-            return client.refuse(None);
+            let error = (!client.reply.is_closed()).then(gate::refusal);
+            return client.refuse(error);
         }
         loop {
             match self.contend(client).await {
@@ -228,7 +229,7 @@ impl Task {
 
     /// Runs the contender until it has a result, the caller gives up, or the process begins to exit.
     async fn contend(&mut self, mut client: Client) -> Ending {
-        let progress = Progress::new();
+        let progress = Progress::new(self.contender.request.id);
         let mut pursuit = pin!(self.contender.pursue(&progress));
         let _abandoned;
         let ending = tokio::select! {
@@ -249,7 +250,8 @@ impl Task {
                 // The driver takes over from a caller that has made the exchanges itself.
                 self.backlog.get_or_insert_with(|| client.engine.backlog_of(&client.request));
                 _abandoned = client.engine.gate.abandon();
-                client.refuse(progress.take_failure());
+                let error = progress.take_failure().or_else(|| client.obstacle(&progress));
+                client.refuse(error);
                 Ending::Answered
             }
             () = process_ends(self.unfinished.as_ref()) => Ending::Exiting(client),
@@ -313,7 +315,7 @@ impl Client {
         }
     }
 
-    /// Waits at the [gate](super::gate). Returns `false` if the caller gives up first.
+    /// Waits at the [gate]. Returns `false` if the caller gives up first.
     async fn passes_gate(&mut self) -> bool {
         let gate = Arc::clone(&self.engine.gate);
         tokio::select! {
@@ -321,6 +323,15 @@ impl Client {
             () = self.gives_up() => false,
             () = gate.wait() => true,
         }
+    }
+
+    /// Asks the store what has kept the request from the lock, unless the caller has gone.
+    fn obstacle(&self, progress: &Progress) -> Option<StoreError> {
+        if self.reply.is_closed() {
+            return None;
+        }
+        let id = *progress.id.lock();
+        self.engine.store.obstacle(&Request { id, ..self.request.clone() })
     }
 
     /// Answers that there is no lease, because of `error` or because the lock is taken.

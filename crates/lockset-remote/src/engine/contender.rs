@@ -47,6 +47,8 @@ pub(super) struct Progress {
     stop: tokio::sync::Semaphore,
     /// The error of the latest attempt, if it failed.
     failure: Mutex<Option<StoreError>>,
+    /// The id under which the store knows the request.
+    pub(super) id: Mutex<RequestId>,
 }
 
 impl Contender {
@@ -100,6 +102,7 @@ impl Contender {
             let until = now() + self.terms.time_limit();
             limited(until, self.engine.store.release(&self.request)).await?;
             self.change_id()?;
+            *progress.id.lock() = self.request.id;
             return Ok(Round::Again);
         }
         if self.trace == Trace::None {
@@ -193,8 +196,7 @@ impl Contender {
 
     /// Pauses after a failed round, or returns the error if it ends the wait.
     async fn recover(&mut self, error: StoreError, progress: &Progress) -> Result<(), StoreError> {
-        // Even a server that refuses may have done a part of the work.
-        if self.trace == Trace::None && (error.may_have_acted() || error.is_refusal()) {
+        if self.trace == Trace::None && error.may_leave_trace() {
             self.trace = Trace::Possible;
         }
         if self.engine.store.may_fail_over() {
@@ -212,8 +214,12 @@ impl Contender {
 }
 
 impl Progress {
-    pub(super) const fn new() -> Self {
-        Self { stop: tokio::sync::Semaphore::const_new(0), failure: Mutex::new(None) }
+    pub(super) const fn new(id: RequestId) -> Self {
+        Self {
+            stop: tokio::sync::Semaphore::const_new(0),
+            failure: Mutex::new(None),
+            id: Mutex::new(id),
+        }
     }
 
     pub(super) fn stop(&self) {

@@ -11,6 +11,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::store::StoreError;
+
 /// The number of abandoned requests at which the gate closes.
 const MOST_ABANDONED: usize = 256;
 
@@ -45,6 +47,14 @@ impl Gate {
         self.abandoned.fetch_add(1, Ordering::Relaxed);
         Abandoned(Arc::clone(self))
     }
+}
+
+/// Returns the error of a request whose deadline has passed at the gate.
+pub(super) fn refusal() -> StoreError {
+    StoreError::not_now(format!(
+        "the lock was not tried: {MOST_ABANDONED} requests of this store were given up and still \
+         await an answer; use longer deadlines"
+    ))
 }
 
 /// Counts as an abandoned request until it is dropped.

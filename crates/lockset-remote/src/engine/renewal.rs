@@ -56,6 +56,14 @@ impl LossNotice {
             held.term.end(End::Lost(Loss::Revoked));
         }
     }
+
+    /// Returns a function that says whether this process still holds the lease.
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    pub(crate) fn is_held_fn(&self) -> Box<dyn Fn() -> bool + Send> {
+        let held = Weak::clone(&self.0);
+        let lasts = |held: Arc<Held>| !held.is_stopped() && !held.term.remaining().is_zero();
+        Box::new(move || held.upgrade().is_some_and(lasts))
+    }
 }
 
 impl fmt::Debug for LossNotice {

@@ -200,7 +200,7 @@ use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
 use crate::servers::prefix;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::Config;
@@ -394,6 +394,10 @@ impl LeaseStore for Etcd {
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, _: Duration) -> Op<'a, Wake> {
         Box::pin(wait::wait(&self.inner, request, round))
+    }
+
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        acquire::obstacle(&self.inner, request)
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::net::longest_silence;
+use crate::servers::pool::{Pool, Pooled, Seat};
 use crate::store::{Attempt, Party, StoreError, Wake};
 use crate::{Mode, Request, RequestId};
 
@@ -43,6 +44,11 @@ struct Line {
     /// How the latest attempt of a first waiter ended. The other waiters get the same error, so they
     /// do not wait for a server that is gone.
     latest: Option<Result<(), StoreError>>,
+    /// The latest refusal of an attempt out of turn. It counts until a first waiter has an outcome.
+    refusal: Option<StoreError>,
+    /// Whether the latest attempt of a first waiter has found no seat. This outlasts that waiter,
+    /// because the next one may have the same deadline.
+    lacks_seat: bool,
 }
 
 struct Waiter {
@@ -103,7 +109,10 @@ impl Lines {
                 // Without news, either the server is silent or the first waiter's future is not
                 // polled. Only the server can show which.
                 Turn::Try | Turn::Unknown(_) => match ask(Duration::ZERO).await {
-                    Err(error) if error.is_not_now() => break queued,
+                    Err(error) if error.is_not_now() => {
+                        self.with_line(request, |line| line.refusal = Some(error));
+                        break queued;
+                    }
                     answer => break answer?,
                 },
                 Turn::Now => {
@@ -149,10 +158,48 @@ impl Lines {
                 Err(_) => self.polled(request),
             }
         };
-        if matches!(wake, Ok(Wake::Granted(_))) {
-            self.granted(request);
+        match &wake {
+            Ok(Wake::Granted(_)) => self.granted(request),
+            Err(error) if error.is_not_now() => self.answered(request, Some(error)),
+            _ => {}
         }
         wake
+    }
+
+    /// Calls [`Pool::admit`], and records the outcome for the waiters behind the request.
+    pub(crate) async fn admit(
+        &self,
+        pool: &Pool<impl Pooled>,
+        request: &Request,
+        time_left: Duration,
+    ) -> Result<Option<Seat>, StoreError> {
+        let seat = pool.admit(request, time_left).await?;
+        // Only the first waiter asks with time left.
+        if !time_left.is_zero() {
+            self.with_line(request, |line| line.lacks_seat = seat.is_none());
+        }
+        Ok(seat)
+    }
+
+    /// Returns what keeps the request, or the first waiter of its line, from the server's queue.
+    pub(crate) fn obstacle(
+        &self,
+        pool: &Pool<impl Pooled>,
+        request: &Request,
+    ) -> Option<StoreError> {
+        let line_lacks_seat = self.with_line(request, |line| line.lacks_seat) == Some(true);
+        if line_lacks_seat || pool.lacks_seat(request.id) {
+            return pool.obstacle(request);
+        }
+        self.failure(request)
+    }
+
+    /// Returns the error of the latest attempt in the request's line, if that attempt has failed.
+    pub(crate) fn failure(&self, request: &Request) -> Option<StoreError> {
+        self.with_line(request, |line| match &line.latest {
+            Some(outcome) => outcome.as_ref().err().map(StoreError::copy),
+            None => line.refusal.as_ref().map(StoreError::copy),
+        })?
     }
 
     /// Removes a request that gives up. If it was first in the line, the next request's turn
@@ -214,6 +261,10 @@ impl Lines {
     /// in a line.
     fn news(&self, request: &Request) -> Option<Arc<Notify>> {
         self.with_waiter(request, |waiter| (!waiter.has_asked).then(|| Arc::clone(&waiter.news)))?
+    }
+
+    fn with_line<T>(&self, request: &Request, act: impl FnOnce(&mut Line) -> T) -> Option<T> {
+        self.0.lock().get_mut(&request.names[0]).map(act)
     }
 
     fn with_waiter<T>(&self, request: &Request, act: impl FnOnce(&mut Waiter) -> T) -> Option<T> {
@@ -490,6 +541,24 @@ mod tests {
         }
         turn(&lines, &b);
         assert_eq!(attempt(&lines, &b, Some(GRANTED)).unwrap(), GRANTED);
+    }
+
+    #[test]
+    fn refusal_behind_a_silent_waiter_is_remembered() {
+        let lines = Lines::default();
+        let [a, b] = [(); 2].map(|()| request(Mode::Exclusive));
+        let refuse = |_| ready(Err(StoreError::not_now("full")));
+        let second = async {
+            assert_eq!(lines.attempt(&b, LONG, refuse).await.unwrap(), QUEUED);
+            assert!(lines.failure(&b).is_some_and(|error| error.is_not_now()));
+        };
+        run(async {
+            tokio::select! {
+                biased;
+                _ = lines.attempt(&a, LONG, |_| pending()) => unreachable!(),
+                () = second => {}
+            }
+        });
     }
 
     #[test]

@@ -85,7 +85,8 @@
 //!   renewals, releases and cancellations always get through.
 //!
 //! At the limit, further requests wait in the process until their deadlines, in order of arrival,
-//! and send nothing. A `try_lock` fails with [`ErrorKind::Unavailable`]. A program that takes one
+//! and send nothing. A try, or a wait whose deadline passes there, fails with
+//! [`ErrorKind::Unavailable`], unless this store holds the lock itself. A program that takes one
 //! lock while it holds another needs a limit above the number of locks that it holds and awaits at
 //! once.
 //!
@@ -209,7 +210,9 @@ use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
 use crate::servers::line::Lines;
 use crate::servers::{credentials, prefix};
-use crate::store::{Attempt, LeaseStore, Op, Renewed, SlotState, Status, Wake, Withdrawn};
+use crate::store::{
+    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
+};
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::Config;
 use connection::Server;
@@ -384,6 +387,14 @@ impl LeaseStore for Mysql {
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
         let on_server = wait::wait(self, request, round, held);
         Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
+    }
+
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        self.lines.obstacle(&self.server.pool, request)
+    }
+
+    fn watch(&self, request: &Request, notice: LossNotice) {
+        self.server.pool.holdings.add(request, &notice);
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

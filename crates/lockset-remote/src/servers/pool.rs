@@ -10,7 +10,8 @@
 //!
 //! So some permits are always free or in short use. A renewal, a release, a cancellation or a check
 //! gets one of these, however many requests hold or wait. A request without a seat waits in this
-//! process, in order of arrival, and sends nothing.
+//! process, in order of arrival, and sends nothing. If its deadline passes there, it fails, unless
+//! the store knows that the lock is taken.
 //!
 //! # How a store uses a pool
 //!
@@ -19,8 +20,10 @@
 //! | the URL | [`limit_of`] parses `connection_limit` for [`Pool::new`] |
 //! | the session | owns its `Permit`, and implements [`Pooled`] |
 //! | before each exchange | [`Pool::start`], which opens the first session and learns the server's limit |
-//! | `attempt`, inside `Lines::attempt` | [`Pool::admit`], unless the request still has a session. Without a seat, answer `Attempt::Queued`. With one, get a session. Store the seat with the request, or tie it to the session with [`Permit::occupy`] |
+//! | `attempt`, inside `Lines::attempt` | [`Pool::admit`], unless the request still has a session. Without a seat, answer [`unseated`]. With one, get a session. Store the seat with the request, or tie it to the session with [`Permit::occupy`] |
 //! | `wait`, inside `Lines::wait` | [`Pool::wait`] around the wait on the server |
+//! | `obstacle` | [`Pool::obstacle`], if the request [lacks a seat](Pool::lacks_seat) |
+//! | `watch` | add the lease to [`Pool::holdings`] |
 //! | `release` | [`Pool::leave`] first |
 //! | to get a session | [`Pool::get`]; or [`Pool::room`] for a connection that is not a session |
 //! | when a session holds nothing | [`Pool::keep`], or drop the session. Both free its permit and its seat |
@@ -38,8 +41,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::mutex::Mutex;
+use crate::servers::holdings::Holdings;
 use crate::servers::net::{Connection, Idle};
-use crate::store::{StoreError, Wake};
+use crate::store::{Attempt, StoreError, Wake};
 use crate::{Request, RequestId};
 
 /// The least limit: one connection for a lock, and one to cancel or check its wait.
@@ -68,15 +72,21 @@ pub(crate) struct Pool<C> {
     /// The requests that wait for a seat, or have got one and not yet made their next attempt.
     standing: Mutex<HashMap<RequestId, Option<Seat>>>,
     idle: Idle<C>,
+    pub(crate) holdings: Holdings,
 }
 
 /// A session that a [`Pool`] can keep.
 pub(crate) trait Pooled: Connection {
+    /// What the user can do if the seats do not suffice.
+    const ADVICE: &'static str = "raise `connection_limit` in the URL";
+
     /// Returns the permit with which the session was opened.
     fn permit(&self) -> &Permit;
 }
 
 impl<C: Pooled> Pooled for Arc<C> {
+    const ADVICE: &'static str = C::ADVICE;
+
     fn permit(&self) -> &Permit {
         (**self).permit()
     }
@@ -110,6 +120,7 @@ impl<C: Pooled> Pool<C> {
             seats: Arc::new(Semaphore::new(0)),
             standing: Mutex::default(),
             idle: Idle::default(),
+            holdings: Holdings::default(),
         }
     }
 
@@ -153,7 +164,7 @@ impl<C: Pooled> Pool<C> {
     }
 
     /// Returns a seat for an attempt. Returns `None` if the request has to [`wait`](Self::wait) for
-    /// one.
+    /// one, or only tries a lock that this store holds.
     ///
     /// # Errors
     ///
@@ -168,6 +179,12 @@ impl<C: Pooled> Pool<C> {
             return Ok(Some(seat));
         }
         if time_left.is_zero() {
+            if self.holdings.exclude(request) {
+                return Ok(None);
+            }
+            // This may be a waiter whose deadline has just come, so `lacks_seat` has to know it.
+            self.standing.lock().insert(request.id, None);
+            let _leaving = Leaving { pool: self, id: request.id };
             let seat = timeout(GRACE.min(request.ttl / 8), acquire(&self.seats)).await;
             return seat.map(|seat| Some(Seat { _count: seat })).map_err(|_| self.full());
         }
@@ -196,6 +213,16 @@ impl<C: Pooled> Pool<C> {
             }
         }
         Ok(Wake::Retry)
+    }
+
+    /// Returns whether the request's latest attempt has found no seat.
+    pub(crate) fn lacks_seat(&self, id: RequestId) -> bool {
+        self.standing.lock().contains_key(&id)
+    }
+
+    /// Returns the error for a request that lacks a seat, or `None` if this store holds its lock.
+    pub(crate) fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        (!self.holdings.exclude(request)).then(|| self.full())
     }
 
     /// Removes a request that gives up. Returns whether it was waiting for a seat.
@@ -247,9 +274,27 @@ impl<C: Pooled> Pool<C> {
         let seats = seats(limit);
         StoreError::not_now(format!(
             "the lock was not tried: this store may have {limit} connections, {seats} of them for \
-             locks, and these are all in use; wait for the lock instead, or raise \
-             `connection_limit` in the URL"
+             locks, and these are all in use; wait longer, or {}",
+            C::ADVICE
         ))
+    }
+}
+
+/// Returns the answer to an attempt for which [`Pool::admit`] has no seat.
+pub(crate) const fn unseated(request: &Request, time_left: Duration) -> Attempt {
+    let held = request.ttl;
+    if time_left.is_zero() { Attempt::Busy { held } } else { Attempt::Queued { held } }
+}
+
+/// Calls [`Pool::leave`] when it is dropped.
+struct Leaving<'a, C: Pooled> {
+    pool: &'a Pool<C>,
+    id: RequestId,
+}
+
+impl<C: Pooled> Drop for Leaving<'_, C> {
+    fn drop(&mut self) {
+        self.pool.leave(self.id);
     }
 }
 

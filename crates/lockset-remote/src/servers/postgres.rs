@@ -98,8 +98,9 @@
 //! Each lease takes one connection, and so does each lock that the process waits for. Two
 //! connections, or one if the limit is below 16, are left for cancellations, checks, slots and
 //! inspections. Further requests wait in the process until their deadline, in order of arrival, and
-//! send nothing. A request that only tries the lock fails instead. So the limit must exceed the
-//! number of leases that a program needs at once in order to make progress.
+//! send nothing. A try, or a wait whose deadline passes there, fails with `Unavailable`, unless
+//! this store holds the lock itself. So the limit must exceed the number of leases that a program
+//! needs at once in order to make progress.
 //!
 //! A session that holds nothing is reused for half a minute. At most 16 such sessions are kept.
 //!
@@ -248,6 +249,7 @@
 //! **Connections.** A store opens up to eight, as it needs them, and fewer if the server allows fewer
 //! than 16. `connection_limit` sets another limit. While the store has waiters and no pooler is in
 //! between, one of these connections listens. A pool in session mode needs a session for each of them.
+//! A wait fails if its deadline passes while earlier attempts take all connections.
 //!
 //! **Failovers.** Each grant and renewal is committed durably, even if `synchronous_commit` is
 //! `off` or `local`. So a lease survives a restart, and a failover as far as its row was
@@ -555,6 +557,10 @@ impl LeaseStore for Postgres {
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
         self.advised(self.leases.let_pass(request))
+    }
+
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        self.leases.obstacle(request)
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

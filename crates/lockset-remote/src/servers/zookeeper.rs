@@ -196,6 +196,7 @@ mod status;
 mod wait;
 
 use core::fmt;
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -203,6 +204,7 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind, Name};
 
 use crate::list::{Cursor, Page};
+use crate::mutex::Mutex;
 use crate::secrets::Secrets;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
@@ -221,6 +223,8 @@ pub struct ZooKeeper {
     root: String,
     requests: Arc<Requests>,
     queues: Queues,
+    /// The waiters for which the lock may have room, but its queue has no sequence number.
+    unnumbered: Mutex<HashSet<RequestId>>,
 }
 
 impl ZooKeeper {
@@ -301,7 +305,13 @@ impl ZooKeeper {
 
     fn of(sessions: Sessions) -> Self {
         let root = format!("{}/lockset", sessions.ensemble.chroot);
-        Self { sessions, root, requests: Arc::default(), queues: Queues::default() }
+        Self {
+            sessions,
+            root,
+            requests: Arc::default(),
+            queues: Queues::default(),
+            unnumbered: Mutex::default(),
+        }
     }
 
     /// Boxes an exchange. If it lacks a permission, its error says which ones are needed.
@@ -357,11 +367,16 @@ impl LeaseStore for ZooKeeper {
         self.advised(wait::wait(self, request, round, held))
     }
 
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        self.unnumbered.lock().contains(&request.id).then(acquire::no_numbers)
+    }
+
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         self.advised(acquire::renew(self, request))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        self.unnumbered.lock().remove(&request.id);
         self.advised(self.requests.withdraw(request.id))
     }
 

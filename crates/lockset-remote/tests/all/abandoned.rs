@@ -4,12 +4,13 @@
 #![allow(clippy::disallowed_methods, reason = "time is simulated")]
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{Deadline, Fence};
-use lockset_remote::{Attempt, LeaseStore, Locks, Op, Renewed, Request, Withdrawn};
+use lockset_remote::{Attempt, LeaseStore, Locks, Op, Renewed, Request, StoreError, Withdrawn};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
 use crate::simulated::{TTL, now, pass};
@@ -72,6 +73,26 @@ fn abandoned_requests_that_hang_delay_others_by_a_second() {
     });
 }
 
+#[test]
+fn request_that_is_held_back_until_its_deadline_fails() {
+    simulate(async |locks| {
+        abandon(&locks, "hung").await;
+        let error = locks.mutex("free").unwrap().lock_until_async(SLOW.into()).await.unwrap_err();
+        assert!(error.to_string().contains("was not tried"), "{error}");
+    });
+}
+
+#[test]
+fn refusal_after_a_lost_answer_is_undone() {
+    simulate(async |_| {
+        let server = Server::default();
+        let released = Arc::clone(&server.released);
+        let lock = Locks::on(&Handle::current(), server).mutex("doubtful").unwrap();
+        lock.lock_until_async(SLOW.into()).await.unwrap_err();
+        released.notified().await;
+    });
+}
+
 /// How long one exchange keeps the server busy.
 const COST: Duration = Duration::from_millis(1);
 
@@ -95,10 +116,11 @@ async fn abandon(locks: &Locks, name: &str) {
 }
 
 /// Grants every lock, and serves one exchange at a time. Attempts for the locks "slow" and "hung"
-/// take long, without keeping the server busy.
+/// take long, without keeping the server busy. Those for "doubtful" fail.
 #[derive(Default)]
 struct Server {
     busy: Mutex<()>,
+    released: Arc<Notify>,
 }
 
 impl Server {
@@ -122,6 +144,9 @@ impl LeaseStore for Server {
                 pass(SLOW).await;
                 Ok(Attempt::Busy { held: TTL })
             }),
+            "doubtful" => {
+                Box::pin(async { Err(StoreError::not_now(StoreError::interrupted("lost"))) })
+            }
             "hung" => Box::pin(pending()),
             _ => self.serve(Attempt::Granted(Fence::new(1))),
         }
@@ -132,6 +157,7 @@ impl LeaseStore for Server {
     }
 
     fn release<'a>(&'a self, _: &'a Request) -> Op<'a, Withdrawn> {
+        self.released.notify_one();
         self.serve(Withdrawn::Freed)
     }
 }

@@ -13,6 +13,7 @@ mod failovers;
 mod faults;
 mod fitting;
 mod mysql;
+mod obstacles;
 mod postgres;
 mod redis;
 mod redlock;

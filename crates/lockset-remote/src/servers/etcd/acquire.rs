@@ -42,15 +42,10 @@ pub(super) async fn attempt(
     time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     let _admitted = admit(store, request, time_left).await?;
-    let was_known = store.requests.of(request.id).is_some();
     match attempt_in_any_session(store, request, time_left).await {
         // A try was not answered, and then a server refused temporarily, as when a leader dies.
-        // That must not end a wait.
+        // That must not end a wait. The source tells the engine to withdraw the request in the end.
         Err(error) if ends_in_not_now(&error) && !time_left.is_zero() => {
-            if !was_known && store.requests.of(request.id).is_some() {
-                // The request may be in the queue, so the engine has to withdraw it in the end.
-                return Ok(Attempt::Queued { held: request.ttl });
-            }
             Err(StoreError::not_now(error))
         }
         answer => answer,
@@ -67,9 +62,17 @@ async fn admit<'a>(
     let soon = (request.ttl / 4).min(Duration::from_secs(1));
     let limit = if time_left.is_zero() { Duration::MAX } else { soon };
     let admitted = timeout(limit, store.attempts.acquire()).await.ok().and_then(Result::ok);
-    admitted.ok_or_else(|| {
-        StoreError::not_now(format!("{MOST_ATTEMPTS} other attempts of this store await an answer"))
-    })
+    admitted.ok_or_else(crowded)
+}
+
+/// Returns an error if the request has sent nothing, and no further attempt is admitted.
+pub(super) fn obstacle(store: &Inner, request: &Request) -> Option<StoreError> {
+    let is_unsent = store.requests.of(request.id).is_none();
+    (is_unsent && store.attempts.available_permits() == 0).then(crowded)
+}
+
+fn crowded() -> StoreError {
+    StoreError::not_now(format!("{MOST_ATTEMPTS} other attempts of this store await an answer"))
 }
 
 async fn attempt_in_any_session(

@@ -12,7 +12,7 @@ use super::sql::{self, Start, Take, Taken};
 use super::wait::{End, PendingWait};
 use crate::Request;
 use crate::servers::net::{longest_silence, withdrawn};
-use crate::servers::pool::{Need, Seat};
+use crate::servers::pool::{Need, Seat, unseated};
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 
 /// The longest wait in one statement. After that, the waiter goes to the end of the queue, so this
@@ -31,7 +31,7 @@ pub(super) async fn attempt(
     store.server.start(request.ttl).await?;
     let session = store.requests.get_or_insert(request);
     let mut session = session.lock().await;
-    let attempt = session.attempt(&store.server, request, time_left).await;
+    let attempt = session.attempt(store, request, time_left).await;
     if session.session.is_none() && session.pending.is_none() {
         session.seat = None;
     }
@@ -95,10 +95,11 @@ pub(super) struct RequestSession {
 impl RequestSession {
     async fn attempt(
         &mut self,
-        server: &Arc<Server>,
+        store: &Mysql,
         request: &Request,
-        time_left: Duration,
+        mut time_left: Duration,
     ) -> Result<Attempt, StoreError> {
+        let server = &store.server;
         self.until = Instant::now().checked_add(time_left);
         // A pending wait means that the previous attempt was given up before its answer.
         self.abandon_wait().await;
@@ -110,10 +111,16 @@ impl RequestSession {
             let in_doubt = |error| if is_first { error } else { StoreError::interrupted(error) };
             self.end_lost(server, request).await.map_err(in_doubt)?;
             if self.seat.is_none() {
-                self.seat = server.pool.admit(request, time_left).await.map_err(in_doubt)?;
+                let seat = store.lines.admit(&server.pool, request, time_left).await;
+                self.seat = seat.map_err(in_doubt)?;
             }
             if self.seat.is_none() {
-                return Ok(Attempt::Queued { held: request.ttl });
+                return Ok(unseated(request, time_left));
+            }
+            // A late refusal looks like a place in the queue. So after a refusal, the request only
+            // tries the lock, until the server has accepted a try.
+            if store.lines.failure(request).is_some_and(|error| error.is_not_now()) {
+                time_left = Duration::ZERO;
             }
             let pending = self.send(server, request, time_left, Start::AtOnce);
             let answer = if time_left.is_zero() {

@@ -87,7 +87,7 @@ impl RequestSession {
                 }
                 Ok(taken) if taken.turn => {}
                 Ok(_) => return Ok(Wake::Retry),
-                Err(error) if error.is_refusal() => return Err(error),
+                Err(error) if error.is_refusal() || error.is_not_now() => return Err(error),
                 // If the error persists, the next attempt returns it.
                 Err(_) => return Ok(Wake::Retry),
             }

@@ -21,7 +21,10 @@ use super::config::Settings;
 use super::slots::Statement;
 use super::tables::literal;
 use crate::list::{Cursor, Page};
-use crate::store::{Attempt, LeaseStore, Op, Passed, Renewed, SlotState, Status, Wake, Withdrawn};
+use crate::store::{
+    Attempt, LeaseStore, LossNotice, Op, Passed, Renewed, SlotState, Status, StoreError, Wake,
+    Withdrawn,
+};
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use acquire::Doubts;
 use connection::Server;
@@ -70,6 +73,15 @@ impl LeaseStore for RowLeases {
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
         Box::pin(acquire::let_pass(self, request))
+    }
+
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        let pool = &self.server.pool;
+        if pool.lacks_seat(request.id) { pool.obstacle(request) } else { None }
+    }
+
+    fn watch(&self, request: &Request, notice: LossNotice) {
+        self.server.pool.holdings.add(request, &notice);
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

@@ -96,6 +96,10 @@ impl LeaseStore for SessionLeases {
         Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
     }
 
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        self.lines.obstacle(&self.server.pool, request)
+    }
+
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         Box::pin(acquire::renew(self, request))
     }
@@ -105,6 +109,7 @@ impl LeaseStore for SessionLeases {
     }
 
     fn watch(&self, request: &Request, notice: LossNotice) {
+        self.server.pool.holdings.add(request, &notice);
         match self.requests.held(request.id) {
             Some(session) => session.watch(notice),
             None => notice.tell(),

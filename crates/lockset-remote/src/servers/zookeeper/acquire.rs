@@ -21,7 +21,7 @@ use super::{ZooKeeper, status};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::store::{Attempt, LossNotice, Pauses, Renewed, StoreError, Withdrawn};
-use crate::{Request, RequestId};
+use crate::{Mode, Request, RequestId};
 
 pub(super) async fn attempt(
     store: &ZooKeeper,
@@ -44,7 +44,7 @@ pub(super) async fn attempt(
         // queue as long as its session lives.
         Err(error) if !had_place && store.requests.of(request.id).is_some() => {
             if error.is_not_now() && !time_left.is_zero() {
-                Ok(Attempt::Queued { held: RETRY_AFTER })
+                Err(StoreError::not_now(StoreError::interrupted(error)))
             } else if error.is_not_now() || error.is_unreachable() {
                 Err(StoreError::interrupted(error))
             } else {
@@ -73,6 +73,7 @@ async fn attempt_once(
             None => create_place(store, request, until).await?,
         };
         if own.node.has_own_number() {
+            store.unnumbered.lock().remove(&request.id);
             break own;
         }
         // The queue has used up the sequence numbers for its nodes. Once the queue is empty, a new
@@ -80,7 +81,7 @@ async fn attempt_once(
         store.requests.put(request.id, Place::Waits(own.clone()));
         store.requests.withdraw(request.id).await?;
         if own.at.session.remove_queue(&own.at.lock).await.map_err(failed)?.is_none() {
-            return Ok(Attempt::Busy { held: RETRY_AFTER });
+            return without_number(store, request, time_left);
         }
     };
     if own.is_its_turn() {
@@ -94,6 +95,29 @@ async fn attempt_once(
         return Ok(Attempt::Busy { held: RETRY_AFTER });
     }
     Ok(Attempt::Queued { held: RETRY_AFTER })
+}
+
+/// Answers a request that cannot join its queue until the other requests have left.
+fn without_number(
+    store: &ZooKeeper,
+    request: &Request,
+    time_left: Duration,
+) -> Result<Attempt, StoreError> {
+    if request.mode == Mode::Exclusive {
+        return Ok(Attempt::Busy { held: RETRY_AFTER });
+    }
+    if time_left.is_zero() {
+        return Err(no_numbers());
+    }
+    // The engine releases a queued request, which removes this entry.
+    store.unnumbered.lock().insert(request.id);
+    Ok(Attempt::Queued { held: RETRY_AFTER })
+}
+
+pub(super) fn no_numbers() -> StoreError {
+    StoreError::not_now(
+        "the lock's queue has used up its sequence numbers, and takes no request until it is empty",
+    )
 }
 
 async fn create_place(

@@ -79,7 +79,8 @@ fn requests_wait_in_order_at_the_limit() {
     let before = proxy.traffic();
     let waiters: Vec<_> = (2..30).map(|n| lock(n).request(Deadline::NEVER)).collect();
     refused(lock(30).try_lock(), ErrorKind::Unavailable, "connection_limit");
-    assert!(lock(31).lock_until(Deadline::after(Duration::from_millis(100))).unwrap().is_none());
+    let brief = Deadline::after(Duration::from_millis(100));
+    refused(lock(31).lock_until(brief), ErrorKind::Unavailable, "connection_limit");
     assert_eq!(proxy.traffic(), before, "a request without a connection sent something");
     assert_eq!(locks.inspect("growth/limit/0").unwrap().holders.len(), 1);
     release(first);

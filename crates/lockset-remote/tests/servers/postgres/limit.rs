@@ -21,7 +21,7 @@ fn requests_wait_at_limit_and_others_go_on() {
     eventually("the waiter is queued", || granted_and_awaited(&server) == (2, 1));
     refused(lock("free").try_lock(), ErrorKind::Unavailable, "connection_limit");
     let brief = Deadline::after(Duration::from_millis(50));
-    assert!(lock("free").lock_until(brief).unwrap().is_none());
+    refused(lock("free").lock_until(brief), ErrorKind::Unavailable, "leases=rows");
     let burst: Vec<_> = (0..20).map(|n| lock(&format!("order/{n}")).request(soon())).collect();
     held.renew().unwrap();
     assert_eq!(locks.inspect("held").unwrap().holders.len(), 1);

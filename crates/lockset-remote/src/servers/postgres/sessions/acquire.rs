@@ -15,7 +15,7 @@ use super::statements::{END_SESSIONS, FORGET_TTL, RENEW, Statements};
 use super::wait::Place;
 use super::{SessionLeases, reserved, status, sweep};
 use crate::clock::now;
-use crate::servers::pool::{Need, Pooled};
+use crate::servers::pool::{Need, Pooled, unseated};
 use crate::servers::postgres::error::{ReadOnly, failed};
 use crate::servers::postgres::transport::{Pending, one, send};
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
@@ -41,8 +41,8 @@ pub(super) async fn attempt(
     // If an earlier attempt still has a session, this frees its seat.
     store.requests.abandon(request.id);
     store.start().await?;
-    let Some(seat) = store.server.pool.admit(request, time_left).await? else {
-        return Ok(Attempt::Queued { held });
+    let Some(seat) = store.lines.admit(&store.server.pool, request, time_left).await? else {
+        return Ok(unseated(request, time_left));
     };
     // Do not wait on the server while another session builds an index: a waiting statement would
     // delay `CREATE INDEX CONCURRENTLY`.

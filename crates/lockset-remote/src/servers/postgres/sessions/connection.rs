@@ -293,6 +293,9 @@ impl Connection for Session {
 }
 
 impl Pooled for Session {
+    const ADVICE: &'static str = "raise `connection_limit` in the URL, or switch all users of \
+        these locks to `leases=rows`, where a lease takes no connection";
+
     fn permit(&self) -> &Permit {
         &self.life.permit
     }

@@ -1,0 +1,177 @@
+//! Neither a limit of the store nor a failed request makes a free lock look taken.
+
+use std::time::Duration;
+
+use lockset_api::ErrorKind::Unavailable;
+use lockset_api::{Deadline, block_on};
+use lockset_remote::zookeeper::ZooKeeper as ZooKeeperStore;
+use lockset_remote::{Attempt, LeaseStore, Mode, etcd::Etcd as EtcdStore};
+use mysql_async::Conn;
+use mysql_async::prelude::Queryable as _;
+use testbed::{Direction, Etcd, EtcdCluster, MariaDb, Postgres, ZooKeeper, eventually};
+
+use crate::server::kinds::Rows;
+use crate::server::{
+    LONG, Server, behind, drain, granted, job, locks, refused, release, request, run, runtime,
+    soon, unique, until_waiting, wired,
+};
+
+#[test]
+fn postgres_names_its_limit() {
+    let error = limit_is_named(&Postgres::shared_url());
+    assert!(error.contains("`leases=rows`"), "{error}");
+}
+
+#[test]
+fn mysql_names_its_limit() {
+    let error = limit_is_named(&MariaDb::shared_url());
+    assert!(!error.contains("leases"), "{error}");
+}
+
+#[test]
+fn postgres_reader_is_not_blocked_by_own_reader() {
+    let locks = locks(&format!("{}?connection_limit=2", Postgres::shared_url()));
+    let lock = locks.rw_lock(&unique()).unwrap();
+    let _reader = lock.read().unwrap();
+    refused(lock.read_until(shortly()), Unavailable, "connection_limit");
+    assert!(lock.lock_until(shortly()).unwrap().is_none());
+}
+
+#[test]
+fn rows_name_their_limit() {
+    let (proxy, url) = behind(Rows::shared());
+    let locks = locks(&format!("{url}&connection_limit=2"));
+    let [own, slow, free] = [(); 3].map(|()| locks.mutex(&unique()).unwrap());
+    let _held = own.lock().unwrap();
+    proxy.delay(Duration::from_secs(2));
+    let _seated = slow.request(soon());
+    let [for_free, for_own] = [free, own].map(|lock| lock.request(shortly()));
+    refused(block_on(for_free), Unavailable, "connection_limit");
+    assert!(block_on(for_own).unwrap().is_none());
+    proxy.delay(Duration::ZERO);
+}
+
+/// The server refuses each attempt only after a second, when the request counts as queued.
+#[test]
+fn mysql_reports_a_late_refusal() {
+    let server = MariaDb::own();
+    let lock = job(&server.url(), LONG);
+    release(lock.lock().unwrap());
+    let runtime = runtime();
+    let mut dump = runtime.block_on(Conn::from_url(server.url_of("root"))).unwrap();
+    runtime.block_on(dump.query_drop("FLUSH TABLES WITH READ LOCK")).unwrap();
+    let waiting = [2500, 3500].map(|ms| lock.request(Duration::from_millis(ms).into()));
+    let patient = lock.request(Deadline::NEVER);
+    for waiter in waiting {
+        refused(block_on(waiter), Unavailable, "dump");
+    }
+    runtime.block_on(dump.disconnect()).unwrap();
+    release(granted(patient));
+}
+
+#[test]
+fn etcd_names_its_limit() {
+    let server = Etcd::own();
+    let locks = locks(&server.url());
+    let lock = || locks.mutex(&unique()).unwrap();
+    release(lock().lock().unwrap());
+    server.pause().unwrap();
+    let burst: Vec<_> = (0..128).map(|_| lock().request(soon())).collect();
+    let answer = lock().lock_until(shortly());
+    server.resume().unwrap();
+    refused(answer, Unavailable, "128 other attempts");
+    burst.into_iter().map(granted).for_each(release);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn etcd_reports_a_refusal_after_a_lost_answer() {
+    let mut cluster = EtcdCluster::own();
+    let leader = cluster.leader().unwrap();
+    let store = EtcdStore::new(&cluster.node(leader).url()).unwrap();
+    refusal_is_reported(&store, || {
+        for follower in [1, 2] {
+            cluster.node_mut((leader + follower) % 3).kill().unwrap();
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn zookeeper_reports_a_refusal_after_a_lost_answer() {
+    let (_server, proxy, url) = wired::<ZooKeeper>();
+    let store = ZooKeeperStore::new(&url).unwrap();
+    refusal_is_reported(&store, || {
+        proxy.lose_message(0, Direction::Replies);
+        // That is enough for the answer to a probe to begin, but not for a session.
+        proxy.cut_after(20, Direction::Replies);
+    });
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn zookeeper_reports_used_up_numbers() {
+    let mut server = ZooKeeper::own();
+    let lock = locks(&server.url()).rw_lock("job").unwrap().with_ttl(LONG).unwrap();
+    let reader = lock.read().unwrap();
+    server.kill().unwrap();
+    server.set_next_number("/lockset/job", i32::MAX).unwrap();
+    server.restart().unwrap();
+    eventually("the reader is connected again", || reader.renew().is_ok());
+    let patient = lock.request_shared(Deadline::NEVER);
+    refused(lock.try_read(), Unavailable, "sequence numbers");
+    refused(lock.read_until(Duration::from_secs(2).into()), Unavailable, "sequence numbers");
+    assert!(lock.try_lock().unwrap().is_none());
+    drain(reader, [patient]);
+}
+
+fn shortly() -> Deadline {
+    Deadline::after(Duration::from_millis(100))
+}
+
+/// Fills a store's two seats with a holder and a waiter. Returns the error for a free lock.
+fn limit_is_named(url: &str) -> String {
+    let other = locks(url);
+    let locks = locks(&format!("{url}?connection_limit=3"));
+    let [own, foreign, free] = [(); 3].map(|()| locks.mutex(&unique()).unwrap());
+    release(free.lock().unwrap());
+    let elsewhere = other.mutex(foreign.name().as_str()).unwrap().lock().unwrap();
+    let held = own.lock().unwrap();
+    let queued = foreign.request(Deadline::NEVER);
+    until_waiting(&other, foreign.name().as_str(), 1);
+
+    let deadline = shortly();
+    for waiter in [(); 3].map(|()| free.request(deadline)) {
+        refused(block_on(waiter), Unavailable, "connection_limit");
+    }
+    // Some of these deadlines pass before the first attempt begins.
+    for micros in [10, 100] {
+        let answer = free.lock_until(Duration::from_micros(micros).into());
+        refused(answer, Unavailable, "connection_limit");
+    }
+    let patient = free.request(Deadline::NEVER);
+    refused(free.lock_until(shortly()), Unavailable, "connection_limit");
+    let error = refused(free.try_lock(), Unavailable, "connection_limit");
+
+    assert!(own.lock_until(shortly()).unwrap().is_none());
+    assert!(own.try_lock().unwrap().is_none());
+    assert!(foreign.lock_until(shortly()).unwrap().is_none());
+    release(held);
+    release(granted(patient));
+    drain(elsewhere, [queued]);
+    error
+}
+
+/// After `fail`, the next exchange gets no answer, and the server refuses the later ones for now.
+fn refusal_is_reported(store: &dyn LeaseStore, fail: impl FnOnce()) {
+    run(async {
+        let first = request(Mode::Exclusive);
+        assert!(matches!(store.attempt(&first, LONG).await?, Attempt::Granted(_)));
+        store.release(&first).await?;
+        fail();
+        let error = store.attempt(&request(Mode::Exclusive), LONG).await.unwrap_err().to_string();
+        let expected = "the server refuses for now: the server did not answer";
+        assert!(error.starts_with(expected), "{error}");
+        Ok(())
+    });
+}
