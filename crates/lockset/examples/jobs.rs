@@ -37,24 +37,24 @@ fn worker(dir: &Path, number: u32) -> Result<(), Box<dyn Error>> {
             let is_open = open.join(job).exists();
             Ok::<_, lockset::Error>(if is_open { JobState::Open } else { JobState::Closed })
         };
-        let Some(claim) = claims.claim(&jobs, state)? else {
-            // Other workers have claimed all remaining jobs. If such a worker dies, its job is free
-            // again.
-            std::thread::sleep(TTL / 10);
-            continue;
-        };
-        if number == 0 {
-            fs::write(dir.join("claimed"), claim.job())?;
-            // The job never ends. Its lease is renewed in the background until the process is
-            // killed.
-            std::thread::park();
+        // All calls share one iterator, so that each job is locked once.
+        let mut jobs = jobs.iter();
+        while let Some(claim) = claims.claim(&mut jobs, state)? {
+            if number == 0 {
+                fs::write(dir.join("claimed"), claim.job())?;
+                // The job never ends. Its lease is renewed until the process is killed.
+                std::thread::park();
+            }
+            // Writes the result, and then closes the job. If the worker dies in between, the job is
+            // still open, and another worker does it again.
+            let result = format!("by worker {number} with fence {}", claim.lease().fence());
+            fs::write(open.join(claim.job()), result)?;
+            fs::rename(open.join(claim.job()), done.join(claim.job()))?;
+            claim.release()?;
         }
-        // Writes the result, and then closes the job. If the worker dies in between, the job is
-        // still open, and another worker does it again.
-        let result = format!("by worker {number} with fence {}", claim.lease().fence());
-        fs::write(open.join(claim.job()), result)?;
-        fs::rename(open.join(claim.job()), done.join(claim.job()))?;
-        claim.release()?;
+        // Other workers have claimed all remaining jobs. If such a worker dies, its job is free
+        // again.
+        std::thread::sleep(TTL / 10);
     }
 }
 

@@ -22,7 +22,9 @@ use lockset_remote::{Locks, RemoteLease, RemoteLock};
 /// let open = RefCell::new(vec!["cat.png", "dog.png"]);
 /// let claims = Claims::new(&locks, "thumbnails");
 /// let listed = open.borrow().clone();
-/// while let Some(claim) = claims.claim(&listed, |job| {
+/// // All calls share one iterator, so that each job is locked once.
+/// let mut jobs = listed.iter();
+/// while let Some(claim) = claims.claim(&mut jobs, |job| {
 ///     let is_open = open.borrow().contains(&job);
 ///     Ok::<_, lockset::Error>(if is_open { JobState::Open } else { JobState::Closed })
 /// })? {
@@ -62,6 +64,10 @@ impl Claims {
     /// claimed costs one exchange with the server. So with a long list, the workers are faster if
     /// each starts at a different position.
     ///
+    /// In a loop, pass the same iterator to each call, as `&mut jobs`. A call that gets the whole
+    /// list locks all finished jobs again. A skipped job stays open if its worker dies, so read the
+    /// list again later.
+    ///
     /// # Errors
     ///
     /// Returns the errors of the lock and of `state`. If `state` fails, the claim is released.
@@ -78,6 +84,55 @@ impl Claims {
             }
             // Nothing was done, so it does not matter whether the claim lasted until now.
             lease.release()?;
+        }
+        Ok(None)
+    }
+
+    /// Like [`claim`](Self::claim), for async code. `state` gets a copy of the job's name, which
+    /// its future can keep.
+    ///
+    /// Dropping the future releases the job that it has locked. That job stays open, but the
+    /// iterator has passed it.
+    ///
+    /// ```
+    /// use lockset::recipes::{Claims, JobState};
+    /// use lockset::{Error, Locks};
+    ///
+    /// async fn state(job: String) -> Result<JobState, Error> {
+    ///     Ok(JobState::Open) // Ask your database.
+    /// }
+    ///
+    /// # lockset::block_on(async {
+    /// let claims = Claims::new(&Locks::in_memory(), "thumbnails");
+    /// let mut jobs = ["cat.png", "dog.png"].into_iter();
+    /// while let Some(claim) = claims.claim_async(&mut jobs, state).await? {
+    ///     claim.lease().run(async { /* Do the job, and close it. */ }).await?;
+    ///     claim.release_async().await?;
+    /// }
+    /// # Ok::<(), Error>(())
+    /// # }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`claim`](Self::claim).
+    pub async fn claim_async<J, E, F>(
+        &self,
+        jobs: impl IntoIterator<Item = J>,
+        mut state: impl FnMut(String) -> F,
+    ) -> Result<Option<Claim>, E>
+    where
+        J: AsRef<str>,
+        E: From<Error>,
+        F: Future<Output = Result<JobState, E>>,
+    {
+        for job in jobs {
+            let job = job.as_ref();
+            let Some(lease) = self.lock(job)?.try_lock_async().await? else { continue };
+            if state(job.to_owned()).await? == JobState::Open {
+                return Ok(Some(Claim { job: job.to_owned(), lease }));
+            }
+            lease.release_async().await?;
         }
         Ok(None)
     }
@@ -129,5 +184,15 @@ impl Claim {
     /// latest.
     pub fn release(self) -> Result<Released, Error> {
         self.lease.release()
+    }
+
+    /// Like [`release`](Self::release), for async code. The claim is released even if the future is
+    /// dropped.
+    ///
+    /// # Errors
+    ///
+    /// As [`release`](Self::release).
+    pub fn release_async(self) -> impl Future<Output = Result<Released, Error>> + Send + 'static {
+        self.lease.release_async()
     }
 }

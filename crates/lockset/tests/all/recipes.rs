@@ -4,14 +4,20 @@
 
 #![cfg(feature = "sqlite")]
 
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lockset::recipes::{
     Claims, Election, JobState, OncePerSlot, Recorded, Slot, SlotFile, SlotRecord, Turn,
 };
+use lockset::remote::backend::{Attempt, LeaseStore, Op, Renewed, Request, Withdrawn};
+use lockset::remote::in_memory::InMemory;
 use lockset::remote::sqlite::Sqlite;
 use lockset::{Deadline, Error, ErrorKind, Fence, Locks};
 use tempfile::TempDir;
+use tokio::runtime::Builder;
+use tokio::task::yield_now;
 
 struct Place(TempDir);
 
@@ -138,4 +144,105 @@ fn a_job_is_released_if_its_state_cannot_be_read() {
     assert_eq!(error.kind(), ErrorKind::Other);
     let lock = place.locks().mutex("jobs/a").unwrap();
     assert!(lock.lock_until(Deadline::after(Duration::from_secs(30))).unwrap().is_some());
+}
+
+#[test]
+fn a_thread_locks_each_job_once() {
+    let (list, claims) = List::new();
+    let _other = claims.claim([CLAIMED], |job| list.state(job)).unwrap();
+    let mut jobs = list.jobs.iter();
+    while let Some(claim) = claims.claim(&mut jobs, |job| list.state(job)).unwrap() {
+        list.close(claim.job());
+        let _ = claim.release().unwrap();
+    }
+    list.assert_one_pass();
+}
+
+#[test]
+fn a_spawned_task_locks_each_job_once() {
+    let (list, claims) = List::new();
+    let _other = claims.claim([CLAIMED], |job| list.state(job)).unwrap();
+    let worker = async move {
+        let list = &list;
+        let state = |job: String| async move {
+            yield_now().await;
+            list.state(&job)
+        };
+        let mut jobs = list.jobs.iter();
+        while let Some(claim) = claims.claim_async(&mut jobs, state).await.unwrap() {
+            list.close(claim.job());
+            let _ = claim.release_async().await.unwrap();
+        }
+        list.assert_one_pass();
+    };
+    let runtime = Builder::new_current_thread().build().unwrap();
+    runtime.block_on(async { tokio::spawn(worker).await }).unwrap();
+}
+
+#[test]
+fn a_task_releases_a_job_whose_state_cannot_be_read() {
+    let (list, claims) = List::new();
+    let fail = |_| async { Err(Error::new(ErrorKind::Other, "no list")) };
+    let error = lockset::block_on(claims.claim_async([CLAIMED], fail)).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Other);
+    assert!(claims.claim([CLAIMED], |job| list.state(job)).unwrap().is_some());
+}
+
+/// The job that another worker has.
+const CLAIMED: &str = "7";
+
+/// A hundred jobs, the first of which has been closed since the list was read.
+struct List {
+    jobs: Vec<String>,
+    open: Mutex<HashSet<String>>,
+    attempts: Arc<Mutex<usize>>,
+}
+
+impl List {
+    fn new() -> (Self, Claims) {
+        let jobs: Vec<_> = (0..100).map(|job| job.to_string()).collect();
+        let open = Mutex::new(jobs[1..].iter().cloned().collect());
+        let attempts = Arc::default();
+        let store = Counting { store: InMemory::new(), attempts: Arc::clone(&attempts) };
+        (Self { jobs, open, attempts }, Claims::new(&Locks::new(store), "jobs"))
+    }
+
+    fn state(&self, job: &str) -> Result<JobState, Error> {
+        let is_open = self.open.lock().unwrap().contains(job);
+        Ok(if is_open { JobState::Open } else { JobState::Closed })
+    }
+
+    fn close(&self, job: &str) {
+        assert!(self.open.lock().unwrap().remove(job), "job {job} was done twice");
+    }
+
+    fn assert_one_pass(&self) {
+        assert_eq!(*self.open.lock().unwrap(), HashSet::from([CLAIMED.to_owned()]));
+        // The other worker has made one attempt.
+        assert_eq!(*self.attempts.lock().unwrap(), self.jobs.len() + 1);
+    }
+}
+
+struct Counting {
+    store: InMemory,
+    attempts: Arc<Mutex<usize>>,
+}
+
+impl LeaseStore for Counting {
+    fn label(&self) -> &str {
+        "counting"
+    }
+
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        *self.attempts.lock().unwrap() += 1;
+        self.store.attempt(request, time_left)
+    }
+
+    fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        self.store.renew(request)
+    }
+
+    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        self.store.release(request)
+    }
 }
