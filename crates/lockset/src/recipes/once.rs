@@ -135,7 +135,8 @@ pub enum Turn {
     Ours(RemoteLease),
     /// The slot was begun before, or is so old that the record counts it as run.
     Taken,
-    /// Another run lasted until the deadline, so this call has not begun the slot.
+    /// Another run lasted until the deadline, so this call has not begun the slot. That run may
+    /// belong to an earlier slot: if all callers give up now, this slot is left out.
     Busy,
 }
 
