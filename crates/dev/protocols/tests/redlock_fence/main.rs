@@ -27,6 +27,9 @@
 //! Each *client* of the model takes the lock once. A real client that takes the lock again counts
 //! as another client in the model.
 //!
+//! A holder may *add* a key that it lacks. The master's counter rises, but the holder keeps its
+//! fence. No holder has to add a key, so the model includes clients of Lockset 0.1.2, which never do.
+//!
 //! Each test named `mutant_...` breaks one rule of the protocol, and the checker must find two
 //! grants with one fence, or a fence that is too low.
 
@@ -90,6 +93,8 @@ struct Redlock<const CLIENTS: usize> {
     symmetry: Symmetry,
     /// The largest amount by which a counter may rise in one step.
     steps: u8,
+    /// How many keys the holders may add in all.
+    additions: u8,
 }
 
 const MASTERS: usize = 3;
@@ -103,6 +108,7 @@ struct State<const CLIENTS: usize> {
     /// before the client started.
     went_back: bool,
     restarted: bool,
+    added: u8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -137,6 +143,8 @@ enum Step {
     // The master gives its key to the client, and increases its counter by `by`.
     Count { master: usize, by: u8, client: usize },
     KeyExpires { master: usize },
+    // The master gives its key to a client that was granted the lock, however long ago.
+    Add { master: usize, client: usize },
     // The client compares the answers of these masters.
     Decide { client: usize, answers: [usize; MAJORITY] },
     // The client's write-back arrives at the master.
@@ -167,7 +175,13 @@ impl<const CLIENTS: usize> Model for Redlock<CLIENTS> {
             confirmed: [false; CLIENTS],
         };
         let clients = [Client::Idle; CLIENTS];
-        vec![State { masters: [master; MASTERS], clients, went_back: false, restarted: false }]
+        vec![State {
+            masters: [master; MASTERS],
+            clients,
+            went_back: false,
+            restarted: false,
+            added: 0,
+        }]
     }
 
     fn actions(&self, state: &Self::State, steps: &mut Vec<Step>) {
@@ -214,6 +228,11 @@ impl<const CLIENTS: usize> Model for Redlock<CLIENTS> {
                 master.counter += by;
                 master.key = u8::try_from(client).ok();
                 master.answers[client] = Some(master.counter);
+            }
+            Step::Add { master, client } => {
+                next.added += 1;
+                next.masters[master].counter += 1;
+                next.masters[master].key = u8::try_from(client).ok();
             }
             Step::KeyExpires { master } => next.masters[master].key = None,
             Step::Decide { client, answers } => self.decide(&mut next, client, answers),
@@ -285,6 +304,10 @@ impl<const CLIENTS: usize> Redlock<CLIENTS> {
             if is_free && master.answers[client].is_none() {
                 let by = 1..=self.steps;
                 steps.extend(by.map(|by| Step::Count { master: index, by, client }));
+            }
+            let was_granted = matches!(state.clients[client], Client::Granted { .. });
+            if was_granted && is_free && state.added < self.additions {
+                steps.push(Step::Add { master: index, client });
             }
             if state.clients[client].writes().is_some() {
                 steps.push(Step::Write { master: index, client });
@@ -462,6 +485,9 @@ impl Debug for Step {
             Self::Count { master: at, by, client: of } => {
                 write!(f, "{} gives its key to {} and counts up by {by}", master(at), client(of))
             }
+            Self::Add { master: at, client: of } => {
+                write!(f, "{} adds the key of {}", client(of), master(at))
+            }
             Self::KeyExpires { master: at } => write!(f, "the key of {} expires", master(at)),
             Self::Decide { client: of, answers: [one, other] } => {
                 let (one, other) = (master(one), master(other));
@@ -488,6 +514,7 @@ const fn protocol<const CLIENTS: usize>() -> Redlock<CLIENTS> {
         memory: Memory::Durable,
         symmetry: Symmetry::Reduced,
         steps: 2,
+        additions: 0,
     }
 }
 
@@ -535,6 +562,16 @@ fn fences_rise_if_a_restarted_master_waits_and_takes_the_counter_of_the_others()
 fn fences_rise_if_a_master_with_an_old_counter_waits() {
     let model = Redlock { memory: Memory::OldAfterALease, ..protocol::<2>() };
     all_hold("a master restarts from a snapshot and waits", &model, Extent::Exhaustive);
+}
+
+#[test]
+fn fences_rise_if_holders_add_keys() {
+    for memory in [Memory::TakenAfterALease, Memory::OldAfterALease] {
+        let model = Redlock { memory, additions: 2, steps: 1, ..protocol::<2>() };
+        all_hold("holders add keys, and a master restarts", &model, Extent::Exhaustive);
+    }
+    let model = Redlock { additions: 1, steps: 1, ..protocol::<3>() };
+    all_hold("holders add keys, three clients", &model, large());
 }
 
 /// How far the largest models are explored.
