@@ -11,12 +11,16 @@
 use std::fs;
 use std::sync::Arc;
 
+use lockset_api::Fence;
+
 /// The [`space`] of the holder's process.
 pub const SPACE: &str = "space";
 /// When the holder's process started, in clock ticks since the machine's start.
 pub const START: &str = "start";
 /// The number of permits that the holder has given for its semaphore.
 pub const PERMITS: &str = "permits";
+/// The fence of the lease, in a vote that its holder has added in a quorum. It is the last detail.
+const FENCE: &str = "fence";
 
 /// What stands between the readable part and the details.
 pub(crate) const MARK: &str = " in lockset[";
@@ -105,9 +109,27 @@ pub(crate) fn split(text: &str) -> (&str, Option<&str>) {
 
 /// Adds the number of permits to the details. A text without details is the user's own, and stays.
 pub(crate) fn with_permits(text: Arc<str>, permits: u32) -> Arc<str> {
-    let (readable, Some(details)) = split(&text) else { return text };
+    if split(&text).1.is_some() { with_detail(&text, PERMITS, permits.into()) } else { text }
+}
+
+/// Adds the fence of the lease to the details.
+pub(crate) fn with_fence(text: &str, fence: Fence) -> Arc<str> {
+    with_detail(text, FENCE, fence.value())
+}
+
+/// Removes from the details what [`with_fence`] has added, and returns that fence.
+#[cfg(feature = "redlock")]
+pub(crate) fn take_fence(details: &mut String) -> Option<Fence> {
+    let fence = detail(details, FENCE)?;
+    details.truncate(details.rfind(',').unwrap_or(0));
+    Some(Fence::new(fence))
+}
+
+fn with_detail(text: &str, key: &str, value: u64) -> Arc<str> {
+    let (readable, details) = split(text);
+    let details = details.unwrap_or_default();
     let comma = if details.is_empty() { "" } else { "," };
-    format!("{readable}{MARK}{details}{comma}{PERMITS}={permits}]").into()
+    format!("{readable}{MARK}{details}{comma}{key}={value}]").into()
 }
 
 /// Returns when this process started. Some sandboxes report zero for all processes.

@@ -302,7 +302,9 @@ impl Locks {
             let asked = now();
             let terms = Terms::default().with_ttl(ticket.ttl)?;
             let Ticket { id, names, mode, fence, .. } = ticket;
-            let request = Request { id, ..Request::of(names, mode, terms.ttl)? };
+            let mut request = Request { id, ..Request::of(names, mode, terms.ttl)? };
+            // A quorum records the fence in the votes that it adds to the lease.
+            request.holder = crate::holder::with_fence(&request.holder, fence);
             let until = asked + terms.time_limit();
             let lock = request.display_names().to_string();
             match limited(until, engine.store.resume(&request)).await {

@@ -419,6 +419,15 @@ pub enum Attempt {
     /// The server is not a member of its quorum: it is new, has restarted, or has lost its data. It
     /// may have forgotten grants. Returned only for a request with a [floor](Request::floor).
     Stranger,
+    /// Like [`Busy`](Self::Busy), for a lock that has a holder and no waiters. Returned only for a
+    /// request with a [floor](Request::floor). With this answer, a quorum can tell a held lock from
+    /// split votes. If its servers answer `Busy` instead, split votes count as a held lock.
+    VotedFor {
+        /// A hash of the holder's id, which is the same on all servers of the quorum.
+        rival: u64,
+        /// As for [`Busy`](Self::Busy).
+        held: Duration,
+    },
 }
 
 /// News for a waiter.

@@ -117,7 +117,7 @@ impl Contender {
         let grant = match attempt {
             Attempt::Granted(fence) => Grant::new(fence, asked),
             Attempt::GrantedAs(fence, id) => Grant::new(fence, asked).held_as(id),
-            Attempt::Stranger => {
+            Attempt::Stranger | Attempt::VotedFor { .. } => {
                 return Err(StoreError::refused("it does not know that it is in a quorum"));
             }
             Attempt::Busy { .. } | Attempt::Queued { .. } if self.patience.is_try() => {

@@ -135,7 +135,7 @@ impl Lines {
                 self.granted(request);
                 Ok(answer)
             }
-            Attempt::Stranger => Ok(answer),
+            Attempt::Stranger | Attempt::VotedFor { .. } => Ok(answer),
         }
     }
 

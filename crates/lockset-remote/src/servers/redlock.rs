@@ -25,29 +25,30 @@
 //! answer ("How to do distributed locking", 2016) says what the algorithm lacks: a fence, and
 //! independence of clocks. [`Redlock`] has a fence, but still depends on clocks.
 //! The repository's crate `protocols` has a model of how the nodes agree on a fence, and explores
-//! all states of that model (`tests/redlock_fence/`).
+//! all states of that model (`tests/redlock_fence/`). A second model has tries and renewals while a
+//! node is down (`tests/redlock_progress/`).
 
+mod acquire;
 mod ballot;
+mod bid;
+mod held;
 mod list;
+mod node;
 mod quorum;
 mod slots;
+mod status;
 
 use core::fmt;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use lockset_api::{Error, ErrorKind, Name};
-use tokio::time::sleep;
 
-use crate::clock::{limited, now};
 use crate::list::{Cursor, Page};
-use crate::store::{
-    Attempt, LeaseStore, Op, Party, Passed, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
-};
+use crate::store::{Attempt, LeaseStore, Op, Passed, Renewed, SlotState, Status, Wake, Withdrawn};
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
-use ballot::{Ballot, Bid, Outlook};
-use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
+use node::{Node, Round};
+use quorum::{Quorum, Verdict};
 
 /// A store that keeps locks in a quorum of servers.
 ///
@@ -84,6 +85,11 @@ use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
 ///    snapshot. When the node votes again, its fences continue above the greatest fence that any
 ///    node remembers. To find that fence, a majority of the nodes must answer. A node that has lost
 ///    all data does not count towards this majority.
+/// 8. *A renewal asks for the votes that the lease lacks*, under the id of the lease. Such a vote has
+///    no part in any fence, and completes a majority only while the previous majority still lasts.
+/// 9. *A try reports the lock as taken only if one rival has a majority*, or if waiters are queued.
+///    If the votes are split, the try bids again after a random pause, up to ten times. It then
+///    fails, unless a rival would have a majority with the nodes that do not answer.
 ///
 /// # How long it takes
 ///
@@ -125,9 +131,8 @@ use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
 /// - *A minority restarts*: these nodes do not vote during a waiting time. That time is the longest
 ///   TTL that the quorum has granted, measured by their own clocks. It begins with the restart, or
 ///   with the next request if a node has no data. Then they vote again, without any action by an
-///   operator. Meanwhile, they renew the votes that they remember. Votes that they have forgotten
-///   stay lost. So if the nodes of a majority forget their votes during a lease, one after the
-///   other, the lease ends, and its holder is told.
+///   operator. Meanwhile, they renew the votes that they remember. Holders win the other votes back
+///   after the waiting time.
 /// - *A majority restarts* within that waiting time, or a minority restarts while another node is
 ///   down: nothing is granted until enough nodes vote again. The nodes that answer may not know the
 ///   latest fence. Then fences are sure to rise only if the clients' clocks are right. The
@@ -141,7 +146,8 @@ use quorum::{Asked, Node, Quorum, Round, Verdict, rejoining};
 ///   first snapshot.
 /// - *A job's slot* is recorded only while a majority of the nodes vote. It stays recorded as long
 ///   as one node that remembers it answers within 4 s. If all those nodes are down or have
-///   forgotten the slot, the job may run again.
+///   forgotten the slot, the job may run again. Hold the job's lock while you record its slot, as
+///   `OncePerSlot` does. Otherwise simultaneous calls may split the nodes, so that none gets it.
 /// - *Shared locks and permits* are refused. The errors give the reasons.
 ///
 /// # Examples
@@ -223,92 +229,7 @@ impl Redlock {
         let quorum = Quorum::new(self.quorum.nodes.clone(), Arc::new(surroundings));
         Self { quorum: Arc::new(quorum), ..self }
     }
-
-    /// Renews a lease by an exchange with each node.
-    async fn renew_by(
-        &self,
-        request: &Request,
-        exchange: impl Asked<Renewed> + Copy,
-    ) -> Result<Renewed, StoreError> {
-        let request = Arc::new(request.clone());
-        let round = self.quorum.nodes.iter().map(|node| node.ask(&request, exchange));
-        let round = Round(round.enumerate().collect());
-        let renewed = self.quorum.decide(round, |answer| *answer == Renewed::Yes);
-        Ok(match renewed.await? {
-            Verdict::Yes => Renewed::Yes,
-            Verdict::No => Renewed::Gone,
-        })
-    }
-
-    async fn attempt_once(
-        &self,
-        wanted: &Request,
-        time_left: Duration,
-    ) -> Result<(Outlook, Ballot), StoreError> {
-        let quorum = &self.quorum;
-        let mut ballot = Ballot::start(quorum, wanted, time_left).map_err(StoreError::refused)?;
-        quorum.remember(wanted.id, &ballot.bid);
-        let outlook = ballot.poll_all().await;
-        Ok((outlook, ballot))
-    }
-
-    /// Makes one attempt. If it fails because nodes are not members of the quorum, enrolls these
-    /// nodes and makes a second attempt.
-    async fn attempt(&self, wanted: &Request, time_left: Duration) -> Result<Attempt, StoreError> {
-        let quorum = &self.quorum;
-        // If an earlier attempt was dropped before its end, return its votes.
-        if let Some(bid) = quorum.forget(wanted.id) {
-            quorum.release(&bid, |_| true).finish_in_background();
-        }
-        let (mut outlook, mut ballot) = self.attempt_once(wanted, time_left).await?;
-        let mut admitted = None;
-        if matches!(outlook, Outlook::Lost) && ballot.lacks_members() {
-            ballot.release();
-            admitted = quorum.admit(wanted.ttl).await;
-            (outlook, ballot) = self.attempt_once(wanted, time_left).await?;
-        }
-        match outlook {
-            Outlook::Won(grant) => {
-                drop(quorum.forget(wanted.id));
-                let id = ballot.bid.request.id;
-                ballot.close();
-                Ok(Attempt::GrantedAs(grant.fence, id))
-            }
-            Outlook::Queued | Outlook::Open => {
-                let held = ballot.held();
-                quorum.suspend(wanted.id, ballot);
-                Ok(Attempt::Queued { held })
-            }
-            Outlook::Lost => {
-                drop(quorum.forget(wanted.id));
-                let defeat = match admitted {
-                    // The nodes will vote later. A waiter without a deadline outlasts any TTL.
-                    Some(held) if ballot.lacks_members() && time_left == Duration::MAX => {
-                        Ok(Attempt::Busy { held })
-                    }
-                    Some(_) if ballot.lacks_members() => Err(rejoining(admitted)),
-                    _ => ballot.defeat(),
-                };
-                ballot.release();
-                defeat
-            }
-        }
-    }
-
-    /// Pauses for a random time, which grows with each round, so that requests that have failed
-    /// together do not collide again.
-    async fn back_off(&self, request: &Request, round: u32, held: Duration) {
-        let first = self.quorum.round_trip().max(Duration::from_millis(1));
-        let longest = (first * 2_u32.pow(round.clamp(1, 7))).min(LONGEST_PAUSE);
-        let fraction = self.quorum.draw().unwrap_or(request.id).fraction();
-        let pause = longest.mul_f64(0.25 + 0.75 * fraction);
-        // After `held`, the votes of other requests will have expired. But if the votes are split,
-        // these requests return them much earlier. So `held` is only an upper limit for the pause.
-        sleep(pause.min(held.max(first))).await;
-    }
 }
-
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long to wait for each node's answer to a question that changes nothing.
 const READ_TIME_LIMIT: Duration = Duration::from_secs(1);
@@ -341,25 +262,11 @@ impl LeaseStore for Redlock {
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
-        Box::pin(self.attempt(request, time_left))
+        Box::pin(acquire::attempt(&self.quorum, request, time_left))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
-        Box::pin(async move {
-            let Some(mut ballot) = self.quorum.resume(request.id) else {
-                self.back_off(request, round, held).await;
-                return Ok(Wake::Retry);
-            };
-            let grant = ballot.wait_in_queues().await;
-            drop(self.quorum.forget(request.id));
-            if let Some(grant) = grant {
-                ballot.close();
-                return Ok(Wake::Granted(grant));
-            }
-            ballot.release();
-            self.back_off(request, 1, held).await;
-            Ok(Wake::Retry)
-        })
+        Box::pin(async move { Ok(acquire::wait(&self.quorum, request, round, held).await) })
     }
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
@@ -377,10 +284,11 @@ impl LeaseStore for Redlock {
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        Box::pin(self.renew_by(request, |store, request| store.renew(request)))
+        Box::pin(held::renew(&self.quorum, request))
     }
 
     fn detach(&self, request: &Request) {
+        self.quorum.remove_lease(request.id);
         self.quorum.nodes.iter().for_each(|node| node.store.detach(request));
     }
 
@@ -389,22 +297,11 @@ impl LeaseStore for Redlock {
     }
 
     fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        Box::pin(self.renew_by(request, |store, request| store.resume(request)))
+        Box::pin(held::resume(&self.quorum, request))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        Box::pin(async move {
-            let bid = self.quorum.forget(request.id).unwrap_or_else(|| {
-                // No attempt is in progress. This bid only names the request to release.
-                Arc::new(Bid::new(request.clone(), self.quorum.nodes.len()))
-            });
-            let round = self.quorum.release(&bid, |_| true);
-            let freed = self.quorum.decide(round, |answer| *answer == Withdrawn::Freed);
-            Ok(match freed.await? {
-                Verdict::Yes => Withdrawn::Freed,
-                Verdict::No => Withdrawn::NotHeld,
-            })
-        })
+        Box::pin(held::release(&self.quorum, request))
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
@@ -425,29 +322,7 @@ impl LeaseStore for Redlock {
     }
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
-        Box::pin(async move {
-            let nodes = &self.quorum.nodes;
-            let mut asking = Round::new();
-            for (number, node) in nodes.iter().enumerate() {
-                let store = Arc::clone(&node.store);
-                let name = name.clone();
-                let until = now() + READ_TIME_LIMIT;
-                let inspect = async move { limited(until, store.inspect(&name)).await };
-                asking.push(number, Box::pin(inspect));
-            }
-            let mut answers = Vec::new();
-            let mut errors = Vec::new();
-            while let Some((_, answer)) = asking.next().await {
-                match answer {
-                    Ok(status) => answers.push(status),
-                    Err(error) => errors.push(error),
-                }
-            }
-            if answers.len() < self.quorum.majority() {
-                return Err(self.quorum.fault(errors));
-            }
-            Ok(merge(answers, nodes.len()))
-        })
+        Box::pin(status::inspect(&self.quorum, name, READ_TIME_LIMIT))
     }
 
     fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {
@@ -511,31 +386,4 @@ fn without_database(label: &str) -> String {
         _ => return label.to_owned(),
     };
     address.split('/').take(parts).collect::<Vec<_>>().join("/") + keys_of(label)
-}
-
-/// Combines the answers of nodes into the status of a lock. `all` is the number of nodes, including
-/// those that have not answered.
-fn merge(answers: Vec<Status>, all: usize) -> Status {
-    let silent = all - answers.len();
-    let mut status = Status::default();
-    let mut votes: HashMap<RequestId, (usize, Party)> = HashMap::new();
-    for answer in answers {
-        status.fence = status.fence.max(answer.fence);
-        let holders = answer.holders.into_iter().map(|party| (1, party));
-        let waiters = answer.waiters.into_iter().map(|party| (0, party));
-        for (vote, party) in holders.chain(waiters) {
-            let entry = votes.entry(party.id).or_insert_with(|| (0, party.clone()));
-            entry.0 += vote;
-            entry.1.remaining = entry.1.remaining.max(party.remaining);
-        }
-    }
-    for (count, party) in votes.into_values() {
-        // Nodes that have not answered may have voted for this request.
-        let holds = count > 0 && count + silent > all / 2;
-        let list = if holds { &mut status.holders } else { &mut status.waiters };
-        list.push(party);
-    }
-    // Sorted by waiting time, because the queues of the nodes may differ.
-    status.waiters.sort_by(|a, b| b.since.cmp(&a.since).then(a.id.cmp(&b.id)));
-    status
 }

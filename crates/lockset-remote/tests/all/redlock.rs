@@ -8,7 +8,8 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Released};
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Released};
+use lockset_remote::holder::hash;
 use lockset_remote::{
     Attempt, LeaseStore, Locks, Op, Raised, RemoteLease, RemoteLock, Renewal, Renewed, Request,
     RequestId, StoreError, Withdrawn, redlock::Redlock,
@@ -105,7 +106,7 @@ fn majority_decides_on_loss() {
         let lease = lock(&nodes).lock_async().await.unwrap();
         // Lets the late votes arrive.
         pass(TTL).await;
-        [0, 1].into_iter().for_each(|node| nodes[node].state().holder = None);
+        [0, 1].into_iter().for_each(|node| nodes[node].take(TTL * 100));
         pass(TTL * 3).await;
         assert!(!lease.lost().is_lost(), "two of five nodes ended the lease");
         // If a third node fails, no majority confirms the lease, and no majority reports it as
@@ -184,11 +185,83 @@ fn minority_votes_are_released() {
 fn try_does_not_wait_for_silent_servers() {
     simulate(async |nodes| {
         nodes[4].state().health = Health::Silent;
-        [0, 1].into_iter().for_each(|node| nodes[node].take(TTL));
-        // Two nodes vote for this request, two refuse, and one does not answer.
+        [0, 1].into_iter().for_each(|node| nodes[node].take(Duration::from_millis(2)));
+        // In the first bid, two nodes vote for this request, two refuse, and one does not answer.
         let began = now();
-        assert!(lock(&nodes).try_lock_async().await.unwrap().is_none());
+        assert!(lock(&nodes).try_lock_async().await.unwrap().is_some());
         assert!(now() - began < Duration::from_millis(20), "{:?}", now() - began);
+    });
+}
+
+#[test]
+fn votes_that_stay_split_are_an_error() {
+    simulate(async |nodes| {
+        nodes.iter().zip([1, 1, 2, 2, 3]).for_each(|(node, rival)| node.vote_for(rival, TTL));
+        let began = now();
+        let error = lock(&nodes).try_lock_async().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+        assert!(error.to_string().contains("the votes stay split"), "{error}");
+        assert!(now() - began < Duration::from_secs(1), "{:?}", now() - began);
+    });
+}
+
+/// A dead process has left a vote on one of the three near nodes.
+#[test]
+fn try_gets_free_lock_from_distant_servers() {
+    simulate(async |nodes| {
+        nodes[0].take(TTL);
+        [3, 4].into_iter().for_each(|node| nodes[node].state().delay = Duration::from_millis(80));
+        assert!(lock(&nodes).try_lock_async().await.unwrap().is_some());
+    });
+}
+
+/// Two of the three nodes that have granted the lease fail before its first renewal.
+#[test]
+fn bare_majority_outlives_a_minority_at_once() {
+    for health in [Health::Down, Health::Deaf] {
+        for time in [Duration::ZERO, TTL * 3] {
+            simulate(async |nodes| {
+                [3, 4].into_iter().for_each(|node| nodes[node].take(Duration::from_millis(1)));
+                let lease = lock(&nodes).lock_async().await.unwrap();
+                [0, 1].into_iter().for_each(|node| nodes[node].state().health = health);
+                pass(time).await;
+                let began = now();
+                release(lease).await;
+                assert!(now() - began < Duration::from_millis(20), "{:?}", now() - began);
+            });
+        }
+    }
+}
+
+/// The revocation has reached three nodes, one of which then fails.
+#[test]
+fn revoked_votes_are_not_won_back() {
+    simulate(async |nodes| {
+        let lease = lock(&nodes).lock_async().await.unwrap();
+        pass(TTL).await;
+        (0..3).for_each(|node| nodes[node].state().holder = None);
+        nodes[2].state().health = Health::Down;
+        pass(TTL).await;
+        assert!(lease.lost().is_lost());
+    });
+}
+
+#[test]
+fn vote_that_is_added_after_the_release_is_returned() {
+    simulate(async |nodes| {
+        nodes[4].take(Duration::from_millis(1));
+        let lease = lock(&nodes).lock_async().await.unwrap();
+        pass(Duration::from_millis(10)).await;
+        nodes[4].state().delay = Duration::from_millis(400);
+        lease.renew_async().await.unwrap();
+        pass(Duration::from_millis(500)).await;
+        // The release overtakes the request for the vote.
+        nodes[4].state().delay = Duration::ZERO;
+        release(lease).await;
+        assert_eq!(nodes[4].state().counter, 0);
+        pass(Duration::from_secs(1)).await;
+        assert!(nodes[4].state().counter > 0, "the node has not voted");
+        assert_eq!(nodes[4].holder(), None);
     });
 }
 
@@ -240,8 +313,13 @@ fn unconfirmed_fence_is_not_granted() {
         (1..3).for_each(|node| nodes[node].state().counter = AHEAD);
         [3, 4].into_iter().for_each(|node| nodes[node].take(TTL * 100));
         // Two nodes refuse to raise their counters, as they do if their votes have expired.
+        [1, 2].into_iter().for_each(|node| nodes[node].state().refusals = usize::MAX);
+        nodes[0].state().step = 100;
+        let error = lock(&nodes).try_lock_async().await.unwrap_err();
+        assert!(error.to_string().contains("have not confirmed the fence"), "{error}");
+        let error = lock(&nodes).request(Deadline::at(now() + TTL)).await.unwrap_err();
+        assert!(error.to_string().contains("have not confirmed the fence"), "{error}");
         [1, 2].into_iter().for_each(|node| nodes[node].state().refusals = 1);
-        assert!(lock(&nodes).try_lock_async().await.unwrap().is_none());
         pass(Duration::from_millis(1)).await;
         assert!((0..3).all(|node| nodes[node].holder().is_none()), "a vote was kept");
         release(lock(&nodes).lock_async().await.unwrap()).await;
@@ -309,10 +387,13 @@ impl Node {
         self.state().holder().map(|(id, _)| id)
     }
 
-    /// Lets another request hold the lock.
+    /// Gives the vote to another request, which is the same on all nodes.
     fn take(&self, time: Duration) {
-        let stranger = Request::new(Name::new("job").unwrap(), time).unwrap();
-        self.state().holder = Some((stranger.id, now() + time));
+        self.vote_for(1, time);
+    }
+
+    fn vote_for(&self, rival: u8, time: Duration) {
+        self.state().holder = Some((format!("{rival:032x}").parse().unwrap(), now() + time));
     }
 
     fn exchange<'a, T: Send + 'a>(
@@ -341,6 +422,8 @@ impl Node {
 #[derive(Default)]
 struct State {
     counter: u64,
+    /// By how much each vote raises the counter beyond what is needed.
+    step: u64,
     holder: Option<(RequestId, Instant)>,
     /// How long an exchange takes, half of it in each direction.
     delay: Duration,
@@ -379,11 +462,11 @@ impl LeaseStore for Node {
 
     fn attempt<'a>(&'a self, request: &'a Request, _: Duration) -> Op<'a, Attempt> {
         self.exchange(|state| {
-            if let Some((_, until)) = state.holder() {
-                return Attempt::Busy { held: until - now() };
+            if let Some((id, until)) = state.holder().filter(|(id, _)| *id != request.id) {
+                return Attempt::VotedFor { rival: hash(&id.to_string()), held: until - now() };
             }
             let floor = request.floor.expect("a quorum sets a floor").value();
-            state.counter = floor.max(state.counter + 1);
+            state.counter = floor.max(state.counter + 1) + state.step;
             state.holder = Some((request.id, now() + request.ttl));
             Attempt::Granted(Fence::new(state.counter))
         })

@@ -2,6 +2,8 @@
 //! between processes, for leases, and for server faults. If a server has shared locks or permits,
 //! the suites for those features run as well.
 
+mod minority;
+
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 

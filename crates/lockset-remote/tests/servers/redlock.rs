@@ -7,7 +7,9 @@
 //! holder.
 
 mod faults;
+mod leader;
 mod list;
+pub(crate) mod minority;
 mod plain;
 
 use std::pin::pin;
@@ -34,15 +36,15 @@ fn failed_attempts_leave_no_votes() {
     let lock = masters.lock();
     release(lock.lock().unwrap());
     masters.nothing_is_left_on(&[0, 1, 2, 3, 4]);
-    // Other requests take the votes of a majority.
+    // Another request takes the votes of a majority.
+    let request = request(LONG);
     let runtime = runtime();
     let taken: Vec<_> = (0..3)
         .map(|node| {
             let store = Redis::new(&masters.server(node).url()).unwrap();
-            let request = request(LONG);
             let vote = runtime.block_on(store.attempt(&request, Duration::ZERO)).unwrap();
             assert!(matches!(vote, Attempt::Granted(_)), "{vote:?}");
-            (store, request)
+            store
         })
         .collect();
 
@@ -58,8 +60,8 @@ fn failed_attempts_leave_no_votes() {
         eventually("the waiter has left the queue", || masters.entries(node) == 1);
     }
     masters.nothing_is_left_on(&[3, 4]);
-    for (store, request) in &taken {
-        runtime.block_on(store.release(request)).unwrap();
+    for store in &taken {
+        runtime.block_on(store.release(&request)).unwrap();
     }
     release(lock.lock().unwrap());
 }

@@ -41,10 +41,12 @@ const MOST_TIME_LEFT: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 /// do not all check for a dead holder at once.
 const STAGGER: Duration = Duration::from_millis(10);
 
-/// The outcomes of an attempt, as its script returns them. A third outcome, 2, means that the
+/// The outcomes of an attempt, as its script returns them. The outcome 2 means that the
 /// server is not a member of its quorum ([`Attempt::Stranger`]).
 const BUSY: u8 = 0;
 const GRANTED: u8 = 1;
+/// With this outcome, the answer has a hash of the holder's id in place of the time.
+const VOTED_FOR: u8 = 3;
 
 /// Takes the lock if it is free. Otherwise joins the lock's queue, unless `time_left` is zero. A
 /// plain key has no queue.
@@ -91,13 +93,15 @@ pub(super) async fn attempt(
     }
     let answer = answer.inspect_err(|_| redis.waiting.forget(request.id))?;
     let Attempted { outcome, number, place, micros, .. } = answer.value;
+    let held = Duration::from_millis(number);
     if outcome != BUSY {
         redis.waiting.forget(request.id);
-        let fence = Fence::new(number);
-        let granted = outcome == GRANTED;
-        return Ok(if granted { Attempt::Granted(fence) } else { Attempt::Stranger });
+        return Ok(match outcome {
+            GRANTED => Attempt::Granted(Fence::new(number)),
+            VOTED_FOR => Attempt::VotedFor { rival: micros, held },
+            _ => Attempt::Stranger,
+        });
     }
-    let held = Duration::from_millis(number);
     if place == 0 {
         redis.waiting.forget(request.id);
         return Ok(Attempt::Busy { held });

@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Error, Fence};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, sleep_until, timeout_at};
 
-use super::quorum::{Exchange, Quorum, Released, Round, rejoining};
+use super::bid::Bid;
+use super::held::Held;
+use super::node::{Exchange, Round};
+use super::quorum::{Quorum, rejoining};
 use crate::Request;
 use crate::clock::now;
-use crate::mutex::Mutex;
 use crate::store::{Attempt, Grant, Raised, StoreError, Wake, Withdrawn, with_causes};
 
 #[derive(Clone, Copy)]
@@ -31,10 +32,20 @@ enum NodeState {
     /// The node has voted, and was asked to raise the fence of its vote to the ballot's fence.
     Raising(Vote),
     /// Another request has the node's vote, which expires after this time.
-    Taken(Duration),
+    Taken(Duration, Rival),
     /// The node is not a member of the quorum.
     Stranger,
     Failed,
+}
+
+/// The request that has a node's vote.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rival {
+    /// The node has not named the request, usually because others wait there for the lock. Such a
+    /// vote counts for every rival.
+    Any,
+    /// The request with this hash of its id.
+    Named(u64),
 }
 
 /// A lease that a node has granted to the bid.
@@ -75,6 +86,17 @@ pub(super) enum Outlook {
     /// later.
     Queued,
     Lost,
+}
+
+/// Why a ballot was lost although a majority has answered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Defeat {
+    /// One rival has the votes of a majority.
+    Taken,
+    /// No rival has a majority among the answers.
+    Split,
+    /// A majority has voted for the bid, but has not confirmed its fence.
+    Unconfirmed,
 }
 
 /// How long a ballot waits for the last answers, as a multiple of the time that a majority took to
@@ -150,7 +172,8 @@ impl Ballot {
     }
 
     /// Collects answers until the ballot is won or lost, or can be won only in the nodes' queues.
-    pub(super) async fn poll_all(&mut self) -> Outlook {
+    /// Once a majority has answered, the other nodes get the time of [`GRACE`], and `extra`.
+    pub(super) async fn poll_all(&mut self, extra: Duration) -> Outlook {
         // When to stop waiting for nodes that have not answered. Set when a majority has answered.
         // Ignored once a majority has voted for the request, because the ballot then only has to
         // raise the lower fences.
@@ -158,8 +181,7 @@ impl Ballot {
         loop {
             match self.outlook() {
                 Outlook::Open => {}
-                // The error depends on whether any node answers.
-                Outlook::Lost if self.has_only_failures() && !self.news.is_empty() => {}
+                Outlook::Lost if self.is_defeat_unclear() => {}
                 outlook => return outlook,
             }
             let next = match grace {
@@ -176,12 +198,10 @@ impl Ballot {
                 }
                 Err(_) => return Outlook::Lost,
             }
-            let answered =
-                self.count(|state| !matches!(state, NodeState::Asked | NodeState::Failed));
-            if grace.is_none() && answered >= self.quorum.majority() {
+            if grace.is_none() && self.answers() >= self.quorum.majority() {
                 let took = now() - self.began;
                 self.quorum.record_round_trip(took);
-                grace = Some(now() + took * GRACE + Duration::from_millis(2));
+                grace = Some(now() + took * GRACE + extra);
             }
         }
     }
@@ -252,7 +272,10 @@ impl Ballot {
         match news {
             News::Answer(asked, Ok(Attempt::Granted(fence))) => self.vote(node, fence, asked),
             News::Answer(_, Ok(Attempt::Busy { held })) => {
-                self.states[node] = NodeState::Taken(held)
+                self.states[node] = NodeState::Taken(held, Rival::Any);
+            }
+            News::Answer(_, Ok(Attempt::VotedFor { rival, held })) => {
+                self.states[node] = NodeState::Taken(held, Rival::Named(rival));
             }
             News::Answer(_, Ok(Attempt::Queued { held })) => {
                 self.states[node] = NodeState::Queued(held);
@@ -377,13 +400,40 @@ impl Ballot {
         self.count(|state| matches!(state, NodeState::Stranger))
     }
 
-    /// Whether a majority of the nodes have answered, either with a vote or by reporting that
-    /// another request has their vote.
+    /// Returns how many nodes have voted, or have reported that another request has their vote.
+    fn answers(&self) -> usize {
+        self.count(|state| {
+            !matches!(state, NodeState::Asked | NodeState::Failed | NodeState::Stranger)
+        })
+    }
+
     fn was_answered(&self) -> bool {
-        let silent = |state: &NodeState| {
-            matches!(state, NodeState::Asked | NodeState::Failed | NodeState::Stranger)
+        self.answers() >= self.quorum.majority() || self.fence.is_some()
+    }
+
+    /// Returns the greatest number of votes that one rival has.
+    fn votes_of_rival(&self) -> usize {
+        let rivals = || {
+            self.states.iter().filter_map(|state| match state {
+                NodeState::Taken(_, rival) => Some(*rival),
+                NodeState::Queued(_) => Some(Rival::Any),
+                _ => None,
+            })
         };
-        self.states.len() - self.count(silent) >= self.quorum.majority() || self.fence.is_some()
+        let votes = |of| rivals().filter(|rival| [of, Rival::Any].contains(rival)).count();
+        rivals().map(votes).max().unwrap_or(0)
+    }
+
+    /// Whether further answers may change what the caller of a lost ballot is told.
+    fn is_defeat_unclear(&self) -> bool {
+        let majority = self.quorum.majority();
+        let asked = self.count(|state| matches!(state, NodeState::Asked));
+        let may_become_majority = |count| count < majority && count + asked >= majority;
+        // A waiter bids again in any case, so it need not know whether the lock has a holder.
+        let is_try = self.time_left.is_zero();
+        (self.has_only_failures() && asked > 0)
+            || may_become_majority(self.answers())
+            || (is_try && may_become_majority(self.votes_of_rival()))
     }
 
     /// Returns how long it takes until enough votes for other requests have expired, so that a
@@ -391,7 +441,7 @@ impl Ballot {
     pub(super) fn held(&self) -> Duration {
         let mut held: Vec<_> = (self.states.iter())
             .filter_map(|state| match state {
-                NodeState::Taken(held) | NodeState::Queued(held) => Some(*held),
+                NodeState::Taken(held, _) | NodeState::Queued(held) => Some(*held),
                 _ => None,
             })
             .collect();
@@ -401,21 +451,31 @@ impl Ballot {
         last.map_or(Duration::ZERO, |last| held[lacking.saturating_sub(1).min(last)])
     }
 
-    /// Returns the outcome of a lost ballot. If a majority has answered, the lock counts as taken.
-    /// Otherwise, returns an error. That error is temporary if any node has answered.
-    pub(super) fn defeat(&mut self) -> Result<Attempt, StoreError> {
-        if self.was_answered() {
-            return Ok(Attempt::Busy { held: self.held() });
+    /// Returns why the ballot was lost, or an error if no majority has answered.
+    pub(super) fn defeat(&mut self) -> Result<Defeat, StoreError> {
+        if !self.was_answered() {
+            return Err(self.failure());
         }
+        Ok(if self.fence.is_some() {
+            Defeat::Unconfirmed
+        } else if self.votes_of_rival() < self.quorum.majority() {
+            Defeat::Split
+        } else {
+            Defeat::Taken
+        })
+    }
+
+    /// Returns the error for a missing majority. It is temporary if any node has answered.
+    fn failure(&mut self) -> StoreError {
         let faults = core::mem::take(&mut self.faults);
         let refusals = faults.iter().filter(|fault| fault.is_refusal()).count();
         let has_answer = !self.has_only_failures() || faults.iter().any(StoreError::is_not_now);
         // If a majority refuses for good, or the client reaches no node, waiting does not help.
         if refusals >= self.quorum.majority() || !has_answer {
-            return Err(self.quorum.fault(faults));
+            return self.quorum.fault(faults);
         }
         if faults.is_empty() {
-            return Err(rejoining(None));
+            return rejoining(None);
         }
         let strangers = match self.strangers() {
             0 => String::new(),
@@ -423,11 +483,13 @@ impl Ballot {
         };
         let fault = self.quorum.fault(faults);
         let causes = with_causes(String::new(), fault.source());
-        Err(StoreError::not_now(format!("no majority: {strangers}{causes}")))
+        StoreError::not_now(format!("no majority: {strangers}{causes}"))
     }
 
     /// Ends a won ballot. Later votes are kept, unless the lock has been released by then.
-    pub(super) fn close(mut self) {
+    pub(super) fn close(mut self, grant: Grant) {
+        let votes = self.votes().map(|(node, vote)| (node, vote.since));
+        self.quorum.add_lease(Held::granted(&self.quorum, &self.bid.request, grant, votes));
         if let Some(late) = self.late() {
             let quorum = Arc::clone(&self.quorum);
             let id = self.bid.request.id;
@@ -443,7 +505,7 @@ impl Ballot {
     /// queues.
     pub(super) fn release(self) {
         let may_hold =
-            |node: usize| !matches!(self.states[node], NodeState::Taken(_) | NodeState::Stranger);
+            |node: usize| !matches!(self.states[node], NodeState::Taken(..) | NodeState::Stranger);
         self.quorum.release(&self.bid, may_hold).finish_in_background();
     }
 
@@ -523,87 +585,8 @@ async fn may_leave_something(quorum: &Arc<Quorum>, bid: &Bid, attempt: Exchange<
     if matches!(news, News::Answer(_, Ok(Attempt::Stranger))) {
         quorum.admit_in_background(bid.request.ttl);
     }
-    !matches!(news, News::Answer(_, Ok(Attempt::Busy { .. } | Attempt::Stranger)))
-}
-
-struct Progress {
-    /// Whether the bid has been released: it failed, or the lock is no longer needed.
-    is_over: bool,
-    attempts: Vec<Attempted>,
-}
-
-/// The state of an attempt on one node.
-enum Attempted {
-    /// There is no unanswered attempt.
-    Answered,
-    /// An attempt is unanswered, and a task waits for the answer.
-    Asked,
-    /// As `Asked`, but the bid is over. The channel reports what the node has released.
-    Late(oneshot::Sender<Released>),
-}
-
-/// The request of one try to win a majority. The bid also records whether the request has been
-/// released, and which nodes have not answered yet.
-pub(super) struct Bid {
-    pub(super) request: Arc<Request>,
-    state: Mutex<Progress>,
-    /// Notified when the bid is over.
-    ended: Notify,
-}
-
-impl Bid {
-    pub(super) fn new(request: Request, nodes: usize) -> Self {
-        let attempts = (0..nodes).map(|_| Attempted::Answered).collect();
-        let state = Mutex::new(Progress { is_over: false, attempts });
-        Self { request: Arc::new(request), state, ended: Notify::new() }
-    }
-
-    pub(super) fn ask(&self, node: usize) {
-        self.state.lock().attempts[node] = Attempted::Asked;
-    }
-
-    /// Whether an attempt on `node` has not been answered.
-    pub(super) fn awaits(&self, node: usize) -> bool {
-        !matches!(self.state.lock().attempts[node], Attempted::Answered)
-    }
-
-    /// Records that the answer of `node` has arrived. If the bid is over, returns a channel. The
-    /// caller then has to release what the node granted, and report the result on this channel.
-    pub(super) fn answered(&self, node: usize) -> Option<oneshot::Sender<Released>> {
-        let mut state = self.state.lock();
-        match core::mem::replace(&mut state.attempts[node], Attempted::Answered) {
-            Attempted::Late(told) => Some(told),
-            // If the attempt was sent after the bid ended, its vote has to be released too, but no
-            // task waits for the result.
-            _ => state.is_over.then(|| oneshot::channel().0),
-        }
-    }
-
-    /// Ends the bid. The caller then has to release the grants of all nodes that have answered. For
-    /// each node that has not answered, returns a channel that will report the release on that
-    /// node.
-    pub(super) fn end(&self) -> Vec<Option<oneshot::Receiver<Released>>> {
-        let mut state = self.state.lock();
-        state.is_over = true;
-        let late = |attempt: &mut Attempted| {
-            if matches!(attempt, Attempted::Answered) {
-                return None;
-            }
-            let (tell, told) = oneshot::channel();
-            *attempt = Attempted::Late(tell);
-            Some(told)
-        };
-        let late = state.attempts.iter_mut().map(late).collect();
-        drop(state);
-        self.ended.notify_waiters();
-        late
-    }
-
-    pub(super) async fn over(&self) {
-        // This future is created before the check, so that it cannot miss the end of the bid.
-        let ended = self.ended.notified();
-        if !self.state.lock().is_over {
-            ended.await;
-        }
-    }
+    !matches!(
+        news,
+        News::Answer(_, Ok(Attempt::Busy { .. } | Attempt::VotedFor { .. } | Attempt::Stranger))
+    )
 }

@@ -13,8 +13,9 @@ use std::sync::Arc;
 use lockset_api::Name;
 use tokio::task::JoinSet;
 
+use super::READ_TIME_LIMIT;
 use super::quorum::Quorum;
-use super::{READ_TIME_LIMIT, merge};
+use super::status::Answers;
 use crate::clock::{limited, now};
 use crate::list::{Cursor, Listed, Page};
 use crate::mutex::Mutex;
@@ -94,14 +95,14 @@ impl Position {
                 );
             }
         }
-        let mut answers = vec![Vec::new(); names.len()];
+        let mut answers = vec![Answers::default(); names.len()];
         while let Some(answer) = asking.join_next().await {
             match answer.map_err(StoreError::interrupted)? {
-                (_, index, Ok(status)) => answers[index].push(status),
+                (_, index, Ok(status)) => answers[index].add(status),
                 (node, _, Err(error)) => self.fail(node, &error),
             }
         }
-        let listed = |(name, answers)| Listed::new(name, merge(answers, quorum.nodes.len()));
+        let listed = |(name, answers)| Listed::new(name, Answers::merge(answers, quorum));
         Ok(names.into_iter().zip(answers).map(listed).collect())
     }
 

@@ -1,24 +1,23 @@
 //! The servers (nodes) of a quorum, and the state that all requests to them share. A *vote* is a
 //! lease that one node grants, and a *bid* is one try to win the votes of a majority.
 
-use core::future::poll_fn;
-use core::pin::Pin;
-use core::task::Poll;
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use lockset_api::{Error, Fence};
 use tokio::time::sleep;
 
 use super::Surroundings;
-use super::ballot::{Ballot, Bid};
+use super::ballot::Ballot;
+use super::bid::Bid;
+use super::held::Held;
+use super::node::{Exchange, Node, Released, Round, limit};
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
-use crate::process::spawn_unfinished;
-use crate::store::{Enrolled, LeaseStore, Memory, StoreError, Withdrawn};
-use crate::{Op, Request, RequestId};
+use crate::store::{Enrolled, Memory, StoreError};
+use crate::{Request, RequestId};
 
 /// The state that all requests to a quorum share.
 ///
@@ -37,6 +36,8 @@ pub(super) struct Quorum {
     /// The bids in progress. Each bid has its own id. The map's key is a different id: that of the
     /// request for which the bid is made.
     running: Mutex<HashMap<RequestId, Entry>>,
+    /// The leases of this process, until they are released or put into tickets.
+    leases: Mutex<HashMap<RequestId, Arc<Held>>>,
     /// Whether a task is enrolling strangers: nodes that are not members of the quorum.
     is_admitting: AtomicBool,
 }
@@ -49,11 +50,12 @@ impl Quorum {
             seen: Default::default(),
             round_trip: Default::default(),
             running: Default::default(),
+            leases: Default::default(),
             is_admitting: Default::default(),
         }
     }
 
-    /// Returns the same quorum for a forked child, as [`LeaseStore::reopen`] does.
+    /// Returns the same quorum for a forked child, as `LeaseStore::reopen` does.
     pub(super) fn reopen(&self) -> Result<Option<Self>, Error> {
         let mut nodes = Vec::new();
         for node in &self.nodes {
@@ -105,6 +107,31 @@ impl Quorum {
         };
         // Relaxed: see the type.
         self.round_trip.store(mean.max(1), Ordering::Relaxed);
+    }
+
+    /// Pauses for a random time, which grows with each round, so that requests that have failed
+    /// together do not collide again.
+    pub(super) async fn back_off(&self, request: &Request, round: u32, held: Duration) {
+        let first = self.round_trip().max(Duration::from_millis(1));
+        // Pauses that are shorter than a round trip would not keep the requests apart.
+        let longest = (first * 2_u32.pow(round.clamp(1, 7))).min(LONGEST_PAUSE.max(first * 4));
+        let fraction = self.draw().unwrap_or(request.id).fraction();
+        let pause = longest.mul_f64(0.25 + 0.75 * fraction);
+        // After `held`, the votes of other requests will have expired. But if the votes are split,
+        // these requests return them much earlier. So `held` is only an upper limit for the pause.
+        sleep(pause.min(held.max(first))).await;
+    }
+
+    pub(super) fn add_lease(&self, held: Arc<Held>) {
+        self.leases.lock().insert(held.request.id, held);
+    }
+
+    pub(super) fn lease(&self, id: RequestId) -> Option<Arc<Held>> {
+        self.leases.lock().get(&id).cloned()
+    }
+
+    pub(super) fn remove_lease(&self, id: RequestId) -> Option<Arc<Held>> {
+        self.leases.lock().remove(&id)
     }
 
     /// Registers the bid of the request `id`, so that a release finds the bid's votes.
@@ -323,172 +350,5 @@ pub(super) enum Verdict {
 /// The estimate of a round trip before the first measurement.
 const FIRST_GUESS: Duration = Duration::from_millis(2);
 
-/// The greatest number of unconfirmed releases that are kept for a node. This bounds the memory if
-/// the node is down for long. If a release is dropped from the list, other requests may have to
-/// wait until the vote expires. So the list has room for all leases of a large process, and for the
-/// requests that many callers give up while a node hangs.
-const MOST_PENDING: usize = 100_000;
-
-/// The pause before a release is repeated.
-const AGAIN: Duration = Duration::from_millis(100);
-
-/// One server, and the releases that it has not confirmed.
-pub(super) struct Node {
-    pub(super) store: Arc<dyn LeaseStore>,
-    pending: Mutex<PendingReleases>,
-}
-
-impl Node {
-    pub(super) fn new(store: Arc<dyn LeaseStore>) -> Self {
-        Self { store, pending: Mutex::default() }
-    }
-
-    /// Runs an exchange with this node on behalf of a request. The time limit depends on the
-    /// request's TTL.
-    pub(super) fn ask<T: Send + 'static>(
-        &self,
-        request: &Arc<Request>,
-        exchange: impl Asked<T>,
-    ) -> Exchange<Result<T, StoreError>> {
-        let store = Arc::clone(&self.store);
-        let request = Arc::clone(request);
-        Box::pin(async move { limited(until(&request), exchange(&*store, &request)).await })
-    }
-
-    /// Releases what a request has been granted. If the release fails, repeats the release in the
-    /// background.
-    pub(super) fn release(self: &Arc<Self>, request: &Arc<Request>) -> Exchange<Released> {
-        let node = Arc::clone(self);
-        let request = Arc::clone(request);
-        Box::pin(async move {
-            let released = limited(until(&request), node.store.release(&request)).await;
-            if released.is_err() {
-                node.release_later(&request);
-            }
-            released
-        })
-    }
-
-    /// Repeats a failed release in the background until it succeeds or the vote has expired.
-    fn release_later(self: &Arc<Self>, request: &Arc<Request>) {
-        let until = now() + request.ttl * 2;
-        let mut pending = self.pending.lock();
-        if pending.list.len() == MOST_PENDING {
-            pending.list.pop_front();
-        }
-        pending.list.push_back(PendingRelease { request: Arc::clone(request), until });
-        if !pending.is_running {
-            pending.is_running = true;
-            drop(pending);
-            let node = Arc::clone(self);
-            tokio::spawn(async move { node.release_pending().await });
-        }
-    }
-
-    async fn release_pending(&self) {
-        while let Some(request) = self.next_pending() {
-            let freed = self.ask(&request, |store, request| store.release(request)).await;
-            if freed.is_ok() {
-                self.pending.lock().list.pop_front_if(|release| release.request.id == request.id);
-            } else {
-                sleep(AGAIN).await;
-            }
-        }
-    }
-
-    fn next_pending(&self) -> Option<Arc<Request>> {
-        let mut pending = self.pending.lock();
-        let now = now();
-        while pending.list.front().is_some_and(|release| release.until <= now) {
-            pending.list.pop_front();
-        }
-        let next = pending.list.front().map(|release| Arc::clone(&release.request));
-        pending.is_running = next.is_some();
-        next
-    }
-}
-
-/// A function that takes a node's store and a request, and runs one exchange with that store.
-pub(super) trait Asked<T>:
-    for<'a> FnOnce(&'a dyn LeaseStore, &'a Request) -> Op<'a, T> + Send + 'static
-{
-}
-
-impl<T, F> Asked<T> for F where
-    F: for<'a> FnOnce(&'a dyn LeaseStore, &'a Request) -> Op<'a, T> + Send + 'static
-{
-}
-
-#[derive(Default)]
-struct PendingReleases {
-    list: VecDeque<PendingRelease>,
-    /// Whether a task is repeating the releases.
-    is_running: bool,
-}
-
-struct PendingRelease {
-    request: Arc<Request>,
-    /// When the vote has certainly expired.
-    until: Instant,
-}
-
-pub(super) type Released = Result<Withdrawn, StoreError>;
-
-/// Returns the time limit for an exchange with one node. It is a small part of the TTL, so that
-/// most of the lease's time is left after two exchanges in a row. It is also short enough to report
-/// a failure soon.
-fn limit(ttl: Duration) -> Duration {
-    (ttl / 5).min(Duration::from_secs(2))
-}
-
-fn until(request: &Request) -> Instant {
-    now() + limit(request.ttl)
-}
-
-/// An exchange with one node. It owns all its data, so it can run in the background.
-pub(super) type Exchange<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-
-/// The exchanges in progress, each with the index of its node.
-pub(super) struct Round<T>(pub(super) Vec<(usize, Exchange<T>)>);
-
-impl<T> Round<T> {
-    pub(super) const fn new() -> Self {
-        Self(Vec::new())
-    }
-
-    pub(super) fn push(&mut self, node: usize, exchange: Exchange<T>) {
-        self.0.push((node, exchange));
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Returns the next answer, or `None` if no exchange is in progress. Cancel-safe.
-    ///
-    /// Each wake-up polls all exchanges. They are few: at most one for each node.
-    pub(super) async fn next(&mut self) -> Option<(usize, T)> {
-        poll_fn(|context| {
-            for at in 0..self.0.len() {
-                if let Poll::Ready(answer) = self.0[at].1.as_mut().poll(context) {
-                    return Poll::Ready(Some((self.0.swap_remove(at).0, answer)));
-                }
-            }
-            if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
-        })
-        .await
-    }
-
-    pub(super) async fn all(mut self) {
-        while self.next().await.is_some() {}
-    }
-
-    pub(super) fn finish_in_background(self)
-    where
-        T: Send + 'static,
-    {
-        if !self.is_empty() {
-            spawn_unfinished(self.all());
-        }
-    }
-}
+/// The longest pause between two bids, unless the nodes are far away.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);

@@ -13,7 +13,8 @@ use std::time::Duration;
 use lockset_api::Name;
 use tokio::time::{sleep, timeout};
 
-use super::quorum::{Quorum, Round, Verdict, rejoining};
+use super::node::Round;
+use super::quorum::{Quorum, Verdict, rejoining};
 use crate::clock::{limited, now};
 use crate::store::{LeaseStore, Op, SlotState, SlotVote, StoreError};
 use crate::{SlotNotes, Slots};
@@ -59,8 +60,8 @@ pub(super) async fn record(
     tally.verdict(quorum)
 }
 
-/// Returns the notes of all nodes, and the slots that a majority has. If fewer nodes have a slot,
-/// only [`record`] can tell whether it counts.
+/// Returns the notes of all nodes, and the slots that a majority may have. If fewer nodes have a
+/// slot, only [`record`] can tell whether it counts.
 pub(super) async fn read(quorum: &Quorum, name: &Name) -> Result<Slots, StoreError> {
     let answers = ask_all(quorum, |store| {
         let name = name.clone();
@@ -71,7 +72,8 @@ pub(super) async fn read(quorum: &Quorum, name: &Name) -> Result<Slots, StoreErr
     for slot in answers.iter().flat_map(|answer| &answer.recorded) {
         *counts.entry(*slot).or_insert(0) += 1;
     }
-    counts.retain(|_, count| *count >= quorum.majority());
+    let silent = quorum.nodes.len() - answers.len();
+    counts.retain(|_, count| *count + silent >= quorum.majority());
     Ok(Slots::new(counts.into_keys(), answers.into_iter().flat_map(|answer| answer.notes)))
 }
 
@@ -134,16 +136,8 @@ async fn gather_members(quorum: &Arc<Quorum>) -> Result<(), StoreError> {
 async fn has_members(quorum: &Quorum) -> Result<Verdict, StoreError> {
     let mut round = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
-        let store = Arc::clone(&node.store);
-        let is_member = async move {
-            match limited(now() + super::READ_TIME_LIMIT, store.recall()).await {
-                Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
-                // A node that cannot lose its data has no membership. Any other refusal comes again.
-                Err(error) if error.is_refusal() => Ok(true),
-                Err(error) => Err(error),
-            }
-        };
-        round.push(number, Box::pin(is_member));
+        let node = Arc::clone(node);
+        round.push(number, Box::pin(async move { node.is_member().await }));
     }
     quorum.decide(round, |is_member| *is_member).await
 }
@@ -185,6 +179,11 @@ impl Tally {
             return Ok(SlotState::New);
         }
         if oldest.is_some() && new + self.errors.len() < quorum.majority() {
+            return Ok(SlotState::Old);
+        }
+        // The call that made the record has ended, so it does not compete with this one.
+        let is_earlier = oldest.is_some_and(|age| *age > CALL_TIME_LIMIT);
+        if is_earlier && self.errors.len() < quorum.majority() {
             return Ok(SlotState::Old);
         }
         if self.errors.is_empty() {

@@ -11,7 +11,7 @@ use super::clock;
 use super::queue::LAST_PLACE;
 use super::reserve::{Outlives, Reserve};
 use super::wake::{POLL, Signals, ends_leases};
-use crate::holder::{MOVED, UNMOVED};
+use crate::holder::{MOVED, UNMOVED, hash};
 use crate::store::{Attempt, Raised, Relayed, Renewed, Withdrawn};
 use crate::{Mode, Request, RequestId};
 
@@ -130,6 +130,7 @@ impl<'t> Ledger<'t> {
         }
         let held = blocked_for.unwrap_or(BEHIND_WAITERS).max(Duration::from_millis(1));
         Ok(match self.place(claim)? {
+            None if claim.floor.is_some() && !has_waiters => self.name_rival(claim, held)?,
             None => Attempt::Busy { held },
             Some(LAST_PLACE) => Attempt::Queued { held: LONGEST_WAIT },
             Some(place) => {
@@ -138,6 +139,17 @@ impl<'t> Ledger<'t> {
                 Attempt::Queued { held: held.min(LONGEST_WAIT) }
             }
         })
+    }
+
+    /// Returns the answer that tells a quorum which request has the vote.
+    fn name_rival(&self, claim: &Claim, held: Duration) -> rusqlite::Result<Attempt> {
+        let holder = "SELECT request FROM lockset_lease WHERE name = ?1 LIMIT 1";
+        for name in &claim.names {
+            if let Some(id) = self.value::<String>(holder, [name])? {
+                return Ok(Attempt::VotedFor { rival: hash(&id), held });
+            }
+        }
+        Ok(Attempt::Busy { held })
     }
 
     /// Makes the leases last for the claim's TTL from now, if the request still holds all of them.

@@ -4,7 +4,8 @@
 --
 -- Returns {1, fence, 0, time, known} if granted, and {0, milliseconds until a lease expires, place
 -- in the queue or 0, time, known} if not. The time is the server's, in microseconds. `known` is 1
--- if the request had a lease or a place before this call.
+-- if the request had a lease or a place before this call. In a quorum, the first number may also be
+-- 2, if the server is not a member, or 3: see `voted_for`.
 
 local id, ttl, stay = ARGV[1], tonumber(ARGV[4]), tonumber(ARGV[5])
 local request = {
@@ -57,6 +58,16 @@ local function granted(fence, known)
     return { 1, fence, 0, micros, known and 1 or 0 }
 end
 
+-- Returns the id of a holder of one of the locks.
+local function rival()
+    for _, lock in ipairs(locks) do
+        local fields = redis.call('HGETALL', lock)
+        for i = 1, #fields, 2 do
+            if fields[i] ~= 'fence' then return fields[i] end
+        end
+    end
+end
+
 local function busy()
     local soonest = math.huge
     for _, lock in ipairs(locks) do
@@ -64,6 +75,8 @@ local function busy()
     end
     local place = redis.call('ZRANK', queue_of(locks[1]), id)
     local held = soonest == math.huge and 1000 or soonest - now
+    local owner = request.floor ~= '' and not has_waiters(locks) and rival()
+    if owner then return voted_for(owner, held) end
     return { 0, held, place and place + 1 or 0, micros, before and 1 or 0 }
 end
 

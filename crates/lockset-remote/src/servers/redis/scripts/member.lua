@@ -43,3 +43,8 @@ local function remember(fence, ttl)
     if fence > (tonumber(known[1]) or 0) then redis.call('HSET', MEMBER, 'top', digits(fence)) end
     if ttl > (tonumber(known[2]) or 0) then redis.call('HSET', MEMBER, 'longest', ttl) end
 end
+
+-- Returns the answer to an attempt if the vote belongs to `owner` for another `held` milliseconds.
+local function voted_for(owner, held)
+    return { 3, held, 0, tonumber(string.sub(redis.sha1hex(owner), 1, 12), 16), 0 }
+end

@@ -20,7 +20,9 @@ if owner == id then
     end
 elseif owner then
     local left = redis.call('PTTL', KEY)
-    return { 0, left < 0 and UNLIMITED or math.max(left, 1), 0, micros, 0 }
+    local held = left < 0 and UNLIMITED or math.max(left, 1)
+    if floor and owner ~= true then return voted_for(owner, held) end
+    return { 0, held, 0, micros, 0 }
 end
 
 -- A free lock has no key that could keep its fence. In a quorum, `top` is the bound instead of

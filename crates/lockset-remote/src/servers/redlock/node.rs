@@ -1,0 +1,197 @@
+//! One server of a quorum, and the exchanges with several servers at once.
+
+use core::future::poll_fn;
+use core::pin::Pin;
+use core::task::Poll;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::READ_TIME_LIMIT;
+use crate::clock::{limited, now};
+use crate::mutex::Mutex;
+use crate::process::spawn_unfinished;
+use crate::store::{LeaseStore, StoreError, Withdrawn};
+use crate::{Op, Request};
+
+/// The greatest number of unconfirmed releases that are kept for a node. This bounds the memory if
+/// the node is down for long. If a release is dropped from the list, other requests may have to
+/// wait until the vote expires. So the list has room for all leases of a large process, and for the
+/// requests that many callers give up while a node hangs.
+const MOST_PENDING: usize = 100_000;
+
+/// The pause before a release is repeated.
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// One server, and the releases that it has not confirmed.
+pub(super) struct Node {
+    pub(super) store: Arc<dyn LeaseStore>,
+    pending: Mutex<PendingReleases>,
+}
+
+impl Node {
+    pub(super) fn new(store: Arc<dyn LeaseStore>) -> Self {
+        Self { store, pending: Mutex::default() }
+    }
+
+    /// Runs an exchange with this node on behalf of a request. The time limit depends on the
+    /// request's TTL.
+    pub(super) fn ask<T: Send + 'static>(
+        &self,
+        request: &Arc<Request>,
+        exchange: impl Asked<T>,
+    ) -> Exchange<Result<T, StoreError>> {
+        let store = Arc::clone(&self.store);
+        let request = Arc::clone(request);
+        Box::pin(async move { limited(until(&request), exchange(&*store, &request)).await })
+    }
+
+    /// Asks whether the node is a member of the quorum.
+    pub(super) async fn is_member(&self) -> Result<bool, StoreError> {
+        match limited(now() + READ_TIME_LIMIT, self.store.recall()).await {
+            Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
+            // A node that cannot lose its data has no membership. Any other refusal comes again.
+            Err(error) if error.is_refusal() => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Releases what a request has been granted. If the release fails, repeats the release in the
+    /// background.
+    pub(super) fn release(self: &Arc<Self>, request: &Arc<Request>) -> Exchange<Released> {
+        let node = Arc::clone(self);
+        let request = Arc::clone(request);
+        Box::pin(async move {
+            let released = limited(until(&request), node.store.release(&request)).await;
+            if released.is_err() {
+                node.release_later(&request);
+            }
+            released
+        })
+    }
+
+    /// Repeats a failed release in the background until it succeeds or the vote has expired.
+    fn release_later(self: &Arc<Self>, request: &Arc<Request>) {
+        let until = now() + request.ttl * 2;
+        let mut pending = self.pending.lock();
+        if pending.list.len() == MOST_PENDING {
+            pending.list.pop_front();
+        }
+        pending.list.push_back(PendingRelease { request: Arc::clone(request), until });
+        if !pending.is_running {
+            pending.is_running = true;
+            drop(pending);
+            let node = Arc::clone(self);
+            tokio::spawn(async move { node.release_pending().await });
+        }
+    }
+
+    async fn release_pending(&self) {
+        while let Some(request) = self.next_pending() {
+            let freed = self.ask(&request, |store, request| store.release(request)).await;
+            if freed.is_ok() {
+                self.pending.lock().list.pop_front_if(|release| release.request.id == request.id);
+            } else {
+                sleep(AGAIN).await;
+            }
+        }
+    }
+
+    fn next_pending(&self) -> Option<Arc<Request>> {
+        let mut pending = self.pending.lock();
+        let now = now();
+        while pending.list.front().is_some_and(|release| release.until <= now) {
+            pending.list.pop_front();
+        }
+        let next = pending.list.front().map(|release| Arc::clone(&release.request));
+        pending.is_running = next.is_some();
+        next
+    }
+}
+
+/// A function that takes a node's store and a request, and runs one exchange with that store.
+pub(super) trait Asked<T>:
+    for<'a> FnOnce(&'a dyn LeaseStore, &'a Request) -> Op<'a, T> + Send + 'static
+{
+}
+
+impl<T, F> Asked<T> for F where
+    F: for<'a> FnOnce(&'a dyn LeaseStore, &'a Request) -> Op<'a, T> + Send + 'static
+{
+}
+
+#[derive(Default)]
+struct PendingReleases {
+    list: VecDeque<PendingRelease>,
+    /// Whether a task is repeating the releases.
+    is_running: bool,
+}
+
+struct PendingRelease {
+    request: Arc<Request>,
+    /// When the vote has certainly expired.
+    until: Instant,
+}
+
+pub(super) type Released = Result<Withdrawn, StoreError>;
+
+/// Returns the time limit for an exchange with one node. It is a small part of the TTL, so that
+/// most of the lease's time is left after two exchanges in a row. It is also short enough to report
+/// a failure soon.
+pub(super) fn limit(ttl: Duration) -> Duration {
+    (ttl / 5).min(Duration::from_secs(2))
+}
+
+fn until(request: &Request) -> Instant {
+    now() + limit(request.ttl)
+}
+
+/// An exchange with one node. It owns all its data, so it can run in the background.
+pub(super) type Exchange<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// The exchanges in progress, each with the index of its node.
+pub(super) struct Round<T>(pub(super) Vec<(usize, Exchange<T>)>);
+
+impl<T> Round<T> {
+    pub(super) const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub(super) fn push(&mut self, node: usize, exchange: Exchange<T>) {
+        self.0.push((node, exchange));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the next answer, or `None` if no exchange is in progress. Cancel-safe.
+    ///
+    /// Each wake-up polls all exchanges. They are few: at most one for each node.
+    pub(super) async fn next(&mut self) -> Option<(usize, T)> {
+        poll_fn(|context| {
+            for at in 0..self.0.len() {
+                if let Poll::Ready(answer) = self.0[at].1.as_mut().poll(context) {
+                    return Poll::Ready(Some((self.0.swap_remove(at).0, answer)));
+                }
+            }
+            if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
+        })
+        .await
+    }
+
+    pub(super) async fn all(mut self) {
+        while self.next().await.is_some() {}
+    }
+
+    pub(super) fn finish_in_background(self)
+    where
+        T: Send + 'static,
+    {
+        if !self.is_empty() {
+            spawn_unfinished(self.all());
+        }
+    }
+}

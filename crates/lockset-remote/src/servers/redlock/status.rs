@@ -1,0 +1,99 @@
+//! Who holds a lock of a quorum, and who waits for it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use lockset_api::{Fence, Name};
+
+use super::node::Round;
+use super::quorum::Quorum;
+use crate::clock::{limited, now};
+use crate::store::{Party, Status, StoreError};
+use crate::{RequestId, holder};
+
+/// Asks all nodes. Does not wait for the others once a majority agrees on the holder and its fence.
+pub(super) async fn inspect(
+    quorum: &Quorum,
+    name: &Name,
+    limit: Duration,
+) -> Result<Status, StoreError> {
+    let mut asking = Round::new();
+    for (number, node) in quorum.nodes.iter().enumerate() {
+        let store = Arc::clone(&node.store);
+        let name = name.clone();
+        let until = now() + limit;
+        asking.push(number, Box::pin(async move { limited(until, store.inspect(&name)).await }));
+    }
+    let mut answers = Answers::default();
+    let mut errors = Vec::new();
+    while !answers.agree(quorum.majority()) {
+        match asking.next().await {
+            Some((_, Ok(status))) => answers.add(status),
+            Some((_, Err(error))) => errors.push(error),
+            None if answers.votes.len() < quorum.majority() => return Err(quorum.fault(errors)),
+            None => break,
+        }
+    }
+    tokio::spawn(asking.all());
+    Ok(answers.merge(quorum))
+}
+
+/// What some nodes have answered about one lock.
+#[derive(Clone, Default)]
+pub(super) struct Answers {
+    /// The vote of each node, or `None` if the lock is free there.
+    votes: Vec<Option<Vote>>,
+    parties: BTreeMap<RequestId, Party>,
+    /// The greatest fence of any node.
+    latest: Option<Fence>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct Vote {
+    id: RequestId,
+    fence: Option<Fence>,
+}
+
+impl Answers {
+    pub(super) fn add(&mut self, mut status: Status) {
+        self.latest = self.latest.max(status.fence);
+        self.votes.push(status.holders.first_mut().map(|party| {
+            // If the holder has added this vote, the node's counter is not the fence of the lease.
+            let fence = holder::take_fence(&mut party.details).or(status.fence);
+            Vote { id: party.id, fence }
+        }));
+        for party in status.holders.into_iter().chain(status.waiters) {
+            let known = self.parties.entry(party.id).or_insert_with(|| party.clone());
+            let remaining = known.remaining.max(party.remaining);
+            if party.since > known.since {
+                *known = party;
+            }
+            known.remaining = remaining;
+        }
+    }
+
+    pub(super) fn merge(mut self, quorum: &Quorum) -> Status {
+        // Nodes that have not answered may have voted for the request.
+        let silent = quorum.nodes.len() - self.votes.len();
+        let votes = || self.votes.iter().flatten();
+        let votes_for = |id| votes().filter(|vote| vote.id == id).count();
+        // A vote that came after the grant may have another fence, so the most frequent one counts.
+        let rank = |vote: &&Vote| (votes_for(vote.id), self.count(Some(**vote)), vote.fence);
+        let leading = votes().max_by_key(rank).copied();
+        let winning = leading.filter(|vote| votes_for(vote.id) + silent >= quorum.majority());
+        let holders = winning.and_then(|vote| self.parties.remove(&vote.id)).into_iter().collect();
+        let mut waiters: Vec<_> = self.parties.into_values().collect();
+        // Sorted by waiting time, because the queues of the nodes may differ.
+        waiters.sort_by_key(|waiter| core::cmp::Reverse(waiter.since));
+        Status { fence: winning.map_or(self.latest, |vote| vote.fence), holders, waiters }
+    }
+
+    fn agree(&self, majority: usize) -> bool {
+        self.votes.iter().any(|vote| self.count(*vote) >= majority)
+    }
+
+    fn count(&self, vote: Option<Vote>) -> usize {
+        self.votes.iter().filter(|other| **other == vote).count()
+    }
+}
