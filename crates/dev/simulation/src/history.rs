@@ -32,6 +32,12 @@
 //! 11. *Only a fresh lease is passed on.*
 //!
 //! Rules 7 and 8 do not apply to a request that was made before the master's clock was set forward.
+//!
+//! While a majority of a quorum is healthy, a history must also satisfy these rules:
+//!
+//! 12. *A free lock is granted* to one of several simultaneous tries, unless one of them is told that
+//!     the votes stay split.
+//! 13. *A held lock is kept*, and its release is in time. All other requests are told that it is taken.
 
 use core::fmt;
 use std::collections::BTreeMap;

@@ -12,7 +12,8 @@
 //!
 //! In the first seeds, each process has one task and uses a quorum. From [`CROWDED`] on, several
 //! tasks share the `Locks` of each process, and most runs have a single server. In those seeds,
-//! leases are renewed in batches, and are passed on inside a process.
+//! leases are renewed in batches, and are passed on inside a process. From [`FLEETS`] on, only a
+//! minority of a quorum fails at a time, and no process may notice that (`script/fleet.rs`).
 //!
 //! `cargo test -p simulation` runs a few hundred seeds. With `LOCKSET_SEEDS=10000`, it
 //! runs 10,000 of each kind. The following command prints the history of seed 17, which lists all events in
@@ -62,6 +63,8 @@ use core::fmt;
 
 /// The first seed whose processes have several tasks.
 pub const CROWDED: u64 = 1_000_000;
+/// The first seed in which a majority of the masters is always healthy.
+pub const FLEETS: u64 = 2_000_000;
 
 /// The result of one seed.
 #[derive(Debug)]

@@ -235,6 +235,9 @@ pub(crate) enum Question {
         lock: String,
         fence: u64,
     },
+    Inspect {
+        lock: String,
+    },
     Recall,
     Enroll {
         abstinence: Duration,
@@ -254,6 +257,7 @@ pub(crate) enum Answer {
     Granted { fence: u64 },
     Busy { held: Duration },
     Queued { held: Duration },
+    VotedFor { id: String, held: Duration },
     Stranger,
     Retry,
     Yes,
@@ -289,6 +293,7 @@ impl Question {
             }
             Self::Release { id, lock } => format!("{}: release {lock}", name(id)),
             Self::Raise { id, lock, fence } => format!("{}: raise {lock} to {fence}", name(id)),
+            Self::Inspect { lock } => format!("inspect {lock}"),
             Self::Recall => "recall".into(),
             Self::Enroll { abstinence, top, longest } => {
                 format!("enroll after {abstinence:?} with {top}, {longest:?}")

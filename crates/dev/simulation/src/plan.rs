@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::CROWDED;
 use crate::servers::Clock;
-use crate::world::STEP;
+use crate::world::{STEP, duration};
+use crate::{CROWDED, FLEETS};
 
 /// The plan of a run, drawn from its seed.
 pub(crate) struct Plan {
@@ -33,6 +33,8 @@ pub(crate) struct Plan {
     pub(crate) has_copies: bool,
     /// Whether the run has no faults, so that no lease may be lost while it is being renewed.
     pub(crate) is_faultless: bool,
+    /// Whether the only faults are those of a minority of the masters.
+    pub(crate) is_fleet: bool,
     /// `None` if each process has one task.
     pub(crate) crowd: Option<Crowd>,
 }
@@ -62,7 +64,13 @@ const EPOCH: Duration = Duration::from_secs(1);
 impl Plan {
     pub(crate) fn of(seed: u64) -> Self {
         let plan = Self::with_quorum(seed);
-        if seed < CROWDED { plan } else { plan.crowded() }
+        // With this TTL, the time limit of an exchange is several round trips.
+        let ttl = Duration::from_millis(500);
+        match seed {
+            ..CROWDED => plan,
+            CROWDED..FLEETS => plan.crowded(),
+            FLEETS.. => Self { ttl, trouble: ttl * 10, has_copies: false, is_fleet: true, ..plan },
+        }
     }
 
     fn with_quorum(seed: u64) -> Self {
@@ -104,6 +112,7 @@ impl Plan {
             ways,
             has_copies,
             is_faultless: false,
+            is_fleet: false,
             crowd: None,
             rng,
         }
@@ -216,6 +225,9 @@ pub(crate) fn draw_faults(plan: &mut Plan) -> Vec<(u64, Fault)> {
     if plan.is_faultless {
         return Vec::new();
     }
+    if plan.is_fleet {
+        return draw_minorities(plan);
+    }
     let rng = &mut plan.rng;
     let steps = plan.trouble.div_duration_f64(STEP);
     let rounds = plan.trouble.div_duration_f64(plan.ttl);
@@ -239,6 +251,36 @@ pub(crate) fn draw_faults(plan: &mut Plan) -> Vec<(u64, Fault)> {
     }
     draft.faults.sort_by_key(|(at, _)| *at);
     draft.faults
+}
+
+/// Draws outages of one minority after the other. Between them, the masters have time to rejoin.
+fn draw_minorities(plan: &mut Plan) -> Vec<(u64, Fault)> {
+    let rng = &mut plan.rng;
+    let ttl = plan.ttl.div_duration_f64(STEP) as u64;
+    let mut masters: Vec<_> = (0..plan.clocks.len()).collect();
+    let mut faults = Vec::new();
+    let mut at = rng.u64(..ttl * 2);
+    while duration(at) < plan.trouble {
+        let end = at + rng.u64(1..ttl * 3);
+        rng.shuffle(&mut masters);
+        for &master in &masters[..rng.usize(1..=masters.len() / 2)] {
+            if rng.bool() {
+                let with = if rng.bool() { Data::All } else { Data::Nothing };
+                faults.extend([
+                    (at, Fault::Crash { master }),
+                    (end, Fault::Restart { master, with }),
+                ]);
+            } else {
+                for link in (0..plan.processes).map(|process| Link { process, server: master }) {
+                    faults.extend([(at, Fault::Hold(link)), (end, Fault::Release(link))]);
+                }
+            }
+        }
+        // A master begins to abstain with the next request, which may be that of the next job.
+        at = end + ttl * 5;
+    }
+    faults.sort_by_key(|(at, _)| *at);
+    faults
 }
 
 struct Draft {

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use crate::history::{History, What};
 use crate::network::{Card, Order, Question, Tray, parse};
 use crate::plan::{Crowd, Day};
+use crate::script::fleet::Fleet;
 use crate::script::{Role, Script};
 use crate::store::Store;
 use crate::world::{STEP, Steps, duration, pass};
@@ -45,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) calm: Steps,
     pub(crate) is_faultless: bool,
     pub(crate) crowd: Option<Crowd>,
+    pub(crate) fleet: Option<Fleet>,
     pub(crate) notices: Arc<Mutex<Notices>>,
 }
 

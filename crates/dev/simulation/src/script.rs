@@ -1,6 +1,8 @@
 //! The behaviour of a simulated task: it acquires locks, writes to the storage, and releases the
 //! locks. It chooses at random among several ways to acquire and to release.
 
+pub(crate) mod fleet;
+
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
@@ -54,6 +56,9 @@ const FRESH: f64 = 0.7;
 
 impl Script {
     pub(crate) async fn run(mut self, role: Role) {
+        if let Some(fleet) = self.shared.fleet.clone() {
+            self.work_in(&fleet).await;
+        }
         while !self.is_calm() {
             match role {
                 Role::Loner => {

@@ -306,6 +306,9 @@ impl Table {
                 self.pass_on(now, lock, id, *ttl, *latest, *successors)
             }
             Question::Raise { id, lock, fence } => self.raise(now, lock, id, *fence),
+            Question::Inspect { lock } => {
+                self.locks.get(lock).and_then(|lock| lock.vote(now)).unwrap_or(Answer::No)
+            }
             Question::Recall => match self.known {
                 Some(Known { top, longest, .. }) => {
                     Answer::Memory { top, longest, is_outdated: !self.is_member }
@@ -412,7 +415,8 @@ impl Table {
         let stays = self.has_queues && !time_left.is_zero();
         if !stays {
             lock.queue.retain(|waiter| waiter.id != id);
-            return Answer::Busy { held };
+            let names_rival = self.single.is_none() && lock.queue.is_empty();
+            return lock.vote(now).filter(|_| names_rival).unwrap_or(Answer::Busy { held });
         }
         Answer::Queued { held: held.min(RETRY) }
     }
@@ -494,6 +498,11 @@ impl Lock {
         // A request that does not want to wait has `until == now`. The condition `heard == now`
         // keeps that request in the queue while its attempt is served.
         self.queue.retain(|waiter| waiter.until > now || waiter.heard == now);
+    }
+
+    fn vote(&self, now: Duration) -> Option<Answer> {
+        let holder = self.holder.as_ref().filter(|holder| holder.until > now)?;
+        Some(Answer::VotedFor { id: holder.id.clone(), held: holder.until - now })
     }
 
     fn is_held_by(&self, id: &str) -> bool {

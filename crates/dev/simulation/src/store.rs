@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use lockset_api::{Fence, Name};
 use lockset_remote::backend::{Relay, Relayed};
+use lockset_remote::holder::hash;
 use lockset_remote::{
-    Attempt, Enrolled, Grant, LeaseStore, LossNotice, Memory, Op, Raised, Renewed, Request,
-    StoreError, Wake, Withdrawn,
+    Attempt, Enrolled, Grant, LeaseStore, LossNotice, Memory, Op, Party, Raised, Renewed, Request,
+    Status, StoreError, Wake, Withdrawn,
 };
 
 use crate::network::{Answer, Broken, Question, Tray, line, parse};
@@ -90,6 +91,7 @@ impl LeaseStore for Store {
                 Answer::Granted { fence } => Attempt::Granted(Fence::new(fence)),
                 Answer::Busy { held } => Attempt::Busy { held },
                 Answer::Queued { held } => Attempt::Queued { held },
+                Answer::VotedFor { id, held } => Attempt::VotedFor { rival: hash(&id), held },
                 Answer::Stranger => Attempt::Stranger,
                 answer => return invalid(answer),
             })
@@ -171,6 +173,18 @@ impl LeaseStore for Store {
         let (id, lock) = parts(request);
         let question = Question::Release { id, lock };
         Box::pin(self.choose(question, Withdrawn::Freed, Withdrawn::NotHeld))
+    }
+
+    fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
+        Box::pin(async move {
+            let mut status = Status::default();
+            let answer = self.ask(Question::Inspect { lock: name.to_string() }).await?;
+            if let Answer::VotedFor { id, held } = answer {
+                let id = id.parse().map_err(StoreError::refused)?;
+                status.holders.push(Party::new(id, String::new(), 1, Duration::ZERO, held));
+            }
+            Ok(status)
+        })
     }
 
     fn raise<'a>(&'a self, request: &'a Request, fence: Fence) -> Op<'a, Raised> {

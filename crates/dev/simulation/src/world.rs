@@ -15,6 +15,7 @@ use crate::network::Card;
 use crate::plan::{Data, Fault, Link, Plan, draw_faults};
 use crate::process::{Process, Shared, Valid};
 use crate::script::LONG;
+use crate::script::fleet::Fleet;
 use crate::servers::{Master, Storage, Table};
 use crate::{Reached, Run};
 
@@ -72,6 +73,7 @@ impl World {
         let storage = Storage::new(history.clone());
         sim.host(Storage::NAME, move || Rc::clone(&storage).serve());
         let calm = Steps::default();
+        let fleet = plan.is_fleet.then(|| Fleet::new(plan.processes));
         let mut processes = Vec::new();
         for number in 0..plan.processes {
             let (card, work) = Card::new(format!("card-{number}"));
@@ -86,6 +88,7 @@ impl World {
                 calm: calm.clone(),
                 is_faultless: plan.is_faultless,
                 crowd: plan.crowd,
+                fleet: fleet.clone(),
                 notices: Arc::default(),
             };
             processes.push(Process::new(format!("client {number}"), card, shared, plan.rng.fork()));

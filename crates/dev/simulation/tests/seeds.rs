@@ -7,12 +7,14 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use simulation::{CROWDED, Reached, run};
+use simulation::{CROWDED, FLEETS, Reached, run};
 
 /// How many seeds run if `LOCKSET_SEEDS` is not set.
 const USUAL: u64 = 300;
 /// The same for the crowded seeds, each of which has several times as many grants.
 const USUAL_CROWDED: u64 = 150;
+/// The same for the seeds of fleets, which last longer.
+const USUAL_FLEETS: u64 = 60;
 
 fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
@@ -67,6 +69,14 @@ fn crowded_seeds_keep_the_rules() {
     }
 }
 
+#[test]
+fn fleets_do_not_notice_a_minority() {
+    let count = number("LOCKSET_SEEDS").unwrap_or(USUAL_FLEETS);
+    let reached = run_all(FLEETS..FLEETS + count);
+    println!("{count} seeds of fleets: {reached:?}");
+    assert!(reached.grants as u64 > 3 * count, "too few jobs were done");
+}
+
 /// Some known bugs are so rare that the usual seeds miss them. For each such bug, this test runs a
 /// seed that would find it.
 #[test]
@@ -93,7 +103,7 @@ fn one_seed() {
 
 #[test]
 fn the_same_seed_gives_the_same_history() {
-    for seed in (0..60).chain(CROWDED..CROWDED + 20) {
+    for seed in (0..60).chain(CROWDED..CROWDED + 20).chain(FLEETS..FLEETS + 4) {
         assert!(run(seed).history == run(seed).history, "seed {seed} has two histories");
     }
 }
