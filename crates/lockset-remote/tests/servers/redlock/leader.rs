@@ -58,7 +58,8 @@ fn contender() {
     let lock = job(url, TTL);
     let asking = thread::spawn(move || {
         while !matches!(lock.lock_until(Deadline::after(patience)), Ok(Some(_))) {
-            thread::park_timeout(Duration::from_millis(10));
+            #[expect(clippy::disallowed_methods, reason = "leaves the processors to other tests")]
+            thread::sleep(Duration::from_millis(10));
         }
     });
     stdin().lines().for_each(drop);
