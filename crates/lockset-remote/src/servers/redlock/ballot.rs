@@ -16,7 +16,7 @@ use tokio::time::{sleep, sleep_until, timeout_at};
 
 use super::bid::Bid;
 use super::held::Held;
-use super::node::{Exchange, Round};
+use super::node::{Exchange, GRACE, Round};
 use super::quorum::{Quorum, rejoining};
 use crate::Request;
 use crate::clock::now;
@@ -98,10 +98,6 @@ pub(super) enum Defeat {
     /// A majority has voted for the bid, but has not confirmed its fence.
     Unconfirmed,
 }
-
-/// How long a ballot waits for the last answers, as a multiple of the time that a majority took to
-/// answer.
-const GRACE: u32 = 3;
 
 /// One try to win a majority, with its own id.
 pub(super) struct Ballot {

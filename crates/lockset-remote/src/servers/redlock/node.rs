@@ -22,6 +22,9 @@ use crate::{Op, Request};
 /// requests that many callers give up while a node hangs.
 const MOST_PENDING: usize = 100_000;
 
+/// How long to wait for the last answers, as a multiple of the time that a majority took to answer.
+pub(super) const GRACE: u32 = 3;
+
 /// The pause before a release is repeated.
 const AGAIN: Duration = Duration::from_millis(100);
 

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::Name;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout_at};
 
-use super::node::Round;
+use super::node::{GRACE, Round};
 use super::quorum::{Quorum, Verdict, rejoining};
 use crate::clock::{limited, now};
 use crate::store::{LeaseStore, Op, SlotState, SlotVote, StoreError};
@@ -30,9 +30,9 @@ const USUAL_TTL: Duration = Duration::from_secs(10);
 /// If the nodes become members within this time, the call waits for them.
 const SOON: Duration = Duration::from_millis(100);
 
-/// Once a majority has answered about notes, each further node has this long. A majority is enough
-/// unless one of its nodes has lost its data.
-const STRAGGLING: Duration = Duration::from_millis(500);
+/// Once a majority has answered about notes, the other nodes have this long, and the time of
+/// [`GRACE`]. A majority is enough unless one of its nodes has lost its data.
+const STRAGGLING: Duration = Duration::from_millis(20);
 
 pub(super) async fn record(
     quorum: &Arc<Quorum>,
@@ -95,7 +95,8 @@ async fn ask_all<T: Send + 'static>(
     quorum: &Quorum,
     ask: impl Fn(Arc<dyn LeaseStore>) -> Op<'static, T>,
 ) -> Result<Vec<T>, StoreError> {
-    let until = now() + CALL_TIME_LIMIT;
+    let began = now();
+    let until = began + CALL_TIME_LIMIT;
     let mut round = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
         round.push(number, Box::pin(limited(until, ask(Arc::clone(&node.store)))));
@@ -109,7 +110,8 @@ async fn ask_all<T: Send + 'static>(
             None => return Err(quorum.fault(errors)),
         }
     }
-    while let Ok(Some((_, answer))) = timeout(STRAGGLING, round.next()).await {
+    let grace = now() + (now() - began) * GRACE + STRAGGLING;
+    while let Ok(Some((_, answer))) = timeout_at(grace.into(), round.next()).await {
         answers.extend(answer.ok());
     }
     round.finish_in_background();

@@ -1,6 +1,6 @@
 //! Who holds a lock of a quorum, and who waits for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,6 +45,8 @@ pub(super) struct Answers {
     /// The vote of each node, or `None` if the lock is free there.
     votes: Vec<Option<Vote>>,
     parties: BTreeMap<RequestId, Party>,
+    /// The parties that are in the queue of some node.
+    queued: BTreeSet<RequestId>,
     /// The greatest fence of any node.
     latest: Option<Fence>,
 }
@@ -63,6 +65,7 @@ impl Answers {
             let fence = holder::take_fence(&mut party.details).or(status.fence);
             Vote { id: party.id, fence }
         }));
+        self.queued.extend(status.waiters.iter().map(|party| party.id));
         for party in status.holders.into_iter().chain(status.waiters) {
             let known = self.parties.entry(party.id).or_insert_with(|| party.clone());
             let remaining = known.remaining.max(party.remaining);
@@ -83,7 +86,8 @@ impl Answers {
         let leading = votes().max_by_key(rank).copied();
         let winning = leading.filter(|vote| votes_for(vote.id) + silent >= quorum.majority());
         let holders = winning.and_then(|vote| self.parties.remove(&vote.id)).into_iter().collect();
-        let mut waiters: Vec<_> = self.parties.into_values().collect();
+        let mut waiters: Vec<_> =
+            self.queued.iter().filter_map(|id| self.parties.remove(id)).collect();
         // Sorted by waiting time, because the queues of the nodes may differ.
         waiters.sort_by_key(|waiter| core::cmp::Reverse(waiter.since));
         Status { fence: winning.map_or(self.latest, |vote| vote.fence), holders, waiters }

@@ -2,7 +2,7 @@
 
 use std::sync::Barrier;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lockset_api::Deadline;
 use lockset_remote::{RemoteLease, SlotState, Withdrawn};
@@ -93,6 +93,30 @@ fn slot_of_a_bare_majority_outlives_a_minority() {
     assert_eq!(masters.ask(2, &["DEL", &format!("lockset:{{job}}:slots:{:020}", 7)]), ":1\r\n");
     assert!(masters.locks().slots("job").unwrap().recorded.contains(&7));
     assert_eq!(masters.locks().record_slot("job", 7).unwrap(), SlotState::Old);
+}
+
+#[test]
+fn slots_are_read_without_a_hanging_master() {
+    let masters = Masters::enrolled(LONG);
+    masters.suffer(Outage::Hanging, &[0]);
+    let locks = masters.locks();
+    // Some calls are slow on a busy machine. All would be slow if they waited for that master.
+    eventually("the slots are read soon", || {
+        let began = Instant::now();
+        locks.slots("job").unwrap();
+        began.elapsed() < Duration::from_millis(300)
+    });
+}
+
+#[test]
+fn stray_vote_is_neither_holder_nor_waiter() {
+    let masters = Masters::enrolled(LONG);
+    let _vote = job(&masters.server(0).url(), LONG).lock().unwrap();
+    let slow = Duration::from_millis(20);
+    let way = masters.behind([Duration::ZERO, slow, slow, slow, slow]);
+    let status = way.locks().inspect("job").unwrap();
+    assert_eq!(status.holders, []);
+    assert_eq!(status.waiters, []);
 }
 
 #[test]
