@@ -35,9 +35,10 @@
 //!
 //! While a majority of a quorum is healthy, a history must also satisfy these rules:
 //!
-//! 12. *A free lock is granted* to one of several simultaneous tries, unless one of them is told that
-//!     the votes stay split.
-//! 13. *A held lock is kept*, and its release is in time. All other requests are told that it is taken.
+//! 12. *A free lock is granted* to one of several simultaneous tries, unless one of them is told
+//!     that the votes stay split.
+//! 13. *A held lock is kept*, and its release is in time. All other requests are told that it is
+//!     taken.
 
 use core::fmt;
 use std::collections::BTreeMap;

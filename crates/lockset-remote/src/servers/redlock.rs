@@ -85,8 +85,9 @@ use quorum::{Quorum, Verdict};
 ///    snapshot. When the node votes again, its fences continue above the greatest fence that any
 ///    node remembers. To find that fence, a majority of the nodes must answer. A node that has lost
 ///    all data does not count towards this majority.
-/// 8. *A renewal asks for the votes that the lease lacks*, under the id of the lease. Such a vote has
-///    no part in any fence, and completes a majority only while the previous majority still lasts.
+/// 8. *A renewal asks for the votes that the lease lacks*, under the id of the lease. Such a vote
+///    has no part in any fence, and completes a majority only while the previous majority still
+///    lasts.
 /// 9. *A try reports the lock as taken only if one rival has a majority*, or if waiters are queued.
 ///    If the votes are split, the try bids again after a random pause, up to ten times. It then
 ///    fails, unless a rival would have a majority with the nodes that do not answer.

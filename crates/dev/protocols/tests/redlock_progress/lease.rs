@@ -1,8 +1,8 @@
 //! A holder that starts with a bare majority, and adds the votes that it lacks when it renews.
 //!
-//! Time passes in ticks. A rival bids for the lock as a client of any version does, and knows nothing
-//! of added votes. Its grant would have a greater fence, so the holder's lease must never last
-//! beyond that grant. The request for a missing vote may arrive at any later time.
+//! Time passes in ticks. A rival bids for the lock as a client of any version does, and knows
+//! nothing of added votes. Its grant would have a greater fence, so the holder's lease must never
+//! last beyond that grant. The request for a missing vote may arrive at any later time.
 
 use protocols::{Extent, explore, refute};
 use stateright::{Model, Property};

@@ -1,7 +1,7 @@
 //! Models of a quorum of three masters that goes on while one of them is down.
 //!
-//! `tries.rs` checks that a free lock is granted, and `lease.rs` that a held lock is kept. Each test
-//! named `mutant_...` breaks one rule, and the checker must find a counterexample.
+//! `tries.rs` checks that a free lock is granted, and `lease.rs` that a held lock is kept. Each
+//! test named `mutant_...` breaks one rule, and the checker must find a counterexample.
 
 mod lease;
 mod tries;

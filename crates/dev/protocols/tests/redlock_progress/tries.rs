@@ -1,8 +1,8 @@
 //! Simultaneous tries of one lock.
 //!
 //! A try makes up to [`BIDS`] bids. Each master answers a bid with the id of the bid that has its
-//! vote, and the answers come in any order. A bid that loses returns its votes. A winner keeps them.
-//! After its last bid, a try reads the votes once more, and takes none.
+//! vote, and the answers come in any order. A bid that loses returns its votes. A winner keeps
+//! them. After its last bid, a try reads the votes once more, and takes none.
 
 use protocols::{Extent, explore, refute};
 use stateright::{Model, Property};

@@ -1,5 +1,5 @@
-//! A task of a fleet, which checks rules 12 and 13 of `history.rs`. All tasks try one job at the same
-//! moment. The winner keeps its lease for a while, and the others go on asking for the lock.
+//! A task of a fleet, which checks rules 12 and 13 of `history.rs`. All tasks try one job at the
+//! same moment. The winner keeps its lease for a while, and the others go on asking for the lock.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

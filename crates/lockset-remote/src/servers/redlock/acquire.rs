@@ -78,8 +78,8 @@ async fn bid_until_decided(quorum: &Arc<Quorum>, wanted: &Request) -> Result<Att
             }
         }
     };
-    // A rival may hold the lock with the votes of missing nodes. This try has returned its own votes,
-    // so two tries cannot each take the other for that holder.
+    // A rival may hold the lock with the votes of missing nodes. This try has returned its own
+    // votes, so two tries cannot each take the other for that holder.
     for name in wanted.names.iter() {
         let status = status::inspect(quorum, name, patience).await;
         if status.is_ok_and(|status| !status.holders.is_empty()) {

@@ -6,14 +6,16 @@
 //! # Invariants
 //!
 //! 1. *Only a holder asks for a missing vote.* Either a majority has just renewed the lease. Or all
-//!    nodes have answered or failed, and the lease is *certain*: its latest majority has not expired.
+//!    nodes have answered or failed, and the lease is *certain*: its latest majority has not
+//!    expired.
 //! 2. *An added vote completes a majority only while the lease is certain.* So there is no gap in
 //!    which another request could have held the lock.
-//! 3. *A lease stops being certain when a member lacks a vote that has not expired*, because the lease
-//!    may have been revoked. A node that has restarted proves nothing: it does not vote until
+//! 3. *A lease stops being certain when a member lacks a vote that has not expired*, because the
+//!    lease may have been revoked. A node that has restarted proves nothing: it does not vote until
 //!    its forgotten votes have expired.
-//! 4. *A node grants an added vote like any other.* So its counter only rises, and it refuses while it
-//!    is rejoining: a rival may still count a vote that it has forgotten. The lease keeps its fence.
+//! 4. *A node grants an added vote like any other.* So its counter only rises, and it refuses while
+//!    it is rejoining: a rival may still count a vote that it has forgotten. The lease keeps its
+//!    fence.
 //! 5. *The holder takes no vote away.* It queues behind a waiter that has the vote. That waiter
 //!    cannot get a majority, and so returns the vote.
 

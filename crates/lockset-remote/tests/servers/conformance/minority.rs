@@ -42,7 +42,8 @@ fn degraded(outage: Outage) -> Masters {
 /// Three masters, of which the first is out of order. The faults strike the other two.
 struct Degraded<const IS_PLAIN: bool> {
     masters: [Redis; 3],
-    /// The first master that restarts. A master that is rejoining restarts too, so that it stays so.
+    /// The first master that restarts. A master that is rejoining restarts too, so that it stays
+    /// so.
     restarts_from: usize,
 }
 
