@@ -1,7 +1,7 @@
 //! Checks for locks that serve their waiters in the order of arrival.
 
 use std::sync::{Mutex, PoisonError};
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, Lock};
@@ -76,12 +76,11 @@ fn served<S: QueueSubject>(subject: &S, deadlines: &[Deadline]) -> Result<(), St
                     }
                     Ok(())
                 }));
-                // A waiter whose deadline has passed may have left the queue, so it is not
-                // expected there.
-                let here = || (0..=n).filter(|n| !deadlines[*n].has_passed()).count();
-                until(subject, |waiting| waiting >= here())?;
+                until(subject, |waiting| waiting >= unfinished(&waiters))?;
             }
-            until(subject, |waiting| waiting == staying.len())
+            // A waiter that arrives after its deadline still tries the lock, so the lock must stay
+            // held until that waiter has returned.
+            until(subject, |waiting| waiting == staying.len() && waiting == unfinished(&waiters))
         };
         let queued = queue();
         drop(guard);
@@ -90,6 +89,10 @@ fn served<S: QueueSubject>(subject: &S, deadlines: &[Deadline]) -> Result<(), St
     })?;
     let order = order.into_inner().unwrap_or_else(PoisonError::into_inner);
     ensure(order == staying, &format!("served in the order {order:?} instead of {staying:?}"))
+}
+
+fn unfinished<T>(waiters: &[ScopedJoinHandle<'_, T>]) -> usize {
+    waiters.iter().filter(|waiter| !waiter.is_finished()).count()
 }
 
 /// Polls the queue until `arrived` returns true for the number of waiters.

@@ -26,8 +26,8 @@ use fixtures::{files, threads};
 use lockset_api::{Deadline, Error, Fence, Lock, StaleFence};
 use lockset_checked::{Checked, CheckedGuard};
 use lockset_conformance::{
-    Check, FencedSubject, failures, fenced, fifo, lock, permits, process, process_shared, run,
-    shared,
+    Check, FencedSubject, QueueSubject, Subject, failures, fenced, fifo, lock, permits, process,
+    process_shared, run, shared,
 };
 use lockset_mutex::MutexGuard;
 
@@ -183,6 +183,38 @@ fn a_queue_that_serves_the_latest_arrival_first() {
         "whoever_gives_up_leaves_the_queue_to_the_others",
     ];
     assert_eq!(found, both);
+}
+
+/// A correct queue. Its last waiter takes a second to connect, and so arrives after its deadline.
+struct LateArrival {
+    queue: Queued,
+    opened: Mutex<usize>,
+}
+
+impl Subject for LateArrival {
+    type Lock = <Queued as Subject>::Lock;
+
+    fn open(&self) -> Self::Lock {
+        let mut opened = self.opened.lock().unwrap();
+        *opened += 1;
+        // The holder and five waiters come before.
+        if *opened == 7 {
+            thread::sleep(Duration::from_secs(1));
+        }
+        self.queue.open()
+    }
+}
+
+impl QueueSubject for LateArrival {
+    fn waiting(&self) -> usize {
+        self.queue.waiting()
+    }
+}
+
+#[test]
+fn a_correct_queue_passes_if_a_waiter_arrives_after_its_deadline() {
+    let late = || LateArrival { queue: Queued::new(Next::First), opened: Mutex::new(0) };
+    assert_eq!(broken_at_once(fifo::checks(), late), [""; 0]);
 }
 
 fn broken_resource(flaw: Flaw) -> Vec<&'static str> {
