@@ -155,7 +155,9 @@
 //! A frozen process costs one TTL, however many waiters it has. If a lease that it was granted
 //! expires unconfirmed, its other waiters for that lock lose their places. They queue again when
 //! the process continues. A renewal confirms a grant. Without one, a store that has waiters writes
-//! a confirmation after half the TTL. Waiters of Lockset 0.1.2 and earlier each get a turn.
+//! a confirmation after half the TTL. Waiters of Lockset 0.1.2 and earlier each get a turn. A
+//! process that is frozen in the middle of a write blocks the whole database until it continues or
+//! ends, like [any open transaction](#transactions-of-other-programs).
 //!
 //! A waiter's lease starts with the transaction that grants it, not when the waiter learns of the
 //! grant.

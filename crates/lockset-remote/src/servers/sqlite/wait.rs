@@ -1,9 +1,9 @@
 //! How the waiters of a store learn of their grants, and of holders that are dead.
 
 use std::collections::{HashMap, HashSet};
-use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{mem, slice};
 
 use lockset_api::{Fence, Name};
 use rusqlite::{OptionalExtension, Row, params};
@@ -40,6 +40,8 @@ pub(super) struct Waiting {
     reported: i64,
     /// When to check for dead holders next.
     due: Instant,
+    /// How long the latest check took.
+    took: Duration,
 }
 
 struct Listener {
@@ -50,7 +52,8 @@ struct Listener {
 
 impl Waiting {
     pub(super) fn new() -> Self {
-        Self { listeners: HashMap::new(), reported: i64::MIN, due: Instant::now() + POLL }
+        let due = Instant::now() + POLL;
+        Self { listeners: HashMap::new(), reported: i64::MIN, due, took: Duration::ZERO }
     }
 
     fn add(&mut self, id: RequestId, listener: Listener, shared: &Shared) {
@@ -92,8 +95,7 @@ impl Waiting {
         let names = self.listeners.values().flat_map(|listener| &*listener.names);
         let names: HashSet<_> = names.map(Name::as_str).collect();
         let stuck = shared.database().read(|ledger| ledger.stuck(&names)).unwrap_or_default();
-        // With thousands of names, the checks take at most a tenth of the time.
-        self.due = began + POLL.max(began.elapsed() * 10);
+        self.plan_next_check(began, began.elapsed());
         if !stuck.is_empty() {
             let free = |it: &mut Ledger<'_>| stuck.iter().try_for_each(|name| it.unstick(name));
             drop(shared.write(Instant::now() + POLL / 2, free));
@@ -108,6 +110,13 @@ impl Waiting {
         if shared.database().read(|it| it.owes_confirmation(&shared.address)).unwrap_or(false) {
             drop(shared.write(Instant::now() + POLL / 2, |it| it.confirm_grants()));
         }
+    }
+
+    /// With thousands of names, the checks take at most a tenth of the time. One long check does
+    /// not count, because the process may have been frozen during it.
+    fn plan_next_check(&mut self, began: Instant, took: Duration) {
+        let usual = mem::replace(&mut self.took, took).min(took);
+        self.due = began + POLL.max(usual * 10);
     }
 
     /// Returns the waiters that are no longer queued. A store's waiters for a name are skipped
@@ -212,4 +221,20 @@ impl Ledger<'_> {
 fn grant(row: &Row<'_>) -> rusqlite::Result<Grant> {
     let fence = Fence::new(row.get::<_, i64>(0)?.cast_unsigned());
     Ok(Grant::new(fence, clock::instant(row.get(1)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_repeated_long_checks_delay_the_next_one() {
+        let (began, long) = (Instant::now(), Duration::from_secs(2));
+        let mut waiting = Waiting::new();
+        let pauses = [Duration::ZERO, long, Duration::ZERO, long, long].map(|took| {
+            waiting.plan_next_check(began, took);
+            waiting.due - began
+        });
+        assert_eq!(pauses, [POLL, POLL, POLL, POLL, long * 10]);
+    }
 }
