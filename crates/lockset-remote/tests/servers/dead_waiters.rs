@@ -8,6 +8,7 @@ use std::{env, thread};
 use lockset_api::{Deadline, Error, ErrorKind};
 use lockset_remote::sqlite::Sqlite;
 use lockset_remote::{Acquire, Locks, Renewal};
+use rusqlite::Connection;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::queue::in_line;
@@ -139,7 +140,11 @@ fn costs_one_turn(url: &str, kind: &str, signal: Signal) {
     let instance = Instance::start(url, kind, &name);
     let waiters = || locks.inspect(&name).unwrap().waiters.len();
     let is_queue_on_server = waiters() == WAITERS;
-    instance.signal(signal);
+    if signal == Signal::STOP {
+        instance.freeze(url)
+    } else {
+        instance.signal(signal)
+    }
     release(held);
 
     let released = Instant::now();
@@ -195,6 +200,17 @@ impl Instance {
         instance
     }
 
+    /// Returns when all threads have stopped. SQLite has one writer at a time, so a process that
+    /// is frozen in a transaction would block the whole database. This prevents that.
+    fn freeze(&self, url: &str) {
+        let _only_writer = is_path(url).then(|| {
+            let connection = Connection::open(url).unwrap();
+            connection.execute_batch("BEGIN IMMEDIATE").unwrap();
+            connection
+        });
+        testbed::stop(Pid::from_child(&self.0)).unwrap();
+    }
+
     fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
@@ -209,7 +225,11 @@ impl Drop for Instance {
 
 /// Opens the store at a URL, or the SQLite database at a path.
 fn open(url: &str) -> Locks {
-    if url.contains("://") { locks(url) } else { Locks::new(Sqlite::open(url).unwrap()) }
+    if is_path(url) { Locks::new(Sqlite::open(url).unwrap()) } else { locks(url) }
+}
+
+fn is_path(url: &str) -> bool {
+    !url.contains("://")
 }
 
 /// The processes of one test have so many connections that they need a server of their own.
