@@ -50,7 +50,7 @@ pub(crate) fn request_owns_only_its_grant(store: &dyn LeaseStore) {
     assert_eq!(ask(&runtime, store.release(&owner)), Withdrawn::NotHeld);
     assert_eq!(ask(&runtime, store.renew(&owner)), Renewed::Gone);
 
-    let brief = request(BRIEF);
+    let brief = request(SHORT);
     let second = granted(ask(&runtime, store.attempt(&brief, Duration::ZERO)));
     assert!(second > first);
     // If the lock is taken, the store reports how long the lock can stay taken. After that time,
@@ -59,7 +59,7 @@ pub(crate) fn request_owns_only_its_grant(store: &dyn LeaseStore) {
         match ask(&runtime, store.attempt(&stranger, Duration::ZERO)) {
             Attempt::Granted(fence) => break assert!(fence.value() > second),
             Attempt::Busy { held } => {
-                assert!(held <= BRIEF + Duration::from_millis(1), "{held:?}");
+                assert!(held <= SHORT + Duration::from_millis(1), "{held:?}");
                 ask(&runtime, store.wait(&stranger, 1, held));
             }
             other => panic!("{other:?}"),
@@ -102,7 +102,7 @@ pub(crate) fn several_names_wait_behind_earlier_requests(store: &dyn LeaseStore)
 /// An expired lease cannot be renewed, even if no other request has taken the lock since.
 pub(crate) fn expired_lease_is_not_renewed(store: &dyn LeaseStore) {
     let runtime = runtime();
-    let brief = request(BRIEF);
+    let brief = request(SHORT);
     granted(runtime.block_on(store.attempt(&brief, Duration::ZERO)).unwrap());
     until_expired(&runtime, store, &brief);
     assert_eq!(runtime.block_on(store.renew(&brief)).unwrap(), Renewed::Gone);
@@ -176,6 +176,9 @@ pub(crate) fn until_expired(runtime: &Runtime, store: &dyn LeaseStore, request: 
 
 /// A TTL so short that a test can wait for the lease to expire.
 pub(crate) const BRIEF: Duration = Duration::from_millis(30);
+
+/// Like [`BRIEF`], for stores that repeat an exchange if its answer takes half the TTL.
+const SHORT: Duration = Duration::from_millis(600);
 
 /// Notes stay text, belong to one name, and are no slots.
 pub(crate) fn notes_on_slots_are_a_set(locks: &Locks, name: &str) {
