@@ -197,7 +197,7 @@ impl Subject for LateArrival {
     fn open(&self) -> Self::Lock {
         let mut opened = self.opened.lock().unwrap();
         *opened += 1;
-        // The holder and five waiters come before.
+        // The holder and five waiters come before. The delay is the fault under test.
         if *opened == 7 {
             thread::sleep(Duration::from_secs(1));
         }

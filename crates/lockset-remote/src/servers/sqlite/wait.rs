@@ -229,7 +229,8 @@ mod tests {
 
     #[test]
     fn only_repeated_long_checks_delay_the_next_one() {
-        let (began, long) = (Instant::now(), Duration::from_secs(2));
+        let began = Instant::now();
+        let long = Duration::from_secs(2);
         let mut waiting = Waiting::new();
         let pauses = [Duration::ZERO, long, Duration::ZERO, long, long].map(|took| {
             waiting.plan_next_check(began, took);
