@@ -236,8 +236,8 @@ pub(crate) fn try_elsewhere<S: Subject>(subject: &S) -> Result<Option<()>, Strin
     })
 }
 
-/// Checks that a waiter gives up at `deadline` while `guard` holds the lock, and then drops the
-/// guard. Returns the time at which the waiter gave up.
+/// Checks that a waiter gives up at `deadline` while `guard` holds the lock, and drops the guard
+/// after that deadline. Returns the time at which the waiter gave up.
 fn gives_up<S: Subject>(
     subject: &S,
     deadline: Deadline,
@@ -250,6 +250,8 @@ fn gives_up<S: Subject>(
             let _ = gives_up.send(granted.map(|granted| (granted, Instant::now())));
         });
         let answer = gave_up.recv_timeout(deadline.remaining().unwrap_or_default() + SOON);
+        // A waiter that gives up early must not shorten the time for which others have to wait.
+        thread::sleep(deadline.remaining().unwrap_or_default());
         // If the waiter has ignored the deadline, dropping the guard lets it get the lock, so that
         // the scope can end.
         drop(guard);
