@@ -1,7 +1,7 @@
 //! The attempts and waits of a request, each of which makes one or more [ballots](super::ballot).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::ballot::{Ballot, Defeat, Outlook};
 use super::node::limit;
@@ -35,7 +35,7 @@ pub(super) async fn attempt(
     if time_left.is_zero() {
         return bid_until_decided(quorum, wanted).await;
     }
-    match bid(quorum, wanted, time_left, BRIEFLY).await? {
+    match bid(quorum, wanted, time_left, BRIEFLY, None).await? {
         Outcome::Answer(attempt) => Ok(attempt),
         Outcome::Lost(Defeat::Unconfirmed, _) => Err(StoreError::not_now(UNCONFIRMED)),
         Outcome::Lost(_, held) => Ok(Attempt::Busy { held }),
@@ -59,19 +59,24 @@ pub(super) async fn wait(quorum: &Quorum, request: &Request, round: u32, held: D
 }
 
 /// Repeats the bid of a try until the request or a rival has the lock.
+///
+/// The repeated bids, the last bid and the search for a holder may each wait for nodes that hang.
+/// Each of these steps has the same time, so that the try ends within the engine's time limit.
 async fn bid_until_decided(quorum: &Arc<Quorum>, wanted: &Request) -> Result<Attempt, StoreError> {
-    let until = now() + limit(wanted.ttl);
     let patience = limit(wanted.ttl).min(READ_TIME_LIMIT);
+    let last_bid_at = now() + patience;
     let mut round = 0;
     let (defeat, held) = loop {
         round += 1;
-        let is_last = round == MOST_BIDS || now() >= until;
+        let is_last = round == MOST_BIDS || now() >= last_bid_at;
         // The last bid also waits for distant nodes, whose votes may make a majority.
-        match bid(quorum, wanted, Duration::ZERO, if is_last { patience } else { BRIEFLY }).await? {
+        let extra = if is_last { patience } else { BRIEFLY };
+        let until = if is_last { now() + patience } else { last_bid_at };
+        match bid(quorum, wanted, Duration::ZERO, extra, Some(until)).await? {
             Outcome::Answer(attempt) => return Ok(attempt),
             Outcome::Lost(Defeat::Taken, held) => return Ok(Attempt::Busy { held }),
             Outcome::Lost(defeat, held) => {
-                quorum.back_off(wanted, round, held).await;
+                quorum.back_off(wanted, round, held.min(patience / 2)).await;
                 if is_last {
                     break (defeat, held);
                 }
@@ -97,25 +102,26 @@ enum Outcome {
 }
 
 /// Makes one bid. If it fails because nodes are not members of the quorum, enrolls these nodes and
-/// makes a second bid. `extra` is for [`Ballot::poll_all`].
+/// makes a second bid. `extra` and `until` are for [`Ballot::poll_all`].
 async fn bid(
     quorum: &Arc<Quorum>,
     wanted: &Request,
     time_left: Duration,
     extra: Duration,
+    until: Option<Instant>,
 ) -> Result<Outcome, StoreError> {
     let start = || {
         let ballot = Ballot::start(quorum, wanted, time_left).map_err(StoreError::refused);
         ballot.inspect(|ballot| quorum.remember(wanted.id, &ballot.bid))
     };
     let mut ballot = start()?;
-    let mut outlook = ballot.poll_all(extra).await;
+    let mut outlook = ballot.poll_all(extra, until).await;
     let mut admitted = None;
     if matches!(outlook, Outlook::Lost) && ballot.lacks_members() {
         ballot.release();
         admitted = quorum.admit(wanted.ttl).await;
         ballot = start()?;
-        outlook = ballot.poll_all(extra).await;
+        outlook = ballot.poll_all(extra, until).await;
     }
     match outlook {
         Outlook::Won(grant) => {

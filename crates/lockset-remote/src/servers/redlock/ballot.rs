@@ -168,8 +168,9 @@ impl Ballot {
     }
 
     /// Collects answers until the ballot is won or lost, or can be won only in the nodes' queues.
-    /// Once a majority has answered, the other nodes get the time of [`GRACE`], and `extra`.
-    pub(super) async fn poll_all(&mut self, extra: Duration) -> Outlook {
+    /// Once a majority has answered, the other nodes get the time of [`GRACE`] and `extra`, but no
+    /// time after `until`.
+    pub(super) async fn poll_all(&mut self, extra: Duration, until: Option<Instant>) -> Outlook {
         // When to stop waiting for nodes that have not answered. Set when a majority has answered.
         // Ignored once a majority has voted for the request, because the ballot then only has to
         // raise the lower fences.
@@ -181,9 +182,7 @@ impl Ballot {
                 outlook => return outlook,
             }
             let next = match grace {
-                Some(until) if self.fence.is_none() => {
-                    timeout_at(until.into(), self.news.next()).await
-                }
+                Some(end) if self.fence.is_none() => timeout_at(end.into(), self.news.next()).await,
                 _ => Ok(self.news.next().await),
             };
             match next {
@@ -197,7 +196,8 @@ impl Ballot {
             if grace.is_none() && self.answers() >= self.quorum.majority() {
                 let took = now() - self.began;
                 self.quorum.record_round_trip(took);
-                grace = Some(now() + took * GRACE + extra);
+                let end = now() + took * GRACE + extra;
+                grace = Some(until.map_or(end, |until| end.min(until)));
             }
         }
     }

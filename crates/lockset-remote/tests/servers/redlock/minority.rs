@@ -82,6 +82,18 @@ fn answers_as_usual(outage: Outage, keys: &str) {
     assert!(next.lost().is_lost());
 }
 
+/// Each step of the try waits for the hanging masters, and the longer the more distant the others
+/// are. All steps together must fit into the time limit of one call.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn distant_try_sees_a_bare_lease_past_hanging_masters() {
+    let masters = Masters::enrolled(LONG);
+    let _lease = masters.bare_lease(OWN);
+    masters.suffer(Outage::Hanging, &[0, 1]);
+    let way = masters.behind([Duration::from_millis(100); 5]);
+    assert!(way.locks().mutex("job").unwrap().try_lock().unwrap().is_none());
+}
+
 #[test]
 fn slot_of_a_bare_majority_outlives_a_minority() {
     let masters = Masters::enrolled(LONG);
