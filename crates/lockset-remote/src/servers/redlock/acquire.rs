@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::time::timeout;
+
 use super::ballot::{Ballot, Defeat, Outlook};
 use super::node::limit;
 use super::quorum::{Quorum, rejoining};
@@ -61,7 +63,8 @@ pub(super) async fn wait(quorum: &Quorum, request: &Request, round: u32, held: D
 /// Repeats the bid of a try until the request or a rival has the lock.
 ///
 /// The repeated bids, the last bid and the search for a holder may each wait for nodes that hang.
-/// Each of these steps has the same time, so that the try ends within the engine's time limit.
+/// Each of these steps has the same time, and a pause has half of it, so that the try ends within
+/// the engine's time limit.
 async fn bid_until_decided(quorum: &Arc<Quorum>, wanted: &Request) -> Result<Attempt, StoreError> {
     let patience = limit(wanted.ttl).min(READ_TIME_LIMIT);
     let last_bid_at = now() + patience;
@@ -76,7 +79,7 @@ async fn bid_until_decided(quorum: &Arc<Quorum>, wanted: &Request) -> Result<Att
             Outcome::Answer(attempt) => return Ok(attempt),
             Outcome::Lost(Defeat::Taken, held) => return Ok(Attempt::Busy { held }),
             Outcome::Lost(defeat, held) => {
-                quorum.back_off(wanted, round, held.min(patience / 2)).await;
+                let _ = timeout(patience / 2, quorum.back_off(wanted, round, held)).await;
                 if is_last {
                     break (defeat, held);
                 }

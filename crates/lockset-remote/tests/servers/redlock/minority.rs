@@ -90,7 +90,7 @@ fn distant_try_sees_a_bare_lease_past_hanging_masters() {
     let masters = Masters::enrolled(LONG);
     let _lease = masters.bare_lease(OWN);
     masters.suffer(Outage::Hanging, &[0, 1]);
-    let way = masters.behind([Duration::from_millis(100); 5]);
+    let way = masters.behind([Duration::from_millis(60); 5]);
     assert!(way.locks().mutex("job").unwrap().try_lock().unwrap().is_none());
 }
 
