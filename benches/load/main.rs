@@ -37,6 +37,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     #[cfg(feature = "redis")]
     ("64 tasks, Redis", tasks::near),
     #[cfg(feature = "redis")]
+    ("across a network, Redis", tasks::far),
+    #[cfg(feature = "redis")]
     ("64 tasks, quorum", tasks::quorum),
     #[cfg(feature = "redis")]
     ("a pair, Redis", tasks::pairs),

@@ -12,9 +12,10 @@ use lockset_api::Released;
 use lockset_remote::redis::Redis;
 use lockset_remote::redlock::Redlock;
 use lockset_remote::{LeaseStore, Locks, RemoteLock};
+use redis::{Client, TlsCertificates};
 use rslock::LockManager;
-use testbed::{Proxy, Redis as Server};
-use tokio::runtime::{Builder, Runtime};
+use testbed::{Proxy, Redis as Server, RedisTls};
+use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
 use crate::measure::{Figure, Result, interleaved, median};
@@ -26,16 +27,48 @@ const TTL: Duration = Duration::from_secs(10);
 /// The delay to each server of the quorum, in each direction.
 const ONE_WAY: Duration = Duration::from_millis(1);
 
+/// The same for a server in the same region. With the proxy's own time, a round trip takes about
+/// 0.5 ms.
+const ONE_WAY_IN_REGION: Duration = Duration::from_micros(200);
+
 /// 64 tasks on 64 locks of one server on this machine.
 pub(crate) fn near(_: &[String]) -> Result<Vec<Figure>> {
-    let servers = [Server::start()?];
-    let urls = [servers[0].url()];
-    let alone = against_rslock(&one_thread()?, &servers, &urls, TASKS, 40)?;
-    let threads = Builder::new_multi_thread().enable_all().build()?;
-    let shared = against_rslock(&threads, &servers, &urls, TASKS, 40)?;
-    let mut figures = alone.speed("64 tasks in Redis", "rslock");
-    figures.insert(1, Figure::new("… on a multi-thread runtime", 1.0 / shared.ratio));
+    let tls = RedisTls::start()?;
+    let servers = [tls.server().pid()];
+    let plain = [Client::open(tls.server().url())?];
+    let secure = [trusting(&tls, &tls.url())?];
+    let measure = |clients, setup| against_rslock(setup, &servers, clients, TASKS, 40);
+    let mut figures = measure(&plain, Setup::OneThread)?.speed("64 tasks in Redis", "rslock");
+    let variants = [
+        ("… with TLS", &secure, Setup::OneThread),
+        ("… under `Locks::on`", &plain, Setup::LocksOn),
+        ("… under `Locks::on`, with TLS", &secure, Setup::LocksOn),
+        ("… on a multi-thread runtime", &plain, Setup::MultiThread),
+    ];
+    for (row, (what, clients, setup)) in (1..).zip(variants) {
+        figures.insert(row, Figure::new(what, 1.0 / measure(clients, setup)?.ratio));
+    }
     Ok(figures)
+}
+
+/// 64 tasks, and a single task, on a server in the same region.
+pub(crate) fn far(_: &[String]) -> Result<Vec<Figure>> {
+    let tls = RedisTls::start()?;
+    let servers = [tls.server().pid()];
+    let plain_wire = Proxy::with_delay(tls.server().addr(), ONE_WAY_IN_REGION)?;
+    let secure_wire = Proxy::with_delay(tls.addr(), ONE_WAY_IN_REGION)?;
+    let plain = [Client::open(format!("redis://{}", plain_wire.addr()))?];
+    let secure = [trusting(&tls, &format!("rediss://{}", secure_wire.addr()))?];
+    let many = |clients| against_rslock(Setup::OneThread, &servers, clients, TASKS, 40);
+    let one = |clients| against_rslock(Setup::OneThread, &servers, clients, 1, 50);
+    let lone = one(&plain)?;
+    Ok(vec![
+        Figure::new("64 tasks across a network, speed of rslock", 1.0 / many(&plain)?.ratio),
+        Figure::new("… with TLS", 1.0 / many(&secure)?.ratio),
+        Figure::new("a pair in a task across a network, time of rslock", lone.ratio),
+        Figure::new("… with TLS", one(&secure)?.ratio),
+        Figure::new("… µs a round trip, rslock", lone.wall[1] / 2.0),
+    ])
 }
 
 /// 64 tasks on 64 locks of a quorum of five.
@@ -43,8 +76,10 @@ pub(crate) fn quorum(_: &[String]) -> Result<Vec<Figure>> {
     let servers = (0..5).map(|_| Ok(Server::start()?)).collect::<Result<Vec<_>>>()?;
     let far = |server: &Server| Ok(Proxy::with_delay(server.addr(), ONE_WAY)?);
     let wires = servers.iter().map(far).collect::<Result<Vec<_>>>()?;
-    let urls: Vec<_> = wires.iter().map(|wire| format!("redis://{}", wire.addr())).collect();
-    let costs = against_rslock(&one_thread()?, &servers, &urls, TASKS, 10)?;
+    let client = |wire: &Proxy| Ok(Client::open(format!("redis://{}", wire.addr()))?);
+    let clients = wires.iter().map(client).collect::<Result<Vec<_>>>()?;
+    let pids: Vec<_> = servers.iter().map(Server::pid).collect();
+    let costs = against_rslock(Setup::OneThread, &pids, &clients, TASKS, 10)?;
     Ok(costs.speed("64 tasks in a quorum 1 ms away", "rslock"))
 }
 
@@ -52,23 +87,25 @@ pub(crate) fn quorum(_: &[String]) -> Result<Vec<Figure>> {
 pub(crate) fn pairs(_: &[String]) -> Result<Vec<Figure>> {
     const PAIRS: usize = 300;
 
-    let servers = [Server::start()?];
-    let urls = [servers[0].url()];
-    let alone = against_rslock(&one_thread()?, &servers, &urls, 1, PAIRS)?;
-    let threads = Builder::new_multi_thread().enable_all().build()?;
-    let shared = against_rslock(&threads, &servers, &urls, 1, PAIRS)?;
-    let mut figures = alone.time("a pair in a task", "rslock");
-    figures.insert(1, Figure::new("… on a multi-thread runtime", shared.ratio));
+    let server = Server::start()?;
+    let servers = [server.pid()];
+    let url = server.url();
+    let clients = [Client::open(&*url)?];
+    let measure = |setup| against_rslock(setup, &servers, &clients, 1, PAIRS);
+    let mut figures = measure(Setup::OneThread)?.time("a pair in a task", "rslock");
+    let shared = measure(Setup::MultiThread)?;
+    figures.insert(1, Figure::new("… under `Locks::on`", measure(Setup::LocksOn)?.ratio));
+    figures.insert(2, Figure::new("… on a multi-thread runtime", shared.ratio));
 
-    let lock = open(&urls)?.mutex("thread")?;
-    let mut bare = Bare::open(&urls[0])?;
+    let lock = Locks::new(Redis::new(&url)?).mutex("thread")?;
+    let mut bare = Bare::open(&url)?;
     let blocking = compare(&servers, PAIRS, |contestant| match contestant {
         0 => (0..PAIRS).try_for_each(|_| in_time(lock.lock()?.release()?)),
         _ => (0..PAIRS).try_for_each(|_| bare.pair()),
     })?;
     figures.extend(blocking.time("a blocking pair", "redis-rs"));
 
-    let mut clients = [Bare::with_fence(&urls[0])?, bare];
+    let mut clients = [Bare::with_fence(&url)?, bare];
     let least = compare(&servers, PAIRS, |contestant| {
         (0..PAIRS).try_for_each(|_| clients[contestant].pair())
     })?;
@@ -111,15 +148,34 @@ impl Costs {
     }
 }
 
+/// The runtime of the tasks, and who does Lockset's I/O.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Setup {
+    OneThread,
+    MultiThread,
+    /// The one thread of the tasks also does Lockset's I/O, as it does rslock's.
+    LocksOn,
+}
+
+/// `servers` has the ids of the servers' processes. Several `clients` are a quorum.
 fn against_rslock(
-    runtime: &Runtime,
-    servers: &[Server],
-    urls: &[String],
+    setup: Setup,
+    servers: &[u32],
+    clients: &[Client],
     tasks: usize,
     pairs: usize,
 ) -> Result<Costs> {
-    let locks = open(urls)?;
-    let manager = LockManager::new(urls.to_vec());
+    let runtime = match setup {
+        Setup::MultiThread => Builder::new_multi_thread().enable_all().build()?,
+        Setup::OneThread | Setup::LocksOn => Builder::new_current_thread().enable_all().build()?,
+    };
+    let store = |client| Arc::new(Redis::from_client(client)) as Arc<dyn LeaseStore>;
+    let locks = match clients {
+        [one] if setup == Setup::LocksOn => Locks::on(runtime.handle(), Redis::from_client(one)),
+        [one] => Locks::from(store(one)),
+        all => Locks::new(Redlock::new(all.iter().map(store).collect())?),
+    };
+    let manager = LockManager::from_clients(clients.to_vec());
     let names: Vec<_> = (0..tasks).map(|task| format!("job-{task}")).collect();
     compare(servers, tasks * pairs, |contestant| {
         runtime.block_on(async {
@@ -170,7 +226,7 @@ impl Bare {
         const UNLOCK: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
                               return redis.call('DEL', KEYS[1]) end return 0";
 
-        let mut connection = redis::Client::open(url)?.get_connection()?;
+        let mut connection = Client::open(url)?.get_connection()?;
         let hash = redis::Script::new(UNLOCK).load(&mut connection)?;
         let mut lock = redis::cmd("SET");
         lock.arg(&["bare", Self::TOKEN, "NX", "PX"]).arg(TTL.as_millis().to_string());
@@ -190,7 +246,7 @@ impl Bare {
                             return redis.call('PEXPIRE', KEYS[1], '10000')";
         const UNLOCK: &str = "return redis.call('HDEL', KEYS[1], ARGV[1])";
 
-        let mut connection = redis::Client::open(url)?.get_connection()?;
+        let mut connection = Client::open(url)?.get_connection()?;
         let mut call = |code| -> Result<redis::Cmd> {
             let hash = redis::Script::new(&[BEGIN, code].concat()).load(&mut connection)?;
             let mut call = redis::cmd("EVALSHA");
@@ -212,12 +268,11 @@ impl Bare {
 
 /// Lets Lockset (0) and its rival (1) take turns at `work`, which makes this many pairs.
 fn compare(
-    servers: &[Server],
+    servers: &[u32],
     pairs: usize,
     mut work: impl FnMut(usize) -> Result<()>,
 ) -> Result<Costs> {
-    let of_servers =
-        || servers.iter().map(|server| processor_time(server.pid())).sum::<Result<Duration>>();
+    let of_servers = || servers.iter().map(processor_time).sum::<Result<Duration>>();
     let per_pair = |time: Duration| time.as_secs_f64() * 1e6 / pairs as f64;
     let mut client = [Vec::new(), Vec::new()];
     let mut server = [Vec::new(), Vec::new()];
@@ -253,16 +308,10 @@ fn processor_time(process: impl std::fmt::Display) -> Result<Duration> {
     Ok(Duration::from_nanos(nanos))
 }
 
-fn open(urls: &[String]) -> Result<Locks> {
-    if let [url] = urls {
-        return Ok(Locks::new(Redis::new(url)?));
-    }
-    let store = |url: &String| Ok(Arc::new(Redis::new(url)?) as Arc<dyn LeaseStore>);
-    Ok(Locks::new(Redlock::new(urls.iter().map(store).collect::<Result<_>>()?)?))
-}
-
-fn one_thread() -> Result<Runtime> {
-    Ok(Builder::new_current_thread().enable_all().build()?)
+/// Returns a client for `url` that trusts the certificate of `server`.
+fn trusting(server: &RedisTls, url: &str) -> Result<Client> {
+    let root_cert = Some(fs::read(server.authority())?);
+    Ok(Client::build_with_tls(url, TlsCertificates { client_tls: None, root_cert })?)
 }
 
 fn in_time(released: Released) -> Result<()> {
