@@ -31,11 +31,11 @@
 //! 9. A caller may make its exchanges itself, but never overtakes a release, or a request for the
 //!    same lock, that the driver has to make ([`backlog`]). The driver finishes what a task has not
 //!    finished within a few milliseconds ([`errand`]).
-//! 10. A waiter that has reached its server outlasts a failover or an outage ([`patience`]).
+//! 10. A waiter that has reached its server outlasts a failover or an outage ([`wait_mode`]).
 //! 11. Leases that are due together are renewed together. If the renewals fall behind, the engine
 //!     requests no new leases ([`schedule`]).
 //! 12. While no other process waits for a busy lock, its lease passes from one waiter of this process
-//!     to the next, each with a fence of its own ([`line`](mod@line), [`relay`]).
+//!     to the next, each with a fence of its own ([`line`](mod@local_queue), [`relay`]).
 
 pub(crate) mod acquire;
 mod backlog;
@@ -43,15 +43,15 @@ mod contender;
 pub(crate) mod driver;
 mod errand;
 mod gate;
-mod line;
-mod passing;
-pub(crate) mod patience;
-pub(crate) mod relay;
+pub(crate) mod handoff;
+mod local_queue;
+mod multi_name_backoff;
 pub(crate) mod renewal;
 mod schedule;
 mod starts;
 mod suspension;
 mod telemetry;
+pub(crate) mod wait_mode;
 
 use core::mem;
 use core::ops::Deref;
@@ -70,8 +70,8 @@ use crate::{Mode, Op, Request};
 use driver::{Answer, Driver, answer};
 use errand::Errands;
 use gate::Gate;
-use line::Lines;
-use renewal::Terms;
+use local_queue::Lines;
+use renewal::LeaseConfig;
 use schedule::Schedule;
 use starts::Starts;
 
@@ -81,13 +81,13 @@ const LONGEST_RECORDING: Duration = Duration::from_secs(30);
 /// A store, with the driver and the schedule that do the work for its locks.
 #[derive(Clone)]
 pub(crate) struct Engine {
-    parts: Arc<Parts>,
+    inner: Arc<Inner>,
     /// Shared by the user's `Locks` and locks. Leases and the driver's tasks do without it.
     _owner: Option<Arc<Owner>>,
 }
 
 /// Tells the store when the user has dropped its last `Locks` and lock.
-struct Owner(Arc<Parts>);
+struct Owner(Arc<Inner>);
 
 impl Drop for Owner {
     fn drop(&mut self) {
@@ -97,7 +97,7 @@ impl Drop for Owner {
     }
 }
 
-pub(crate) struct Parts {
+pub(crate) struct Inner {
     pub(crate) store: Arc<dyn LeaseStore>,
     pub(crate) driver: Driver,
     /// Renews the leases of this store, and ends the leases that are not renewed.
@@ -110,24 +110,24 @@ pub(crate) struct Parts {
     starts: Arc<Starts>,
     /// Counts the abandoned requests that are being undone.
     gate: Arc<Gate>,
-    /// The process that owns these parts. A forked child uses `heir` instead.
+    /// The process that owns these parts. A forked child uses `after_fork` instead.
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
     is_used: AtomicBool,
-    heir: OnceBox<Engine>,
+    after_fork: OnceBox<Engine>,
 }
 
 impl Deref for Engine {
-    type Target = Parts;
+    type Target = Inner;
 
-    fn deref(&self) -> &Parts {
-        &self.parts
+    fn deref(&self) -> &Inner {
+        &self.inner
     }
 }
 
 impl Engine {
     pub(crate) fn new(store: Arc<dyn LeaseStore>, driver: Driver) -> Self {
-        let parts = Arc::new(Parts {
+        let inner = Arc::new(Inner {
             store,
             driver,
             schedule: Arc::default(),
@@ -137,9 +137,9 @@ impl Engine {
             gate: Arc::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
-            heir: OnceBox::new(),
+            after_fork: OnceBox::new(),
         });
-        Self { _owner: Some(Arc::new(Owner(Arc::clone(&parts)))), parts }
+        Self { _owner: Some(Arc::new(Owner(Arc::clone(&inner)))), inner }
     }
 
     /// Returns the engine for a new exchange with the server. Normally that is `self`. A forked
@@ -148,20 +148,20 @@ impl Engine {
     /// # Errors
     ///
     /// If the child cannot use the store: see [`LeaseStore::reopen`].
-    pub(crate) fn here(&self) -> Result<Self, Error> {
+    pub(crate) fn for_this_process(&self) -> Result<Self, Error> {
         let mut engine = self;
         while engine.process.is_gone() {
-            engine = match engine.heir.get() {
-                Some(heir) => heir,
+            engine = match engine.after_fork.get() {
+                Some(after_fork) => after_fork,
                 None => {
-                    let heir = engine.for_child()?;
-                    engine.heir.get_or_init(|| Box::new(heir))
+                    let after_fork = engine.for_child()?;
+                    engine.after_fork.get_or_init(|| Box::new(after_fork))
                 }
             };
         }
         // Relaxed: only a forked child reads the flag, and the child has a copy of all memory.
         engine.is_used.store(true, Ordering::Relaxed);
-        Ok(Self { parts: Arc::clone(&engine.parts), _owner: None })
+        Ok(Self { inner: Arc::clone(&engine.inner), _owner: None })
     }
 
     fn for_child(&self) -> Result<Self, Error> {
@@ -211,7 +211,10 @@ impl Engine {
         exchange: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Result<Answer<Result<T, Error>>, Error> {
         let (reply, answer) = answer();
-        self.here()?.driver.handle()?.spawn(async move { drop(reply.send(exchange.await)) });
+        self.for_this_process()?
+            .driver
+            .handle()?
+            .spawn(async move { drop(reply.send(exchange.await)) });
         Ok(answer)
     }
 
@@ -229,7 +232,7 @@ impl Engine {
         exchange: Op<'_, T>,
     ) -> Result<T, Error> {
         self.store.check(std::slice::from_ref(name), Mode::Exclusive)?;
-        let answer = limited(now() + Terms::default().time_limit(), exchange).await;
+        let answer = limited(now() + LeaseConfig::default().time_limit(), exchange).await;
         answer.map_err(|error| error.explain(&*self.store, doing).with_lock(name))
     }
 
@@ -240,7 +243,7 @@ impl Engine {
     pub(crate) async fn record_slot(&self, name: &Name, slot: u64) -> Result<SlotState, Error> {
         self.store.check(std::slice::from_ref(name), Mode::Exclusive)?;
         let until = now() + LONGEST_RECORDING;
-        let pause = Terms::default().backoff();
+        let pause = LeaseConfig::default().backoff();
         let error = loop {
             match limited(until, self.store.record_slot(name, slot)).await {
                 Ok(state) => return Ok(state),
@@ -260,24 +263,24 @@ impl Engine {
 
     /// Releases `request`. If that fails, tries again until twice the TTL has passed. By then, any
     /// lease that the server granted to the request has expired.
-    pub(crate) async fn withdraw(&self, request: &Request, terms: Terms) {
-        let until = now() + terms.ttl * 2;
+    pub(crate) async fn withdraw(&self, request: &Request, config: LeaseConfig) {
+        let until = now() + config.ttl * 2;
         // Later calls do not overtake the first try, but may overtake the retries.
         let mut first_try = Some((self.backlog_of_release(), self.gate.abandon()));
         while now() < until {
-            let soon = now() + terms.time_limit();
+            let soon = now() + config.time_limit();
             match limited(soon, self.store.release(request)).await {
                 Ok(_) => return,
                 // The server would only refuse again.
                 Err(error) if error.is_refusal() => return,
                 Err(_) => drop(first_try.take()),
             }
-            sleep(terms.backoff()).await;
+            sleep(config.backoff()).await;
         }
     }
 }
 
-impl Drop for Parts {
+impl Drop for Inner {
     /// Leaks the store in a forked child. Parent and child share the kernel's list of connections
     /// to watch for I/O events. If the child closed a connection, it would remove the connection
     /// from that list, and the parent would miss the events.

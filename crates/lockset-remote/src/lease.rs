@@ -13,7 +13,7 @@ use std::time::Duration;
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Lost, Name, Released};
 
 use crate::engine::driver::{Caller, Outcome, Work, answer};
-use crate::engine::relay::Departure;
+use crate::engine::handoff::Departure;
 use crate::engine::renewal::Held;
 use crate::{Mode, Request, RequestId};
 

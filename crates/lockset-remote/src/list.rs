@@ -9,7 +9,7 @@ use lockset_api::{Error, ErrorKind, Name};
 
 use crate::clock::{limited, now};
 use crate::engine::Engine;
-use crate::engine::renewal::Terms;
+use crate::engine::renewal::LeaseConfig;
 use crate::store::Status;
 
 /// The held locks of a server. [`Locks::list`](crate::Locks::list) creates it.
@@ -139,10 +139,10 @@ impl Listing {
                     .with_source(error)
             })?;
         }
-        let engine = self.engine.here()?;
+        let engine = self.engine.for_this_process()?;
         let prefix = Arc::clone(&self.prefix);
         let ask = async move {
-            let until = now() + Terms::default().time_limit();
+            let until = now() + LeaseConfig::default().time_limit();
             let page = limited(until, engine.store.list(&prefix, cursor.as_ref())).await;
             page.map_err(|error| error.explain(&*engine.store, "list the locks"))
         };

@@ -12,8 +12,8 @@ use lockset_api::{
 
 use crate::engine::acquire::Acquire;
 use crate::engine::driver::Caller;
-use crate::engine::patience::Patience;
-use crate::engine::renewal::{Renewal, Terms};
+use crate::engine::renewal::{LeaseConfig, Renewal};
+use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
 use crate::locks::{Locks, Observer};
 use crate::request::DisplayNames;
@@ -126,7 +126,7 @@ impl RemoteLock {
     ///
     /// As [`lock`](Self::lock).
     pub fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, Patience::Try)
+        self.claim.block_for(Mode::Exclusive, WaitMode::Try)
     }
 
     /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
@@ -146,7 +146,7 @@ impl RemoteLock {
     ///
     /// As [`lock`](Self::lock).
     pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, self.claim.patience(deadline))
+        self.claim.block_for(Mode::Exclusive, self.claim.wait_mode(deadline))
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
@@ -346,7 +346,7 @@ impl RemoteRwLock {
     ///
     /// As [`lock`](Self::lock).
     pub fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, Patience::Try)
+        self.claim.block_for(Mode::Exclusive, WaitMode::Try)
     }
 
     /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
@@ -356,7 +356,7 @@ impl RemoteRwLock {
     ///
     /// As [`lock`](Self::lock).
     pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, self.claim.patience(deadline))
+        self.claim.block_for(Mode::Exclusive, self.claim.wait_mode(deadline))
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
@@ -401,7 +401,7 @@ impl RemoteRwLock {
     ///
     /// As [`read`](Self::read).
     pub fn try_read(&self) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Shared, Patience::Try)
+        self.claim.block_for(Mode::Shared, WaitMode::Try)
     }
 
     /// Like [`read`](Self::read), but returns `Ok(None)` once `deadline` has passed. If it has
@@ -411,7 +411,7 @@ impl RemoteRwLock {
     ///
     /// As [`read`](Self::read).
     pub fn read_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Shared, self.claim.patience(deadline))
+        self.claim.block_for(Mode::Shared, self.claim.wait_mode(deadline))
     }
 
     /// Like [`read`](Self::read), for async code. Cancel-safe.
@@ -699,7 +699,7 @@ impl RemoteSemaphore {
     ///
     /// As [`acquire`](Self::acquire).
     pub fn try_acquire(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(self.mode(n)?, Patience::Try)
+        self.claim.block_for(self.mode(n)?, WaitMode::Try)
     }
 
     /// Like [`acquire`](Self::acquire), but returns `Ok(None)` once `deadline` has passed. If it
@@ -713,7 +713,7 @@ impl RemoteSemaphore {
         n: usize,
         deadline: Deadline,
     ) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(self.mode(n)?, self.claim.patience(deadline))
+        self.claim.block_for(self.mode(n)?, self.claim.wait_mode(deadline))
     }
 
     /// Like [`acquire`](Self::acquire), for async code. Cancel-safe.
@@ -833,7 +833,7 @@ pub(crate) struct Claim {
     locks: Locks,
     /// The names of the lock. The list is never empty.
     pub(crate) names: Arc<[Name]>,
-    terms: Terms,
+    config: LeaseConfig,
     note: Option<Arc<str>>,
 }
 
@@ -852,23 +852,23 @@ impl Claim {
             let refused = locks.engine.store.check(&names, mode);
             refused.map_err(|error| error.with_lock(DisplayNames(&names)))?;
         }
-        Ok(Self { locks: locks.clone(), names, terms: Terms::default(), note: None })
+        Ok(Self { locks: locks.clone(), names, config: LeaseConfig::default(), note: None })
     }
 
     pub(crate) fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
-        let terms = self.terms.with_ttl(ttl);
-        let terms = terms.map_err(|error| error.with_lock(DisplayNames(&self.names)))?;
-        Ok(Self { terms, ..self })
+        let config = self.config.with_ttl(ttl);
+        let config = config.map_err(|error| error.with_lock(DisplayNames(&self.names)))?;
+        Ok(Self { config, ..self })
     }
 
     pub(crate) fn with_margin(self, margin: Duration) -> Result<Self, Error> {
-        let terms = self.terms.with_margin(margin);
-        let terms = terms.map_err(|error| error.with_lock(DisplayNames(&self.names)))?;
-        Ok(Self { terms, ..self })
+        let config = self.config.with_margin(margin);
+        let config = config.map_err(|error| error.with_lock(DisplayNames(&self.names)))?;
+        Ok(Self { config, ..self })
     }
 
     pub(crate) fn with_renewal(mut self, renewal: Renewal) -> Self {
-        self.terms.renewal = renewal;
+        self.config.renewal = renewal;
         self
     }
 
@@ -883,26 +883,26 @@ impl Claim {
     }
 
     pub(crate) fn try_acquire(&self, mode: Mode) -> Acquire {
-        self.request(mode, Patience::Try, Caller::Awaits)
+        self.request(mode, WaitMode::Try, Caller::Awaits)
     }
 
     /// Waits until `deadline`. If the deadline has passed, makes one attempt. If the driver is a
     /// runtime of the caller, the wait begins at the future's first poll.
     pub(crate) fn acquire_until(&self, mode: Mode, deadline: Deadline) -> Acquire {
-        self.request(mode, self.patience(deadline), Caller::Awaits)
+        self.request(mode, self.wait_mode(deadline), Caller::Awaits)
     }
 
     /// Like [`acquire_until`](Self::acquire_until), but the wait always begins at once.
     pub(crate) fn start(&self, mode: Mode, deadline: Deadline) -> Acquire {
-        self.request(mode, self.patience(deadline), Caller::GoesOn)
+        self.request(mode, self.wait_mode(deadline), Caller::GoesOn)
     }
 
-    fn patience(&self, deadline: Deadline) -> Patience {
-        self.locks.engine.driver.ahead(deadline).map_or(Patience::Try, Patience::Until)
+    fn wait_mode(&self, deadline: Deadline) -> WaitMode {
+        self.locks.engine.driver.ahead(deadline).map_or(WaitMode::Try, WaitMode::Until)
     }
 
-    fn request(&self, mode: Mode, patience: Patience, caller: Caller) -> Acquire {
-        let request = Request::of(Arc::clone(&self.names), mode, self.terms.ttl);
+    fn request(&self, mode: Mode, wait_mode: WaitMode, caller: Caller) -> Acquire {
+        let request = Request::of(Arc::clone(&self.names), mode, self.config.ttl);
         let request = request.map(|request| {
             let mut holder = self.locks.holder.clone().unwrap_or(request.holder);
             if let Mode::Permits { of, .. } = mode {
@@ -910,17 +910,17 @@ impl Claim {
             }
             Request { holder, note: self.note.clone(), ..request }
         });
-        Acquire::new(&self.locks.engine, request, self.terms, patience, caller)
+        Acquire::new(&self.locks.engine, request, self.config, wait_mode, caller)
     }
 
     /// Like [`acquire`](Self::acquire), but blocks the thread.
     fn block(&self, mode: Mode) -> Result<RemoteLease, Error> {
-        self.block_for(mode, Patience::Until(Deadline::NEVER))?.ok_or_else(timed_out)
+        self.block_for(mode, WaitMode::Until(Deadline::NEVER))?.ok_or_else(timed_out)
     }
 
-    fn block_for(&self, mode: Mode, patience: Patience) -> Result<Option<RemoteLease>, Error> {
+    fn block_for(&self, mode: Mode, wait_mode: WaitMode) -> Result<Option<RemoteLease>, Error> {
         // Nothing is requested if `block_on` refuses to block.
-        let acquisition = async { self.request(mode, patience, Caller::Blocks).await };
+        let acquisition = async { self.request(mode, wait_mode, Caller::Blocks).await };
         self.locks.engine.driver.block_on(acquisition)
     }
 
@@ -929,7 +929,7 @@ impl Claim {
         let mut lock = f.debug_struct(what);
         lock.field("store", &self.locks.engine.store.label());
         lock.field("name", &DisplayNames(&self.names).to_string());
-        lock.field("ttl", &self.terms.ttl).field("renewal", &self.terms.renewal).finish()
+        lock.field("ttl", &self.config.ttl).field("renewal", &self.config.renewal).finish()
     }
 }
 

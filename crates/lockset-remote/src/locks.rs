@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use crate::clock::{limited, now};
 use crate::engine::Engine;
 use crate::engine::driver::{Answer, Driver, answer};
-use crate::engine::renewal::{Held, Terms};
+use crate::engine::renewal::{Held, LeaseConfig};
 use crate::in_memory::InMemory;
 use crate::lease::{RemoteLease, Ticket};
 use crate::list::Listing;
@@ -295,21 +295,21 @@ impl Locks {
         &self,
         ticket: Ticket,
     ) -> impl Future<Output = Result<RemoteLease, Error>> + Send + 'static {
-        let engine = self.engine.here();
+        let engine = self.engine.for_this_process();
         let resumed = self.engine.on_driver(async move {
             let engine = engine?;
             let suspended = engine.suspended();
             let asked = now();
-            let terms = Terms::default().with_ttl(ticket.ttl)?;
+            let config = LeaseConfig::default().with_ttl(ticket.ttl)?;
             let Ticket { id, names, mode, fence, .. } = ticket;
-            let mut request = Request { id, ..Request::of(names, mode, terms.ttl)? };
+            let mut request = Request { id, ..Request::of(names, mode, config.ttl)? };
             // A quorum records the fence in the votes that it adds to the lease.
             request.holder = crate::holder::with_fence(&request.holder, fence);
-            let until = asked + terms.time_limit();
+            let until = asked + config.time_limit();
             let lock = request.display_names().to_string();
             match limited(until, engine.store.resume(&request)).await {
                 Ok(Renewed::Yes) => {
-                    let held = Held::start(engine, request, terms, fence, asked, suspended);
+                    let held = Held::start(engine, request, config, fence, asked, suspended);
                     Ok(RemoteLease::of(held))
                 }
                 Ok(Renewed::Gone) => Err(ended(&request)),
@@ -347,7 +347,7 @@ impl Locks {
         &self,
         name: &str,
     ) -> impl Future<Output = Result<Status, Error>> + Send + 'static {
-        let engine = self.engine.here();
+        let engine = self.engine.for_this_process();
         let name = Name::new(name);
         self.engine.on_driver(async move { engine?.inspect(&name?).await })
     }
@@ -415,7 +415,7 @@ impl Locks {
     ///
     /// As [`revoke`](Self::revoke).
     pub async fn revoke_async(&self, name: &str, holder: RequestId) -> Result<Withdrawn, Error> {
-        let engine = self.engine.here()?;
+        let engine = self.engine.for_this_process()?;
         let name = Name::new(name)?;
         let revoke = async move {
             engine.ask(&name, "revoke the lease", engine.store.revoke(&name, holder)).await
@@ -464,7 +464,7 @@ impl Locks {
             let why = format!("a slot's number is at most {}, not {slot}", i64::MAX);
             return Err(Error::new(ErrorKind::Config, why).with_lock(name));
         }
-        let engine = self.engine.here()?;
+        let engine = self.engine.for_this_process()?;
         let name = Name::new(name)?;
         self.engine.on_driver(async move { engine.record_slot(&name, slot).await }).await
     }
@@ -499,7 +499,7 @@ impl Locks {
     ///
     /// As [`inspect`](Self::inspect).
     pub async fn slots_async(&self, name: &str) -> Result<Slots, Error> {
-        let engine = self.engine.here()?;
+        let engine = self.engine.for_this_process()?;
         let name = Name::new(name)?;
         let read =
             async move { engine.ask(&name, "read the slots", engine.store.slots(&name)).await };
@@ -525,7 +525,7 @@ impl Locks {
     ///
     /// As [`note_slots`](Self::note_slots).
     pub async fn note_slots_async(&self, name: &str, notes: &SlotNotes) -> Result<(), Error> {
-        let engine = self.engine.here()?;
+        let engine = self.engine.for_this_process()?;
         let name = Name::new(name)?;
         let notes = notes.clone();
         let change = async move {
@@ -617,9 +617,9 @@ impl Observer {
             let answer = match &mut self.poll {
                 Some(poll) => poll.await,
                 None => {
-                    // Call `here` before the sleep: a forked child may not have a runtime to sleep
+                    // Call `for_this_process` before the sleep: a forked child may not have a runtime to sleep
                     // on.
-                    let engine = self.engine.here()?;
+                    let engine = self.engine.for_this_process()?;
                     let name = self.name.clone();
                     if let Some(at) = self.next {
                         self.sleep_until(at).await?;

@@ -26,7 +26,7 @@ const LONGEST: Duration = Duration::from_millis(500);
 
 /// The state of one process. In a child that was forked from this process, `next` holds the child's
 /// state.
-pub(crate) struct Home {
+pub(crate) struct ProcessState {
     process: Process,
     /// The runtime of the driver's thread, which starts when it is first needed.
     driver: OnceLock<Result<Handle, String>>,
@@ -45,7 +45,7 @@ pub(crate) struct Home {
     next: OnceBox<Self>,
 }
 
-impl Home {
+impl ProcessState {
     fn new() -> Self {
         Self {
             process: Process::current(),
@@ -61,17 +61,17 @@ impl Home {
     }
 
     pub(crate) fn current() -> &'static Self {
-        static FIRST: OnceBox<Home> = OnceBox::new();
-        let mut home = FIRST.get_or_init(|| {
+        static FIRST: OnceBox<ProcessState> = OnceBox::new();
+        let mut state = FIRST.get_or_init(|| {
             // Forked children inherit the registered function. Threads that come here together each
             // register it.
             finish_at_exit();
             Box::new(Self::new())
         });
-        while home.process.is_gone() {
-            home = home.next.get_or_init(|| Box::new(Self::new()));
+        while state.process.is_gone() {
+            state = state.next.get_or_init(|| Box::new(Self::new()));
         }
-        home
+        state
     }
 
     /// Returns the runtime of the driver's thread. The thread runs as long as the process.
@@ -153,21 +153,21 @@ fn start() -> Result<Handle, String> {
 /// Work that has to be done before the process ends. Such work is a release, or a request that may
 /// have to be undone. If the process ended first, the lock could stay taken.
 #[must_use = "the work counts as finished when this is dropped"]
-pub(crate) struct Unfinished(&'static Home);
+pub(crate) struct Unfinished(&'static ProcessState);
 
 impl Unfinished {
     pub(crate) fn begin() -> Self {
-        let home = Home::current();
-        *home.unfinished.lock() += 1;
-        Self(home)
+        let state = ProcessState::current();
+        *state.unfinished.lock() += 1;
+        Self(state)
     }
 
     pub(crate) async fn process_ends(&self) {
-        // Relaxed: see `Home::finish`.
+        // Relaxed: see `ProcessState::finish`.
         if self.0.is_over.load(Ordering::Relaxed) {
             pending().await
         }
-        // The semaphore has no permits, so this waits until `Home::finish` closes it.
+        // The semaphore has no permits, so this waits until `ProcessState::finish` closes it.
         drop(self.0.ending.acquire().await);
     }
 }
@@ -176,7 +176,7 @@ impl Drop for Unfinished {
     fn drop(&mut self) {
         let mut unfinished = self.0.unfinished.lock();
         *unfinished -= 1;
-        // `Home::finish` closes the semaphore before it locks the counter. So if `finish` is
+        // `ProcessState::finish` closes the semaphore before it locks the counter. So if `finish` is
         // waiting for this work, the check below sees a closed semaphore.
         if *unfinished == 0 && self.0.ending.is_closed() {
             self.0.finished.notify_all();
@@ -215,6 +215,6 @@ extern "C" fn finish() {
     // The driver's own thread may call `exit`, for example in the callback for a lost lease. That
     // thread then does no more work, so waiting for it would be pointless.
     if !IS_DRIVER.get() {
-        Home::current().finish();
+        ProcessState::current().finish();
     }
 }

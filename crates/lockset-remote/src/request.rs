@@ -8,7 +8,7 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
 use crate::holder;
-use crate::process::Home;
+use crate::process::ProcessState;
 
 /// A request for a lock, as a [`LeaseStore`](crate::LeaseStore) sees it.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ impl Request {
     /// If the system gives no random numbers.
     pub fn of(names: Arc<[Name]>, mode: Mode, ttl: Duration) -> Result<Self, Error> {
         let id = RequestId::random()?;
-        let holder = Home::current().holder(holder::of_this_program);
+        let holder = ProcessState::current().holder(holder::of_this_program);
         Ok(Self { id, names, mode, ttl, holder, note: None, floor: None })
     }
 

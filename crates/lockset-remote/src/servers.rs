@@ -19,6 +19,8 @@ pub mod sqlite;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;
 
+#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
+mod capacity;
 #[cfg(any(
     feature = "etcd-store",
     feature = "mysql",
@@ -30,8 +32,6 @@ pub mod zookeeper;
 mod credentials;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod holdings;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
-mod line;
 #[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
 mod login;
 #[cfg(any(
@@ -50,9 +50,9 @@ mod pool;
 #[allow(dead_code, reason = "no server needs all of it")]
 mod prefix;
 #[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
-mod room;
-#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
 mod session_ttls;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod shared_wait;
 #[cfg(any(
     feature = "etcd-store-tls",
     feature = "mysql-tls",

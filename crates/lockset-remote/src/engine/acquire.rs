@@ -15,10 +15,10 @@ use tokio::time::{sleep, sleep_until};
 use super::backlog::{Backlog, Route, Unanswered};
 use super::contender::{Contender, Progress, Won};
 use super::driver::{Caller, Outcome, Work, answer};
-use super::line::Seat;
-use super::patience::Patience;
-use super::relay::Baton;
-use super::renewal::{Held, Terms};
+use super::handoff::ReservedFences;
+use super::local_queue::Seat;
+use super::renewal::{Held, LeaseConfig};
+use super::wait_mode::WaitMode;
 use super::{Engine, gate, telemetry};
 use crate::clock::now;
 use crate::lease::RemoteLease;
@@ -41,7 +41,7 @@ type Acquired = Result<Option<RemoteLease>, Error>;
 #[must_use = "dropping the future gives up the wait"]
 pub struct Acquire {
     state: State,
-    patience: Patience,
+    wait_mode: WaitMode,
     /// Dropped after `state`, whose end tells the driver that the caller has gone.
     unanswered: Unanswered,
 }
@@ -51,13 +51,13 @@ impl Acquire {
     pub(crate) fn new(
         engine: &Engine,
         request: Result<Request, Error>,
-        terms: Terms,
-        patience: Patience,
+        config: LeaseConfig,
+        wait_mode: WaitMode,
         caller: Caller,
     ) -> Self {
         let mut unanswered = Unanswered::default();
         let started = request.and_then(|request| {
-            let engine = engine.here()?;
+            let engine = engine.for_this_process()?;
             unanswered = Unanswered::new(&engine);
             let (reply, answer) = answer();
             let waiter = Waiter {
@@ -65,8 +65,8 @@ impl Acquire {
                 began: engine.driver.clock()(),
                 engine: engine.clone(),
                 request,
-                terms,
-                patience,
+                config,
+                wait_mode,
                 reply,
             };
             let work = match engine.enter(waiter) {
@@ -76,13 +76,13 @@ impl Acquire {
             Ok(Outcome::of(work, answer))
         });
         let state = started.map_or_else(|error| State::Failed(Some(error)), State::Waiting);
-        Self { state, patience, unanswered }
+        Self { state, wait_mode, unanswered }
     }
 
     /// Requests the lock again, because the previous lease ended before the caller received it.
-    fn again(lost: &Held, patience: Patience) -> Self {
+    fn again(lost: &Held, wait_mode: WaitMode) -> Self {
         let request = RequestId::random().map(|id| Request { id, ..lost.request.clone() });
-        Self::new(&lost.engine, request, lost.terms, patience, Caller::GoesOn)
+        Self::new(&lost.engine, request, lost.config, wait_mode, Caller::GoesOn)
     }
 }
 
@@ -107,7 +107,7 @@ impl Future for Acquire {
             }
             match lease.received() {
                 Ok(lease) => return Poll::Ready(Ok(Some(lease))),
-                Err(lost) => *self = Self::again(&lost, self.patience),
+                Err(lost) => *self = Self::again(&lost, self.wait_mode),
             }
         }
     }
@@ -144,8 +144,8 @@ fn renew(lease: RemoteLease) -> Result<Outcome<Acquired>, Error> {
 pub(super) struct Waiter {
     engine: Engine,
     pub(super) request: Request,
-    terms: Terms,
-    pub(super) patience: Patience,
+    config: LeaseConfig,
+    pub(super) wait_mode: WaitMode,
     pub(super) began: Instant,
     reply: oneshot::Sender<Acquired>,
     span: telemetry::Wait,
@@ -159,23 +159,23 @@ impl Waiter {
 
     /// Requests the lock from the server.
     pub(super) fn start(self, caller: Caller, seat: Option<Seat>) -> Result<Work, Error> {
-        let Self { engine, request, terms, patience, began, reply, span } = self;
+        let Self { engine, request, config, wait_mode, began, reply, span } = self;
         let (route, backlog) = engine.route(caller, &request, || engine.backlog_of(&request));
-        let deadline = patience.deadline();
+        let deadline = wait_mode.deadline();
         let client =
             Client { reply, deadline, began, engine: engine.clone(), request: request.clone() };
-        let contender = Contender::new(engine.clone(), request, terms, patience, route.caller());
+        let contender = Contender::new(engine.clone(), request, config, wait_mode, route.caller());
         let task = Task { contender, seat, backlog, unfinished: engine.driver.unfinished() };
         engine.start(Box::pin(span.around(task.run(client))), route)
     }
 
     /// Answers with a lease that the server keeps under the id of an earlier holder.
-    pub(super) fn inherit(self, id: RequestId, won: &Won, baton: Baton) {
-        let Self { engine, request, terms, began, reply, span, .. } = self;
+    pub(super) fn inherit(self, id: RequestId, won: &Won, fences: ReservedFences) {
+        let Self { engine, request, config, began, reply, span, .. } = self;
         span.end_with(|| telemetry::acquired(&*engine.store, &request, "granted", began));
         let request = Request { id, ..request };
-        let held = Held::start(engine, request, terms, won.fence, won.since, won.suspended);
-        held.carry(baton);
+        let held = Held::start(engine, request, config, won.fence, won.since, won.suspended);
+        held.carry(fences);
         // If the caller has gone, the lease is dropped, which passes it on or releases it.
         drop(reply.send(Ok(Some(RemoteLease::of(held)))));
     }
@@ -270,10 +270,10 @@ impl Task {
 
     fn grant(self, client: Client, won: &Won) {
         drop(self.backlog);
-        let Contender { engine, request, terms, .. } = self.contender;
-        let held = Held::start(engine, request, terms, won.fence, won.since, won.suspended);
+        let Contender { engine, request, config, .. } = self.contender;
+        let held = Held::start(engine, request, config, won.fence, won.since, won.suspended);
         if let Some(seat) = self.seat {
-            held.carry(Baton::new(seat, won));
+            held.carry(ReservedFences::new(seat, won));
         }
         // If the caller has gone, the lease is dropped, which releases the lock.
         client.answer("granted", Ok(Some(RemoteLease::of(held))));

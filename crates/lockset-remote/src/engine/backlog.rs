@@ -16,9 +16,9 @@ use tokio::runtime::Handle;
 
 use super::driver::{BoxedWork, Caller, Work};
 use super::errand::poll_once;
-use super::{Driver, Engine, Parts};
+use super::{Driver, Engine, Inner};
 use crate::Request;
-use crate::process::{COUNTERS, Home};
+use crate::process::{COUNTERS, ProcessState};
 use crate::store::Direct;
 
 /// Who makes the exchanges of a call.
@@ -103,7 +103,7 @@ impl Engine {
             && is_idle(Kind::Releases)
             && request.names.iter().map(Kind::Requests).all(is_idle)
             // While the process ends, the driver undoes new requests instead of granting them.
-            && !Home::current().is_ending()
+            && !ProcessState::current().is_ending()
             // A thread that is ending cannot enter the driver's runtime, whose timers the work needs.
             && !Handle::try_current().is_err_and(|why| why.is_thread_local_destroyed())
     }
@@ -135,7 +135,7 @@ impl Engine {
     fn counter(&self, kind: Kind<'_>) -> &'static AtomicU32 {
         let mut hasher = DefaultHasher::new();
         (self.store.label(), kind).hash(&mut hasher);
-        &Home::current().backlog.0[hasher.finish() as usize % COUNTERS]
+        &ProcessState::current().backlog.0[hasher.finish() as usize % COUNTERS]
     }
 }
 
@@ -151,11 +151,11 @@ enum Kind<'a> {
 /// A request whose caller has no answer yet. If this is dropped, the caller has given up, and its
 /// next call must not overtake the withdrawal.
 #[derive(Default)]
-pub(super) struct Unanswered(Weak<Parts>);
+pub(super) struct Unanswered(Weak<Inner>);
 
 impl Unanswered {
     pub(super) fn new(engine: &Engine) -> Self {
-        Self(Arc::downgrade(&engine.parts))
+        Self(Arc::downgrade(&engine.inner))
     }
 
     pub(super) fn answered(&mut self) {
@@ -165,8 +165,8 @@ impl Unanswered {
 
 impl Drop for Unanswered {
     fn drop(&mut self) {
-        let Some(parts) = self.0.upgrade() else { return };
-        let engine = Engine { parts, _owner: None };
+        let Some(inner) = self.0.upgrade() else { return };
+        let engine = Engine { inner, _owner: None };
         if !engine.process.is_gone() && engine.direct().is_some() {
             // The driver has been told of the withdrawal, so it begins that before this.
             let route = Route::Driver(Caller::GoesOn, Some(engine.backlog_of_release()));

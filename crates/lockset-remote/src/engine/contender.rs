@@ -10,9 +10,9 @@ use tokio::time::{sleep, sleep_until};
 
 use super::Engine;
 use super::driver::Caller;
-use super::passing::Passing;
-use super::patience::{Failures, Patience, Verdict};
-use super::renewal::Terms;
+use super::multi_name_backoff::MultiNameBackoff;
+use super::renewal::LeaseConfig;
+use super::wait_mode::{Failures, Verdict, WaitMode};
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
 use crate::store::{Attempt, Grant, Passed, Renewed, StoreError, Wake};
@@ -22,14 +22,14 @@ use crate::{Request, RequestId};
 pub(super) struct Contender {
     pub(super) engine: Engine,
     pub(super) request: Request,
-    pub(super) terms: Terms,
-    patience: Patience,
+    pub(super) config: LeaseConfig,
+    wait_mode: WaitMode,
     caller: Caller,
     rounds: u32,
-    trace: Trace,
+    on_server: ServerState,
     failures: Failures,
     /// `None` until a request for several names waits for the first time.
-    passing: Option<Passing>,
+    backoff: Option<MultiNameBackoff>,
 }
 
 /// A grant that is about to become a lease.
@@ -55,13 +55,23 @@ impl Contender {
     pub(super) fn new(
         engine: Engine,
         request: Request,
-        terms: Terms,
-        patience: Patience,
+        config: LeaseConfig,
+        wait_mode: WaitMode,
         caller: Caller,
     ) -> Self {
-        let failures = Failures::new(patience, terms);
-        let trace = Trace::None;
-        Self { engine, request, terms, patience, caller, rounds: 0, trace, failures, passing: None }
+        let failures = Failures::new(wait_mode, config);
+        let on_server = ServerState::None;
+        Self {
+            engine,
+            request,
+            config,
+            wait_mode,
+            caller,
+            rounds: 0,
+            on_server,
+            failures,
+            backoff: None,
+        }
     }
 
     /// Returns the grant, or `None` if the caller only tries a lock that is taken.
@@ -83,8 +93,8 @@ impl Contender {
 
     /// Releases whatever the request may have on the server.
     pub(super) async fn undo(&self) {
-        if self.trace != Trace::None {
-            self.engine.withdraw(&self.request, self.terms).await;
+        if self.on_server != ServerState::None {
+            self.engine.withdraw(&self.request, self.config).await;
         }
     }
 
@@ -92,27 +102,27 @@ impl Contender {
     /// such an id.
     pub(super) fn change_id(&mut self) -> Result<(), StoreError> {
         self.request.id = RequestId::random().map_err(StoreError::refused)?;
-        self.trace = Trace::None;
+        self.on_server = ServerState::None;
         Ok(())
     }
 
     async fn round(&mut self, progress: &Progress) -> Result<Round, StoreError> {
         self.rounds = self.rounds.saturating_add(1);
-        if self.trace == Trace::Spoiled {
-            let until = now() + self.terms.time_limit();
+        if self.on_server == ServerState::UnwantedGrant {
+            let until = now() + self.config.time_limit();
             limited(until, self.engine.store.release(&self.request)).await?;
             self.change_id()?;
             *progress.id.lock() = self.request.id;
             return Ok(Round::Again);
         }
-        if self.trace == Trace::None {
+        if self.on_server == ServerState::None {
             self.engine.schedule.admit()?;
         }
         let suspended = self.engine.suspended();
         let asked = now();
         let attempt = self.attempt(asked).await?;
         if matches!(attempt, Attempt::Queued { .. }) {
-            self.trace = Trace::Possible;
+            self.on_server = ServerState::Possible;
         }
         let grant = match attempt {
             Attempt::Granted(fence) => Grant::new(fence, asked),
@@ -120,7 +130,7 @@ impl Contender {
             Attempt::Stranger | Attempt::VotedFor { .. } => {
                 return Err(StoreError::refused("it does not know that it is in a quorum"));
             }
-            Attempt::Busy { .. } | Attempt::Queued { .. } if self.patience.is_try() => {
+            Attempt::Busy { .. } | Attempt::Queued { .. } if self.wait_mode.is_try() => {
                 return Ok(Round::Taken);
             }
             Attempt::Busy { held: retry_after } | Attempt::Queued { held: retry_after } => {
@@ -134,17 +144,17 @@ impl Contender {
         };
         self.request.id = grant.held_as.unwrap_or(self.request.id);
         // If no lease comes of this grant, it has to be released.
-        self.trace = Trace::Spoiled;
+        self.on_server = ServerState::UnwantedGrant;
         self.freshen(Won { fence: grant.fence, since: grant.since, suspended }).await
     }
 
     async fn attempt(&self, asked: Instant) -> Result<Attempt, StoreError> {
         // A grant is useless if it arrives after its lease has expired, so stop waiting by then.
-        let until = self.terms.deadline(asked).min(asked + self.terms.time_limit());
-        let time_left = self.patience.time_left();
+        let until = self.config.deadline(asked).min(asked + self.config.time_limit());
+        let time_left = self.wait_mode.time_left();
         // With no time left, the store takes the attempt for a try, which may block the caller. But
         // a caller that has reached its deadline must not be blocked.
-        let may_block = !time_left.is_zero() || self.patience.is_try();
+        let may_block = !time_left.is_zero() || self.wait_mode.is_try();
         let attempt = match self.engine.direct() {
             Some(store) if self.caller == Caller::Blocks && may_block => {
                 store.attempt_blocking(&self.request, time_left)
@@ -157,21 +167,22 @@ impl Contender {
     /// Waits until the lock is granted or another attempt is due.
     async fn wait(&mut self, retry_after: Duration) -> Result<Wake, StoreError> {
         let mut news = self.engine.store.wait(&self.request, self.rounds, retry_after);
-        if self.request.names.len() == 1 || self.trace == Trace::None {
+        if self.request.names.len() == 1 || self.on_server == ServerState::None {
             return news.await;
         }
-        let passing = self.passing.get_or_insert_with(|| Passing::new(&self.request, now()));
+        let backoff =
+            self.backoff.get_or_insert_with(|| MultiNameBackoff::new(&self.request, now()));
         loop {
             let let_pass = async {
-                sleep_until(passing.due.into()).await;
-                let until = now() + self.terms.time_limit();
+                sleep_until(backoff.due.into()).await;
+                let until = now() + self.config.time_limit();
                 limited(until, self.engine.store.let_pass(&self.request)).await
             };
             tokio::select! {
                 biased;
                 news = &mut news => return news,
                 // If the server has failed, the wait reports that.
-                passed = let_pass => passing.plan_next(passed.unwrap_or(Passed::None), now()),
+                passed = let_pass => backoff.plan_next(passed.unwrap_or(Passed::None), now()),
             }
         }
     }
@@ -181,13 +192,13 @@ impl Contender {
         let suspended = self.engine.suspended();
         let asked = now();
         let age = (asked + suspended).saturating_duration_since(won.since + won.suspended);
-        if age <= self.terms.fresh_for() {
+        if age <= self.config.fresh_for() {
             return Ok(Round::Won(won));
         }
-        let until = asked + self.terms.stale_after().min(self.terms.time_limit());
+        let until = asked + self.config.stale_after().min(self.config.time_limit());
         match limited(until, self.engine.store.renew(&self.request)).await? {
             Renewed::Yes => Ok(Round::Won(Won { since: asked, suspended, ..won })),
-            Renewed::Gone if self.patience.is_try() => {
+            Renewed::Gone if self.wait_mode.is_try() => {
                 Err(StoreError::interrupted("the lease had ended when its grant arrived"))
             }
             Renewed::Gone => Ok(Round::Again),
@@ -196,19 +207,19 @@ impl Contender {
 
     /// Pauses after a failed round, or returns the error if it ends the wait.
     async fn recover(&mut self, error: StoreError, progress: &Progress) -> Result<(), StoreError> {
-        if self.trace == Trace::None && error.may_leave_trace() {
-            self.trace = Trace::Possible;
+        if self.on_server == ServerState::None && error.may_leave_trace() {
+            self.on_server = ServerState::Possible;
         }
         if self.engine.store.may_fail_over() {
             self.failures.put_off();
         }
         match self.failures.judge(&error) {
             Verdict::Retry => {}
-            Verdict::StartOver => self.trace = Trace::Spoiled,
+            Verdict::StartOver => self.on_server = ServerState::UnwantedGrant,
             Verdict::GiveUp => return Err(error),
         }
         *progress.failure.lock() = Some(error);
-        progress.unless_stopped(sleep(self.terms.backoff())).await;
+        progress.unless_stopped(sleep(self.config.backoff())).await;
         Ok(())
     }
 }
@@ -253,10 +264,10 @@ enum Round {
 
 /// What the server has under the request's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trace {
+enum ServerState {
     None,
     /// Perhaps a place in the queue, or a grant. The next attempt finds it.
     Possible,
     /// Perhaps a grant that the caller will not get. It is released before the next attempt.
-    Spoiled,
+    UnwantedGrant,
 }

@@ -14,7 +14,7 @@ use tokio::sync::oneshot::{self, Receiver};
 use tokio::task::unconstrained;
 
 use crate::clock::now;
-use crate::process::{Home, Process, Unfinished};
+use crate::process::{Process, ProcessState, Unfinished};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Driver {
@@ -62,7 +62,7 @@ impl Driver {
 
     pub(crate) fn handle(&self) -> Result<&Handle, Error> {
         match self {
-            Self::Process => Home::current().driver(),
+            Self::Process => ProcessState::current().driver(),
             Self::Given(handle) | Self::Paused(handle) => Ok(handle),
         }
     }

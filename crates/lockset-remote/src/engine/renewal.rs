@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Released, Term};
 
 use super::driver::Caller;
-use super::relay::{Baton, Departure, Question};
+use super::handoff::{Departure, HandoffRequest, ReservedFences};
 use super::schedule::Due;
 use super::{Engine, telemetry};
 use crate::Request;
@@ -74,20 +74,20 @@ impl fmt::Debug for LossNotice {
 
 /// How long a grant lasts, and for how long it is renewed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct LeaseConfig {
     pub(crate) ttl: Duration,
     pub(crate) renewal: Renewal,
     /// A lease counts as lost this long before its end.
     pub(crate) margin: Duration,
 }
 
-impl Default for Terms {
+impl Default for LeaseConfig {
     fn default() -> Self {
         Self { ttl: DEFAULT_TTL, renewal: Renewal::default(), margin: Duration::ZERO }
     }
 }
 
-impl Terms {
+impl LeaseConfig {
     pub(crate) fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
         if !(SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
             return Err(Error::new(
@@ -178,7 +178,7 @@ const SHORTEST_TTL: Duration = Duration::from_millis(20);
 /// A longer TTL is usually a mistake in units, and a dead holder would keep the lock that long.
 const LONGEST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The longest time limit of one exchange, whatever the TTL: see [`Terms::time_limit`].
+/// The longest time limit of one exchange, whatever the TTL: see [`LeaseConfig::time_limit`].
 const LONGEST_EXCHANGE: Duration = Duration::from_secs(5);
 
 /// The state of one lease, shared by its holder and the driver, which runs renewals in the
@@ -186,14 +186,14 @@ const LONGEST_EXCHANGE: Duration = Duration::from_secs(5);
 pub(crate) struct Held {
     pub(crate) engine: Engine,
     pub(crate) request: Request,
-    pub(crate) terms: Terms,
+    pub(crate) config: LeaseConfig,
     pub(crate) term: Term,
     pub(crate) fence: Fence,
     /// An instant that was certainly before the server started to count the lease's time.
     since: Instant,
     next: Mutex<Next>,
     /// `None` if the lease cannot be passed on.
-    baton: Mutex<Option<Baton>>,
+    fences: Mutex<Option<ReservedFences>>,
     _span: telemetry::Span,
 }
 
@@ -203,31 +203,31 @@ impl Held {
     pub(crate) fn start(
         engine: Engine,
         request: Request,
-        terms: Terms,
+        config: LeaseConfig,
         fence: Fence,
         since: Instant,
         suspended: Duration,
     ) -> Arc<Self> {
-        let term = Term::until_by(engine.lease_clock(), terms.deadline(since + suspended));
+        let term = Term::until_by(engine.lease_clock(), config.deadline(since + suspended));
         let next = Mutex::new(Next::New);
         let _span = telemetry::Span::lease(&*engine.store, &request, fence);
-        let baton = Mutex::new(None);
+        let fences = Mutex::new(None);
         let held =
-            Arc::new(Self { engine, request, terms, term, fence, since, next, baton, _span });
+            Arc::new(Self { engine, request, config, term, fence, since, next, fences, _span });
         held.engine.store.watch(&held.request, LossNotice(Arc::downgrade(&held)));
         held
     }
 
     /// Lets the lease be passed on when its holder is done.
-    pub(super) fn carry(&self, baton: Baton) {
-        *self.baton.lock() = Some(baton);
+    pub(super) fn carry(&self, fences: ReservedFences) {
+        *self.fences.lock() = Some(fences);
     }
 
     /// Returns whether the lease still lasts, but should be renewed before its caller receives it.
     pub(crate) fn is_stale(&self) -> bool {
-        let whole = self.terms.deadline(self.since) - self.since;
+        let whole = self.config.deadline(self.since) - self.since;
         let left = self.term.remaining();
-        !left.is_zero() && left + self.terms.stale_after() < whole
+        !left.is_zero() && left + self.config.stale_after() < whole
     }
 
     /// Starts the background renewals, once the lease has been handed to the caller that requested
@@ -239,7 +239,7 @@ impl Held {
 
     /// Schedules the renewal that follows a grant or renewal which was requested at `asked`.
     fn schedule_after(self: &Arc<Self>, asked: Instant) {
-        let period = self.terms.renew_after();
+        let period = self.config.renew_after();
         self.schedule_at(self.engine.schedule.gather(&*self.engine.store, asked, period));
     }
 
@@ -247,7 +247,7 @@ impl Held {
     /// deadline is earlier, schedules its expiry at the deadline instead.
     fn schedule_at(self: &Arc<Self>, due: Instant) {
         let deadline = self.deadline();
-        let is_renewed = self.terms.is_renewed_at(due, self.since);
+        let is_renewed = self.config.is_renewed_at(due, self.since);
         self.replace_due(if is_renewed { due.min(deadline) } else { deadline });
     }
 
@@ -286,7 +286,7 @@ impl Held {
         }
         let deadline = self.deadline();
         self.replace_due(deadline);
-        self.terms.is_renewed_at(now(), self.since).then_some(deadline)
+        self.config.is_renewed_at(now(), self.since).then_some(deadline)
     }
 
     /// Returns whether the lease still lasts, and is neither released nor in a ticket.
@@ -308,7 +308,7 @@ impl Held {
         let asked = now();
         // An answer after the last deadline would be useless.
         let useful = leases.last().map(|held| held.term.remaining());
-        let time_limit = leases.iter().map(|held| held.terms.renewal_time_limit()).min();
+        let time_limit = leases.iter().map(|held| held.config.renewal_time_limit()).min();
         let until = asked + useful.min(time_limit).unwrap_or_default();
         let answers = if let [held] = leases {
             vec![limited(until, engine.store.renew(&held.request)).await]
@@ -328,7 +328,7 @@ impl Held {
                 Some(Renewed::Gone) => held.unschedule(),
                 // A connection error does not mean that the lease is lost, and a failed renewal
                 // never releases the lease.
-                None => held.schedule_at(now() + held.terms.backoff()),
+                None => held.schedule_at(now() + held.config.backoff()),
             }
         }
         was_late
@@ -347,7 +347,7 @@ impl Held {
             // The lease was put into a ticket, or is being released. The release may be why the
             // server answers `Gone`, so that answer is not reported as a loss.
             _ if self.is_stopped() => Renewed::Gone,
-            Renewed::Yes if self.term.extend(self.terms.deadline(asked)).is_ok() => Renewed::Yes,
+            Renewed::Yes if self.term.extend(self.config.deadline(asked)).is_ok() => Renewed::Yes,
             Renewed::Yes => Renewed::Gone,
             Renewed::Gone => {
                 self.term.end(End::Lost(Loss::Revoked));
@@ -361,7 +361,7 @@ impl Held {
         let store = &*self.engine.store;
         let suspended = self.engine.suspended();
         let asked = now();
-        let answer = limited(asked + self.terms.time_limit(), store.renew(&self.request)).await;
+        let answer = limited(asked + self.config.time_limit(), store.renew(&self.request)).await;
         telemetry::renewed(store, &self.request, asked, answer.as_ref().ok().copied());
         match answer.map(|answer| self.apply(answer, asked + suspended)) {
             Ok(Renewed::Yes) => Ok(()),
@@ -375,8 +375,8 @@ impl Held {
 
     /// Passes the lease on if that needs no exchange, and otherwise says what the holder has to do.
     pub(crate) fn depart(&self) -> Departure {
-        let baton = self.baton.lock().take();
-        let departure = baton.map_or(Departure::Release, |baton| baton.depart(self));
+        let fences = self.fences.lock().take();
+        let departure = fences.map_or(Departure::Release, |fences| fences.depart(self));
         if matches!(departure, Departure::Passed) {
             telemetry::ended(&*self.engine.store, &self.request, self.since, self.term.ended());
         }
@@ -387,11 +387,11 @@ impl Held {
     pub(crate) async fn release(
         &self,
         caller: Caller,
-        question: Option<Question>,
+        question: Option<HandoffRequest>,
         report: impl FnOnce(Result<Released, Error>),
     ) {
         let lost_before = self.term.ended();
-        let until = now() + self.terms.time_limit();
+        let until = now() + self.config.time_limit();
         let release = |caller| match self.engine.direct() {
             Some(store) if caller == Caller::Blocks => store.release_blocking(&self.request),
             _ => self.engine.store.release(&self.request),
@@ -423,7 +423,7 @@ impl Held {
             _ => Released::InTime,
         }));
         if must_retry {
-            self.engine.withdraw(&self.request, self.terms).await;
+            self.engine.withdraw(&self.request, self.config).await;
         }
     }
 

@@ -237,5 +237,5 @@ impl Lane {
 }
 
 fn lane_of(held: &Held) -> u32 {
-    held.terms.ttl.as_millis().max(1).ilog2()
+    held.config.ttl.as_millis().max(1).ilog2()
 }

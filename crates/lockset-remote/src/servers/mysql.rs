@@ -208,7 +208,7 @@ use lockset_api::{Error, ErrorKind, Name};
 
 use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
-use crate::servers::line::Lines;
+use crate::servers::shared_wait::SharedWaits;
 use crate::servers::{credentials, prefix};
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
@@ -225,7 +225,7 @@ pub struct Mysql {
     label: String,
     server: Arc<Server>,
     requests: Requests,
-    lines: Lines,
+    lines: SharedWaits,
     sweeps: Sweeps,
 }
 
@@ -345,7 +345,7 @@ impl Mysql {
             label: config.label(),
             server: Arc::new(Server::new(config)),
             requests: Requests::default(),
-            lines: Lines::default(),
+            lines: SharedWaits::default(),
             sweeps: Sweeps::default(),
         }
     }

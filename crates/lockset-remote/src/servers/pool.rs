@@ -20,8 +20,8 @@
 //! | the URL | [`limit_of`] parses `connection_limit` for [`Pool::new`] |
 //! | the session | owns its `Permit`, and implements [`Pooled`] |
 //! | before each exchange | [`Pool::start`], which opens the first session and learns the server's limit |
-//! | `attempt`, inside `Lines::attempt` | [`Pool::admit`], unless the request still has a session. Without a seat, answer [`unseated`]. With one, get a session. Store the seat with the request, or tie it to the session with [`Permit::occupy`] |
-//! | `wait`, inside `Lines::wait` | [`Pool::wait`] around the wait on the server |
+//! | `attempt`, inside `SharedWaits::attempt` | [`Pool::admit`], unless the request still has a session. Without a seat, answer [`unseated`]. With one, get a session. Store the seat with the request, or tie it to the session with [`Permit::occupy`] |
+//! | `wait`, inside `SharedWaits::wait` | [`Pool::wait`] around the wait on the server |
 //! | `obstacle` | [`Pool::obstacle`], if the request [lacks a seat](Pool::lacks_seat) |
 //! | `watch` | add the lease to [`Pool::holdings`] |
 //! | `release` | [`Pool::leave`] first |

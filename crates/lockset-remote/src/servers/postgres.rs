@@ -320,10 +320,10 @@
 
 mod config;
 mod error;
-mod facts;
 mod hosts;
 mod password;
 mod rows;
+mod server_checks;
 mod sessions;
 mod slots;
 mod tables;

@@ -266,13 +266,13 @@ mod cluster;
 mod config;
 mod connection;
 mod direct;
-mod doubts;
 mod endpoint;
 mod error;
+mod group_poller;
+mod handoff;
 mod hash_slots;
 mod keys;
 mod list;
-mod lookout;
 #[cfg(feature = "redis-connection-manager")]
 mod manager;
 mod master;
@@ -281,7 +281,6 @@ mod parameters;
 mod pipe;
 mod polling;
 mod recent;
-mod relay;
 mod renew;
 mod resp;
 mod role;
@@ -290,6 +289,7 @@ mod sentinel;
 mod slots;
 mod status;
 mod step;
+mod unacked;
 mod wait;
 
 use core::fmt;
@@ -310,13 +310,13 @@ use crate::store::{
     SlotVote, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, SlotNotes, Slots};
-use acquire::{Manner, Scripts};
+use acquire::{Scripts, SendMode};
 use config::{Config, Servers};
 use connection::Connections;
-use doubts::Doubts;
 use keys::Keys;
 use member::Moment;
 use recent::Recent;
+use unacked::Unacked;
 use wait::Waiting;
 
 /// A store that keeps leases in Redis: on one server, on the current master behind sentinels, or in
@@ -329,7 +329,7 @@ pub struct Redis {
     /// The requests, from all connections, that wait for the server to publish their grant.
     waiting: Arc<Waiting>,
     scripts: Scripts,
-    doubts: Doubts,
+    unacked: Unacked,
     recent: Recent,
     /// When the server last told its memory of a quorum, until an enrolment uses that.
     recalled: Mutex<Option<Moment>>,
@@ -561,7 +561,7 @@ impl Redis {
             connections: Connections::new(&config, &waiting),
             waiting,
             scripts: Scripts::new(keys),
-            doubts: Doubts::default(),
+            unacked: Unacked::default(),
             recent: Recent::new(keys),
             recalled: Mutex::default(),
             config,
@@ -608,7 +608,7 @@ impl LeaseStore for Redis {
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
-        Box::pin(acquire::attempt(self, request, time_left, Manner::Plain))
+        Box::pin(acquire::attempt(self, request, time_left, SendMode::Plain))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
@@ -640,7 +640,7 @@ impl LeaseStore for Redis {
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        Box::pin(acquire::release(self, request, Manner::Plain))
+        Box::pin(acquire::release(self, request, SendMode::Plain))
     }
 
     fn direct(&self) -> Option<&dyn Direct> {
@@ -705,12 +705,12 @@ impl Direct for Redis {
         time_left: Duration,
     ) -> Op<'a, Attempt> {
         let has_time = time_left.is_zero() || time_left >= direct::NEAREST_DEADLINE;
-        let manner = if has_time { Manner::Direct } else { Manner::Plain };
-        Box::pin(acquire::attempt(self, request, time_left, manner))
+        let mode = if has_time { SendMode::Direct } else { SendMode::Plain };
+        Box::pin(acquire::attempt(self, request, time_left, mode))
     }
 
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        Box::pin(acquire::release(self, request, Manner::Direct))
+        Box::pin(acquire::release(self, request, SendMode::Direct))
     }
 
     fn is_open_to_tasks(&self) -> bool {

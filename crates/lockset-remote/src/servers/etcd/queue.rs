@@ -8,7 +8,7 @@
 use super::connection::Link;
 use super::keys::{Keys, parse_key};
 use super::messages::{KeyValue, Range, RangeResponse};
-use crate::servers::room::{Share, blocking, leave_room};
+use crate::servers::capacity::{Share, blocking, leave_room};
 use crate::store::StoreError;
 use crate::{Mode, Request};
 

@@ -11,8 +11,8 @@ use super::connection::Link;
 use super::keys::parse_key;
 use super::messages::{Compare, Delete, KeyValue, Range, Txn};
 use super::requests::Inner;
+use crate::servers::capacity::Room;
 use crate::servers::net::withdrawn;
-use crate::servers::room::Room;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 use crate::{Mode, RequestId};
 

@@ -11,14 +11,14 @@ use tokio_postgres::{Client, Config};
 
 use super::config::{self, Settings};
 use super::error::{NO_SESSION, ReadOnly};
-use super::facts::{FIRST_ANSWER, Facts};
+use super::server_checks::{FIRST_ANSWER, Facts};
 use super::transport::{Link, Task, Transport, number, send};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::store::{StoreError, with_causes};
 
 /// How often the other hosts are asked whether they have been promoted.
-pub(super) const LOOKOUT_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long the host that worked last may take before the others are asked too.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ pub(super) struct Hosts {
     /// The primary that was reached last. Each session watches this, and ends if it is deposed.
     latest: watch::Sender<Option<Latest>>,
     /// The task that asks the other hosts. The sessions own it, so it ends with the last one.
-    lookout: Mutex<Weak<Task>>,
+    group_poller: Mutex<Weak<Task>>,
 }
 
 /// A new connection to a server that accepts writes.
@@ -68,7 +68,12 @@ impl Hosts {
     pub(super) fn new(settings: &Settings) -> Self {
         let configs = settings.hosts();
         let transport = settings.transport.clone();
-        Self { configs, transport, latest: watch::Sender::new(None), lookout: Mutex::default() }
+        Self {
+            configs,
+            transport,
+            latest: watch::Sender::new(None),
+            group_poller: Mutex::default(),
+        }
     }
 
     pub(super) async fn connect(&self, host: usize) -> Result<Link, StoreError> {
@@ -123,19 +128,19 @@ impl Hosts {
     /// Returns a future that resolves once a successor of this primary is known. While the future
     /// exists, the other hosts are watched.
     pub(super) fn deposed(self: &Arc<Self>, lineage: Lineage) -> impl Future<Output = ()> + use<> {
-        let lookout = (self.configs.len() > 1).then(|| self.lookout());
+        let group_poller = (self.configs.len() > 1).then(|| self.group_poller());
         let mut latest = self.latest.subscribe();
         async move {
             let is_deposed =
                 |latest: &Option<Latest>| latest.is_some_and(|it| it.lineage.succeeds(lineage));
             drop(latest.wait_for(is_deposed).await);
-            drop(lookout);
+            drop(group_poller);
         }
     }
 
     /// Returns the host that worked last, if a promotion of another host would have been noticed.
     fn watched_host(&self) -> Option<usize> {
-        let is_watched = self.lookout.lock().strong_count() > 0;
+        let is_watched = self.group_poller.lock().strong_count() > 0;
         self.latest.borrow().filter(|_| is_watched).map(|latest| latest.host)
     }
 
@@ -223,15 +228,15 @@ impl Hosts {
         Ok(())
     }
 
-    fn lookout(self: &Arc<Self>) -> Arc<Task> {
-        let mut lookout = self.lookout.lock();
-        lookout.upgrade().unwrap_or_else(|| {
+    fn group_poller(self: &Arc<Self>) -> Arc<Task> {
+        let mut group_poller = self.group_poller.lock();
+        group_poller.upgrade().unwrap_or_else(|| {
             let mut watchers = JoinSet::new();
             for host in 0..self.configs.len() {
                 watchers.spawn(Arc::clone(self).watch(host));
             }
             let task = Arc::new(Task::spawn(async move { drop(watchers.join_all().await) }));
-            *lookout = Arc::downgrade(&task);
+            *group_poller = Arc::downgrade(&task);
             task
         })
     }
@@ -243,7 +248,7 @@ impl Hosts {
         config.target_session_attrs(TargetSessionAttrs::Any);
         let mut kept = None::<Link>;
         loop {
-            sleep(LOOKOUT_INTERVAL).await;
+            sleep(PRIMARY_CHECK_INTERVAL).await;
             let link = kept.take().filter(|link| !link.client.is_closed());
             let Some(latest) = self.latest.borrow().filter(|latest| latest.host != host) else {
                 continue;

@@ -26,30 +26,30 @@ use crate::store::{
     Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
-use acquire::Doubts;
+use acquire::Unacked;
 use connection::Server;
 use order::Order;
-use wait::Lookout;
+use wait::GroupPoller;
 
 pub(super) use setup::grants;
 
 pub(super) struct RowLeases {
     server: Arc<Server>,
-    doubts: Doubts,
+    unacked: Unacked,
     order: Order,
     /// Counts the releases, some of which also sweep.
     releases: AtomicU32,
-    lookout: Lookout,
+    group_poller: GroupPoller,
 }
 
 impl RowLeases {
     pub(super) fn new(settings: &Settings) -> Self {
         Self {
             server: Server::new(settings),
-            doubts: Doubts::default(),
+            unacked: Unacked::default(),
             order: Order::default(),
             releases: AtomicU32::new(0),
-            lookout: Lookout::default(),
+            group_poller: GroupPoller::default(),
         }
     }
 }

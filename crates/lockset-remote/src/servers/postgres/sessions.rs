@@ -20,8 +20,8 @@ use super::config::Settings;
 use super::slots::{Call, Statement};
 use super::tables::Keys;
 use crate::list::{Cursor, Page};
-use crate::servers::line::Lines;
 use crate::servers::pool::Need;
+use crate::servers::shared_wait::SharedWaits;
 use crate::store::{
     Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
 };
@@ -36,7 +36,7 @@ pub(super) struct SessionLeases {
     server: Arc<Server>,
     keys: Keys,
     requests: Arc<Requests>,
-    lines: Lines,
+    lines: SharedWaits,
 }
 
 impl SessionLeases {
@@ -45,7 +45,7 @@ impl SessionLeases {
             server: Server::new(settings),
             keys: settings.keys,
             requests: Arc::default(),
-            lines: Lines::default(),
+            lines: SharedWaits::default(),
         }
     }
 

@@ -54,13 +54,13 @@ pub(super) async fn attempt(
     redis: &Redis,
     request: &Request,
     time_left: Duration,
-    manner: Manner,
+    mode: SendMode,
 ) -> Result<Attempt, StoreError> {
     let stays = !time_left.is_zero() && !redis.keys().are_plain;
     let group = stays.then(|| redis.waiting.take_group(request.id)).flatten();
     let first_copy = OnceLock::new();
-    let answer = run(redis, &request.names, manner, |channel| {
-        let serial = redis.doubts.send(request.id, connection(channel, manner));
+    let answer = run(redis, &request.names, mode, |channel| {
+        let serial = redis.unacked.send(request.id, connection(channel, mode));
         first_copy.get_or_init(|| serial);
         let polls = channel.is_empty();
         if stays && !polls {
@@ -75,14 +75,14 @@ pub(super) async fn attempt(
             serial,
             stay: millis(stay),
             time_left: millis(time_left.min(MOST_TIME_LEFT)),
-            is_lookout: group.is_some(),
+            is_for_group: group.is_some(),
         };
         Call::of_step(Step { redis, request, action })
     });
     let answer: Result<Answer<Attempted>, _> = answer.await;
     let was_in_doubt = first_copy.get().is_none_or(|serial| serial.voids_earlier);
     if !answer.as_ref().is_err_and(|error| was_in_doubt || error.may_have_acted()) {
-        redis.doubts.settle(request.id);
+        redis.unacked.settle(request.id);
     }
     if let Some(group) = &group {
         match answer.as_ref().map(|answer| &answer.value) {
@@ -149,7 +149,7 @@ async fn renew_with(
     edit: &[&str],
 ) -> Result<Renewed, StoreError> {
     let slot = || redis.keys().slot(&request.names[0]);
-    let answer = redis.connections.run(slot, Manner::Plain, |_| {
+    let answer = redis.connections.run(slot, SendMode::Plain, |_| {
         let mut call = Call::of_holders(redis, &redis.scripts.renew, &request.names);
         call.arg(&request.id.digits()[..]).arg(millis(request.ttl));
         for text in edit {
@@ -164,26 +164,26 @@ async fn renew_with(
 pub(super) async fn release(
     redis: &Redis,
     request: &Request,
-    manner: Manner,
+    mode: SendMode,
 ) -> Result<Withdrawn, StoreError> {
     redis.waiting.forget(request.id);
     let has_voided = AtomicBool::new(false);
-    let answer = run(redis, &request.names, manner, |channel| {
-        let void = redis.doubts.void(request.id, connection(channel, manner));
+    let answer = run(redis, &request.names, mode, |channel| {
+        let void = redis.unacked.void(request.id, connection(channel, mode));
         // Relaxed: a single task uses the flag.
         has_voided.store(void.is_some(), Ordering::Relaxed);
         Call::of_step(Step { redis, request, action: Action::Release { void } })
     });
     let answer = answer.await?;
     if has_voided.into_inner() {
-        redis.doubts.settle(request.id);
+        redis.unacked.settle(request.id);
     }
     withdrawn(answer.value, answer.repeated)
 }
 
 pub(super) async fn let_pass(redis: &Redis, request: &Request) -> Result<Passed, StoreError> {
     let call = |_: &_| Call::of_request(redis, &redis.scripts.pass, request);
-    let has_passed: bool = run(redis, &request.names, Manner::Plain, call).await?.value;
+    let has_passed: bool = run(redis, &request.names, SendMode::Plain, call).await?.value;
     Ok(if has_passed { Passed::Some } else { Passed::None })
 }
 
@@ -191,26 +191,26 @@ pub(super) async fn let_pass(redis: &Redis, request: &Request) -> Result<Passed,
 pub(super) async fn run<'s, T: FromRedisValue + Send>(
     redis: &Redis,
     names: &[Name],
-    manner: Manner,
+    mode: SendMode,
     call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
 ) -> Result<Answer<T>, StoreError> {
     if matches!(redis.config.servers, Servers::Cluster(_)) {
         redis.recent.use_slots(redis.keys());
     }
     let slot = || redis.keys().slot(&names[0]);
-    match redis.connections.run(slot, manner, &call).await {
+    match redis.connections.run(slot, mode, &call).await {
         // Some servers have one address, and still divide their keys into slots.
         Err(error) if is_cross_slot(&error) => {}
         answer => return answer,
     }
     redis.recent.use_slots(redis.keys());
-    Box::pin(redis.connections.run(slot, Manner::Plain, &call)).await
+    Box::pin(redis.connections.run(slot, SendMode::Plain, &call)).await
 }
 
 /// Returns `channel` if the calls with that channel reach the server in their order. A connection
 /// manager has no channel, and a blocking caller does not wait for its turn on the driver.
-fn connection(channel: &Arc<str>, manner: Manner) -> Option<&Arc<str>> {
-    (manner == Manner::Plain && !channel.is_empty()).then_some(channel)
+fn connection(channel: &Arc<str>, mode: SendMode) -> Option<&Arc<str>> {
+    (mode == SendMode::Plain && !channel.is_empty()).then_some(channel)
 }
 
 pub(super) fn millis(duration: Duration) -> u64 {
@@ -402,19 +402,19 @@ impl<'a> Call<'a> {
     pub(super) async fn run<T: FromRedisValue>(
         &self,
         connection: &mut impl ConnectionLike,
-        manner: Manner,
+        mode: SendMode,
         progress: impl Fn(),
     ) -> RedisResult<T> {
         let of_step = self.step.as_ref().map(Step::command);
         let command = of_step.as_ref().unwrap_or(&self.command);
-        match Self::send(command, connection, manner).await {
+        match Self::send(command, connection, mode).await {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
                 progress();
                 // Loading is rare. Its future is boxed, because it would otherwise enlarge the
                 // future of every call.
                 let command = Box::pin(self.script.load(connection, command)).await?;
                 progress();
-                Self::send(&command, connection, manner).await
+                Self::send(&command, connection, mode).await
             }
             answer => answer,
         }
@@ -423,11 +423,11 @@ impl<'a> Call<'a> {
     async fn send<T: FromRedisValue>(
         command: &Cmd,
         connection: &mut impl ConnectionLike,
-        manner: Manner,
+        mode: SendMode,
     ) -> RedisResult<T> {
-        match manner {
-            Manner::Plain | Manner::Direct => command.query_async(connection).await,
-            Manner::Asking => {
+        match mode {
+            SendMode::Plain | SendMode::Direct => command.query_async(connection).await,
+            SendMode::Asking => {
                 // Both commands are sent in one pipeline, because `ASKING` applies only to the next
                 // command, and other callers share the connection.
                 let mut both = redis::pipe();
@@ -441,7 +441,7 @@ impl<'a> Call<'a> {
 
 /// How a call is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
+pub(super) enum SendMode {
     Plain,
     /// The caller blocks, so it may send the call itself: see `direct.rs`.
     Direct,

@@ -21,7 +21,7 @@ use redis::{ConnectionInfo, FromRedisValue, Value};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::{sleep, timeout};
 
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::config;
 use super::connection::{Answer, FOLLOW, Server};
 use super::error::{Redirection, reason, redirection};
@@ -94,10 +94,10 @@ impl Cluster {
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
         let mut node = self.owner_of(slot).await?;
-        let mut manner = Manner::Plain;
+        let mut mode = SendMode::Plain;
         let mut tries = Tries::default();
         for _ in 0..MAX_CALLS {
-            let error = match self.run_on(slot, &node, manner, call).await {
+            let error = match self.run_on(slot, &node, mode, call).await {
                 Ok(answer) => {
                     let repeated = answer.repeated || tries.may_have_run();
                     return Ok(Answer { repeated, ..answer });
@@ -108,7 +108,7 @@ impl Cluster {
                 return Err(tries.error(error));
             };
             tries.failed(error);
-            (node, manner) = next;
+            (node, mode) = next;
         }
         let why = format!("slot {slot} is being migrated");
         Err(tries.error(StoreError::not_now(why)))
@@ -147,17 +147,17 @@ impl Cluster {
         &self,
         slot: u16,
         node: &Arc<str>,
-        manner: Manner,
+        mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
         let server = self.server(node);
         let run = async {
             let mut unfinished = Unfinished { of: self, has_ended: false };
-            let answer = server.run(manner, call).await;
+            let answer = server.run(mode, call).await;
             unfinished.has_ended = true;
             (answer, now())
         };
-        if manner == Manner::Asking {
+        if mode == SendMode::Asking {
             // The node may have no slots yet. The slot's owner has just named it.
             return run.await.0;
         }
@@ -249,17 +249,17 @@ impl Cluster {
         slot: u16,
         node: &Arc<str>,
         error: &StoreError,
-    ) -> Option<(Arc<str>, Manner)> {
+    ) -> Option<(Arc<str>, SendMode)> {
         match redirection(error) {
             Some(Redirection::Moved(to)) => {
                 let to = full(node, &to);
                 self.moved(slot, node, &to).await;
-                Some((to, Manner::Plain))
+                Some((to, SendMode::Plain))
             }
-            Some(Redirection::Ask(to)) => Some((full(node, &to), Manner::Asking)),
+            Some(Redirection::Ask(to)) => Some((full(node, &to), SendMode::Asking)),
             Some(Redirection::TryAgain) => {
                 sleep(MIGRATION_PAUSE).await;
-                Some((Arc::clone(node), Manner::Plain))
+                Some((Arc::clone(node), SendMode::Plain))
             }
             None => {
                 // Another node may have taken over the slot.
@@ -267,7 +267,7 @@ impl Cluster {
                 if successor().is_none() {
                     self.refresh_slots().await.ok()?;
                 }
-                Some((successor()?, Manner::Plain))
+                Some((successor()?, SendMode::Plain))
             }
         }
     }

@@ -14,7 +14,7 @@ use redis::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::cluster::Cluster;
 use super::config::{Config, Servers, Target};
 use super::direct::{Lender, SharedConnection};
@@ -74,17 +74,17 @@ impl Connections {
 
     /// Runs a script. In a cluster, `slot` returns the slot of the script's keys. `call` prepares
     /// the call of the script. Its argument is the channel on which the server can push messages,
-    /// or an empty text if the connection receives none. A cluster and a manager ignore `manner`.
+    /// or an empty text if the connection receives none. A cluster and a manager ignore `mode`.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,
         slot: impl FnOnce() -> u16 + Send,
-        manner: Manner,
+        mode: SendMode,
         call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
     ) -> Result<Answer<T>, StoreError> {
         match self {
-            Self::One(server) => server.run(manner, &call).await.map_err(from_single_server),
+            Self::One(server) => server.run(mode, &call).await.map_err(from_single_server),
             // Boxed, so that these large futures do not enlarge the future for a single server.
-            Self::Master(master) => Box::pin(master.run(manner, &call)).await,
+            Self::Master(master) => Box::pin(master.run(mode, &call)).await,
             Self::Cluster(cluster) => Box::pin(cluster.run(slot(), &call)).await,
             #[cfg(feature = "redis-connection-manager")]
             Self::Managed(managed) => {
@@ -100,8 +100,8 @@ impl Connections {
         call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
     ) -> Result<Answer<T>, StoreError> {
         match self {
-            Self::One(server) => server.run(Manner::Plain, &call).await,
-            Self::Master(master) => Box::pin(master.run(Manner::Plain, &call)).await,
+            Self::One(server) => server.run(SendMode::Plain, &call).await,
+            Self::Master(master) => Box::pin(master.run(SendMode::Plain, &call)).await,
             Self::Cluster(_) => Err(StoreError::refused("a cluster cannot belong to a quorum")),
             #[cfg(feature = "redis-connection-manager")]
             Self::Managed(managed) => Box::pin(managed.run(&call)).await,
@@ -170,20 +170,20 @@ impl Server {
     /// Rare branches are boxed; otherwise they would enlarge the future of every exchange.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,
-        manner: Manner,
+        mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
         let (link, had_one) = match self.connection.working() {
             Some(link) => (link, true),
             None => (Box::pin(self.connect()).await?, false),
         };
-        let shared = if manner == Manner::Direct { Manner::Plain } else { manner };
+        let shared = if mode == SendMode::Direct { SendMode::Plain } else { mode };
         // A call that has waited for a connection may run on the driver by now, and must not block.
-        let manner = if had_one { manner } else { shared };
+        let mode = if had_one { mode } else { shared };
         let mut tries = Tries::default();
         let progress = Progress::default();
         let first = {
-            let once = pin!(self.run_once(link.clone(), manner, call, &progress));
+            let once = pin!(self.run_once(link.clone(), mode, call, &progress));
             unless_silent(once, || self.replace(&link, &progress)).await
         };
         match first {
@@ -203,7 +203,7 @@ impl Server {
     async fn run_once<'s, T: FromRedisValue>(
         &self,
         Link { mut client, state, lender, role }: Link,
-        manner: Manner,
+        mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
         progress: &Progress,
     ) -> Result<Answer<T>, StoreError> {
@@ -211,12 +211,12 @@ impl Server {
         let step = || progress.step();
         let asked = now();
         let value = match lender.and_then(|lender| lender.lend(call.step())) {
-            Some(lent) => self.exchange(&state, lent.run(&call, manner, step)).await?,
+            Some(lent) => self.exchange(&state, lent.run(&call, mode, step)).await?,
             None if role.is_none() => {
-                let checked = on_master(client.clone(), call.run(&mut client, manner, step));
+                let checked = on_master(client.clone(), call.run(&mut client, mode, step));
                 self.exchange(&state, Box::pin(checked)).await?
             }
-            None => self.exchange(&state, call.run(&mut client, manner, step)).await?,
+            None => self.exchange(&state, call.run(&mut client, mode, step)).await?,
         };
         Ok(Answer { value, repeated: false, asked })
     }

@@ -23,7 +23,7 @@ use redis::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::batch::Format;
 use super::config::Servers;
 use super::connection::CONNECT_TIMEOUT;
@@ -136,17 +136,17 @@ impl Lent {
     pub(super) async fn run<T: FromRedisValue>(
         mut self,
         call: &Call<'_>,
-        manner: Manner,
+        mode: SendMode,
         progress: impl Fn(),
     ) -> RedisResult<T> {
-        if manner == Manner::Direct {
+        if mode == SendMode::Direct {
             self.wait = Wait::Blocking;
         } else if let Some(step) = call.step().filter(|step| step.fits_batch())
             && let Some(value) = self.pipe.step(step).await?
         {
             return Ok(T::from_redis_value(value.extract_error()?)?);
         }
-        call.run(&mut self, manner, progress).await
+        call.run(&mut self, mode, progress).await
     }
 }
 

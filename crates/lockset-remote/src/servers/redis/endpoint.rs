@@ -12,7 +12,7 @@ use redis::FromRedisValue;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{sleep, timeout};
 
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::connection::{Answer, FOLLOW, Server};
 use super::role::Role;
 use crate::clock::now;
@@ -50,20 +50,20 @@ impl Endpoint {
     /// Runs a script. If a check is due, it shares the script's round trip.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,
-        manner: Manner,
+        mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
         if !self.is_due(now()) {
-            return self.server.run(manner, call).await;
+            return self.server.run(mode, call).await;
         }
         // Boxed, so that it does not enlarge the future of every call.
         Box::pin(async {
             let moves = self.moves();
-            let ((), answer) = tokio::join!(self.check(), self.server.run(manner, call));
+            let ((), answer) = tokio::join!(self.check(), self.server.run(mode, call));
             if self.moves() == moves {
                 return answer;
             }
-            match self.server.run(Manner::Plain, call).await {
+            match self.server.run(SendMode::Plain, call).await {
                 Ok(answer) => Ok(Answer { repeated: true, ..answer }),
                 Err(error) => Err(StoreError::interrupted(error)),
             }

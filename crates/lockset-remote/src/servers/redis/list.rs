@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::Redis;
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::connection::Connections;
 use super::error::is_cross_slot;
 use super::hash_slots::Slots;
@@ -86,7 +86,7 @@ async fn scan(
         call.arg(if keys.are_plain { "string" } else { "hash" });
         call
     };
-    match redis.connections.run(|| slot, Manner::Plain, call).await {
+    match redis.connections.run(|| slot, SendMode::Plain, call).await {
         Ok(answer) => Ok(answer.value),
         Err(error) if is_cross_slot(&error) => Err(StoreError::refused(
             "it divides its keys into slots: write redis+cluster:// in the URL, or give all locks \

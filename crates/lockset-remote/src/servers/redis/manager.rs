@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use redis::aio::ConnectionManager;
 use redis::{FromRedisValue, RedisError};
 
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::connection::{Answer, check_policy};
 use super::error::{failed, is_demoted, server_error};
 use super::parameters::Options;
@@ -65,7 +65,7 @@ impl Managed {
         let checked = self.check().await?;
         let asked = now();
         let mut manager = self.manager.clone();
-        let exchange = call.run(&mut manager, Manner::Plain, || ());
+        let exchange = call.run(&mut manager, SendMode::Plain, || ());
         let value = match checked.may_call_info {
             true => exchange.await,
             false => on_master(self.manager.clone(), exchange).await,

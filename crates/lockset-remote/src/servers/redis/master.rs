@@ -17,7 +17,7 @@ use redis::FromRedisValue;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{sleep, timeout};
 
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::connection::{Answer, FOLLOW, Server};
 use super::error::{copy, reason};
 use super::parameters::Options;
@@ -92,14 +92,14 @@ impl Master {
     /// Runs a script, and repeats it if the master changes meanwhile.
     pub(super) async fn run<'s, T: FromRedisValue>(
         &self,
-        mut manner: Manner,
+        mut mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
         let until = now() + PROMOTION;
         let mut tries = Tries::default();
         let mut is_first = true;
         loop {
-            match self.run_once(manner, call).await {
+            match self.run_once(mode, call).await {
                 Ok(answer) => {
                     let repeated = answer.repeated || tries.may_have_run();
                     return Ok(Answer { repeated, ..answer });
@@ -112,7 +112,7 @@ impl Master {
             if !core::mem::take(&mut is_first) {
                 sleep(WARNING).await;
             }
-            manner = Manner::Plain;
+            mode = SendMode::Plain;
         }
     }
 
@@ -144,20 +144,20 @@ impl Master {
 
     async fn run_once<'s, T: FromRedisValue>(
         &self,
-        manner: Manner,
+        mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, Failure> {
-        let (server, manner) = match self.trusted() {
-            Some(server) => (server, manner),
+        let (server, mode) = match self.trusted() {
+            Some(server) => (server, mode),
             // A call that has waited may run on the driver by now, and must not block.
-            None => (self.confirm(now()).await?, Manner::Plain),
+            None => (self.confirm(now()).await?, SendMode::Plain),
         };
         // The sentinels answer while the script runs, so the call takes one round trip.
         self.watch.refresh(WARNING / 2);
         let replaced = || StoreError::interrupted("the sentinels have replaced the master");
         let answer = tokio::select! {
             biased;
-            answer = server.run(manner, call) => answer,
+            answer = server.run(mode, call) => answer,
             () = self.replaced(&server, RECHECK_PERIOD) => return Err(Failure::Passing(replaced())),
         };
         let doubt = match self.confirm(now()).await {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lockset_api::Fence;
 
 use super::Redis;
-use super::acquire::{Call, Manner, millis, run};
+use super::acquire::{Call, SendMode, millis, run};
 use crate::Request;
 use crate::store::{Enrolled, Memory, Raised, StoreError};
 
@@ -17,7 +17,7 @@ pub(super) async fn raise(
     request: &Request,
     fence: Fence,
 ) -> Result<Raised, StoreError> {
-    let answer = run(redis, &request.names, Manner::Plain, |_| {
+    let answer = run(redis, &request.names, SendMode::Plain, |_| {
         let mut call = Call::of_request(redis, &redis.scripts.raise, request);
         call.arg(fence.value());
         call

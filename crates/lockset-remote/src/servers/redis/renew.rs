@@ -1,7 +1,7 @@
 //! Renews many leases with one script.
 
 use super::Redis;
-use super::acquire::{self, Call, Manner, millis};
+use super::acquire::{self, Call, SendMode, millis};
 use super::config::Servers;
 use crate::Request;
 use crate::store::{Renewed, StoreError};
@@ -48,7 +48,7 @@ async fn together(redis: &Redis, requests: &[&Request]) -> Result<Vec<u8>, Store
     let names = requests.iter().flat_map(|request| request.names.iter().cloned());
     let names: Vec<_> = names.collect();
     let slot = || redis.keys().slot(&names[0]);
-    let answer = redis.connections.run(slot, Manner::Plain, |_| {
+    let answer = redis.connections.run(slot, SendMode::Plain, |_| {
         let mut call = Call::of_holders(redis, &redis.scripts.renew_many, &names);
         let mut terms = None;
         for Request { id, ttl, names, .. } in requests {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lockset_api::Name;
 
 use super::Redis;
-use super::acquire::{Call, Manner};
+use super::acquire::{Call, SendMode};
 use super::hash_slots::slot_of;
 use crate::store::{SlotState, SlotVote, StoreError};
 use crate::{RequestId, SlotNotes, Slots};
@@ -32,7 +32,7 @@ pub(super) async fn note(redis: &Redis, name: &Name, notes: &SlotNotes) -> Resul
     let removed: Vec<_> = notes.removed().collect();
     let answer = redis.connections.run(
         || slot_of(&key),
-        Manner::Plain,
+        SendMode::Plain,
         |_| {
             let mut call = Call::of_keys(redis, &redis.scripts.slot_notes, &[&key]);
             call.arg(notes.added()).arg(&removed);
@@ -47,7 +47,7 @@ async fn members(redis: &Redis, key: &str) -> Result<Vec<String>, StoreError> {
     let script = &redis.scripts.members;
     let answer = redis.connections.run(
         || slot_of(key),
-        Manner::Plain,
+        SendMode::Plain,
         |_| Call::of_keys(redis, script, &[key]),
     );
     Ok(answer.await?.value)
@@ -66,7 +66,7 @@ async fn add(
     let recorder = format!("{slots}:{digits}");
     let answer = redis.connections.run(
         || slot_of(&slots),
-        Manner::Plain,
+        SendMode::Plain,
         |_| {
             let mut call = Call::of_keys(redis, &redis.scripts.slot, &[&slots, &recorder]);
             call.arg(&digits).arg(SlotState::KEPT).arg(&id.digits()[..]).arg(quorum);

@@ -6,14 +6,14 @@ use std::time::Duration;
 use lockset_api::{Fence, Name};
 
 use super::Redis;
-use super::acquire::{Call, Manner, run};
+use super::acquire::{Call, SendMode, run};
 use crate::store::{Party, Status, StoreError};
 use crate::{Mode, RequestId};
 
 pub(super) async fn inspect(redis: &Redis, name: &Name) -> Result<Status, StoreError> {
     let names = slice::from_ref(name);
     let call = |_: &_| Call::new(redis, &redis.scripts.inspect, names);
-    let answer = run(redis, names, Manner::Plain, call);
+    let answer = run(redis, names, SendMode::Plain, call);
     parse(answer.await?.value)
 }
 

@@ -6,8 +6,8 @@ use redis::Cmd;
 
 use super::Redis;
 use super::acquire::{Call, millis};
-use super::doubts::Serial;
 use super::script::Script;
+use super::unacked::Serial;
 use crate::{Mode, Request};
 
 pub(super) struct Step<'a> {
@@ -25,11 +25,11 @@ pub(super) enum Action {
         /// How long the request keeps its place in the queue, or 0 if it does not wait.
         stay: u64,
         time_left: u64,
-        /// Whether the attempt is made for a group of waiters: see `lookout.rs`.
-        is_lookout: bool,
+        /// Whether the attempt is made for a group of waiters: see `group_poller.rs`.
+        is_for_group: bool,
     },
     Release {
-        /// The number below which the request's attempts are void: see `doubts.rs`.
+        /// The number below which the request's attempts are void: see `unacked.rs`.
         void: Option<u64>,
     },
 }
@@ -38,7 +38,7 @@ impl<'a> Step<'a> {
     /// Whether `batch.lua` can run this step.
     pub(super) fn fits_batch(&self) -> bool {
         let is_usual = match self.action {
-            Action::Attempt { serial, is_lookout, .. } => !serial.voids_earlier && !is_lookout,
+            Action::Attempt { serial, is_for_group, .. } => !serial.voids_earlier && !is_for_group,
             Action::Release { void } => void.is_none(),
         };
         is_usual && self.request.names.len() == 1 && self.request.mode == Mode::Exclusive
@@ -56,13 +56,13 @@ impl<'a> Step<'a> {
         let request = self.request;
         let mut call = Call::of_request(self.redis, self.script(), request);
         match &self.action {
-            Action::Attempt { channel, serial, stay, time_left, is_lookout } => {
+            Action::Attempt { channel, serial, stay, time_left, is_for_group } => {
                 call.arg(request.mode.weight()).arg(request.mode.limit());
                 call.arg(millis(request.ttl)).arg(stay).arg(&**channel);
                 call.arg(holder_of(request));
                 call.arg(request.floor.map(|floor| floor.to_string()).unwrap_or_default());
                 call.arg(serial.number).arg(serial.voids_earlier);
-                call.arg(time_left).arg(is_lookout);
+                call.arg(time_left).arg(is_for_group);
             }
             Action::Release { void } => {
                 call.arg(void.map(|serial| serial.to_string()).unwrap_or_default());

@@ -11,7 +11,7 @@ use redis::{PushInfo, from_redis_value_ref};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::lookout::{Duty, Groups, Key};
+use super::group_poller::{Duty, Groups, Key};
 use crate::mutex::Mutex;
 use crate::store::{Grant, Pauses, StoreError, Wake};
 use crate::{Request, RequestId};
@@ -156,7 +156,7 @@ struct Waiter {
     channel: Arc<str>,
     /// Orders the waiters by their first attempts.
     arrival: u64,
-    /// The group for which the waiter makes its next attempt: see `lookout.rs`.
+    /// The group for which the waiter makes its next attempt: see `group_poller.rs`.
     group: Option<Key>,
     /// A point in time before the server ran the latest attempt, and the time on the server's clock
     /// during that attempt, in microseconds. `None` until the attempt is answered.

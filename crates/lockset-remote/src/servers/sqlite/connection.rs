@@ -14,7 +14,7 @@ use super::place::{InUse, Place, is_inherited};
 use super::reserve::{Outlives, RESERVE, Reserve};
 use super::schema::{self, Layout};
 use super::wake::Signals;
-use super::{clock, life, tidy};
+use super::{clock, shutdown, tidy};
 use crate::store::StoreError;
 
 /// One connection to the database, and its settings.
@@ -337,7 +337,7 @@ fn pause(count: i32) -> bool {
     let now = Instant::now();
     let left = UNTIL.get().and_then(|until| until.checked_duration_since(now));
     let Some(left) = left.filter(|left| !left.is_zero()) else { return false };
-    if count >= MANY_PAUSES && !life::is_blocked_usefully() {
+    if count >= MANY_PAUSES && !shutdown::is_blocked_usefully() {
         return false;
     }
     let pause = FIRST_PAUSE * 2_u32.pow(u32::try_from(count).unwrap_or(0).min(7));

@@ -83,7 +83,7 @@ mod handlers {
     use std::time::Instant;
 
     use super::*;
-    use crate::servers::sqlite::life::{self, wait_for};
+    use crate::servers::sqlite::shutdown::{self, wait_for};
 
     /// How long a fork waits for the sections. A section takes longer only if the disk hangs.
     const LONGEST: Duration = Duration::from_secs(2);
@@ -115,7 +115,7 @@ mod handlers {
         if IS_FORKING.replace(true) {
             return;
         }
-        life::close_dropped_stores();
+        shutdown::close_dropped_stores();
         FORKS.fetch_add(1, SeqCst);
         WAS_CLEAR.set(wait_for(Instant::now() + LONGEST, || INSIDE.load(SeqCst) == 0));
     }

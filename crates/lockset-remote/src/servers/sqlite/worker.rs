@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::acquire::Ledger;
 use super::connection::Database;
-use super::life::{self, Life};
+use super::shutdown::{self, StoreThread};
 use super::tidy::Chores;
 use super::wait::Waiting;
 use super::wake::{Listener, Signal, Socket};
@@ -33,7 +33,7 @@ pub(super) struct Worker {
     signal: Signal,
     /// Weak, so that the worker thread closes the database: closing may wait for the disk.
     shared: Weak<Shared>,
-    life: Arc<Life>,
+    store_thread: Arc<StoreThread>,
     /// Whether only leases and waits still refer to the store.
     is_left_to_leases: AtomicBool,
     /// Whether `drop` waits until the database is closed.
@@ -117,7 +117,9 @@ impl Worker {
             lanes: Some([common, renewals]),
             signal,
             shared: weak,
-            life: Life::start(move |life| state.work(&[common_jobs, renewal_jobs], life))?,
+            store_thread: StoreThread::start(move |store_thread| {
+                state.work(&[common_jobs, renewal_jobs], store_thread)
+            })?,
             is_left_to_leases: AtomicBool::new(false),
             waits_for_close: AtomicBool::new(true),
             _socket: socket,
@@ -198,9 +200,9 @@ impl Worker {
 
     fn send_in(&self, lane: Lane, job: Job) -> Result<(), StoreError> {
         let gone = || StoreError::unreachable("the thread of the connection has ended");
-        self.life.job_is_sent();
+        self.store_thread.job_is_sent();
         if self.lanes.as_ref().is_none_or(|lanes| lanes[lane as usize].send(job).is_err()) {
-            self.life.job_is_done();
+            self.store_thread.job_is_done();
             return Err(gone());
         }
         self.signal.send();
@@ -210,7 +212,7 @@ impl Worker {
     /// Lets the driver finish with the store, so that the caller is the one that drops it.
     pub(super) fn wind_down(&self) {
         if !is_driver() {
-            life::settle(slice::from_ref(&self.life));
+            shutdown::settle(slice::from_ref(&self.store_thread));
         }
         // Relaxed: here and below, the count of references to the store orders the flags before
         // `drop`.
@@ -228,22 +230,22 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        if self.life.process.is_gone() {
+        if self.store_thread.process.is_gone() {
             // The thread runs only in the parent, and may have been using the channels.
             return mem::forget(self.lanes.take());
         }
-        self.life.begin_to_close();
+        self.store_thread.begin_to_close();
         self.lanes = None;
         self.signal.send();
         // The driver has to renew the leases of other stores.
         if *self.waits_for_close.get_mut() && !is_driver() {
-            self.life.join();
+            self.store_thread.join();
         }
     }
 }
 
 impl State {
-    fn work(mut self, lanes: &[Receiver<Job>; 2], life: &Life) {
+    fn work(mut self, lanes: &[Receiver<Job>; 2], store_thread: &StoreThread) {
         loop {
             let mut is_idle = true;
             let mut is_dropped = true;
@@ -252,7 +254,7 @@ impl State {
                 is_dropped &= matches!(job, Err(TryRecvError::Disconnected));
                 if let Ok(job) = job {
                     job(&mut self);
-                    life.job_is_done();
+                    store_thread.job_is_done();
                     is_idle = false;
                 }
             }

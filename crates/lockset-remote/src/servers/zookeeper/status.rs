@@ -9,7 +9,7 @@ use super::ZooKeeper;
 use super::acquire::find_nodes;
 use super::connection::{Session, failed};
 use super::queue::{Node, in_order};
-use crate::servers::room::Room;
+use crate::servers::capacity::Room;
 use crate::store::{Party, Status, StoreError, Withdrawn};
 use crate::{Request, RequestId};
 

@@ -30,7 +30,7 @@ const LONGEST_CLAIM: Duration = Duration::from_secs(5);
 const SWEEP_EVERY: u32 = 32;
 
 /// How long a doubt is kept if its request is neither repeated nor released.
-const LONGEST_DOUBT: Duration = Duration::from_secs(600);
+const LONGEST_UNACKED: Duration = Duration::from_secs(600);
 
 pub(super) async fn attempt(
     store: &RowLeases,
@@ -71,7 +71,7 @@ pub(super) async fn attempt(
     let tables = &server.tables;
     let mut was_in_doubt = None;
     let statement = || {
-        let (serial, voids_earlier) = store.doubts.send(request.id);
+        let (serial, voids_earlier) = store.unacked.send(request.id);
         was_in_doubt.get_or_insert(voids_earlier);
         format!("SELECT * FROM {tables}lease_attempt({arguments}, {serial}, {voids_earlier})")
     };
@@ -81,7 +81,7 @@ pub(super) async fn attempt(
         Err(error) => !error.may_have_acted() && was_in_doubt == Some(false),
     };
     if is_settled {
-        store.doubts.settle(request.id);
+        store.unacked.settle(request.id);
     }
 
     let answer = answer?;
@@ -113,15 +113,15 @@ pub(super) async fn release(store: &RowLeases, request: &Request) -> Result<With
     server.waiters.remove(request.id);
     let _ahead = store.order.begin(&request.names);
     let tables = &server.tables;
-    let serial = store.doubts.bound(request.id).map_or("NULL".into(), |it| it.to_string());
+    let serial = store.unacked.bound(request.id).map_or("NULL".into(), |it| it.to_string());
     let mut call = format!("SELECT {tables}lease_release({}, {serial})", subject(request));
     // Relaxed: the count guards no other data.
     if store.releases.fetch_add(1, Ordering::Relaxed).is_multiple_of(SWEEP_EVERY) {
         call += &format!("; SELECT {tables}lease_sweep('{}')", request.id);
-        store.doubts.sweep();
+        store.unacked.sweep();
     }
     let answer = server.ask(Need::Urgent, request.ttl, || call.clone()).await?;
-    store.doubts.settle(request.id);
+    store.unacked.settle(request.id);
     withdrawn(answer.is_true()?, answer.is_repeated)
 }
 
@@ -130,7 +130,7 @@ pub(super) async fn release(store: &RowLeases, request: &Request) -> Result<With
 /// Each attempt has a serial number. The next attempt or the release of such a request tells the
 /// server that the attempts with lower numbers are void.
 #[derive(Default)]
-pub(super) struct Doubts(Mutex<Unanswered>);
+pub(super) struct Unacked(Mutex<Unanswered>);
 
 #[derive(Default)]
 struct Unanswered {
@@ -138,7 +138,7 @@ struct Unanswered {
     serial: u64,
 }
 
-impl Doubts {
+impl Unacked {
     /// Records an attempt. Returns its serial number, and whether an earlier one is unanswered.
     fn send(&self, id: RequestId) -> (u64, bool) {
         let mut unanswered = self.0.lock();
@@ -158,7 +158,7 @@ impl Doubts {
 
     fn sweep(&self) {
         let now = now();
-        self.0.lock().sent.retain(|_, sent| *sent + LONGEST_DOUBT > now);
+        self.0.lock().sent.retain(|_, sent| *sent + LONGEST_UNACKED > now);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tells waiters when the server has called them: it has granted the lock, or their turn is near.
 //!
-//! One task, the *lookout*, does that for all waiters of a store. It listens for notifications if
+//! One task, the *poller*, does that for all waiters of a store. It listens for notifications if
 //! its connection allows that, and otherwise polls. A waiter that is called attempts again.
 
 use std::collections::HashMap;
@@ -20,11 +20,11 @@ use crate::servers::postgres::transport::Task;
 use crate::store::{Pauses, StoreError, Wake};
 use crate::{Request, RequestId};
 
-/// How often a lookout that listens polls all the same. Its connection may have silently broken,
+/// How often a poller that listens polls all the same. Its connection may have silently broken,
 /// and the server sends no notification when a call expires.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long a lookout keeps its connection without waiters.
+/// How long a poller keeps its connection without waiters.
 const LINGER: Duration = Duration::from_secs(10);
 
 /// The pause after a failure. The waiters learn of a lasting failure by their own attempts.
@@ -38,21 +38,25 @@ pub(super) async fn wait(
 ) -> Result<Wake, StoreError> {
     let bell = store.server.waiters.state.lock().bells.get(&request.id).cloned();
     let Some(bell) = bell else { return Pauses::COMMON.wait(round, held).await };
-    store.lookout.0.lock().get_or_insert_with(|| Task::spawn(look_out(Arc::clone(&store.server))));
+    store
+        .group_poller
+        .0
+        .lock()
+        .get_or_insert_with(|| Task::spawn(poll_for_group(Arc::clone(&store.server))));
     // `Notify` keeps a call that came between the attempt and this wait.
     let _ = timeout(held, bell.notified()).await;
     Ok(Wake::Retry)
 }
 
-/// The lookout's task, from the store's first wait until the store is dropped.
+/// The poller's task, from the store's first wait until the store is dropped.
 #[derive(Default)]
-pub(super) struct Lookout(Mutex<Option<Task>>);
+pub(super) struct GroupPoller(Mutex<Option<Task>>);
 
 /// The requests of a store that are queued on the server, or may be soon.
 #[derive(Default)]
 pub(super) struct Waiters {
     state: Mutex<State>,
-    /// Tells the lookout that a request has begun to wait.
+    /// Tells the poller that a request has begun to wait.
     arrival: Notify,
 }
 
@@ -131,7 +135,7 @@ impl Drop for Waiter<'_> {
     }
 }
 
-async fn look_out(server: Arc<Server>) {
+async fn poll_for_group(server: Arc<Server>) {
     loop {
         // A waiter that arrives after this check leaves its notification in `arrival`.
         while server.waiters.is_empty() {

@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 use super::reserved::{CLOCK, LAST_SPECIAL, PAUSE, PROMOTED, TENTHS, TIMELINE, value};
 use crate::clock::now;
 use crate::servers::postgres::error::failed;
-use crate::servers::postgres::hosts::LOOKOUT_INTERVAL;
+use crate::servers::postgres::hosts::PRIMARY_CHECK_INTERVAL;
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::{number, one};
 use crate::store::StoreError;
@@ -17,7 +17,7 @@ use crate::store::StoreError;
 /// After a promotion, no lock is granted for the longest recorded TTL, within these limits. That
 /// covers the leases whose records have not reached the standby. A longer TTL delays only its own
 /// lock. The lower limit lets the clients of an old primary notice the promotion.
-const SHORTEST_PAUSE: Duration = LOOKOUT_INTERVAL.saturating_mul(2);
+const SHORTEST_PAUSE: Duration = PRIMARY_CHECK_INTERVAL.saturating_mul(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
 /// The latest promotion of a session's server. A server that was never promoted counts as promoted

@@ -11,7 +11,7 @@ use crate::clock::now;
 use crate::mutex::Mutex;
 
 /// How long a doubt is kept if its request is neither repeated nor released.
-const LONGEST_DOUBT: Duration = Duration::from_secs(60);
+const LONGEST_UNACKED: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Requests(Mutex<HashMap<RequestId, State>>);
@@ -85,7 +85,7 @@ impl Requests {
         let has_ended = |state: &State| match state {
             State::Waits(place) => place.session.has_ended(),
             State::Holds(session) => session.has_ended(),
-            State::InDoubt(_, since) => *since + LONGEST_DOUBT < now(),
+            State::InDoubt(_, since) => *since + LONGEST_UNACKED < now(),
         };
         let ended: Vec<_> = states.extract_if(|_, state| has_ended(state)).collect();
         drop(states);

@@ -13,7 +13,7 @@ local request = {
     holder = ARGV[7], floor = ARGV[8], locks = locks,
 }
 local serial, voids_earlier = ARGV[9], ARGV[10] == '1'
-local time_left, is_lookout = tonumber(ARGV[11]), ARGV[12] == '1'
+local time_left, is_for_group = tonumber(ARGV[11]), ARGV[12] == '1'
 
 -- Up to this number of names, each queue has the whole request.
 local FEW = 8
@@ -82,7 +82,7 @@ end
 
 local function is_free() return not has_waiters(locks) and all_have_room(request) end
 
-if is_lookout and has_waiters(locks) then
+if is_for_group and has_waiters(locks) then
     note(alive_of(locks[1], request.channel), digits(now + PLACE), PLACE)
     redis.call('PEXPIRE', queue_of(locks[1]), LINGER)
     redis.call('PEXPIRE', waiters_of(locks[1]), LINGER)

@@ -64,5 +64,5 @@ local function noted(key)
     return type(value) == 'string' and tonumber(value) or 0
 end
 
--- The key with the number below which the attempts of a request are void: see doubts.rs.
+-- The key with the number below which the attempts of a request are void: see unacked.rs.
 local function void_of(id) return locks[1] .. ':void:' .. id end

@@ -3,7 +3,7 @@
 local function queue_of(lock) return lock .. ':queue' end
 local function waiters_of(lock) return lock .. ':waiters' end
 
--- The key with the time until which a connection's waiters keep their places: see lookout.rs.
+-- The key with the time until which a connection's waiters keep their places: see group_poller.rs.
 local function alive_of(lock, channel) return lock .. ':alive:' .. channel end
 
 local function has_waiters(locks)
@@ -57,7 +57,7 @@ local function has_turn(id, waiter)
 end
 
 -- Returns whether a waiter seems dead: a lease that was handed over to its client has expired, and
--- neither the waiter nor its lookout has made an attempt since that hand-over. All waiters that
+-- neither the waiter nor its poller has made an attempt since that hand-over. All waiters that
 -- poll count as one client, so such a waiter must also have missed several polls.
 local function is_silent(waiter, client)
     if client == '' and now - waiter.seen < 500 then return false end

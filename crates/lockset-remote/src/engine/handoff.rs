@@ -1,6 +1,6 @@
 //! Passes a lease from its holder to the next waiter of the same process.
 //!
-//! A holder that is done counts the waiters in its [`line`](super::line), and asks the server once
+//! A holder that is done counts the waiters in its [`line`](super::local_queue), and asks the server once
 //! whether another process waits ([`Relay`]). If none does, these waiters came before every request
 //! that the server may get later. The server reserves a fence for each of them, and they hold the
 //! lease in turn, without any exchange. The last of them asks again.
@@ -16,13 +16,13 @@ use lockset_api::{End, Fence};
 
 use super::acquire::Waiter;
 use super::contender::Won;
-use super::line::{Others, Rivals, Seat};
+use super::local_queue::{Others, Rivals, Seat};
 use super::renewal::Held;
 use crate::clock::{limited, now};
 use crate::store::{Op, Relayed, StoreError, Withdrawn};
 
 /// What a holder needs to pass its lease on.
-pub(crate) struct Baton {
+pub(crate) struct ReservedFences {
     seat: Seat,
     /// The fence of the lease on the server. The fences up to this one are reserved for successors.
     top: Fence,
@@ -35,13 +35,13 @@ pub(crate) struct Baton {
 pub(crate) enum Departure {
     /// A successor has the lease.
     Passed,
-    /// The holder has to [ask](Question::ask) the server.
-    Ask(Question),
+    /// The holder has to [ask](HandoffRequest::ask) the server.
+    Ask(HandoffRequest),
     /// The holder has to release the lease.
     Release,
 }
 
-impl Baton {
+impl ReservedFences {
     /// Creates the baton for a grant by the server.
     pub(super) fn new(seat: Seat, won: &Won) -> Self {
         seat.granted();
@@ -61,7 +61,7 @@ impl Baton {
             return Departure::Passed;
         }
         match self.seat.invite(&held.request) {
-            Some(rivals) => Departure::Ask(Question { baton: self, rivals }),
+            Some(rivals) => Departure::Ask(HandoffRequest { fences: self, rivals }),
             None => Departure::Release,
         }
     }
@@ -70,7 +70,7 @@ impl Baton {
     fn take_successor(&mut self, held: &Held) -> Option<Waiter> {
         let age =
             held.engine.lease_clock()().saturating_duration_since(self.since + self.suspended);
-        if age > held.terms.fresh_for() { None } else { self.seat.take_successor() }
+        if age > held.config.fresh_for() { None } else { self.seat.take_successor() }
     }
 
     fn pass(self, held: &Held, successor: Waiter, fence: Fence) {
@@ -80,12 +80,12 @@ impl Baton {
 }
 
 /// A holder's question whether its process may keep the lease. The line waits until this is dropped.
-pub(crate) struct Question {
-    baton: Baton,
+pub(crate) struct HandoffRequest {
+    fences: ReservedFences,
     rivals: Rivals,
 }
 
-impl Question {
+impl HandoffRequest {
     /// Passes the lease on or releases it, and returns what a release would return. `release` makes
     /// a plain release.
     pub(super) async fn ask<'a>(
@@ -94,23 +94,27 @@ impl Question {
         until: Instant,
         release: impl FnOnce() -> Op<'a, Withdrawn>,
     ) -> Result<Withdrawn, StoreError> {
-        let Self { mut baton, rivals } = self;
+        let Self { mut fences, rivals } = self;
         let Some(store) = held.engine.store.relay() else { return limited(until, release()).await };
         let suspended = held.engine.suspended();
         let asked = now();
-        match limited(until, store.pass_on(&held.request, baton.top, rivals.successors)).await {
+        match limited(until, store.pass_on(&held.request, fences.top, rivals.successors)).await {
             Ok(Relayed::Kept(top)) => {
-                baton = Baton { top, since: asked, suspended, ..baton };
-                if let Some(successor) = baton.take_successor(held) {
+                fences = ReservedFences { top, since: asked, suspended, ..fences };
+                if let Some(successor) = fences.take_successor(held) {
                     let first = top.value() - u64::from(rivals.successors) + 1;
-                    baton.pass(held, successor, Fence::new(first));
+                    fences.pass(held, successor, Fence::new(first));
                     return Ok(Withdrawn::Freed);
                 }
                 limited(until, release()).await
             }
             Ok(Relayed::Released { withdrawn, waiters }) => {
                 let are_all_ours = waiters <= rivals.at_server;
-                baton.seat.note_others(if are_all_ours { Others::Absent } else { Others::Waiting });
+                fences.seat.note_others(if are_all_ours {
+                    Others::Absent
+                } else {
+                    Others::Waiting
+                });
                 Ok(withdrawn)
             }
             // An earlier copy of the question has reserved fences, but its answer was lost.

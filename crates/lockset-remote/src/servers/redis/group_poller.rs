@@ -2,7 +2,7 @@
 //!
 //! A periodic attempt serves the queue if a holder has died, and shows that the waiter's process
 //! lives. One attempt does both for the whole group, so a long queue costs the server no more than
-//! a short one. The group's earliest waiter makes it, and is called the *lookout*.
+//! a short one. The group's earliest waiter makes it, and is called the *poller*.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -52,11 +52,11 @@ impl Groups {
         group.iter().flat_map(|group| group.bells.values()).for_each(|bell| bell.notify_one());
     }
 
-    /// Has the next waiter make an attempt, because the lookout will not report when the next is due.
+    /// Has the next waiter make an attempt, because the poller will not report when the next is due.
     pub(super) fn relieve(&self, key: &Key) {
         if let Some(group) = self.0.lock().get_mut(key) {
             group.due = now();
-            group.wake_lookout();
+            group.wake_poller();
         }
     }
 
@@ -104,11 +104,11 @@ impl Group {
     fn hasten(&mut self, due: Instant) {
         if due < self.due {
             self.due = due;
-            self.wake_lookout();
+            self.wake_poller();
         }
     }
 
-    fn wake_lookout(&self) {
+    fn wake_poller(&self) {
         if let Some(bell) = self.bells.values().next() {
             bell.notify_one();
         }
@@ -117,7 +117,7 @@ impl Group {
 
 enum Step {
     Attempt(Duty),
-    /// The waiter is the lookout, and its attempt is due at this instant.
+    /// The waiter is the poller, and its attempt is due at this instant.
     Watch(Instant),
     Rest,
 }
@@ -134,7 +134,7 @@ impl Drop for Member<'_> {
         let mut groups = self.groups.0.lock();
         let Some(group) = groups.get_mut(self.key) else { return };
         group.bells.remove(&self.arrival);
-        group.wake_lookout();
+        group.wake_poller();
         if group.bells.is_empty() {
             groups.remove(self.key);
         }

@@ -22,7 +22,7 @@ const LIFETIME: Duration = Duration::from_secs(600);
 
 /// The requests that have an unanswered attempt.
 #[derive(Debug, Default)]
-pub(super) struct Doubts(Mutex<State>);
+pub(super) struct Unacked(Mutex<State>);
 
 /// The number of a copy of an attempt, or of a release.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ pub(super) struct Serial {
     pub(super) voids_earlier: bool,
 }
 
-impl Doubts {
+impl Unacked {
     /// Numbers a copy of an attempt that is about to be sent. `connection` is the channel of the
     /// copy's connection, if that identifies the connection.
     pub(super) fn send(&self, id: RequestId, connection: Option<&Arc<str>>) -> Serial {

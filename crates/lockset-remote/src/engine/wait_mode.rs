@@ -4,19 +4,19 @@ use std::time::{Duration, Instant};
 
 use lockset_api::Deadline;
 
-use super::renewal::Terms;
+use super::renewal::LeaseConfig;
 use crate::clock::now;
 use crate::store::{Fault, StoreError};
 
 /// Whether the caller waits for a lock that is taken, and until when.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Patience {
+pub(crate) enum WaitMode {
     Try,
     /// The deadline is on the driver's clock.
     Until(Deadline),
 }
 
-impl Patience {
+impl WaitMode {
     pub(super) const fn is_try(self) -> bool {
         matches!(self, Self::Try)
     }
@@ -41,7 +41,7 @@ impl Patience {
 
 /// The failures of one request so far.
 pub(super) struct Failures {
-    patience: Patience,
+    wait_mode: WaitMode,
     /// The time limit of one exchange.
     time_limit: Duration,
     contact: Contact,
@@ -63,8 +63,8 @@ pub(super) enum Verdict {
 const LONGEST_REFUSAL: Duration = Duration::from_secs(60);
 
 impl Failures {
-    pub(super) fn new(patience: Patience, terms: Terms) -> Self {
-        Self { patience, time_limit: terms.time_limit(), contact: Contact::None, streak: None }
+    pub(super) fn new(wait_mode: WaitMode, config: LeaseConfig) -> Self {
+        Self { wait_mode, time_limit: config.time_limit(), contact: Contact::None, streak: None }
     }
 
     /// Records that the server has answered an attempt.
@@ -92,9 +92,9 @@ impl Failures {
         if fault == Fault::NotNow && self.contact == Contact::None {
             self.contact = Contact::PutOff(now);
         }
-        let has_no_deadline = self.patience.deadline().is_none();
+        let has_no_deadline = self.wait_mode.deadline().is_none();
         match (self.contact, fault) {
-            _ if self.patience.is_try() => Verdict::GiveUp,
+            _ if self.wait_mode.is_try() => Verdict::GiveUp,
             // The address may be wrong.
             (Contact::None, _) | (Contact::PutOff(_), Fault::Refused) => Verdict::GiveUp,
             (Contact::PutOff(first), _) if has_no_deadline && now - first > LONGEST_REFUSAL => {

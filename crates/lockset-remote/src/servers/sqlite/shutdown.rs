@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use super::fork::Section;
 use crate::mutex::Mutex;
-use crate::process::{Home, Process};
+use crate::process::{Process, ProcessState};
 
 /// How long to wait for the releases of dropped leases. They take longer only if the disk hangs, or
 /// if a callback blocks the driver.
@@ -31,16 +31,16 @@ const SETTLING: Duration = Duration::from_secs(1);
 const CLOSING: Duration = Duration::from_secs(5);
 
 /// The threads that have not been joined. Locked only inside a [`Section`].
-static LIVES: Mutex<Vec<Arc<Life>>> = Mutex::new(Vec::new());
+static THREADS: Mutex<Vec<Arc<StoreThread>>> = Mutex::new(Vec::new());
 
 thread_local! {
     /// Set on the thread of a store.
-    static OWN: OnceCell<Arc<Life>> = const { OnceCell::new() };
+    static OWN: OnceCell<Arc<StoreThread>> = const { OnceCell::new() };
 }
 
 /// What other threads know about the thread of a store.
 #[derive(Debug)]
-pub(super) struct Life {
+pub(super) struct StoreThread {
     pub(super) process: Process,
     /// The number of jobs that were sent to the thread.
     sent: AtomicU64,
@@ -53,10 +53,10 @@ pub(super) struct Life {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Life {
+impl StoreThread {
     /// Starts a thread that runs `work`.
     pub(super) fn start(work: impl FnOnce(&Self) + Send + 'static) -> io::Result<Arc<Self>> {
-        let life = Arc::new(Self {
+        let store_thread = Arc::new(Self {
             process: Process::current(),
             sent: AtomicU64::new(0),
             done: AtomicU64::new(0),
@@ -65,7 +65,7 @@ impl Life {
             is_closing: AtomicBool::new(false),
             thread: Mutex::new(None),
         });
-        let own = Arc::clone(&life);
+        let own = Arc::clone(&store_thread);
         // std holds a global mutex for a moment while a thread starts, and while it ends.
         let _section = Section::enter();
         let thread = thread::Builder::new().name("lockset-sqlite".into()).spawn(move || {
@@ -73,12 +73,12 @@ impl Life {
             own.is_running.store(true, SeqCst);
             work(&own);
         })?;
-        *life.thread.lock() = Some(thread);
-        wait_for(Instant::now() + SETTLING, || life.is_running.load(SeqCst));
-        let mut lives = LIVES.lock();
-        lives.retain(|other| other.process.is_gone() || !other.try_join());
-        lives.push(Arc::clone(&life));
-        Ok(life)
+        *store_thread.thread.lock() = Some(thread);
+        wait_for(Instant::now() + SETTLING, || store_thread.is_running.load(SeqCst));
+        let mut threads = THREADS.lock();
+        threads.retain(|other| other.process.is_gone() || !other.try_join());
+        threads.push(Arc::clone(&store_thread));
+        Ok(store_thread)
     }
 
     pub(super) fn job_is_sent(&self) {
@@ -117,28 +117,30 @@ impl Life {
 /// Records that this thread has waited for another program's transaction for a while. Returns
 /// whether it should go on: a store that is closing has no callers left.
 pub(super) fn is_blocked_usefully() -> bool {
-    let goes_on = |life: &Arc<Life>| {
-        life.is_blocked.store(true, SeqCst);
-        !life.is_closing.load(SeqCst)
+    let goes_on = |store_thread: &Arc<StoreThread>| {
+        store_thread.is_blocked.store(true, SeqCst);
+        !store_thread.is_closing.load(SeqCst)
     };
     OWN.try_with(|own| own.get().is_none_or(goes_on)).unwrap_or(true)
 }
 
 /// Waits until the driver and these threads have released the leases and waits that were dropped.
 /// Does not wait for the transactions of other programs.
-pub(super) fn settle(lives: &[Arc<Life>]) {
+pub(super) fn settle(threads: &[Arc<StoreThread>]) {
     let until = Instant::now() + SETTLING;
     // A dropped wait needs two jobs, an attempt and a release. Leases that are still in use may
     // send jobs without end.
     for _ in 0..4 {
-        let done: u64 = lives.iter().map(|life| life.done.load(SeqCst)).sum();
+        let done: u64 = threads.iter().map(|store_thread| store_thread.done.load(SeqCst)).sum();
         wait_for_driver(until);
-        if lives.iter().map(|life| life.sent.load(SeqCst)).sum::<u64>() == done {
+        if threads.iter().map(|store_thread| store_thread.sent.load(SeqCst)).sum::<u64>() == done {
             return;
         }
-        for life in lives {
-            let sent = life.sent.load(SeqCst);
-            wait_for(until, || life.done.load(SeqCst) >= sent || life.is_blocked.load(SeqCst));
+        for store_thread in threads {
+            let sent = store_thread.sent.load(SeqCst);
+            wait_for(until, || {
+                store_thread.done.load(SeqCst) >= sent || store_thread.is_blocked.load(SeqCst)
+            });
         }
     }
 }
@@ -147,13 +149,18 @@ pub(super) fn settle(lives: &[Arc<Life>]) {
 #[cfg(unix)]
 pub(super) fn close_dropped_stores() {
     let section = Section::enter();
-    let is_open = |life: &&Arc<Life>| !life.process.is_gone() && !life.try_join();
-    let lives: Vec<_> = LIVES.lock().iter().filter(is_open).cloned().collect();
+    let is_open = |store_thread: &&Arc<StoreThread>| {
+        !store_thread.process.is_gone() && !store_thread.try_join()
+    };
+    let threads: Vec<_> = THREADS.lock().iter().filter(is_open).cloned().collect();
     drop(section);
-    if !lives.is_empty() {
-        settle(&lives);
+    if !threads.is_empty() {
+        settle(&threads);
     }
-    lives.iter().filter(|life| life.is_closing.load(SeqCst)).for_each(|life| life.join());
+    threads
+        .iter()
+        .filter(|store_thread| store_thread.is_closing.load(SeqCst))
+        .for_each(|store_thread| store_thread.join());
 }
 
 /// Returns whether `condition` became true before `until`.
@@ -171,7 +178,7 @@ pub(super) fn wait_for(until: Instant, condition: impl Fn() -> bool) -> bool {
 
 /// Waits until the driver has run the tasks that are ready now. It runs them in order.
 fn wait_for_driver(until: Instant) {
-    if let Some(driver) = Home::current().driver_on_other_thread() {
+    if let Some(driver) = ProcessState::current().driver_on_other_thread() {
         let last = driver.spawn(async {});
         wait_for(until, || last.is_finished());
     }

@@ -3,7 +3,7 @@
 //! Each exclusive lock that the process uses has a *line*. A request that goes to the server has a
 //! [`Seat`] there, until it has ended and its lease is released. While the lock changes hands
 //! quickly and no other process waits for it, further requests wait in the line, and get the lease
-//! from its holder ([`relay`](super::relay)).
+//! from its holder ([`relay`](super::handoff)).
 //!
 //! The server knows nothing of these waiters. So as soon as one of them has no reason to stay, the
 //! line *spills*: all its waiters go to the server, in order.
@@ -18,9 +18,9 @@ use tokio::time::sleep;
 
 use super::acquire::Waiter;
 use super::driver::Caller;
-use super::{Engine, Parts};
+use super::{Engine, Inner};
 use crate::mutex::Mutex;
-use crate::process::Home;
+use crate::process::ProcessState;
 use crate::{Mode, Request};
 
 /// How long a line waits for one holder. Beside a longer section, an exchange hardly counts, and the
@@ -72,7 +72,7 @@ impl Engine {
 
     /// Starts a task that spills a line when its waiters have no reason to stay.
     fn watch(&self, name: Name) {
-        let mut watch = Watch { parts: Arc::downgrade(&self.parts), name };
+        let mut watch = Watch { inner: Arc::downgrade(&self.inner), name };
         if let Ok(driver) = self.driver.handle() {
             driver.spawn(async move {
                 while watch.is_needed() {
@@ -264,8 +264,8 @@ impl Line {
     fn keeps(&self, waiter: &Waiter, now: Instant) -> bool {
         // A try must not overtake the release that may follow the server's answer.
         self.is_moving(now)
-            && (self.questions > 0 || !waiter.patience.is_try())
-            && waiter.patience.deadline().is_none_or(|at| at > now + NEAREST_DEADLINE)
+            && (self.questions > 0 || !waiter.wait_mode.is_try())
+            && waiter.wait_mode.deadline().is_none_or(|at| at > now + NEAREST_DEADLINE)
     }
 
     fn is_moving(&self, now: Instant) -> bool {
@@ -274,7 +274,7 @@ impl Line {
             && self.others == Others::Absent
             && self.moved.is_some_and(|moved| now <= moved + limit)
             // While the process ends, the driver undoes requests instead of granting them.
-            && !Home::current().is_ending()
+            && !ProcessState::current().is_ending()
     }
 
     fn must_spill(&self, now: Instant) -> bool {
@@ -285,23 +285,23 @@ impl Line {
 /// Returns whether the server's record of `lease` would also describe this waiter.
 fn may_succeed(waiter: &Waiter, lease: &Request) -> bool {
     let Request { ttl, holder, note, .. } = &waiter.request;
-    !waiter.patience.is_try() && (ttl, holder, note) == (&lease.ttl, &lease.holder, &lease.note)
+    !waiter.wait_mode.is_try() && (ttl, holder, note) == (&lease.ttl, &lease.holder, &lease.note)
 }
 
 /// Watches a line until it is empty.
 struct Watch {
     /// Weak, so that a watch keeps no store open. Cleared when the line is empty.
-    parts: Weak<Parts>,
+    inner: Weak<Inner>,
     name: Name,
 }
 
 impl Watch {
     fn engine(&self) -> Option<Engine> {
-        Some(Engine { parts: self.parts.upgrade()?, _owner: None })
+        Some(Engine { inner: self.inner.upgrade()?, _owner: None })
     }
 
     fn is_needed(&self) -> bool {
-        self.parts.strong_count() > 0
+        self.inner.strong_count() > 0
     }
 
     fn check(&mut self) {
@@ -309,12 +309,12 @@ impl Watch {
         let now = engine.driver.clock()();
         let mut lines = engine.lines.0.lock();
         let Some(line) = lines.get_mut(&self.name) else {
-            self.parts = Weak::new();
+            self.inner = Weak::new();
             return;
         };
         if line.waiters.is_empty() {
             line.is_watched = false;
-            self.parts = Weak::new();
+            self.inner = Weak::new();
         } else if line.must_spill(now) {
             drop(lines);
             engine.spill(&self.name);

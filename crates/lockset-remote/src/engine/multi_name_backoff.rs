@@ -26,7 +26,7 @@ const PER_NAME: Duration = Duration::from_micros(100);
 /// While no waiter passes, the request asks ever less often, but at least this often.
 const LONGEST_IDLE: Duration = Duration::from_secs(1);
 
-pub(super) struct Passing {
+pub(super) struct MultiNameBackoff {
     /// When to let waiters pass next.
     pub(super) due: Instant,
     shortest: Duration,
@@ -39,7 +39,7 @@ pub(super) struct Passing {
     unit: Duration,
 }
 
-impl Passing {
+impl MultiNameBackoff {
     pub(super) fn new(request: &Request, now: Instant) -> Self {
         let shortest = SHORTEST.max(PER_NAME * request.names.len() as u32);
         let due = now + shortest;

@@ -30,7 +30,7 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 const FORGOTTEN: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(crate) struct Lines(Mutex<HashMap<Name, Line>>);
+pub(crate) struct SharedWaits(Mutex<HashMap<Name, Line>>);
 
 /// The waiters for one lock. No operation searches them, so a turn costs the same in a long line.
 #[derive(Default)]
@@ -69,7 +69,7 @@ struct Waiter {
     news: Arc<Notify>,
 }
 
-impl Lines {
+impl SharedWaits {
     /// Makes an attempt by calling `ask`. The argument of `ask` says how long the request may wait
     /// on the server. If other requests of this store wait for the same lock, the request joins
     /// their line instead.
@@ -393,7 +393,7 @@ enum Turn {
 
 /// An attempt in progress.
 struct Asking<'a> {
-    lines: &'a Lines,
+    lines: &'a SharedWaits,
     request: &'a Request,
     /// Whether the request is first, and awaits the server's answer.
     is_on_server: bool,
@@ -439,7 +439,7 @@ mod tests {
 
     /// Makes an attempt. The server answers with `answer`, or fails if `answer` is `None`.
     fn attempt(
-        lines: &Lines,
+        lines: &SharedWaits,
         request: &Request,
         answer: Option<Attempt>,
     ) -> Result<Attempt, StoreError> {
@@ -449,7 +449,7 @@ mod tests {
 
     /// Waits in the line until the request is told to make another attempt. Returns how long that
     /// took.
-    fn turn(lines: &Lines, request: &Request) -> Duration {
+    fn turn(lines: &SharedWaits, request: &Request) -> Duration {
         run(async {
             let began = now();
             let wake = timeout(LONG, lines.wait(request, pending())).await;
@@ -460,7 +460,7 @@ mod tests {
 
     #[test]
     fn only_first_waiter_asks_server() {
-        let lines = Lines::default();
+        let lines = SharedWaits::default();
         let [a, b, c] = [(); 3].map(|()| request(Mode::Exclusive));
         assert_eq!(attempt(&lines, &a, Some(BUSY)).unwrap(), QUEUED);
         assert_eq!(attempt(&lines, &b, Some(GRANTED)).unwrap(), QUEUED, "`b` overtook `a`");
@@ -478,7 +478,7 @@ mod tests {
     /// waiter would learn very late that the server is gone.
     #[test]
     fn all_learn_of_failure() {
-        let lines = Lines::default();
+        let lines = SharedWaits::default();
         let [a, b, c] = [(); 3].map(|()| request(Mode::Exclusive));
         for request in [&a, &b, &c] {
             assert_eq!(attempt(&lines, request, Some(QUEUED)).unwrap(), QUEUED);
@@ -497,7 +497,7 @@ mod tests {
     /// would wait forever.
     #[test]
     fn failed_first_attempt_fails_those_behind() {
-        let lines = Lines::default();
+        let lines = SharedWaits::default();
         let [a, b, c] = [(); 3].map(|()| request(Mode::Exclusive));
         let fail = |_| async {
             tokio::task::yield_now().await;
@@ -516,7 +516,7 @@ mod tests {
     /// attempts as there are readers in the line.
     #[test]
     fn reader_tries_early_only_once() {
-        let lines = Lines::default();
+        let lines = SharedWaits::default();
         let readers = [(); 3].map(|()| request(Mode::Shared));
         for reader in &readers {
             assert_eq!(attempt(&lines, reader, Some(BUSY)).unwrap(), QUEUED);
@@ -534,7 +534,7 @@ mod tests {
     /// waiters would wait forever.
     #[test]
     fn forgotten_future_blocks_no_other() {
-        let lines = Lines::default();
+        let lines = SharedWaits::default();
         let [a, b] = [(); 2].map(|()| request(Mode::Exclusive));
         for request in [&a, &b] {
             assert_eq!(attempt(&lines, request, Some(QUEUED)).unwrap(), QUEUED);
@@ -545,7 +545,7 @@ mod tests {
 
     #[test]
     fn refusal_behind_a_silent_waiter_is_remembered() {
-        let lines = Lines::default();
+        let lines = SharedWaits::default();
         let [a, b] = [(); 2].map(|()| request(Mode::Exclusive));
         let refuse = |_| ready(Err(StoreError::not_now("full")));
         let second = async {
@@ -563,7 +563,7 @@ mod tests {
 
     #[test]
     fn readers_ask_together() {
-        let lines = Lines::default();
+        let lines = SharedWaits::default();
         let readers = [(); 3].map(|()| request(Mode::Shared));
         for reader in &readers {
             assert_eq!(attempt(&lines, reader, Some(BUSY)).unwrap(), QUEUED);

@@ -3,7 +3,7 @@
 use lockset_api::Fence;
 
 use super::Redis;
-use super::acquire::{Call, Manner, millis, run};
+use super::acquire::{Call, SendMode, millis, run};
 use crate::Request;
 use crate::servers::net::withdrawn;
 use crate::store::{Op, Relay, Relayed};
@@ -16,7 +16,7 @@ impl Relay for Redis {
         successors: u32,
     ) -> Op<'a, Relayed> {
         Box::pin(async move {
-            let answer = run(self, &request.names, Manner::Plain, |_| {
+            let answer = run(self, &request.names, SendMode::Plain, |_| {
                 let mut call = Call::of_request(self, &self.scripts.relay, request);
                 call.arg("").arg(latest.value()).arg(successors).arg(millis(request.ttl));
                 call
