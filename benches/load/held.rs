@@ -143,7 +143,7 @@ fn processor_time(pids: &[u32]) -> Result<Duration> {
 }
 
 /// Returns the most bytes that this process has had in memory.
-fn peak_memory() -> Result<f64> {
+pub(crate) fn peak_memory() -> Result<f64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kibibytes: f64 = line.unwrap_or_default().trim_end_matches("kB").trim().parse()?;

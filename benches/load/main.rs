@@ -4,6 +4,8 @@
 //! of its own, `load once NAME`, which prints its figures. The result is a table with a column for
 //! each run.
 
+#[cfg(feature = "burst")]
+mod burst;
 #[cfg(any(feature = "redis", feature = "sqlite"))]
 mod held;
 #[cfg(any(feature = "redis", feature = "sqlite"))]
@@ -33,6 +35,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("held leases, Redis", held::in_redis),
     #[cfg(feature = "sqlite")]
     ("held leases, SQLite", held::in_sqlite),
+    #[cfg(feature = "burst")]
+    ("burst", burst::run),
     // Tasks and pairs in Redis.
     #[cfg(feature = "redis")]
     ("64 tasks, Redis", tasks::near),

@@ -2,6 +2,11 @@
 //!
 //! A *store* ([`LeaseStore`]) talks to one kind of server, and the engine does the rest.
 //!
+//! A request takes one way. [`acquire`] starts it, and [`handoff`] may serve it inside the process.
+//! Otherwise it takes its turn in the [`order`], and becomes a task of the [`driver`]. There its
+//! [`contender`] waits for that turn and for [`admission`], and calls the store. The lease then goes
+//! through [`renewal`] and [`release`].
+//!
 //! The engine follows these rules. Each prevents a bug that other lock libraries have shipped:
 //!
 //! 1. Each request has an id, which is chosen before anything is sent. Releasing that id undoes the
@@ -22,33 +27,29 @@
 //!    polled again does not hold a lock for ever. The caller can also limit how long renewals
 //!    continue.
 //! 6. When a waiter gives up, the driver completes the attempt in the background and then undoes
-//!    the attempt, which also removes the waiter from the queue ([`acquire`]). While much of that
-//!    work is unfinished, new requests wait ([`gate`]).
+//!    the attempt, which also removes the waiter from the queue ([`acquire`]).
 //! 7. A lock that the server cannot provide is refused when the caller creates the lock object, not
 //!    when the caller acquires the lock ([`Locks`](crate::Locks)).
 //! 8. Before a process ends, it finishes the releases that have begun. A forked child has its own
 //!    driver and connections, and does not touch those of its parent ([`process`](crate::process)).
-//! 9. A caller may make its exchanges itself, but never overtakes a release, or a request for the
-//!    same lock, that the driver has to make ([`backlog`]). The driver finishes what a task has not
-//!    finished within a few milliseconds ([`errand`]).
+//! 9. A request overtakes no earlier release or waiter of its lock ([`order`]).
 //! 10. A waiter that has reached its server outlasts a failover or an outage ([`wait_mode`]).
-//! 11. Leases that are due together are renewed together. If the renewals fall behind, the engine
-//!     requests no new leases ([`schedule`]).
+//! 11. Held leases come first. Only a bounded number of other calls is under way for each server
+//!     ([`admission`]). Leases that are due together are renewed together, and if the renewals fall
+//!     behind, the engine requests no new leases ([`schedule`]).
 //! 12. While no other process waits for a busy lock, its lease passes from one waiter of this process
-//!     to the next, each with a fence of its own ([`line`](mod@local_queue), [`relay`]).
+//!     to the next, each with a fence of its own ([`handoff`]).
 
 pub(crate) mod acquire;
-mod backlog;
+mod admission;
 mod contender;
 pub(crate) mod driver;
-mod errand;
-mod gate;
-pub(crate) mod handoff;
-mod local_queue;
+mod handoff;
 mod multi_name_backoff;
+mod order;
+pub(crate) mod release;
 pub(crate) mod renewal;
 mod schedule;
-mod starts;
 mod suspension;
 mod telemetry;
 pub(crate) mod wait_mode;
@@ -59,24 +60,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use lockset_api::{Error, ErrorKind, Name};
+use lockset_api::{Deadline, Error, ErrorKind, Name};
 use once_cell::race::OnceBox;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::clock::{limited, now};
 use crate::process::Process;
 use crate::store::{LeaseStore, SlotState, Status};
-use crate::{Mode, Op, Request};
+use crate::{Mode, Op};
+use admission::Admission;
 use driver::{Answer, Driver, answer};
-use errand::Errands;
-use gate::Gate;
-use local_queue::Lines;
+use handoff::LocalQueues;
+use order::Order;
 use renewal::LeaseConfig;
 use schedule::Schedule;
-use starts::Starts;
+use wait_mode::WaitMode;
 
 /// How long the engine tries to record a slot. A failover takes less.
 const LONGEST_RECORDING: Duration = Duration::from_secs(30);
+
+/// How long `inspect` waits for earlier calls about its lock, in order to show their effects.
+const LONGEST_DELAY_OF_STATUS: Duration = Duration::from_millis(500);
 
 /// A store, with the driver and the schedule that do the work for its locks.
 #[derive(Clone)]
@@ -103,14 +107,10 @@ pub(crate) struct Inner {
     /// Renews the leases of this store, and ends the leases that are not renewed.
     schedule: Arc<Schedule>,
     /// The waiters that the server does not know.
-    lines: Lines,
-    /// The work that tasks do for themselves.
-    errands: Arc<Errands>,
-    /// The work that the driver has yet to begin.
-    starts: Arc<Starts>,
-    /// Counts the abandoned requests that are being undone.
-    gate: Arc<Gate>,
-    /// The process that owns these parts. A forked child uses `after_fork` instead.
+    local_queues: LocalQueues,
+    order: Order,
+    admission: Admission,
+    /// The process that owns this value. A forked child uses `after_fork` instead.
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
     is_used: AtomicBool,
@@ -128,13 +128,12 @@ impl Deref for Engine {
 impl Engine {
     pub(crate) fn new(store: Arc<dyn LeaseStore>, driver: Driver) -> Self {
         let inner = Arc::new(Inner {
+            order: Order::new(store.label(), &driver),
             store,
             driver,
             schedule: Arc::default(),
-            lines: Lines::default(),
-            errands: Arc::default(),
-            starts: Arc::default(),
-            gate: Arc::default(),
+            local_queues: LocalQueues::default(),
+            admission: Admission::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
             after_fork: OnceBox::new(),
@@ -220,6 +219,9 @@ impl Engine {
 
     /// Returns who holds the lock of this name, and who waits for it. Runs on the driver.
     pub(crate) async fn inspect(&self, name: &Name) -> Result<Status, Error> {
+        let waits = WaitMode::Until(Deadline::NEVER);
+        let earlier = self.order.earlier(std::slice::from_ref(name), Mode::Exclusive, waits);
+        let _ = timeout(LONGEST_DELAY_OF_STATUS, earlier.answered()).await;
         self.ask(name, "inspect the lock", self.store.inspect(name)).await
     }
 
@@ -259,24 +261,6 @@ impl Engine {
             "record the slot"
         };
         Err(error.explain(&*self.store, doing).with_lock(name))
-    }
-
-    /// Releases `request`. If that fails, tries again until twice the TTL has passed. By then, any
-    /// lease that the server granted to the request has expired.
-    pub(crate) async fn withdraw(&self, request: &Request, config: LeaseConfig) {
-        let until = now() + config.ttl * 2;
-        // Later calls do not overtake the first try, but may overtake the retries.
-        let mut first_try = Some((self.backlog_of_release(), self.gate.abandon()));
-        while now() < until {
-            let soon = now() + config.time_limit();
-            match limited(soon, self.store.release(request)).await {
-                Ok(_) => return,
-                // The server would only refuse again.
-                Err(error) if error.is_refusal() => return,
-                Err(_) => drop(first_try.take()),
-            }
-            sleep(config.backoff()).await;
-        }
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use lockset_api::{End, Error, ErrorKind, Fence, Loss, Lost, Name, Released};
 
 use crate::engine::driver::{Caller, Outcome, Work, answer};
-use crate::engine::handoff::Departure;
+use crate::engine::release;
 use crate::engine::renewal::Held;
 use crate::{Mode, Request, RequestId};
 
@@ -45,11 +45,13 @@ use crate::{Mode, Request, RequestId};
 #[must_use = "a lease that is dropped is released at once"]
 pub struct RemoteLease {
     held: Arc<Held>,
+    /// Whether the lease is being released, or is in a ticket.
+    is_given_up: bool,
 }
 
 impl RemoteLease {
     pub(crate) fn of(held: Arc<Held>) -> Self {
-        Self { held }
+        Self { held, is_given_up: false }
     }
 
     /// Records that the caller has received the lease, and starts the renewals. If the lease has
@@ -182,7 +184,8 @@ impl RemoteLease {
     /// process. So with SQLite, this method first detaches the lease from the process, and waits
     /// until the database has recorded the change.
     #[must_use = "if the ticket is dropped, the lock stays taken for its TTL"]
-    pub fn into_ticket(self) -> Ticket {
+    pub fn into_ticket(mut self) -> Ticket {
+        self.is_given_up = true;
         // In a forked child, the lease still belongs to the parent. The store's thread does not run
         // there, and mutexes may be locked forever.
         if let Ok(engine) = self.held.engine.own() {
@@ -201,8 +204,9 @@ impl RemoteLease {
     ///
     /// If the release may not have reached the server. The lease then ends when it expires, at the
     /// latest.
-    pub fn release(self) -> Result<Released, Error> {
-        self.held.engine.driver.block_on(self.release_for(Caller::Blocks))
+    pub fn release(mut self) -> Result<Released, Error> {
+        let release = self.release_for(Caller::Blocking);
+        self.held.engine.driver.block_on(release)
     }
 
     /// Releases the lock, like [`release`](Self::release), for async code.
@@ -214,54 +218,32 @@ impl RemoteLease {
     ///
     /// If the server has not confirmed the release. The release is then repeated in the background,
     /// but only until the lease has certainly expired.
-    pub fn release_async(self) -> impl Future<Output = Result<Released, Error>> + Send + 'static {
-        self.release_for(Caller::Awaits)
+    pub fn release_async(
+        mut self,
+    ) -> impl Future<Output = Result<Released, Error>> + Send + 'static {
+        self.release_for(Caller::Async)
     }
 
-    fn release_for(&self, caller: Caller) -> impl Future<Output = Result<Released, Error>> + use<> {
-        let outcome = self.held.engine.own().map(|_| {
+    fn release_for(
+        &mut self,
+        caller: Caller,
+    ) -> impl Future<Output = Result<Released, Error>> + use<> {
+        let outcome = self.held.engine.own().map(drop).map(|()| {
             let (reply, answer) = answer();
-            let work = self.give_back(caller, move |outcome| drop(reply.send(outcome)));
+            let work = self.start_release(caller, move |outcome| drop(reply.send(outcome)));
             Outcome::of(work, answer)
         });
         async move { outcome?.await.flatten() }
     }
 
-    /// Passes the lease on or starts its release, and gives the outcome to `report`. Returns the
-    /// work that is left to the caller, which is none for [`Caller::GoesOn`].
-    fn give_back(
-        &self,
+    /// See [`release::start`].
+    pub(crate) fn start_release(
+        &mut self,
         caller: Caller,
         report: impl FnOnce(Result<Released, Error>) + Send + 'static,
     ) -> Work {
-        self.held.stop_renewal();
-        let held = Arc::clone(&self.held);
-        let question = match held.depart() {
-            Departure::Passed => {
-                report(Ok(Released::InTime));
-                return Work::DONE;
-            }
-            Departure::Ask(question) => Some(question),
-            Departure::Release => None,
-        };
-        // If the lease is lost, the server has ended it or is about to. So the process need not
-        // wait for the release before it exits. After a loss, a process should exit promptly.
-        let is_lost = held.term.ended().is_some();
-        let unfinished = if is_lost { None } else { held.engine.driver.unfinished() };
-        let engine = &self.held.engine;
-        let (route, backlog) = engine.route(caller, &held.request, || engine.backlog_of_release());
-        let caller = route.caller();
-        let on_outcome = |outcome| {
-            // The caller's next call must not find this release in the backlog.
-            drop(backlog);
-            report(outcome);
-        };
-        let release = Box::pin(async move {
-            held.release(caller, question, on_outcome).await;
-            drop(unfinished);
-        });
-        // The driver runs, because it started this lease.
-        engine.start(release, route).unwrap_or(Work::DONE)
+        self.is_given_up = true;
+        release::start(&self.held, caller, report)
     }
 }
 
@@ -271,10 +253,9 @@ impl Drop for RemoteLease {
             // This is a forked child, and the lease still belongs to the parent.
             return mem::forget(Arc::clone(&self.held));
         }
-        // The lease may have been released already, or be in a ticket.
-        if !self.held.is_stopped() {
+        if !self.is_given_up {
             let ignore_outcome = |_| {};
-            self.give_back(Caller::GoesOn, ignore_outcome);
+            self.start_release(Caller::Async, ignore_outcome);
         }
     }
 }

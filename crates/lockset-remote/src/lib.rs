@@ -34,7 +34,7 @@ pub mod url;
 pub use engine::acquire::Acquire;
 pub use engine::renewal::Renewal;
 pub use lease::{RemoteLease, Ticket};
-pub use list::{Listed, Listing};
+pub use list::Listing;
 pub use lock::{RemoteLock, RemoteRwLock, RemoteSemaphore};
 pub use locks::{Locks, Observer};
 #[doc(no_inline)]
@@ -58,7 +58,7 @@ pub use servers::sqlite;
 #[cfg(feature = "zookeeper")]
 pub use servers::zookeeper;
 pub use slots::{SlotNotes, Slots};
-pub use store::{LeaseStore, Party, SlotState, Status, Withdrawn};
+pub use store::{LeaseStore, Listed, Party, SlotState, Status, Withdrawn};
 // Programs may still use these paths. `lockset::remote` hides them.
 #[doc(no_inline)]
 pub use backend::{
@@ -79,11 +79,10 @@ pub mod backend {
     #[doc(inline)]
     pub use lockset_api::Term;
 
-    pub use crate::list::{Cursor, Page};
     pub use crate::request::{Mode, Request};
     pub use crate::store::{
-        Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Op, Passed, Raised, Relay, Relayed,
-        Renewed, SlotVote, StoreError, Wake,
+        Attempt, Cursor, Direct, Enrolled, Grant, Limits, LossNotice, Memory, Op, Page, Passed,
+        Raised, Relay, Relayed, Renewed, SlotVote, StoreError, Wake,
     };
     #[doc(no_inline)]
     pub use crate::{

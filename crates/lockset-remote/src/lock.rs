@@ -217,7 +217,7 @@ impl RemoteLock {
     /// # Ok::<(), lockset::Error>(())
     /// ```
     pub fn request(&self, deadline: Deadline) -> Acquire {
-        self.claim.start(Mode::Exclusive, deadline)
+        self.claim.acquire_until(Mode::Exclusive, deadline)
     }
 
     /// The former name of [`request`](Self::request).
@@ -443,7 +443,7 @@ impl RemoteRwLock {
 
     /// Starts to wait as a writer until `deadline`. If the deadline has passed, makes one attempt.
     pub fn request(&self, deadline: Deadline) -> Acquire {
-        self.claim.start(Mode::Exclusive, deadline)
+        self.claim.acquire_until(Mode::Exclusive, deadline)
     }
 
     /// The former name of [`request`](Self::request).
@@ -454,7 +454,7 @@ impl RemoteRwLock {
 
     /// Like [`request`](Self::request), as a reader.
     pub fn request_shared(&self, deadline: Deadline) -> Acquire {
-        self.claim.start(Mode::Shared, deadline)
+        self.claim.acquire_until(Mode::Shared, deadline)
     }
 
     /// The former name of [`request_shared`](Self::request_shared).
@@ -755,7 +755,7 @@ impl RemoteSemaphore {
     /// [`Config`](ErrorKind::Config) if `n` is zero, or more than the semaphore's number of
     /// permits.
     pub fn request(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
-        Ok(self.claim.start(self.mode(n)?, deadline))
+        Ok(self.claim.acquire_until(self.mode(n)?, deadline))
     }
 
     /// The former name of [`request`](Self::request).
@@ -883,18 +883,12 @@ impl Claim {
     }
 
     pub(crate) fn try_acquire(&self, mode: Mode) -> Acquire {
-        self.request(mode, WaitMode::Try, Caller::Awaits)
+        self.request(mode, WaitMode::Try, Caller::Async)
     }
 
-    /// Waits until `deadline`. If the deadline has passed, makes one attempt. If the driver is a
-    /// runtime of the caller, the wait begins at the future's first poll.
+    /// Waits until `deadline`. If the deadline has passed, makes one attempt.
     pub(crate) fn acquire_until(&self, mode: Mode, deadline: Deadline) -> Acquire {
-        self.request(mode, self.wait_mode(deadline), Caller::Awaits)
-    }
-
-    /// Like [`acquire_until`](Self::acquire_until), but the wait always begins at once.
-    pub(crate) fn start(&self, mode: Mode, deadline: Deadline) -> Acquire {
-        self.request(mode, self.wait_mode(deadline), Caller::GoesOn)
+        self.request(mode, self.wait_mode(deadline), Caller::Async)
     }
 
     fn wait_mode(&self, deadline: Deadline) -> WaitMode {
@@ -920,7 +914,7 @@ impl Claim {
 
     fn block_for(&self, mode: Mode, wait_mode: WaitMode) -> Result<Option<RemoteLease>, Error> {
         // Nothing is requested if `block_on` refuses to block.
-        let acquisition = async { self.request(mode, wait_mode, Caller::Blocks).await };
+        let acquisition = async { self.request(mode, wait_mode, Caller::Blocking).await };
         self.locks.engine.driver.block_on(acquisition)
     }
 

@@ -7,7 +7,7 @@
 
 use core::future::pending;
 use std::cell::Cell;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, OnceLock};
 use std::thread;
 use std::time::Duration;
@@ -24,15 +24,36 @@ use crate::mutex::Mutex;
 /// much faster. If the server does not answer, the locks become free when their leases expire.
 const LONGEST: Duration = Duration::from_millis(500);
 
-/// The state of one process. In a child that was forked from this process, `next` holds the child's
-/// state.
-pub(crate) struct ProcessState {
+/// A static of which each forked child gets a new one.
+pub(crate) struct PerProcess<T>(OnceBox<Generation<T>>);
+
+struct Generation<T> {
     process: Process,
+    value: T,
+    after_fork: PerProcess<T>,
+}
+
+impl<T> PerProcess<T> {
+    pub(crate) const fn new() -> Self {
+        Self(OnceBox::new())
+    }
+
+    /// Returns the value of this process. Threads that come first together each call `init`.
+    pub(crate) fn get_or_init(&self, init: fn() -> T) -> &T {
+        let own = self.0.get_or_init(|| {
+            let process = Process::current();
+            Box::new(Generation { process, value: init(), after_fork: Self::new() })
+        });
+        if own.process.is_gone() { own.after_fork.get_or_init(init) } else { &own.value }
+    }
+}
+
+/// The state of one process.
+pub(crate) struct ProcessState {
     /// The runtime of the driver's thread, which starts when it is first needed.
     driver: OnceLock<Result<Handle, String>>,
     /// The description of this process in its requests.
     holder: OnceLock<Arc<str>>,
-    pub(crate) backlog: Counters,
     /// The number of [`Unfinished`] values.
     unfinished: Mutex<usize>,
     /// Notified when the last unfinished work is done. The notification is sent only while the
@@ -42,36 +63,32 @@ pub(crate) struct ProcessState {
     ending: Semaphore,
     /// Whether `finish` has returned. Exit handlers that run after `finish` can use locks as usual.
     is_over: AtomicBool,
-    next: OnceBox<Self>,
 }
 
 impl ProcessState {
     fn new() -> Self {
         Self {
-            process: Process::current(),
             driver: OnceLock::new(),
             holder: OnceLock::new(),
-            backlog: Counters::default(),
             unfinished: Mutex::new(0),
             finished: Condvar::new(),
             ending: Semaphore::const_new(0),
             is_over: AtomicBool::new(false),
-            next: OnceBox::new(),
         }
     }
 
     pub(crate) fn current() -> &'static Self {
-        static FIRST: OnceBox<ProcessState> = OnceBox::new();
-        let mut state = FIRST.get_or_init(|| {
+        static STATE: PerProcess<ProcessState> = PerProcess::new();
+        static AT_EXIT: OnceBox<()> = OnceBox::new();
+        STATE.get_or_init(|| {
             // Forked children inherit the registered function. Threads that come here together each
             // register it.
-            finish_at_exit();
-            Box::new(Self::new())
-        });
-        while state.process.is_gone() {
-            state = state.next.get_or_init(|| Box::new(Self::new()));
-        }
-        state
+            AT_EXIT.get_or_init(|| {
+                finish_at_exit();
+                Box::new(())
+            });
+            Self::new()
+        })
     }
 
     /// Returns the runtime of the driver's thread. The thread runs as long as the process.
@@ -112,24 +129,12 @@ impl ProcessState {
     }
 }
 
-/// Counts the driver's backlog: one counter for each server's releases, and one for each lock's
-/// requests. They are found by a hash. If two of them share a counter, that costs only speed.
-pub(crate) struct Counters(pub(crate) [AtomicU32; COUNTERS]);
-
-pub(crate) const COUNTERS: usize = 256;
-
-impl Default for Counters {
-    fn default() -> Self {
-        Self([const { AtomicU32::new(0) }; COUNTERS])
-    }
-}
-
 thread_local! {
     static IS_DRIVER: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Returns whether this is the driver's thread.
-#[cfg(any(feature = "redis", feature = "sqlite"))]
+#[cfg(feature = "sqlite")]
 pub(crate) fn is_driver() -> bool {
     IS_DRIVER.get()
 }

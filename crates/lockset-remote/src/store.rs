@@ -1,20 +1,28 @@
 //! The interface that each backend implements. It connects a server to the engine, the part of this
 //! crate that is the same for all servers.
 
-use core::fmt;
-use core::iter::successors;
+mod error;
+mod limits;
+mod notice;
+mod page;
+
 use core::pin::Pin;
-use std::error::Error as StdError;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 use tokio::time::sleep;
 
-use crate::list::{Cursor, Page};
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 
-pub use crate::engine::renewal::LossNotice;
+pub(crate) use error::Fault;
+pub use error::StoreError;
+#[allow(unused_imports, reason = "only some servers need it")]
+pub(crate) use error::with_causes;
+pub use limits::Limits;
+pub use notice::LossNotice;
+pub(crate) use notice::Revocable;
+pub use page::{Cursor, Listed, Page};
 
 /// An exchange with a server, in progress.
 ///
@@ -154,6 +162,12 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// Returns the exchange with which a lease passes from one waiter of this process to the next,
     /// if the store has it. By default, it has none, and every waiter joins the server's queue.
     fn relay(&self) -> Option<&dyn Relay> {
+        None
+    }
+
+    /// Returns the store's own bound on the calls that are under way. By default, it has the defaults
+    /// of [`Limits`]. A store that wraps another one has to pass this on.
+    fn limits(&self) -> Option<&dyn Limits> {
         None
     }
 
@@ -321,7 +335,7 @@ pub trait LeaseStore: Send + Sync + 'static {
 /// Exchanges for a caller that blocks its thread until the answer arrives.
 ///
 /// The engine normally passes each exchange to a thread of its own, and passes the answer back. With
-/// a server on the same machine, these two thread switches take longer than the exchange. If a store
+/// a database inside the process, these two thread switches take longer than the exchange. If a store
 /// has this trait, the blocking caller polls the store's futures itself, including that of
 /// [`wait`](LeaseStore::wait).
 ///
@@ -336,11 +350,8 @@ pub trait Direct: Sync {
     /// Like [`LeaseStore::release`].
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn>;
 
-    /// Returns whether callers that must not block can make their own exchanges at the moment, by the
-    /// methods of [`LeaseStore`]. The default is `false`.
-    ///
-    /// If so, exchanges must reach the server in the order of their first polls, whichever threads
-    /// make these polls. An exchange that is not polled again must not hold up any other.
+    /// Has no effect. The driver makes the exchanges of all callers that must not block.
+    #[deprecated(since = "0.1.3", note = "it has no effect; `Locks::on` saves the thread switches")]
     fn is_open_to_tasks(&self) -> bool {
         false
     }
@@ -652,180 +663,6 @@ impl Party {
     pub fn with_note(self, note: Option<String>) -> Self {
         Self { note, ..self }
     }
-}
-
-/// Why an exchange with the server failed, as far as the engine needs to know.
-#[derive(Debug)]
-pub struct StoreError {
-    fault: Fault,
-    source: Box<dyn StdError + Send + Sync>,
-}
-
-impl StoreError {
-    /// Creates the error for a server that could not be reached, and so has not seen the request.
-    pub fn unreachable(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::Unreachable, source: source.into() }
-    }
-
-    /// Creates the error for a request that may have reached the server, but was not answered.
-    pub fn interrupted(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::Interrupted, source: source.into() }
-    }
-
-    /// Creates the error for a server that refused, cannot do what was asked, or answered nonsense.
-    pub fn refused(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::Refused, source: source.into() }
-    }
-
-    /// Creates the error for a server that refuses only temporarily, for example because it is out
-    /// of memory. The refused request must have changed nothing. The exception is an attempt
-    /// whose `source` is an [`interrupted`](Self::interrupted) error: the engine undoes it.
-    ///
-    /// The engine repeats a release that fails in this way, and a waiter continues to wait, even
-    /// if this is the answer to its first attempt.
-    pub fn not_now(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::NotNow, source: source.into() }
-    }
-
-    pub(crate) const fn fault(&self) -> Fault {
-        self.fault
-    }
-
-    /// Whether the request may have reached the server, but was not answered.
-    pub(crate) fn may_have_acted(&self) -> bool {
-        self.fault == Fault::Interrupted
-    }
-
-    /// Whether an attempt that failed in this way may have left something on the server.
-    pub(crate) fn may_leave_trace(&self) -> bool {
-        // Even a server that refuses may have done a part of the work.
-        self.may_have_acted()
-            || self.is_refusal()
-            || self.is_not_now() && self.source.downcast_ref().is_some_and(Self::may_have_acted)
-    }
-
-    /// Whether the server refuses only temporarily.
-    pub(crate) fn is_not_now(&self) -> bool {
-        self.fault == Fault::NotNow
-    }
-
-    /// Whether the server has certainly not seen the request.
-    pub(crate) fn is_unreachable(&self) -> bool {
-        self.fault == Fault::Unreachable
-    }
-
-    /// Whether the server refused, so that another try is pointless.
-    pub(crate) fn is_refusal(&self) -> bool {
-        self.fault == Fault::Refused
-    }
-
-    /// Returns a copy of this error for a second request, which could not be sent because the first
-    /// request failed.
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
-    pub(crate) fn for_another(&self) -> Self {
-        let fault = if self.may_have_acted() { Fault::Unreachable } else { self.fault };
-        Self { fault, ..self.copy() }
-    }
-
-    /// Returns an error of the same kind, with the same text.
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
-    pub(crate) fn copy(&self) -> Self {
-        Self { fault: self.fault, source: with_causes(String::new(), Some(&*self.source)).into() }
-    }
-
-    /// Combines the errors of several servers. If any of the errors is
-    /// [`interrupted`](Self::interrupted), so is the result.
-    #[cfg(feature = "redlock")]
-    pub(crate) fn of_many(errors: Vec<Self>, summary: &str) -> Self {
-        let any = |fault| errors.iter().any(|error| error.fault == fault);
-        let faults = [Fault::Interrupted, Fault::Unreachable, Fault::NotNow];
-        let fault = faults.into_iter().find(|&fault| any(fault));
-        let reason = |error: &Self| with_causes(String::new(), Some(&*error.source));
-        let reasons: Vec<_> = errors.iter().map(reason).collect();
-        let source = format!("{summary}: {}", reasons.join("; ")).into();
-        Self { fault: fault.unwrap_or(Fault::Refused), source }
-    }
-
-    /// Converts the error into an [`Error`] for the user. `doing` says what was attempted.
-    pub(crate) fn explain(self, store: &dyn LeaseStore, doing: &str) -> Error {
-        let source = redacted(self.source, store);
-        let store = store.label();
-        let (kind, detail) = match self.fault {
-            Fault::Unreachable => {
-                (ErrorKind::Unavailable, format!("cannot {doing}: {store} cannot be reached"))
-            }
-            Fault::Interrupted => {
-                (ErrorKind::Unknown, format!("{store} did not answer when asked to {doing}"))
-            }
-            Fault::NotNow => {
-                (ErrorKind::Unavailable, format!("cannot {doing}: {store} refuses for now"))
-            }
-            Fault::Refused => (ErrorKind::Denied, format!("{store} refused to {doing}")),
-        };
-        Error::new(kind, detail).with_source(source)
-    }
-}
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = match self.fault {
-            Fault::Unreachable => "the server cannot be reached",
-            Fault::Interrupted => "the server did not answer",
-            Fault::NotNow => "the server refuses for now",
-            Fault::Refused => "the server refused",
-        };
-        f.write_str(&with_causes(what.into(), self.source()))
-    }
-}
-
-impl StdError for StoreError {
-    fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        Some(&*self.source)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
-    Unreachable,
-    Interrupted,
-    NotNow,
-    Refused,
-}
-
-/// Returns `source` itself, or its text without passwords if it shows any.
-fn redacted(
-    source: Box<dyn StdError + Send + Sync>,
-    store: &dyn LeaseStore,
-) -> Box<dyn StdError + Send + Sync> {
-    let first: &(dyn StdError + 'static) = &*source;
-    let mut texts = Vec::new();
-    let mut has_secret = false;
-    for cause in successors(Some(first), |&cause| cause.source()) {
-        let shown = [cause.to_string(), format!("{cause:?}")];
-        let mut clean = shown.clone();
-        clean.iter_mut().for_each(|text| store.redact(text));
-        has_secret |= clean != shown;
-        let [text, _] = clean;
-        if !texts.iter().any(|outer: &String| outer.contains(&text)) {
-            texts.push(text);
-        }
-    }
-    if has_secret { texts.join(": ").into() } else { source }
-}
-
-/// Appends an error's causes to its text, except those that the text already contains. Joins the
-/// lines of each cause, since the errors of some databases have several lines.
-pub(crate) fn with_causes(mut text: String, first: Option<&(dyn StdError + 'static)>) -> String {
-    let mut next = first;
-    while let Some(cause) = next {
-        let cause_text = cause.to_string().lines().map(str::trim).collect::<Vec<_>>().join(" ");
-        if !text.contains(&cause_text) {
-            let colon = if text.is_empty() { "" } else { ": " };
-            text = [&text, colon, &cause_text].concat();
-        }
-        next = cause.source();
-    }
-    text
 }
 
 /// The pauses of a waiter whose server sends no notifications.

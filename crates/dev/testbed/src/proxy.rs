@@ -189,13 +189,6 @@ impl Proxy {
         lock(&self.wire).silence_all();
     }
 
-    /// Like [`silence`](Self::silence), for the oldest of the current connections alone.
-    pub fn silence_first(&self) {
-        if let Some(link) = lock(&self.wire).links.values_mut().next() {
-            link.is_silent = true;
-        }
-    }
-
     /// Forwards new connections again, without cuts, and cancels a pending
     /// [`cut_once_after`](Self::cut_once_after).
     pub fn heal(&self) {

@@ -202,7 +202,7 @@ fn compare(args: &Bench, only: &[Part]) -> Result<()> {
 
 /// Runs the scenarios of `benches/load`, three times each.
 fn load(args: &Bench) -> Result<()> {
-    ensure(packages::REDIS)?;
+    ensure(packages::SERVERS)?;
     let mut program =
         cargo(&["run", "--release", "--package=lockset-bench-load", "--all-features"]);
     program.arg("--").args(&args.scenario);

@@ -5,24 +5,23 @@ use core::fmt;
 use core::future::pending;
 use core::pin::{Pin, pin};
 use core::task::{Context, Poll, ready};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use lockset_api::{End, Error, Loss};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, sleep_until};
 
-use super::backlog::{Backlog, Route, Unanswered};
 use super::contender::{Contender, Progress, Won};
-use super::driver::{Caller, Outcome, Work, answer};
-use super::handoff::ReservedFences;
-use super::local_queue::Seat;
+use super::driver::{Caller, Outcome, Runner, Work, answer};
+use super::handoff::{Member, ReservedFences, Waiting};
+use super::order::{Turn, Withdrawal};
 use super::renewal::{Held, LeaseConfig};
 use super::wait_mode::WaitMode;
-use super::{Engine, gate, telemetry};
+use super::{Engine, telemetry};
 use crate::clock::now;
 use crate::lease::RemoteLease;
-use crate::process::Unfinished;
+use crate::process::{Process, Unfinished};
 use crate::store::StoreError;
 use crate::{Request, RequestId};
 
@@ -42,8 +41,6 @@ type Acquired = Result<Option<RemoteLease>, Error>;
 pub struct Acquire {
     state: State,
     wait_mode: WaitMode,
-    /// Dropped after `state`, whose end tells the driver that the caller has gone.
-    unanswered: Unanswered,
 }
 
 impl Acquire {
@@ -55,34 +52,31 @@ impl Acquire {
         wait_mode: WaitMode,
         caller: Caller,
     ) -> Self {
-        let mut unanswered = Unanswered::default();
         let started = request.and_then(|request| {
             let engine = engine.for_this_process()?;
-            unanswered = Unanswered::new(&engine);
-            let (reply, answer) = answer();
-            let waiter = Waiter {
-                span: telemetry::Wait::begin(&*engine.store, &request),
-                began: engine.driver.clock()(),
-                engine: engine.clone(),
-                request,
-                config,
-                wait_mode,
-                reply,
-            };
-            let work = match engine.enter(waiter) {
-                None => Work::DONE,
-                Some((waiter, seat)) => waiter.start(caller, seat)?,
-            };
-            Ok(Outcome::of(work, answer))
+            Pending::start(engine.order.withdrawal(&request), |reply| {
+                let waiter = Waiter {
+                    span: telemetry::Wait::begin(&*engine.store, &request),
+                    began: engine.driver.clock()(),
+                    engine: engine.clone(),
+                    request,
+                    config,
+                    wait_mode,
+                    reply,
+                };
+                let Some((waiter, member)) = engine.enqueue(waiter) else { return Ok(Work::DONE) };
+                let turn = waiter.take_turn();
+                waiter.start(turn, caller, member)
+            })
         });
         let state = started.map_or_else(|error| State::Failed(Some(error)), State::Waiting);
-        Self { state, wait_mode, unanswered }
+        Self { state, wait_mode }
     }
 
     /// Requests the lock again, because the previous lease ended before the caller received it.
     fn again(lost: &Held, wait_mode: WaitMode) -> Self {
         let request = RequestId::random().map(|id| Request { id, ..lost.request.clone() });
-        Self::new(&lost.engine, request, lost.config, wait_mode, Caller::GoesOn)
+        Self::new(&lost.engine, request, lost.config, wait_mode, Caller::Async)
     }
 }
 
@@ -92,14 +86,11 @@ impl Future for Acquire {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Acquired> {
         loop {
             let answer = match &mut self.state {
-                State::Waiting(outcome) | State::Renewing(outcome) => {
-                    ready!(Pin::new(outcome).poll(context)).flatten()
-                }
+                State::Waiting(pending) | State::Renewing(pending) => ready!(pending.poll(context)),
                 State::Failed(error) => {
                     Err(error.take().expect("`Acquire` was polled again after its error"))
                 }
             };
-            self.unanswered.answered();
             let Ok(Some(lease)) = answer else { return Poll::Ready(answer) };
             if matches!(self.state, State::Waiting(_)) && lease.held().is_stale() {
                 self.state = State::Renewing(renew(lease)?);
@@ -120,53 +111,125 @@ impl fmt::Debug for Acquire {
 }
 
 enum State {
-    Waiting(Outcome<Acquired>),
+    Waiting(Pending),
     /// The caller came late for its lease.
-    Renewing(Outcome<Acquired>),
+    Renewing(Pending),
     /// The wait could not be started.
     Failed(Option<Error>),
 }
 
-/// Renews a lease that the caller has not received yet. If that fails, the lease counts as lost.
-fn renew(lease: RemoteLease) -> Result<Outcome<Acquired>, Error> {
-    let (reply, answer) = answer();
-    let engine = lease.held().engine.clone();
-    let work = Box::pin(async move {
-        if lease.held().renew().await.is_err() {
-            lease.held().term.end(End::Lost(Loss::Expired));
+/// The caller's end of an acquisition.
+struct Pending {
+    outcome: Outcome<Acquired>,
+    /// Cleared when the caller has its answer.
+    withdrawal: Weak<Withdrawal>,
+    process: Process,
+}
+
+impl Pending {
+    fn start(
+        withdrawal: Arc<Withdrawal>,
+        start: impl FnOnce(Reply) -> Result<Work, Error>,
+    ) -> Result<Self, Error> {
+        let (sender, answer) = answer();
+        let weak = Arc::downgrade(&withdrawal);
+        let outcome = Outcome::of(start(Reply { sender, withdrawal })?, answer);
+        Ok(Self { outcome, withdrawal: weak, process: Process::current() })
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Acquired> {
+        let answer = ready!(Pin::new(&mut self.outcome).poll(context));
+        self.withdrawal = Weak::new();
+        Poll::Ready(answer.flatten())
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        // In a forked child, the request belongs to the parent.
+        if !self.process.is_gone()
+            && let Some(withdrawal) = self.withdrawal.upgrade()
+        {
+            withdrawal.begin();
         }
-        drop(reply.send(Ok(Some(lease))));
-    });
-    Ok(Outcome::of(engine.start(work, Route::BACKGROUND)?, answer))
+    }
+}
+
+/// The other end of a [`Pending`].
+struct Reply {
+    sender: oneshot::Sender<Acquired>,
+    withdrawal: Arc<Withdrawal>,
+}
+
+impl Reply {
+    /// Answers the caller. If it has gone, its withdrawal lasts until the lease is released.
+    fn send(self, answer: Acquired) {
+        let Self { sender, withdrawal } = self;
+        if let Err(Ok(Some(mut lease))) = sender.send(answer) {
+            lease.start_release(Caller::Async, |_| drop(withdrawal));
+        }
+    }
+}
+
+/// Renews a lease that the caller has not received yet. If that fails, the lease counts as lost.
+fn renew(lease: RemoteLease) -> Result<Pending, Error> {
+    let engine = lease.held().engine.own()?.clone();
+    Pending::start(engine.order.withdrawal(&lease.held().request), |reply| {
+        let work = Box::pin(async move {
+            if lease.held().renew().await.is_err() {
+                lease.held().term.end(End::Lost(Loss::Expired));
+            }
+            reply.send(Ok(Some(lease)));
+        });
+        engine.start(work, Runner::Driver)
+    })
 }
 
 /// An acquisition that has sent nothing yet.
 pub(super) struct Waiter {
     engine: Engine,
-    pub(super) request: Request,
+    request: Request,
     config: LeaseConfig,
-    pub(super) wait_mode: WaitMode,
-    pub(super) began: Instant,
-    reply: oneshot::Sender<Acquired>,
+    wait_mode: WaitMode,
+    began: Instant,
+    reply: Reply,
     span: telemetry::Wait,
 }
 
+impl Waiting for Waiter {
+    fn request(&self) -> &Request {
+        &self.request
+    }
+
+    fn wait_mode(&self) -> WaitMode {
+        self.wait_mode
+    }
+
+    fn is_gone(&self) -> bool {
+        self.reply.sender.is_closed()
+    }
+}
+
 impl Waiter {
-    /// Returns whether the caller has given up.
-    pub(super) fn is_gone(&self) -> bool {
-        self.reply.is_closed()
+    pub(super) fn take_turn(&self) -> Turn {
+        self.engine.order.request(&self.request, self.wait_mode)
     }
 
     /// Requests the lock from the server.
-    pub(super) fn start(self, caller: Caller, seat: Option<Seat>) -> Result<Work, Error> {
+    pub(super) fn start(
+        self,
+        turn: Turn,
+        caller: Caller,
+        member: Option<Member>,
+    ) -> Result<Work, Error> {
         let Self { engine, request, config, wait_mode, began, reply, span } = self;
-        let (route, backlog) = engine.route(caller, &request, || engine.backlog_of(&request));
+        let runner = engine.runner(caller);
         let deadline = wait_mode.deadline();
         let client =
             Client { reply, deadline, began, engine: engine.clone(), request: request.clone() };
-        let contender = Contender::new(engine.clone(), request, config, wait_mode, route.caller());
-        let task = Task { contender, seat, backlog, unfinished: engine.driver.unfinished() };
-        engine.start(Box::pin(span.around(task.run(client))), route)
+        let contender = Contender::new(engine.clone(), request, config, wait_mode, runner, turn);
+        let task = Task { contender, member, unfinished: engine.driver.unfinished() };
+        engine.start(Box::pin(span.around(task.run(client))), runner)
     }
 
     /// Answers with a lease that the server keeps under the id of an earlier holder.
@@ -176,17 +239,14 @@ impl Waiter {
         let request = Request { id, ..request };
         let held = Held::start(engine, request, config, won.fence, won.since, won.suspended);
         held.carry(fences);
-        // If the caller has gone, the lease is dropped, which passes it on or releases it.
-        drop(reply.send(Ok(Some(RemoteLease::of(held)))));
+        reply.send(Ok(Some(RemoteLease::of(held))));
     }
 }
 
 /// One acquisition, as the driver or the caller runs it.
 struct Task {
     contender: Contender,
-    seat: Option<Seat>,
-    /// Dropped before the last answer is sent, so that the caller's next call finds no backlog.
-    backlog: Option<Backlog>,
+    member: Option<Member>,
     /// Delays the exit of the process until the request is answered or undone.
     unfinished: Option<Unfinished>,
 }
@@ -198,61 +258,49 @@ const EXIT_PAUSE: Duration = Duration::from_secs(1);
 impl Task {
     async fn run(mut self, mut client: Client) {
         // A driver that is behind catches up only if it skips the callers that have gone.
-        if client.reply.is_closed() {
+        if client.reply.sender.is_closed() {
             return client.refuse(None);
         }
-        // Boxed, because it is rare and would enlarge the future of every acquisition.
-        if client.engine.gate.is_closed() && !Box::pin(client.passes_gate()).await {
-            let error = (!client.reply.is_closed()).then(gate::refusal);
-            return client.refuse(error);
-        }
+        let withdrawal = Arc::clone(&client.reply.withdrawal);
         loop {
             match self.contend(client).await {
                 Ending::Won(client, won) => return self.grant(client, &won),
-                Ending::Answered => return self.contender.undo().await,
+                Ending::Refused(client, error) => {
+                    if self.contender.needs_undo() {
+                        withdrawal.begin();
+                    }
+                    break client.refuse(error);
+                }
+                Ending::GivenUp => break,
                 Ending::Exiting(unanswered) => client = unanswered,
             }
             // Boxed, because it is rare and would enlarge the future of every acquisition.
             tokio::select! {
                 biased;
                 () = Box::pin(self.pause_for_exit()) => {}
-                () = client.gives_up() => {
-                    client.refuse(None);
-                    return self.contender.undo().await;
-                }
+                () = client.gives_up() => break client.refuse(None),
             }
             if let Err(error) = self.contender.change_id() {
                 return client.refuse(Some(error));
             }
         }
+        self.contender.undo(withdrawal).await;
     }
 
     /// Runs the contender until it has a result, the caller gives up, or the process begins to exit.
     async fn contend(&mut self, mut client: Client) -> Ending {
         let progress = Progress::new(self.contender.request.id);
         let mut pursuit = pin!(self.contender.pursue(&progress));
-        let _abandoned;
         let ending = tokio::select! {
             biased;
-            result = &mut pursuit => {
-                let error = match result {
-                    Ok(Some(won)) => return Ending::Won(client, won),
-                    Ok(None) => {
-                        self.backlog = None;
-                        None
-                    }
-                    Err(error) => Some(error),
-                };
-                client.refuse(error);
-                return Ending::Answered;
-            }
+            result = &mut pursuit => return match result {
+                Ok(Some(won)) => Ending::Won(client, won),
+                refusal => Ending::Refused(client, refusal.err()),
+            },
             () = client.gives_up() => {
-                // The driver takes over from a caller that has made the exchanges itself.
-                self.backlog.get_or_insert_with(|| client.engine.backlog_of(&client.request));
-                _abandoned = client.engine.gate.abandon();
                 let error = progress.take_failure().or_else(|| client.obstacle(&progress));
                 client.refuse(error);
-                Ending::Answered
+                Ending::GivenUp
             }
             () = process_ends(self.unfinished.as_ref()) => Ending::Exiting(client),
         };
@@ -263,27 +311,27 @@ impl Task {
 
     /// Undoes the request, lets the process exit, and returns if the process still runs later.
     async fn pause_for_exit(&mut self) {
-        self.contender.undo().await;
+        self.contender.undo(()).await;
         self.unfinished = None;
         sleep(EXIT_PAUSE).await;
     }
 
     fn grant(self, client: Client, won: &Won) {
-        drop(self.backlog);
         let Contender { engine, request, config, .. } = self.contender;
         let held = Held::start(engine, request, config, won.fence, won.since, won.suspended);
-        if let Some(seat) = self.seat {
-            held.carry(ReservedFences::new(seat, won));
+        if let Some(member) = self.member {
+            held.carry(ReservedFences::new(member, won));
         }
-        // If the caller has gone, the lease is dropped, which releases the lock.
         client.answer("granted", Ok(Some(RemoteLease::of(held))));
     }
 }
 
 enum Ending {
     Won(Client, Won),
-    /// The caller has been told that it gets no lease.
-    Answered,
+    /// The lock is taken, or this error ends the wait.
+    Refused(Client, Option<StoreError>),
+    /// The caller has gone, or has been told that its deadline has passed.
+    GivenUp,
     /// The process has begun to exit. The caller has no answer yet.
     Exiting(Client),
 }
@@ -297,7 +345,7 @@ async fn process_ends(unfinished: Option<&Unfinished>) {
 
 /// The caller of an acquisition, as its task sees it.
 struct Client {
-    reply: oneshot::Sender<Acquired>,
+    reply: Reply,
     deadline: Option<Instant>,
     began: Instant,
     engine: Engine,
@@ -305,33 +353,22 @@ struct Client {
 }
 
 impl Client {
-    /// Resolves when the caller has gone or its deadline has passed.
+    /// Resolves when the caller has gone or its deadline has passed. The withdrawal has begun then.
     async fn gives_up(&mut self) {
-        let Some(deadline) = self.deadline else { return self.reply.closed().await };
+        let Some(deadline) = self.deadline else { return self.reply.sender.closed().await };
         tokio::select! {
             biased;
-            () = self.reply.closed() => {}
-            () = sleep_until(deadline.into()) => {}
+            () = self.reply.sender.closed() => {}
+            () = sleep_until(deadline.into()) => self.reply.withdrawal.begin(),
         }
     }
 
-    /// Waits at the [gate]. Returns `false` if the caller gives up first.
-    async fn passes_gate(&mut self) -> bool {
-        let gate = Arc::clone(&self.engine.gate);
-        tokio::select! {
-            biased;
-            () = self.gives_up() => false,
-            () = gate.wait() => true,
-        }
-    }
-
-    /// Asks the store what has kept the request from the lock, unless the caller has gone.
+    /// Returns what has kept the request from the lock, unless the caller has gone.
     fn obstacle(&self, progress: &Progress) -> Option<StoreError> {
-        if self.reply.is_closed() {
+        if self.reply.sender.is_closed() {
             return None;
         }
-        let id = *progress.id.lock();
-        self.engine.store.obstacle(&Request { id, ..self.request.clone() })
+        progress.obstacle(&self.engine, &self.request)
     }
 
     /// Answers that there is no lease, because of `error` or because the lock is taken.
@@ -348,6 +385,6 @@ impl Client {
         telemetry::acquired(&*self.engine.store, &self.request, outcome, self.began);
         // The caller may drop the store as soon as it has the answer.
         drop(self.engine);
-        drop(self.reply.send(answer));
+        self.reply.send(answer);
     }
 }

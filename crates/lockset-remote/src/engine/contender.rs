@@ -3,14 +3,17 @@
 //! A *round* is one attempt, and the wait that follows if the lock is taken. The contender makes
 //! rounds until it has a grant, until an error ends the wait, or until it is told to stop.
 
+use core::mem;
 use std::time::{Duration, Instant};
 
 use lockset_api::Fence;
 use tokio::time::{sleep, sleep_until};
 
 use super::Engine;
-use super::driver::Caller;
+use super::admission::{Kind, Permit};
+use super::driver::Runner;
 use super::multi_name_backoff::MultiNameBackoff;
+use super::order::{Earlier, Turn};
 use super::renewal::LeaseConfig;
 use super::wait_mode::{Failures, Verdict, WaitMode};
 use crate::clock::{limited, now};
@@ -24,7 +27,9 @@ pub(super) struct Contender {
     pub(super) request: Request,
     pub(super) config: LeaseConfig,
     wait_mode: WaitMode,
-    caller: Caller,
+    runner: Runner,
+    /// Empty after the first attempt.
+    turn: Turn,
     rounds: u32,
     on_server: ServerState,
     failures: Failures,
@@ -48,7 +53,8 @@ pub(super) struct Progress {
     /// The error of the latest attempt, if it failed.
     failure: Mutex<Option<StoreError>>,
     /// The id under which the store knows the request.
-    pub(super) id: Mutex<RequestId>,
+    id: Mutex<RequestId>,
+    stage: Mutex<Stage>,
 }
 
 impl Contender {
@@ -57,7 +63,8 @@ impl Contender {
         request: Request,
         config: LeaseConfig,
         wait_mode: WaitMode,
-        caller: Caller,
+        runner: Runner,
+        turn: Turn,
     ) -> Self {
         let failures = Failures::new(wait_mode, config);
         let on_server = ServerState::None;
@@ -66,7 +73,8 @@ impl Contender {
             request,
             config,
             wait_mode,
-            caller,
+            runner,
+            turn,
             rounds: 0,
             on_server,
             failures,
@@ -91,10 +99,15 @@ impl Contender {
         Ok(None)
     }
 
-    /// Releases whatever the request may have on the server.
-    pub(super) async fn undo(&self) {
-        if self.on_server != ServerState::None {
-            self.engine.withdraw(&self.request, self.config).await;
+    pub(super) fn needs_undo(&self) -> bool {
+        self.on_server != ServerState::None
+    }
+
+    /// Releases whatever the request may have on the server. `entry` is for [`Engine::withdraw`].
+    pub(super) async fn undo(&self, entry: impl Send) {
+        if self.needs_undo() {
+            // Boxed, so that it does not enlarge the future of every acquisition.
+            Box::pin(self.engine.withdraw(&self.request, self.config, entry)).await;
         }
     }
 
@@ -109,18 +122,19 @@ impl Contender {
     async fn round(&mut self, progress: &Progress) -> Result<Round, StoreError> {
         self.rounds = self.rounds.saturating_add(1);
         if self.on_server == ServerState::UnwantedGrant {
-            let until = now() + self.config.time_limit();
-            limited(until, self.engine.store.release(&self.request)).await?;
+            self.engine.withdraw_once(&self.request, self.config).await?;
             self.change_id()?;
             *progress.id.lock() = self.request.id;
             return Ok(Round::Again);
         }
-        if self.on_server == ServerState::None {
-            self.engine.schedule.admit()?;
-        }
+        let began = now();
+        let Turn { earlier, entry } = mem::take(&mut self.turn);
+        let admitted = progress.unless_stopped(self.admit(earlier, began, progress)).await;
+        let Some(permit) = admitted.transpose()? else { return Ok(Round::Again) };
         let suspended = self.engine.suspended();
         let asked = now();
-        let attempt = self.attempt(asked).await?;
+        let attempt = self.attempt(permit, began, asked).await?;
+        drop(entry);
         if matches!(attempt, Attempt::Queued { .. }) {
             self.on_server = ServerState::Possible;
         }
@@ -148,20 +162,57 @@ impl Contender {
         self.freshen(Won { fence: grant.fence, since: grant.since, suspended }).await
     }
 
-    async fn attempt(&self, asked: Instant) -> Result<Attempt, StoreError> {
+    /// Waits for the `earlier` calls about the lock, and then for a permit to attempt.
+    async fn admit(
+        &self,
+        earlier: Earlier,
+        began: Instant,
+        progress: &Progress,
+    ) -> Result<Permit, StoreError> {
+        let Self { engine, request, .. } = self;
+        let limit = self.config.time_limit();
+        if !earlier.is_empty() {
+            let server = engine.server_of(request);
+            let waited = Box::pin(server.unless_silent(began, limit, earlier.answered())).await;
+            // Out of order, a waiter risks only its place. A try could find its own lease in the way.
+            if self.wait_mode.is_try() {
+                waited?;
+            }
+        }
+        let mut kind = Kind::LaterAttempt;
+        if !self.failures.was_accepted() {
+            kind = Kind::FirstAttempt;
+            *progress.stage.lock() = Stage::Admission;
+        }
+        let permit = engine.admit(kind, request, began, limit).await?;
+        *progress.stage.lock() = Stage::Store;
+        if self.on_server == ServerState::None {
+            engine.schedule.admit()?;
+        }
+        Ok(permit)
+    }
+
+    async fn attempt(
+        &self,
+        permit: Permit,
+        began: Instant,
+        asked: Instant,
+    ) -> Result<Attempt, StoreError> {
+        // A try waits for a silent server only once, even if it was held back first.
+        let since = if self.wait_mode.is_try() { permit.silent_since(began) } else { asked };
         // A grant is useless if it arrives after its lease has expired, so stop waiting by then.
-        let until = self.config.deadline(asked).min(asked + self.config.time_limit());
+        let until = self.config.deadline(asked).min(since + self.config.time_limit());
         let time_left = self.wait_mode.time_left();
         // With no time left, the store takes the attempt for a try, which may block the caller. But
         // a caller that has reached its deadline must not be blocked.
         let may_block = !time_left.is_zero() || self.wait_mode.is_try();
-        let attempt = match self.engine.direct() {
-            Some(store) if self.caller == Caller::Blocks && may_block => {
-                store.attempt_blocking(&self.request, time_left)
-            }
+        let attempt = match self.engine.direct(self.runner) {
+            Some(store) if may_block => store.attempt_blocking(&self.request, time_left),
             _ => self.engine.store.attempt(&self.request, time_left),
         };
-        limited(until, attempt).await
+        let answer = limited(until, attempt).await;
+        permit.finish(&answer);
+        answer
     }
 
     /// Waits until the lock is granted or another attempt is due.
@@ -230,11 +281,28 @@ impl Progress {
             stop: tokio::sync::Semaphore::const_new(0),
             failure: Mutex::new(None),
             id: Mutex::new(id),
+            stage: Mutex::new(Stage::Order),
         }
     }
 
     pub(super) fn stop(&self) {
         self.stop.close();
+    }
+
+    /// Returns what has kept the request from a lock that may be free.
+    pub(super) fn obstacle(&self, engine: &Engine, request: &Request) -> Option<StoreError> {
+        let request = Request { id: *self.id.lock(), ..request.clone() };
+        let stage = *self.stage.lock();
+        let is_held_back = match stage {
+            // The earlier request for the lock may be the one that waits for a permit.
+            Stage::Order => engine.server_of(&request).is_full(Kind::FirstAttempt),
+            Stage::Admission => true,
+            Stage::Store => false,
+        };
+        if is_held_back {
+            return engine.limits().overload(&request);
+        }
+        engine.store.obstacle(&request)
     }
 
     pub(super) fn take_failure(&self) -> Option<StoreError> {
@@ -253,6 +321,14 @@ impl Progress {
             done = work => Some(done),
         }
     }
+}
+
+/// What a request waits for, until the server has answered it.
+#[derive(Clone, Copy)]
+enum Stage {
+    Order,
+    Admission,
+    Store,
 }
 
 enum Round {

@@ -13,8 +13,10 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::oneshot::{self, Receiver};
 use tokio::task::unconstrained;
 
+use super::Engine;
 use crate::clock::now;
 use crate::process::{Process, ProcessState, Unfinished};
+use crate::store::Direct;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Driver {
@@ -23,8 +25,7 @@ pub(crate) enum Driver {
     Process,
     /// A runtime that the caller has to keep running.
     Given(Handle),
-    /// A runtime of the caller whose clock is paused. Like `Process`, it starts all work in the
-    /// order of the calls. So a lease that was dropped is released before the next attempt.
+    /// A runtime of the caller whose clock is paused.
     Paused(Handle),
 }
 
@@ -101,15 +102,49 @@ impl Driver {
     }
 }
 
-/// What the caller does after it has started some work.
+/// Whether a caller blocks its thread until it has the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
-    /// The caller may do other things first, so the work has to begin at once.
-    GoesOn,
-    /// The caller awaits the result, so the work may begin at the first poll.
-    Awaits,
-    /// The caller blocks until it has the result, so its exchanges may block, too.
-    Blocks,
+    Blocking,
+    Async,
+}
+
+/// Who polls an acquisition or a release. The steps are the same for both.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Runner {
+    Driver,
+    /// The blocking caller of a store with [`Direct`] calls, such as SQLite.
+    Caller,
+}
+
+impl Engine {
+    pub(super) fn runner(&self, caller: Caller) -> Runner {
+        let is_direct = caller == Caller::Blocking
+            && self.store.direct().is_some()
+            && matches!(self.driver, Driver::Process)
+            // A dropped inner lock is released before its outer lock.
+            && !self.order.has_releases()
+            // While the process ends, the driver undoes new requests instead of granting them.
+            && !ProcessState::current().is_ending()
+            // A thread that is ending cannot enter the driver's runtime, whose timers the work needs.
+            && !Handle::try_current().is_err_and(|why| why.is_thread_local_destroyed());
+        if is_direct { Runner::Caller } else { Runner::Driver }
+    }
+
+    /// Returns the store's blocking calls, if `runner` may make them.
+    pub(super) fn direct(&self, runner: Runner) -> Option<&dyn Direct> {
+        self.store.direct().filter(|_| runner == Runner::Caller)
+    }
+
+    /// Starts `work`, and returns what the caller has to poll.
+    pub(super) fn start(&self, work: BoxedWork, runner: Runner) -> Result<Work, Error> {
+        let driver = self.driver.handle()?;
+        if runner == Runner::Caller {
+            return Ok(Work(Some((driver.clone(), work, Process::current()))));
+        }
+        driver.spawn(work);
+        Ok(Work::DONE)
+    }
 }
 
 /// Returns whether the clock of the current runtime is paused. tokio has no function for this, so
@@ -123,21 +158,14 @@ fn is_paused() -> bool {
     now() == before
 }
 
-/// Work that is done by the task or thread that waits for its result. This saves two wake-ups: one
-/// to start the driver, and one to return the result. If a `Work` is dropped unfinished, the driver
-/// finishes the work.
+/// The work of a [`Runner::Caller`]. If it is dropped unfinished, the driver finishes it.
 pub(crate) struct Work(Option<(Handle, BoxedWork, Process)>);
 
 pub(crate) type BoxedWork = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Work {
-    /// The awaiting task has nothing to do: the work is done, or the driver does it.
+    /// The caller has nothing to do: the work is done, or the driver does it.
     pub(crate) const DONE: Self = Self(None);
-
-    /// Creates work for the awaiting task. The work uses the timers of the runtime `driver`.
-    pub(super) fn of(driver: &Handle, work: BoxedWork) -> Self {
-        Self(Some((driver.clone(), work, Process::current())))
-    }
 
     fn proceed(&mut self, context: &mut Context<'_>) {
         if let Some((handle, work, _)) = &mut self.0 {

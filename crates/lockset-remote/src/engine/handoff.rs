@@ -1,6 +1,6 @@
 //! Passes a lease from its holder to the next waiter of the same process.
 //!
-//! A holder that is done counts the waiters in its [`line`](super::local_queue), and asks the server once
+//! A holder that is done counts the waiters in its [`local_queue`], and asks the server once
 //! whether another process waits ([`Relay`]). If none does, these waiters came before every request
 //! that the server may get later. The server reserves a fence for each of them, and they hold the
 //! lease in turn, without any exchange. The last of them asks again.
@@ -10,20 +10,26 @@
 //!
 //! [`Relay`]: crate::store::Relay
 
+mod local_queue;
+mod queues;
+
 use std::time::{Duration, Instant};
 
 use lockset_api::{End, Fence};
 
 use super::acquire::Waiter;
 use super::contender::Won;
-use super::local_queue::{Others, Rivals, Seat};
 use super::renewal::Held;
 use crate::clock::{limited, now};
-use crate::store::{Op, Relayed, StoreError, Withdrawn};
+use crate::store::{Relayed, StoreError, Withdrawn};
+use local_queue::{Others, Rivals};
+
+pub(super) use local_queue::Waiting;
+pub(super) use queues::{LocalQueues, Member};
 
 /// What a holder needs to pass its lease on.
-pub(crate) struct ReservedFences {
-    seat: Seat,
+pub(super) struct ReservedFences {
+    member: Member,
     /// The fence of the lease on the server. The fences up to this one are reserved for successors.
     top: Fence,
     /// As in [`Won`].
@@ -32,7 +38,7 @@ pub(crate) struct ReservedFences {
 }
 
 /// How a lease leaves its holder.
-pub(crate) enum Departure {
+pub(super) enum Departure {
     /// A successor has the lease.
     Passed,
     /// The holder has to [ask](HandoffRequest::ask) the server.
@@ -42,10 +48,10 @@ pub(crate) enum Departure {
 }
 
 impl ReservedFences {
-    /// Creates the baton for a grant by the server.
-    pub(super) fn new(seat: Seat, won: &Won) -> Self {
-        seat.granted();
-        Self { seat, top: won.fence, since: won.since, suspended: won.suspended }
+    /// Creates the value for a grant by the server, which has reserved no fences yet.
+    pub(super) fn new(member: Member, won: &Won) -> Self {
+        member.granted();
+        Self { member, top: won.fence, since: won.since, suspended: won.suspended }
     }
 
     /// Passes the lease on if that needs no exchange. Never blocks.
@@ -60,7 +66,7 @@ impl ReservedFences {
             self.pass(held, successor, Fence::new(held.fence.value() + 1));
             return Departure::Passed;
         }
-        match self.seat.invite(&held.request) {
+        match self.member.invite(&held.request) {
             Some(rivals) => Departure::Ask(HandoffRequest { fences: self, rivals }),
             None => Departure::Release,
         }
@@ -70,7 +76,7 @@ impl ReservedFences {
     fn take_successor(&mut self, held: &Held) -> Option<Waiter> {
         let age =
             held.engine.lease_clock()().saturating_duration_since(self.since + self.suspended);
-        if age > held.config.fresh_for() { None } else { self.seat.take_successor() }
+        if age > held.config.fresh_for() { None } else { self.member.take_successor() }
     }
 
     fn pass(self, held: &Held, successor: Waiter, fence: Fence) {
@@ -79,21 +85,17 @@ impl ReservedFences {
     }
 }
 
-/// A holder's question whether its process may keep the lease. The line waits until this is dropped.
-pub(crate) struct HandoffRequest {
+/// A holder's question whether its process may keep the lease. The local queue waits until this
+/// is dropped.
+pub(super) struct HandoffRequest {
     fences: ReservedFences,
     rivals: Rivals,
 }
 
 impl HandoffRequest {
-    /// Passes the lease on or releases it, and returns what a release would return. `release` makes
-    /// a plain release.
-    pub(super) async fn ask<'a>(
-        self,
-        held: &'a Held,
-        until: Instant,
-        release: impl FnOnce() -> Op<'a, Withdrawn>,
-    ) -> Result<Withdrawn, StoreError> {
+    /// Passes the lease on or releases it, and returns what a release would return.
+    pub(super) async fn ask(self, held: &Held, until: Instant) -> Result<Withdrawn, StoreError> {
+        let release = || held.engine.store.release(&held.request);
         let Self { mut fences, rivals } = self;
         let Some(store) = held.engine.store.relay() else { return limited(until, release()).await };
         let suspended = held.engine.suspended();
@@ -110,11 +112,7 @@ impl HandoffRequest {
             }
             Ok(Relayed::Released { withdrawn, waiters }) => {
                 let are_all_ours = waiters <= rivals.at_server;
-                fences.seat.note_others(if are_all_ours {
-                    Others::Absent
-                } else {
-                    Others::Waiting
-                });
+                fences.member.released(if are_all_ours { Others::Absent } else { Others::Waiting });
                 Ok(withdrawn)
             }
             // An earlier copy of the question has reserved fences, but its answer was lost.

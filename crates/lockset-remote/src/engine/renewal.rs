@@ -1,19 +1,17 @@
-//! The life of a lease: how long it lasts, and its renewal, loss and release.
+//! The life of a lease: how long it lasts, and its renewal and loss.
 
-use core::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lockset_api::{End, Error, ErrorKind, Fence, Loss, Released, Term};
+use lockset_api::{End, Error, ErrorKind, Fence, Loss, Term};
 
-use super::driver::Caller;
-use super::handoff::{Departure, HandoffRequest, ReservedFences};
+use super::handoff::{Departure, ReservedFences};
 use super::schedule::Due;
 use super::{Engine, telemetry};
 use crate::Request;
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
-use crate::store::{Renewed, StoreError, Withdrawn};
+use crate::store::{LossNotice, Renewed, Revocable, StoreError};
 
 /// Whether a lease is renewed in the background.
 ///
@@ -40,36 +38,6 @@ pub enum Renewal {
     /// The lease is not renewed in the background. It lasts for its TTL, unless the holder renews
     /// it itself.
     Never,
-}
-
-/// A store's way to tell a holder that its lease was lost.
-///
-/// A notice does not keep the lease alive, and does nothing once the lease has been dropped.
-pub struct LossNotice(Weak<Held>);
-
-impl LossNotice {
-    /// Reports the loss, unless the lease has already been released.
-    pub fn tell(self) {
-        if let Some(held) = self.0.upgrade()
-            && !held.is_stopped()
-        {
-            held.term.end(End::Lost(Loss::Revoked));
-        }
-    }
-
-    /// Returns a function that says whether this process still holds the lease.
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
-    pub(crate) fn is_held_fn(&self) -> Box<dyn Fn() -> bool + Send> {
-        let held = Weak::clone(&self.0);
-        let lasts = |held: Arc<Held>| !held.is_stopped() && !held.term.remaining().is_zero();
-        Box::new(move || held.upgrade().is_some_and(lasts))
-    }
-}
-
-impl fmt::Debug for LossNotice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LossNotice").finish_non_exhaustive()
-    }
 }
 
 /// How long a grant lasts, and for how long it is renewed.
@@ -190,7 +158,7 @@ pub(crate) struct Held {
     pub(crate) term: Term,
     pub(crate) fence: Fence,
     /// An instant that was certainly before the server started to count the lease's time.
-    since: Instant,
+    pub(super) since: Instant,
     next: Mutex<Next>,
     /// `None` if the lease cannot be passed on.
     fences: Mutex<Option<ReservedFences>>,
@@ -214,7 +182,7 @@ impl Held {
         let fences = Mutex::new(None);
         let held =
             Arc::new(Self { engine, request, config, term, fence, since, next, fences, _span });
-        held.engine.store.watch(&held.request, LossNotice(Arc::downgrade(&held)));
+        held.engine.store.watch(&held.request, LossNotice(Arc::<Self>::downgrade(&held)));
         held
     }
 
@@ -243,7 +211,7 @@ impl Held {
         self.schedule_at(self.engine.schedule.gather(&*self.engine.store, asked, period));
     }
 
-    /// Schedules a renewal at `due`. If the terms allow no renewal at that time, or the lease's
+    /// Schedules a renewal at `due`. If the settings allow no renewal at that time, or the lease's
     /// deadline is earlier, schedules its expiry at the deadline instead.
     fn schedule_at(self: &Arc<Self>, due: Instant) {
         let deadline = self.deadline();
@@ -295,7 +263,7 @@ impl Held {
         !self.is_stopped() && self.term.ended().is_none()
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
+    fn is_stopped(&self) -> bool {
         matches!(*self.next.lock(), Next::Stopped)
     }
 
@@ -374,61 +342,26 @@ impl Held {
     }
 
     /// Passes the lease on if that needs no exchange, and otherwise says what the holder has to do.
-    pub(crate) fn depart(&self) -> Departure {
+    pub(super) fn depart(&self) -> Departure {
         let fences = self.fences.lock().take();
-        let departure = fences.map_or(Departure::Release, |fences| fences.depart(self));
-        if matches!(departure, Departure::Passed) {
-            telemetry::ended(&*self.engine.store, &self.request, self.since, self.term.ended());
-        }
-        departure
+        fences.map_or(Departure::Release, |fences| fences.depart(self))
     }
 
-    /// Releases the lock, and gives the outcome to `report` as soon as it is known.
-    pub(crate) async fn release(
-        &self,
-        caller: Caller,
-        question: Option<HandoffRequest>,
-        report: impl FnOnce(Result<Released, Error>),
-    ) {
-        let lost_before = self.term.ended();
-        let until = now() + self.config.time_limit();
-        let release = |caller| match self.engine.direct() {
-            Some(store) if caller == Caller::Blocks => store.release_blocking(&self.request),
-            _ => self.engine.store.release(&self.request),
-        };
-        let freed = match question {
-            // Boxed, because it would enlarge the future of every release. Only a first poll may
-            // block, so a release after the question must not.
-            Some(question) => Box::pin(question.ask(self, until, || release(Caller::Awaits))).await,
-            None => limited(until, release(caller)).await,
-        };
-        let must_retry = freed.is_err();
-        let answer = match (lost_before, freed) {
-            (Some(_), _) => Ok(self.term.end(End::Released)),
-            (None, Ok(Withdrawn::NotHeld)) => Ok(self.term.end(End::Lost(Loss::Revoked))),
-            // The server still had the lease. So the release was in time, even if the deadline has
-            // passed meanwhile.
-            (None, Ok(Withdrawn::Freed)) => {
-                self.term.end(End::Released);
-                Ok(End::Released)
-            }
-            (None, Err(error)) => {
-                self.term.end(End::Released);
-                Err(self.explain(error, "release the lock"))
-            }
-        };
-        telemetry::ended(&*self.engine.store, &self.request, self.since, self.term.ended());
-        report(answer.map(|end| match end {
-            End::Lost(loss) => Released::AlreadyLost(loss),
-            _ => Released::InTime,
-        }));
-        if must_retry {
-            self.engine.withdraw(&self.request, self.config).await;
-        }
-    }
-
-    fn explain(&self, error: StoreError, doing: &str) -> Error {
+    pub(super) fn explain(&self, error: StoreError, doing: &str) -> Error {
         error.explain(&*self.engine.store, doing).with_lock(self.request.display_names())
+    }
+}
+
+impl Revocable for Held {
+    fn revoke(&self) {
+        if !self.is_stopped() {
+            self.term.end(End::Lost(Loss::Revoked));
+        }
+    }
+
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    fn is_held(&self) -> bool {
+        !self.is_stopped() && !self.term.remaining().is_zero()
     }
 }
 

@@ -73,6 +73,10 @@ impl Failures {
         self.streak = None;
     }
 
+    pub(super) fn was_accepted(&self) -> bool {
+        self.contact == Contact::Accepted
+    }
+
     /// Records that the server is expected back, although it has not answered.
     pub(super) fn put_off(&mut self) {
         if self.contact == Contact::None {

@@ -85,7 +85,6 @@
 //! | connections | 1, apart from replaced ones whose last exchanges are ending |
 //! | streams of watches | 1 on that connection |
 //! | sessions, each with a stream of keep-alives | 22 |
-//! | attempts in transit | 128; further attempts wait |
 //! | threads | none of its own |
 //!
 //! Up to four TTLs at a time get a session each. A further TTL shares a session whose TTL is at most
@@ -196,11 +195,10 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
-use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
 use crate::servers::prefix;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
+    Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::Config;
@@ -394,10 +392,6 @@ impl LeaseStore for Etcd {
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, _: Duration) -> Op<'a, Wake> {
         Box::pin(wait::wait(&self.inner, request, round))
-    }
-
-    fn obstacle(&self, request: &Request) -> Option<StoreError> {
-        acquire::obstacle(&self.inner, request)
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

@@ -12,10 +12,10 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::clock::now;
-use crate::list::{Cursor, Listed, Page};
 use crate::mutex::Mutex;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Party, Passed, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, Cursor, LeaseStore, Listed, LossNotice, Op, Page, Party, Passed, Renewed, SlotState,
+    Status, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 

@@ -206,12 +206,12 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
-use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
 use crate::servers::shared_wait::SharedWaits;
 use crate::servers::{credentials, prefix};
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
+    Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
+    Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::Config;

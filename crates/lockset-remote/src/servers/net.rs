@@ -2,12 +2,10 @@
 //! for reuse, and is replaced if the server is silent. An exchange (a request and its answer) is
 //! repeated if the answer was lost.
 
-use core::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex as AsyncMutex;
-use tokio::time::timeout;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -63,29 +61,18 @@ impl<C: Connection + Clone> Shared<C> {
             return Ok(connection);
         }
         let connection = open.await?;
-        self.set(connection.clone());
-        Ok(connection)
+        Ok(self.offer(connection))
     }
 
-    /// Opens a connection with `open`, in place of `silent`. `open` must also close `silent`, but
-    /// only after the server has answered on the new connection. Does nothing if a concurrent
-    /// caller has already closed `silent`. Cancel-safe.
-    pub(crate) async fn replace(
-        &self,
-        silent: &C,
-        open: impl Future<Output = Result<C, StoreError>>,
-    ) -> Result<(), StoreError> {
-        let _alone = self.opening.lock().await;
-        if silent.works() {
-            self.set(open.await?);
-        }
-        Ok(())
-    }
-
-    fn set(&self, connection: C) {
-        // The mutex is unlocked at the end of this statement, before the old connection is dropped.
-        let before = self.latest.lock().replace(connection);
-        drop(before);
+    /// Makes this the shared connection, unless there is a working one. Returns the shared one.
+    pub(crate) fn offer(&self, connection: C) -> C {
+        let mut latest = self.latest.lock();
+        let broken = latest.take_if(|latest| !latest.works());
+        let shared = latest.get_or_insert_with(|| connection.clone()).clone();
+        // Unlock before a connection is dropped.
+        drop(latest);
+        drop(broken);
+        shared
     }
 }
 
@@ -176,34 +163,6 @@ pub(crate) struct Keepalive {
     pub(crate) probes: u32,
 }
 
-/// How long an exchange may take before another connection is opened for it. This is longer than a
-/// round trip to the other side of the earth.
-const HESITATION: Duration = Duration::from_millis(300);
-
-/// Returns the result of an exchange, or `None` if `replace` has opened another connection before
-/// the server answered. The exchange then has to be repeated on the new connection, and may run
-/// twice.
-///
-/// An answer may be late because a router has silently forgotten the connection, or because the
-/// server is slow. A slow server does not answer on a new connection either. So this function waits
-/// for the answer or the new connection, whichever comes first. If `replace` fails, the function
-/// waits only for the answer.
-pub(crate) async fn unless_silent<T, R: Future<Output = Result<(), StoreError>>>(
-    mut exchange: Pin<&mut impl Future<Output = T>>,
-    replace: impl FnOnce() -> R,
-) -> Option<T> {
-    if let Ok(answer) = timeout(HESITATION, &mut exchange).await {
-        return Some(answer);
-    }
-    // Boxed, because it is rare and would enlarge the future of every exchange.
-    let replaced = Box::pin(replace());
-    tokio::select! {
-        biased;
-        answer = exchange => Some(answer),
-        Ok(()) = replaced => None,
-    }
-}
-
 /// How long a server has left exchanges on a connection unanswered.
 ///
 /// This is the total since the last answer, over all exchanges. Timing a single exchange is not
@@ -213,7 +172,16 @@ pub(crate) struct Silence(Mutex<Unanswered>);
 impl Silence {
     pub(crate) fn new() -> Self {
         // This runs on the caller's thread, so it must not read the clock of the caller's runtime.
-        Self(Mutex::new(Unanswered { until: None, lasted: Duration::ZERO }))
+        Self(Mutex::new(Unanswered { answered: None, until: None, lasted: Duration::ZERO }))
+    }
+
+    /// Records an answer, even if its exchange was given up.
+    pub(crate) fn end(&self) {
+        *self.0.lock() = Unanswered::none();
+    }
+
+    pub(crate) fn latest_answer(&self) -> Option<Instant> {
+        self.0.lock().answered
     }
 
     /// Records the start of an exchange. If the returned value is dropped before the
@@ -230,6 +198,7 @@ impl Silence {
 const LONGEST_SILENCE: Duration = Duration::from_millis(100);
 
 struct Unanswered {
+    answered: Option<Instant>,
     /// `lasted` includes the unanswered time up to this instant.
     until: Option<Instant>,
     lasted: Duration,
@@ -237,7 +206,8 @@ struct Unanswered {
 
 impl Unanswered {
     fn none() -> Self {
-        Self { until: Some(now()), lasted: Duration::ZERO }
+        let answered = Some(now());
+        Self { answered, until: answered, lasted: Duration::ZERO }
     }
 
     /// Adds the time of an exchange that began at `since` and is dropped without an answer. If
@@ -263,7 +233,7 @@ impl<F: FnOnce()> InFlight<'_, F> {
     /// Records that the server has answered, whatever it said.
     pub(crate) fn answered(mut self) {
         self.close = None;
-        *self.silence.0.lock() = Unanswered::none();
+        self.silence.end();
     }
 }
 
@@ -320,8 +290,6 @@ pub(crate) fn withdrawn(is_freed: bool, is_repeated: bool) -> Result<Withdrawn, 
 
 #[cfg(test)]
 mod tests {
-    use core::future::pending;
-    use core::pin::pin;
     use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
     use tokio::runtime::Builder;
@@ -353,10 +321,6 @@ mod tests {
         }
     }
 
-    async fn never<T>() -> T {
-        panic!("a connection was opened for nothing")
-    }
-
     fn in_simulated_time<T>(test: impl Future<Output = T>) -> T {
         let mut runtime = Builder::new_current_thread();
         runtime.enable_time().start_paused(true).build().unwrap().block_on(test)
@@ -382,47 +346,12 @@ mod tests {
     }
 
     #[test]
-    fn silent_connection_is_replaced_once() {
+    fn offer_replaces_only_a_broken_connection() {
         let shared = Shared::default();
-        in_simulated_time(async {
-            let silent = shared.get_or_open(async { Ok(Numbered::new(0)) }).await.unwrap();
-            let replace = || async {
-                let open = async {
-                    tokio::task::yield_now().await;
-                    silent.break_off();
-                    Ok(Numbered::new(1))
-                };
-                shared.replace(&silent, open).await
-            };
-            let mut one = pin!(pending::<()>());
-            let mut other = pin!(pending::<()>());
-            let both = tokio::join!(
-                unless_silent(one.as_mut(), replace),
-                unless_silent(other.as_mut(), replace),
-            );
-            assert_eq!(both, (None, None));
-            assert_eq!(shared.working().unwrap().0, 1);
-            // A later caller finds that the silent connection has been replaced, and does not open
-            // another connection.
-            shared.replace(&silent, never()).await.unwrap();
-        });
-    }
-
-    #[test]
-    fn slow_answer_counts_unless_new_connection_is_faster() {
-        let slow = || tokio::time::sleep(HESITATION * 3);
-        in_simulated_time(async {
-            let late = || async {
-                slow().await;
-                Ok(())
-            };
-            assert_eq!(unless_silent(pin!(slow()), late).await, Some(()));
-            let down = || async { Err(StoreError::unreachable("refused the connection")) };
-            assert_eq!(unless_silent(pin!(slow()), down).await, Some(()));
-            let prompt = || async { Ok(()) };
-            assert_eq!(unless_silent(pin!(slow()), prompt).await, None);
-            assert_eq!(unless_silent(pin!(async { 7 }), never).await, Some(7));
-        });
+        let first = shared.offer(Numbered::new(0));
+        assert_eq!(shared.offer(Numbered::new(1)).0, 0);
+        first.break_off();
+        assert_eq!(shared.offer(Numbered::new(2)).0, 2);
     }
 
     #[test]

@@ -153,7 +153,7 @@ impl<C: Pooled> Pool<C> {
         task.spawn(async move {
             let start = || async {
                 let allowed = first.await?;
-                let limit = pool.wanted.unwrap_or_else(|| share(allowed)).clamp(LEAST, MOST);
+                let limit = pool.limit_if_allowed(allowed);
                 pool.permits.add_permits(limit - LEAST);
                 pool.seats.add_permits(seats(limit));
                 Ok(limit)
@@ -161,6 +161,11 @@ impl<C: Pooled> Pool<C> {
             pool.limit.get_or_try_init(start).await.map(drop)
         });
         task.join_next().await.expect("there is a task").map_err(StoreError::unreachable)?
+    }
+
+    /// Returns the number of seats if the server allows this many connections.
+    pub(crate) fn seats_if_allowed(&self, allowed: usize) -> usize {
+        seats(self.limit_if_allowed(allowed))
     }
 
     /// Returns a seat for an attempt. Returns `None` if the request has to [`wait`](Self::wait) for
@@ -267,6 +272,10 @@ impl<C: Pooled> Pool<C> {
             Need::Ordinary => Some(self.ordinary.lock().await),
         };
         acquire(&self.permits).await
+    }
+
+    fn limit_if_allowed(&self, allowed: usize) -> usize {
+        self.wanted.unwrap_or_else(|| share(allowed)).clamp(LEAST, MOST)
     }
 
     fn full(&self) -> StoreError {
@@ -449,14 +458,14 @@ mod tests {
             let open = Arc::new(());
             let holder = session(pool, &open).await;
             holder.permit.occupy(pool.free_seat().unwrap());
-            let errand = session(pool, &open).await;
+            let brief = session(pool, &open).await;
             let mut first = pin!(pool.room(Need::Ordinary));
             let mut second = pin!(pool.room(Need::Ordinary));
             let mut urgent = pin!(pool.room(Need::Urgent));
             assert!(is_stuck(first.as_mut()).await);
             assert!(is_stuck(second.as_mut()).await);
             assert!(is_stuck(urgent.as_mut()).await);
-            drop(errand);
+            drop(brief);
             drop(first.await);
             assert!(is_stuck(second.as_mut()).await);
             assert!(!is_stuck(urgent).await);

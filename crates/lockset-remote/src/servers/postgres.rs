@@ -340,12 +340,11 @@ use std::time::Duration;
 
 use lockset_api::{Error, Name};
 
-use crate::list::{Cursor, Page};
 use crate::secrets::Secrets;
 use crate::servers::credentials::password_in;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Passed, Renewed, SlotState, Status, StoreError, Wake,
-    Withdrawn,
+    Attempt, Cursor, LeaseStore, Limits, LossNotice, Op, Page, Passed, Renewed, SlotState, Status,
+    StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use config::{Leases, Settings};
@@ -565,6 +564,21 @@ impl LeaseStore for Postgres {
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         self.advised(self.leases.renew(request))
+    }
+
+    fn renew_many<'a>(
+        &'a self,
+        requests: &'a [&'a Request],
+    ) -> Op<'a, Vec<Result<Renewed, StoreError>>> {
+        self.advised(self.leases.renew_many(requests))
+    }
+
+    fn renewals_per_call(&self) -> usize {
+        self.leases.renewals_per_call()
+    }
+
+    fn limits(&self) -> Option<&dyn Limits> {
+        self.leases.limits()
     }
 
     fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {

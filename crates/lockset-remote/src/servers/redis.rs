@@ -1,296 +1,14 @@
 //! Leases kept by Redis, 6.2 or later: a single server, a server that sentinels monitor, or a
 //! cluster.
 //!
-//! Each lock has three keys in one cluster slot:
-//!
-//! | key | type | content |
-//! |---|---|---|
-//! | `lockset:{NAME}` | hash | the latest `fence`, and an entry for each holder, under its request id |
-//! | `lockset:{NAME}:queue` | sorted set | each waiting request's id, in queue order |
-//! | `lockset:{NAME}:waiters` | hash | each waiter's request as JSON, under its request id |
-//!
-//! A holder's entry contains the lease's expiry, the holder's share of the lock ([`Mode`]), the
-//! time of the grant, the fence, and a description of the holder. With eight holders or more, the
-//! hash also has their sum, so that a turn costs the same however many readers there are.
-//!
-//! The server keeps only the locks that are in use, and 1,000 recent free ones, which take about
-//! 0.3 MB. The sorted set `lockset:recent` lists these with their fences, and does not expire. In a
-//! cluster, each of the 16,384 slots has a set `lockset:{NUMBER}:recent` and one free lock, which
-//! take at most about 6 MB in all. A lock's keys expire ten minutes after its last lease could have
-//! ended, or after the last attempt of a waiter. That also removes what dead processes leave.
-//!
-//! Four more kinds of key are rare, and expire within ten minutes:
-//!
-//! | key | purpose |
-//! |---|---|
-//! | `lockset:{NAME}:void:ID` | refuses a late copy of an attempt that was repeated or given up |
-//! | `lockset:{NAME}:alive:CHANNEL` | keeps the places of a connection's waiters |
-//! | `lockset:{NAME}:lapse:CLIENT` | records that a lease expired after a hand-over to a client |
-//! | `lockset:{NAME}:slots:SLOT` | lets a repeated call recognise its own record of a slot |
-//!
-//! The [slots](crate::Locks::record_slot) of a scheduled job (its time slots, not cluster slots)
-//! are in the sorted set `lockset:{NAME}:slots`, and the [notes](crate::Locks::note_slots) on them
-//! are in `lockset:{NAME}:slots:notes`. These two do not expire.
-//!
-//! All times are the server's, in milliseconds. An expired holder no longer has the lock, even if
-//! its entry still exists.
-//!
-//! # Fences
-//!
-//! A fence (fencing token) is a number with which a resource can refuse a late write of an earlier
-//! holder. It is the lock's last fence plus one, or the server's time in microseconds if that is
-//! greater. So it rises with every grant. If the server has forgotten the lock, the greatest fence
-//! in `lockset:recent` counts as the lock's last fence. After a restart that lost all data, the
-//! fence still rises, unless the server's clock was set back by more than the downtime. Lockset
-//! 0.1.1 does not read `lockset:recent`, and relies on that clock for every forgotten lock.
-//!
-//! # Waiting
-//!
-//! Each connection subscribes to a channel of its own, whose name is `lockset:push:` followed by a
-//! random number. A request that has to wait joins the queue, and leaves the name of that channel
-//! there. The script of a release grants the lock to the first waiter, and publishes the grant on
-//! that waiter's channel alone. So a hand-over takes one message, and no waiter has to poll for it.
-//! The script first checks that the channel has a listener, and skips a waiter whose connection is
-//! gone.
-//!
-//! If a holder dies, no release hands the lock over. So a waiter repeats its attempt when the
-//! holder's lease could have expired, and after 10 s at the latest. If a store has several waiters
-//! for one lock, only the earliest does that, for all of them. That is one command for each store
-//! and lock every 10 s, or about every TTL if that is shorter.
-//!
-//! These attempts also keep the waiters' places in the queue. A waiter loses its place if no such
-//! attempt comes for 30 s, or if its turn comes while it is disconnected.
-//!
-//! A frozen process stays connected, so it is granted the lock. If that lease expires, and no such
-//! attempt has come since the hand-over, the server skips the connection's other waiters for the
-//! lock. So the process costs one TTL, however many waiters it has. A living store makes an attempt
-//! within half a TTL of a hand-over, except for waiters with several names. A skipped waiter is
-//! told so, and joins the end of the queue. Waiters of Lockset 0.1.2 and earlier each get a turn.
-//!
-//! A client counts its lease from the moment at which it sent the request, or from the hand-over.
-//! It never counts from the moment at which it learnt of the grant, because the server started to
-//! count earlier than that. If the news of a grant is lost or late, the client repeats its request.
-//! The server then answers that the lock is granted, and renews the lease.
-//!
-//! The repository's crate `protocols` has a model of these rules. The model has three clients: one
-//! may die, one may give up, and one may lose its connection. The model's tests explore every order
-//! of these events, messages and clock ticks, and show that:
-//!
-//! - no client relies on its lease for longer than the server keeps it,
-//! - no client waits forever,
-//! - a release hands the lock to a waiter at once, but never to a connection that is known to be
-//!   closed,
-//! - no waiter that listens is skipped.
-//!
-//! Further tests remove one rule at a time. Each time, one of these guarantees fails. In the model,
-//! each waiter has a connection of its own, and asks for one name.
-//!
-//! A store that uses your connection manager has no channel, and the model does not include it. Its
-//! waiters join the same queue, but poll. A release grants the lock to such a waiter only until the
-//! waiter would have lost its place. The waiter's next attempt renews that lease for the whole TTL.
-//!
-//! # Plain keys
-//!
-//! With [`keys=plain`](Redis::with_plain_keys), a lock is the key that `SET NAME ID NX PX TTL`
-//! sets. So Lockset excludes redis-py's lock, the Redlock clients and hand-written locks, and they
-//! exclude Lockset. Only the request whose id is in the key renews or deletes it. Any other key of
-//! that name counts as a holder, whatever its type, and even if it never expires.
-//!
-//! | key | type | content |
-//! |---|---|---|
-//! | `NAME` | string | the holder's request id |
-//! | `lockset:plain:{TAG}:NAME:holder` | string | the fence, the holder and the note; it ends with the lease |
-//! | `lockset:plain:fence` | string | the greatest fence of any plain key; it does not expire |
-//!
-//! TAG puts the second key into the cluster slot of the first. In a cluster, each slot has its own
-//! `lockset:plain:{NUMBER}:fence`. Notes on late attempts and the slots of jobs are as above.
-//!
-//! Leases keep their renewal, loss notice, fence, ticket and note. The differences are:
-//!
-//! - **There is no queue.** Waiters poll, after 5 ms at first and after 100 ms at most. They are
-//!   not served in order, and `inspect` does not show them. A release does not wake them, so they
-//!   have no advantage over the waiters of other programs. It does publish the message for which
-//!   Redisson's waiters listen, if the user may use the channel `redisson_lock__channel:{NAME}`.
-//! - **There are no readers, no permits, and no locks on several names.**
-//! - **Only Lockset's grants have a fence.** A free lock shows none.
-//! - `inspect` shows a foreign key as a holder named `another program`, without the key's value. If
-//!   the key never expires, its remaining time is [`Duration::MAX`]. `revoke` refuses that holder.
-//! - A name cannot begin with `lockset:`, or contain the beginning of one of Lockset's keys. In a
-//!   cluster, a name with `}` needs a hash tag, as in `{orders}/1`.
-//!
-//! # A prefix
-//!
-//! [`prefix=shop:`](Redis::with_prefix) puts that text in front of every key and channel on this
-//! page: `shop:lockset:{NAME}`, or `shop:NAME` with plain keys. So a user with `~shop:* &shop:*`
-//! needs no other keys or channels. A prefix with a hash tag, such as `{shop}:`, puts all locks
-//! into one slot of a cluster.
-//!
-//! Lockset 0.1.0 and 0.1.1 ignore `prefix` and `keys` in a URL. So they do not exclude a store that
-//! has either, even with the same URL.
-//!
-//! # Listing
-//!
-//! [`Locks::list`](crate::Locks::list) uses `SCAN`, on each master of a cluster in turn. A page is
-//! one round trip, and looks at about 500 keys. So the time follows the number of all keys in the
-//! database. A listing fails if the server is replaced meanwhile, or if slots have moved by its
-//! end. It may lack the locks of a slot whose migration is still running then.
-//!
-//! With plain keys, a listing has only the locks that Lockset holds. Nothing tells another
-//! program's lock from its data, so a foreign key shows only if you `inspect` it by name.
-//!
-//! # Connections
-//!
-//! A store has one connection to each server. After 32 attempts and releases that are less than half
-//! a second apart, a store for a single server or for sentinels opens a second connection. The store
-//! closes it after such a pause. If the server refuses the connection, the store works without it.
-//! There is no second connection with TLS, on Windows, or for a user who may not call `INFO`.
-//!
-//! The second connection saves time in two ways:
-//!
-//! - **The calling thread or task sends the script and reads the answer itself**, which saves two
-//!   thread switches. A task needs nothing of its runtime. If the server has lately answered within
-//!   about 150 µs, the caller polls for that long, which takes processor time. A task first lets
-//!   the other tasks run, and does so again for as long as they make calls. After the polling, a
-//!   thread blocks on the socket, and a task is woken by the driver's thread.
-//! - **Up to 32 attempts and releases share one script call**, if they come together and are for
-//!   exclusive locks with one name. They keep their order, and each gets its own answer or error.
-//!   There are no such batches with plain keys, on a server that divides its keys into slots, or for
-//!   a user who may use only some of the keys of locks.
-//!
-//! A store starts no thread, and the number of its connections does not depend on names, waiters or
-//! TTLs:
-//!
-//! | servers | connections |
-//! |---|---|
-//! | one server | 2 |
-//! | sentinels | 2 to the master, and 1 to each listed address and to each sentinel that is found |
-//! | a cluster | 1 to each master and to each listed node |
-//! | a connection manager | none |
-//!
-//! One more connection is open for a moment while the store replaces a silent connection, and one
-//! while it checks where an address leads.
-//!
-//! # Failovers
-//!
-//! A replica never grants or renews a lock, even if it is writable. Leases and waiters follow a new
-//! master. A store with waiters checks once a second whether their server is still the master.
-//!
-//! **Sentinels.** A deposed master runs on as a master for about ten seconds. So its answers count
-//! only if the sentinels still name it, and none of them is promoting a replica. The store asks all
-//! sentinels while the script runs, at most 40 times a second, and also those that the URL does not
-//! list. So a call takes as long as the slowest sentinel needs; a sentinel that hangs is left out. If
-//! a round trip to the master takes more than 50 ms, the sentinels are asked once more after it.
-//!
-//! During a promotion, which takes a little over a second, calls wait. A lease with a TTL of 3 s or
-//! more outlasts that. If fewer than half of the sentinels vouch for the master, its answers count
-//! only if all replicas have acknowledged them (`WAIT`). Otherwise the locks are unavailable,
-//! because the store may be cut off together with a deposed master.
-//!
-//! **A cluster.** `CLUSTER FAILOVER` and the migration of a slot lose nothing. A master that has hung
-//! may have been replaced. So if a node has not answered for half a second, its next answer counts
-//! only if another master still lists it. The store asks that master while the script runs.
-//!
-//! **One address**, such as that of a managed service, may come to lead to another server. The store
-//! connects again if its server becomes a replica or stops answering. It also watches how many
-//! replicas the master has, at most 20 times a second, or once a minute if there are none. While one
-//! is missing, the store checks whether the address leads elsewhere. But it cannot know of a
-//! promotion before the address moves. So make the old master stop accepting writes first, as the
-//! command `FAILOVER` does.
-//!
-//! # In a quorum
-//!
-//! In a quorum (`redlock`), several independent servers grant a lock by majority. Each of these
-//! servers has one more key, `lockset:member`, which does not expire. The key shows that the server
-//! is a member. It holds the greatest fence and the longest TTL that the server has granted. It
-//! also names the server process, by the `run_id` in `INFO server`. After a restart, the server has
-//! a new `run_id`. It then grants no locks at first, because its snapshot or log may lack the
-//! latest grants. To become a member again, it needs the greatest fence and the longest TTL from
-//! the other members. In a quorum, fences do not depend on the server's clock. A cluster cannot be
-//! a member, because `lockset:member` and the keys of the locks are in different slots.
-//!
-//! # What a server may forget
-//!
-//! A master answers before its replicas have the write. So a replica that lags, or is cut off from
-//! its master, lacks the latest grants and renewals when it is promoted. `CLUSTER FAILOVER` with
-//! `FORCE` or `TAKEOVER` does not wait for them either. So use Redis without a quorum only if the
-//! resource checks the fence, or if it is acceptable that work is occasionally done twice.
-//!
-//! Set `maxmemory-policy` to `noeviction`. Under any other policy, a server whose memory is full
-//! may evict a held lock, because all keys of locks have an expiry. So Lockset refuses a server
-//! that has a memory limit and another policy, unless you [allow](Redis::allow_eviction) that.
-//! Lockset checks these settings whenever it connects, and does not notice later changes.
-//!
-//! By default, a server that cannot save its data refuses all writes. Waiters then wait until the
-//! server recovers. Leases cannot be renewed meanwhile, so they expire.
-//!
-//! If the server has forgotten a lease, the holder finds out at the next renewal, which is due
-//! after a third of the TTL. Until then, the lock may have two holders. Redis cannot tell the
-//! holder sooner at a reasonable cost: keyspace notifications are off by default, and with client
-//! tracking, each hand-over would send a message to every client that uses the lock.
-//!
-//! Redis measures leases by the time of day. If the server's clock is set forward by a TTL, every
-//! lease ends before its holder can know. The same happens after a fail-over if the new master's
-//! clock is a TTL ahead.
-//!
-//! # Permissions
-//!
-//! A user of an access control list needs the keys `~lockset:*`, the channels `&lockset:push:*`,
-//! and the commands `+evalsha +script|load +subscribe`. In a cluster, the user also needs
-//! `+cluster|slots`. The scripts need
-//! `+time +hgetall +hget +hset +hdel +pexpire +exists +zrange +zrevrange +zrank +zadd
-//! +zrem +pubsub|numsub +publish`.
-//!
-//! In special cases the user needs more: `+sentinel|get-master-addr-by-name` on sentinels;
-//! `+hmget +hsetnx` on members of a quorum; `+select` for databases other than 0; `+asking` while
-//! slots of a cluster are migrated; `+scan` to list the locks. Plain keys need `+get +set +del
-//! +pttl`, and the key of each lock. With a prefix, the patterns begin with that prefix.
-//!
-//! If the server lacks the command `SCRIPT`, the store uses `EVAL`, and needs `+eval`.
-//!
-//! On sentinels, also allow `+sentinel|master +sentinel|sentinels +sentinel|myid`. Without them,
-//! Lockset learns of a failover up to a second after the promotion, and a lock that is granted in
-//! that second may have two holders. `+subscribe &+switch-master` there saves a call to the old
-//! master. With `+wait` on the master, locks stay available while most sentinels are not.
-//!
-//! Three more commands only save resources. Without `+pttl`, the key of a lock whose holder has died
-//! may stay for two days. Without `+hlen`, each call reads all holders of a lock. Without
-//! `+hrandfield`, a batch saves the server little.
-//!
-//! Give the user `+info`, too. Without that command, Lockset does not notice that a server may
-//! evict locks, or that a member of a quorum has restarted with an old snapshot. Either event may
-//! lead to two holders.
+#![doc = include_str!("redis/manual.md")]
 
-mod acquire;
-mod batch;
-mod cluster;
 mod config;
 mod connection;
-mod direct;
-mod endpoint;
 mod error;
-mod group_poller;
-mod handoff;
-mod hash_slots;
-mod keys;
-mod list;
-#[cfg(feature = "redis-connection-manager")]
-mod manager;
-mod master;
-mod member;
-mod parameters;
-mod pipe;
-mod polling;
-mod recent;
-mod renew;
-mod resp;
-mod role;
-mod script;
-mod sentinel;
-mod slots;
-mod status;
-mod step;
-mod unacked;
-mod wait;
+mod ops;
+mod protocol;
+mod topology;
 
 use core::fmt;
 use std::path::Path;
@@ -301,23 +19,22 @@ use std::time::Duration;
 use lockset_api::ErrorKind;
 use lockset_api::{Error, Fence, Name};
 
-use crate::list::{Cursor, Page};
 use crate::mutex::Mutex;
 #[cfg(feature = "redis-tls")]
 use crate::servers::credentials::Identity;
 use crate::store::{
-    Attempt, Direct, Enrolled, LeaseStore, Memory, Op, Passed, Raised, Relay, Renewed, SlotState,
-    SlotVote, Status, StoreError, Wake, Withdrawn,
+    Attempt, Cursor, Direct, Enrolled, LeaseStore, Limits, Memory, Op, Page, Passed, Raised, Relay,
+    Renewed, SlotState, SlotVote, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, SlotNotes, Slots};
-use acquire::{Scripts, SendMode};
 use config::{Config, Servers};
-use connection::Connections;
-use keys::Keys;
-use member::Moment;
-use recent::Recent;
-use unacked::Unacked;
-use wait::Waiting;
+use ops::member::{self, Moment};
+use ops::unacked::Unacked;
+use ops::wait::{self, Waiting};
+use ops::{acquire, list, renew, slots, status};
+use protocol::Protocol;
+use protocol::keys::Keys;
+use topology::Topology;
 
 /// A store that keeps leases in Redis: on one server, on the current master behind sentinels, or in
 /// a cluster.
@@ -325,12 +42,11 @@ pub struct Redis {
     /// The servers' URL without secrets, with the parameters that decide which keys are meant.
     label: String,
     config: Config,
-    connections: Connections,
+    topology: Topology,
     /// The requests, from all connections, that wait for the server to publish their grant.
     waiting: Arc<Waiting>,
-    scripts: Scripts,
+    protocol: Arc<Protocol>,
     unacked: Unacked,
-    recent: Recent,
     /// When the server last told its memory of a quorum, until an enrolment uses that.
     recalled: Mutex<Option<Moment>>,
 }
@@ -555,14 +271,12 @@ impl Redis {
 
     fn of(config: Config) -> Self {
         let waiting = Arc::default();
-        let keys = &config.options.keys;
         Self {
             label: config.label(),
-            connections: Connections::new(&config, &waiting),
+            topology: Topology::new(&config, &waiting),
             waiting,
-            scripts: Scripts::new(keys),
+            protocol: Arc::new(Protocol::new(&config)),
             unacked: Unacked::default(),
-            recent: Recent::new(keys),
             recalled: Mutex::default(),
             config,
         }
@@ -594,7 +308,7 @@ impl LeaseStore for Redis {
     }
 
     fn may_fail_over(&self) -> bool {
-        self.connections.may_fail_over()
+        self.topology.may_fail_over()
     }
 
     fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {
@@ -608,12 +322,12 @@ impl LeaseStore for Redis {
     }
 
     fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
-        Box::pin(acquire::attempt(self, request, time_left, SendMode::Plain))
+        Box::pin(acquire::attempt(self, request, time_left))
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
         let news = wait::wait(&self.waiting, request, round, held);
-        Box::pin(self.connections.wait(|| self.keys().slot(&request.names[0]), news))
+        Box::pin(self.topology.wait(|| self.keys().slot(&request.names[0]), news))
     }
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
@@ -621,7 +335,7 @@ impl LeaseStore for Redis {
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        Box::pin(acquire::renew(self, request))
+        Box::pin(renew::renew(self, request))
     }
 
     fn renew_many<'a>(
@@ -636,15 +350,15 @@ impl LeaseStore for Redis {
     }
 
     fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
-        Box::pin(acquire::resume(self, request))
+        Box::pin(renew::resume(self, request))
     }
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        Box::pin(acquire::release(self, request, SendMode::Plain))
+        Box::pin(acquire::release(self, request))
     }
 
-    fn direct(&self) -> Option<&dyn Direct> {
-        matches!(self.config.servers, Servers::One(_)).then_some(self)
+    fn limits(&self) -> Option<&dyn Limits> {
+        Some(self)
     }
 
     fn relay(&self) -> Option<&dyn Relay> {
@@ -698,22 +412,29 @@ impl LeaseStore for Redis {
     }
 }
 
+impl Limits for Redis {
+    fn server_of(&self, request: &Request) -> u64 {
+        self.topology.server_of(|| self.keys().slot(&request.names[0]))
+    }
+
+    /// So many calls keep the server busy for some milliseconds.
+    fn calls_at_once(&self) -> usize {
+        256
+    }
+}
+
+/// These are the calls of [`LeaseStore`], and the engine does not use them.
+/// [`Locks::on`](crate::Locks::on) saves the thread switches.
 impl Direct for Redis {
     fn attempt_blocking<'a>(
         &'a self,
         request: &'a Request,
         time_left: Duration,
     ) -> Op<'a, Attempt> {
-        let has_time = time_left.is_zero() || time_left >= direct::NEAREST_DEADLINE;
-        let mode = if has_time { SendMode::Direct } else { SendMode::Plain };
-        Box::pin(acquire::attempt(self, request, time_left, mode))
+        self.attempt(request, time_left)
     }
 
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
-        Box::pin(acquire::release(self, request, SendMode::Direct))
-    }
-
-    fn is_open_to_tasks(&self) -> bool {
-        self.connections.has_pipe()
+        self.release(request)
     }
 }

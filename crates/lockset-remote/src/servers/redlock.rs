@@ -44,8 +44,9 @@ use std::time::{Duration, SystemTime};
 
 use lockset_api::{Error, ErrorKind, Name};
 
-use crate::list::{Cursor, Page};
-use crate::store::{Attempt, LeaseStore, Op, Passed, Renewed, SlotState, Status, Wake, Withdrawn};
+use crate::store::{
+    Attempt, Cursor, LeaseStore, Op, Page, Passed, Renewed, SlotState, Status, Wake, Withdrawn,
+};
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use node::{Node, Round};
 use quorum::{Quorum, Verdict};

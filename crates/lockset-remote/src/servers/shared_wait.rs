@@ -5,7 +5,6 @@
 //! So only the first waiter of a line waits in the server's queue. The other waiters wait for their
 //! turn in this process.
 
-use core::pin::pin;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,14 +19,6 @@ use crate::servers::net::longest_silence;
 use crate::servers::pool::{Pool, Pooled, Seat};
 use crate::store::{Attempt, Party, StoreError, Wake};
 use crate::{Mode, Request, RequestId};
-
-/// The interval at which a waiter records that its future is still being polled.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
-
-/// A waiter whose future was not polled for this long loses its place in the line. If the locks use
-/// a runtime of the caller, a wait advances only while its future is polled. So a future that is
-/// kept but not polled would block the waiters behind it.
-const FORGOTTEN: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(crate) struct SharedWaits(Mutex<HashMap<Name, Line>>);
@@ -54,8 +45,6 @@ struct Line {
 struct Waiter {
     request: Request,
     since: Instant,
-    /// The latest recorded time at which the waiter's future was polled.
-    polled: Instant,
     /// Whether the engine has been told that the request is queued. Only then is it certain to call
     /// `release`, and only then does the request outlast an outage.
     is_queued: bool,
@@ -106,8 +95,8 @@ impl SharedWaits {
             }
             match turn {
                 Turn::Later => break queued,
-                // Without news, either the server is silent or the first waiter's future is not
-                // polled. Only the server can show which.
+                // Without news, either the server or the first waiter's connection is silent.
+                // Only the server can show which.
                 Turn::Try | Turn::Unknown(_) => match ask(Duration::ZERO).await {
                     Err(error) if error.is_not_now() => {
                         self.with_line(request, |line| line.refusal = Some(error));
@@ -146,18 +135,11 @@ impl SharedWaits {
         request: &Request,
         on_server: impl Future<Output = Result<Wake, StoreError>>,
     ) -> Result<Wake, StoreError> {
-        let news = self.news(request);
-        let mut wait = pin!(async {
-            let Some(news) = news else { return on_server.await };
+        if let Some(news) = self.news(request) {
             news.notified().await;
-            Ok(Wake::Retry)
-        });
-        let wake = loop {
-            match timeout(SIGN_OF_LIFE, &mut wait).await {
-                Ok(wake) => break wake,
-                Err(_) => self.polled(request),
-            }
-        };
+            return Ok(Wake::Retry);
+        }
+        let wake = on_server.await;
         match &wake {
             Ok(Wake::Granted(_)) => self.granted(request),
             Err(error) if error.is_not_now() => self.answered(request, Some(error)),
@@ -243,7 +225,6 @@ impl SharedWaits {
         let number = known.unwrap_or_else(|| line.join(request));
         let is_first = line.is_first(number);
         let waiter = line.waiters.get_mut(&number).expect("each number has a waiter");
-        waiter.polled = now();
         waiter.has_asked |= is_first;
         let may_try = core::mem::take(&mut waiter.may_try);
         match &line.latest {
@@ -269,25 +250,6 @@ impl SharedWaits {
 
     fn with_waiter<T>(&self, request: &Request, act: impl FnOnce(&mut Waiter) -> T) -> Option<T> {
         self.0.lock().get_mut(&request.names[0])?.waiter(request.id).map(act)
-    }
-
-    /// Records that a waiter's future is polled. Removes first waiters whose futures have not been
-    /// polled for `FORGOTTEN`. A removed waiter joins the line again at its next poll.
-    fn polled(&self, request: &Request) {
-        let mut lines = self.0.lock();
-        let Some(line) = lines.get_mut(&request.names[0]) else { return };
-        let Some(waiter) = line.waiter(request.id) else { return };
-        let now = now();
-        waiter.polled = now;
-        // The line never becomes empty, because `request` stays in it.
-        while let Some(first) = line.waiters.first_entry()
-            && first.get().polled + FORGOTTEN <= now
-        {
-            let forgotten = first.remove();
-            line.numbers.remove(&forgotten.request.id);
-            forgotten.news.notify_one();
-            line.wake_first();
-        }
     }
 
     /// Removes a request that was granted the lock. If that request is a reader, the readers right
@@ -341,7 +303,6 @@ impl Line {
         let waiter = Waiter {
             request: request.clone(),
             since: now(),
-            polled: now(),
             is_queued: false,
             has_asked: false,
             may_try: false,
@@ -532,17 +493,6 @@ mod tests {
 
     /// Bug to avoid: if a program kept the first waiter's future without polling it, all other
     /// waiters would wait forever.
-    #[test]
-    fn forgotten_future_blocks_no_other() {
-        let lines = SharedWaits::default();
-        let [a, b] = [(); 2].map(|()| request(Mode::Exclusive));
-        for request in [&a, &b] {
-            assert_eq!(attempt(&lines, request, Some(QUEUED)).unwrap(), QUEUED);
-        }
-        turn(&lines, &b);
-        assert_eq!(attempt(&lines, &b, Some(GRANTED)).unwrap(), GRANTED);
-    }
-
     #[test]
     fn refusal_behind_a_silent_waiter_is_remembered() {
         let lines = SharedWaits::default();

@@ -214,10 +214,9 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
-use crate::list::{Cursor, Page};
 use crate::store::{
-    Attempt, Direct, LeaseStore, Op, Passed, Raised, Relay, Relayed, Renewed, SlotState, Status,
-    StoreError, Wake, Withdrawn,
+    Attempt, Cursor, Direct, LeaseStore, Op, Page, Passed, Raised, Relay, Relayed, Renewed,
+    SlotState, Status, StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, SlotNotes, Slots};
 use acquire::{Claim, Due, Ledger};

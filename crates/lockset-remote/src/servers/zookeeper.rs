@@ -203,11 +203,11 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
-use crate::list::{Cursor, Page};
 use crate::mutex::Mutex;
 use crate::secrets::Secrets;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
+    Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
+    Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use acquire::Requests;

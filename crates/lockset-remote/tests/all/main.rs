@@ -7,7 +7,6 @@
 #[path = "../common/mod.rs"]
 mod common;
 
-mod abandoned;
 mod batches;
 #[cfg(feature = "sqlite")]
 mod engine;
@@ -23,3 +22,4 @@ mod sql;
 mod sqlite;
 #[cfg(all(feature = "tracing", feature = "metrics", feature = "sqlite"))]
 mod telemetry;
+mod traffic;

@@ -48,13 +48,14 @@ fn waiters_behind_a_long_section_join_the_queue_in_order() {
     simulate(async |lock, server| {
         let _lease = lock.lock_async().await.unwrap();
         let _waiters = ["a", "b", "c"].map(|note| wait(&lock.clone().with_note(note)));
-        pass(Duration::from_millis(5)).await;
+        pass(ROUND_TRIP * 2 + Duration::from_millis(5)).await;
         assert_eq!(server.notes_in_queue(), ["a", "b", "c"]);
     });
 }
 
-/// A line may spill on the runtime's thread, while a caller on another thread makes the next request.
-/// The runtime has a queue of tasks for each, and this one prefers the tasks from other threads.
+/// A local queue may be flushed on the runtime's thread, while a caller on another thread makes the
+/// next request. The runtime has a queue of tasks for each, and this one prefers those from other
+/// threads.
 #[test]
 fn request_from_another_thread_does_not_overtake() {
     let mut builder = Builder::new_current_thread();
@@ -66,7 +67,7 @@ fn request_from_another_thread_does_not_overtake() {
         let _lease = server.connect().lock_async().await.unwrap();
         let _first = wait(&lock.clone().with_note("a"));
         let _second = std::thread::spawn(move || wait(&lock.with_note("b"))).join().unwrap();
-        pass(Duration::from_millis(5)).await;
+        pass(ROUND_TRIP + Duration::from_millis(5)).await;
         assert_eq!(server.notes_in_queue(), ["a", "b"]);
     });
 }
@@ -98,8 +99,8 @@ fn all_join_the_queue_while_another_process_waits() {
         let _early = wait(&lock.clone().with_note("early"));
         first.release_async().await.unwrap();
         let _late = wait(&lock.clone().with_note("late"));
-        tokio::task::yield_now().await;
-        assert_eq!(server.notes_in_queue(), ["other", "early", "late"]);
+        pass(ROUND_TRIP + Duration::from_millis(1)).await;
+        assert_eq!(server.notes_in_queue(), ["early", "late"], "the other process has the lock");
     });
 }
 
@@ -110,7 +111,7 @@ fn reader_does_not_overtake_the_line() {
         let _lease = lock.write_async().await.unwrap();
         let _writer = lock.clone().with_note("writer").request(Deadline::NEVER);
         let _reader = lock.clone().with_note("reader").request_shared(Deadline::NEVER);
-        pass(ROUND_TRIP).await;
+        pass(ROUND_TRIP * 2).await;
         assert_eq!(server.notes_in_queue(), ["writer", "reader"]);
     });
 }

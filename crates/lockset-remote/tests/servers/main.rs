@@ -21,4 +21,5 @@ mod repeats;
 mod round_trips;
 mod rules;
 mod server;
+mod traffic;
 mod zookeeper;

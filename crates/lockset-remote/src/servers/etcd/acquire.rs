@@ -17,8 +17,6 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use lockset_api::Fence;
-use tokio::sync::SemaphorePermit;
-use tokio::time::timeout;
 
 use super::connection::{Answer, Link};
 use super::error::{after_write, ends_in_not_now, is_full};
@@ -28,7 +26,7 @@ use super::messages::{
     term,
 };
 use super::queue::{Queue, nearest};
-use super::requests::{Claim, Inner, MOST_ATTEMPTS, recall};
+use super::requests::{Claim, Inner, recall};
 use super::session::Session;
 use crate::Request;
 use crate::holder::{MOVED, UNMOVED};
@@ -41,7 +39,6 @@ pub(super) async fn attempt(
     request: &Request,
     time_left: Duration,
 ) -> Result<Attempt, StoreError> {
-    let _admitted = admit(store, request, time_left).await?;
     match attempt_in_any_session(store, request, time_left).await {
         // A try was not answered, and then a server refused temporarily, as when a leader dies.
         // That must not end a wait. The source tells the engine to withdraw the request in the end.
@@ -50,29 +47,6 @@ pub(super) async fn attempt(
         }
         answer => answer,
     }
-}
-
-/// Waits until fewer than [`MOST_ATTEMPTS`] are in transit. A waiter that is not admitted soon is
-/// refused temporarily, because the engine limits the time of a single attempt.
-async fn admit<'a>(
-    store: &'a Inner,
-    request: &Request,
-    time_left: Duration,
-) -> Result<SemaphorePermit<'a>, StoreError> {
-    let soon = (request.ttl / 4).min(Duration::from_secs(1));
-    let limit = if time_left.is_zero() { Duration::MAX } else { soon };
-    let admitted = timeout(limit, store.attempts.acquire()).await.ok().and_then(Result::ok);
-    admitted.ok_or_else(crowded)
-}
-
-/// Returns an error if the request has sent nothing, and no further attempt is admitted.
-pub(super) fn obstacle(store: &Inner, request: &Request) -> Option<StoreError> {
-    let is_unsent = store.requests.of(request.id).is_none();
-    (is_unsent && store.attempts.available_permits() == 0).then(crowded)
-}
-
-fn crowded() -> StoreError {
-    StoreError::not_now(format!("{MOST_ATTEMPTS} other attempts of this store await an answer"))
 }
 
 async fn attempt_in_any_session(

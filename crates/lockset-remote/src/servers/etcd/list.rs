@@ -9,8 +9,7 @@ use super::keys::Keys;
 use super::messages::{KeyValue, Range, after};
 use super::requests::Inner;
 use super::status::{Sessions, status};
-use crate::list::{Cursor, Listed, Page};
-use crate::store::StoreError;
+use crate::store::{Cursor, Listed, Page, StoreError};
 
 pub(super) async fn list(
     store: &Inner,

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use tokio::sync::{Mutex as AsyncMutex, Semaphore};
+use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::connection::{Cluster, Flag, Link};
@@ -21,16 +21,10 @@ use crate::servers::session_ttls::session_ttl;
 use crate::store::{Op, StoreError};
 use crate::{Request, RequestId};
 
-/// How many attempts of a store may be in transit. Without a limit, a burst of attempts would delay
-/// the renewals behind it, and make the connection look silent.
-pub(super) const MOST_ATTEMPTS: usize = 128;
-
 /// The state of a store, which its methods share with the maintenance tasks.
 pub(super) struct Inner {
     pub(super) cluster: Cluster,
     pub(super) requests: Requests,
-    /// Has one permit for each attempt that may be in transit.
-    pub(super) attempts: Semaphore,
     /// The sessions that this process has not ended yet.
     sessions: Mutex<Vec<Arc<Session>>>,
     /// Held while a session is created, so that concurrent requests share one.
@@ -42,7 +36,6 @@ impl Inner {
         Self {
             cluster,
             requests: Requests::default(),
-            attempts: Semaphore::new(MOST_ATTEMPTS),
             sessions: Mutex::default(),
             beginning: AsyncMutex::default(),
         }

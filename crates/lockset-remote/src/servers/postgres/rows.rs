@@ -5,7 +5,6 @@
 
 mod acquire;
 mod connection;
-mod order;
 mod renew;
 mod setup;
 mod status;
@@ -20,15 +19,13 @@ use lockset_api::{Error, Name};
 use super::config::Settings;
 use super::slots::Statement;
 use super::tables::literal;
-use crate::list::{Cursor, Page};
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Passed, Renewed, SlotState, Status, StoreError, Wake,
-    Withdrawn,
+    Attempt, Cursor, LeaseStore, Limits, LossNotice, Op, Page, Passed, Renewed, SlotState, Status,
+    StoreError, Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use acquire::Unacked;
 use connection::Server;
-use order::Order;
 use wait::GroupPoller;
 
 pub(super) use setup::grants;
@@ -36,7 +33,6 @@ pub(super) use setup::grants;
 pub(super) struct RowLeases {
     server: Arc<Server>,
     unacked: Unacked,
-    order: Order,
     /// Counts the releases, some of which also sweep.
     releases: AtomicU32,
     group_poller: GroupPoller,
@@ -47,7 +43,6 @@ impl RowLeases {
         Self {
             server: Server::new(settings),
             unacked: Unacked::default(),
-            order: Order::default(),
             releases: AtomicU32::new(0),
             group_poller: GroupPoller::default(),
         }
@@ -68,16 +63,15 @@ impl LeaseStore for RowLeases {
     }
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
-        Box::pin(self.server.pool.wait(request, wait::wait(self, request, round, held)))
+        Box::pin(wait::wait(self, request, round, held))
     }
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
         Box::pin(acquire::let_pass(self, request))
     }
 
-    fn obstacle(&self, request: &Request) -> Option<StoreError> {
-        let pool = &self.server.pool;
-        if pool.lacks_seat(request.id) { pool.obstacle(request) } else { None }
+    fn limits(&self) -> Option<&dyn Limits> {
+        Some(self)
     }
 
     fn watch(&self, request: &Request, notice: LossNotice) {
@@ -86,6 +80,19 @@ impl LeaseStore for RowLeases {
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
         Box::pin(renew::renew(&self.server, request))
+    }
+
+    fn renew_many<'a>(
+        &'a self,
+        requests: &'a [&'a Request],
+    ) -> Op<'a, Vec<Result<Renewed, StoreError>>> {
+        Box::pin(async move {
+            Ok(renew::many(&self.server, requests).await?.into_iter().map(Ok).collect())
+        })
+    }
+
+    fn renewals_per_call(&self) -> usize {
+        renew::BATCH
     }
 
     fn resume<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
@@ -124,6 +131,17 @@ impl LeaseStore for RowLeases {
     fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
         let statement = Statement::note(&self.server.tables, name, notes);
         Box::pin(async move { self.server.run(statement).await.map(drop) })
+    }
+}
+
+impl Limits for RowLeases {
+    /// Further calls would only wait for a connection, while their time limits run.
+    fn calls_at_once(&self) -> usize {
+        self.server.pool.seats_if_allowed(connection::ENOUGH)
+    }
+
+    fn overload(&self, request: &Request) -> Option<StoreError> {
+        self.server.pool.obstacle(request)
     }
 }
 

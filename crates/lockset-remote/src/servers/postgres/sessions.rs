@@ -19,11 +19,11 @@ use lockset_api::{Error, ErrorKind, Name};
 use super::config::Settings;
 use super::slots::{Call, Statement};
 use super::tables::Keys;
-use crate::list::{Cursor, Page};
 use crate::servers::pool::Need;
 use crate::servers::shared_wait::SharedWaits;
 use crate::store::{
-    Attempt, LeaseStore, LossNotice, Op, Renewed, SlotState, Status, StoreError, Wake, Withdrawn,
+    Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
+    Wake, Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use connection::{Server, Session};

@@ -1,5 +1,7 @@
 //! Parses Redis URLs into server addresses and connection settings.
 
+pub(super) mod parameters;
+
 use std::path::Path;
 use std::slice;
 
@@ -7,8 +9,7 @@ use lockset_api::{Error, ErrorKind};
 use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion};
 
-use super::parameters::{self, Options};
-use super::sentinel::Sentinels;
+use super::topology::sentinel::Sentinels;
 use crate::secrets::Secrets;
 #[cfg(feature = "redis-tls")]
 use crate::servers::credentials::Certificates;
@@ -17,6 +18,7 @@ use crate::servers::net::KEEPALIVE;
 #[cfg(feature = "redis-tls")]
 use crate::servers::tls;
 use crate::url::{Url, built_without, decode, file, part, with_parameter};
+use parameters::Options;
 
 #[derive(Clone)]
 pub(super) struct Config {

@@ -1,10 +1,12 @@
 //! The shared connections, one for each server. A connection carries commands and their answers. It
 //! also subscribes to a channel of its own, on which the server pushes a message when it grants a
-//! lock to a waiter. A busy store uses a second connection: see `direct.rs`.
+//! lock to a waiter. All scripts pass through its [`queue`].
 
-use core::pin::pin;
+mod queue;
+pub(super) mod role;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use redis::aio::{ConnectionLike, MultiplexedConnection};
@@ -12,147 +14,42 @@ use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, ErrorKind, FromRedisValue,
     PushInfo, PushKind, RedisResult,
 };
-use tokio::time::{sleep, timeout};
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::task::yield_now;
+use tokio::time::{sleep, sleep_until, timeout};
 
-use super::acquire::{Call, SendMode};
-use super::cluster::Cluster;
-use super::config::{Config, Servers, Target};
-use super::direct::{Lender, SharedConnection};
-use super::endpoint::Endpoint;
+use super::config::parameters::Options;
 use super::error::{
-    failed, from_single_server, is_demoted, not_connected, not_connected_with_tls,
-    not_connected_without_tls, not_subscribed,
+    failed, is_demoted, not_connected, not_connected_with_tls, not_connected_without_tls,
+    not_subscribed,
 };
-#[cfg(feature = "redis-connection-manager")]
-use super::manager::Managed;
-use super::master::Master;
-use super::parameters::Options;
-use super::role::{Info, Role, on_master};
-use super::wait::{Push, Waiting};
+use super::ops::wait::{Push, Waiting};
+use super::protocol::call::Call;
 use crate::RequestId;
 use crate::clock::now;
-use crate::servers::net::{Connection, Shared, Silence, Tries, unless_silent};
-use crate::store::{StoreError, Wake};
+use crate::servers::net::{Connection, Shared, Silence, Tries};
+use crate::store::StoreError;
+use queue::Queue;
+use role::{Info, Role};
+
+pub(super) use queue::SendMode;
 
 /// The time limit for opening a connection. Subscribing to its channel has the same limit.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a store with waiters checks whether their server is still the master.
-pub(super) const FOLLOW: Duration = Duration::from_secs(1);
+/// How long a connection may answer nothing before the store checks whether another one does better.
+/// This is longer than a round trip to the other side of the earth.
+const LONGEST_SILENCE: Duration = Duration::from_millis(300);
 
 /// The pause between two tries to replace a silent connection.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
-
-pub(super) enum Connections {
-    One(Box<Endpoint>),
-    Master(Box<Master>),
-    Cluster(Box<Cluster>),
-    #[cfg(feature = "redis-connection-manager")]
-    Managed(Managed),
-}
-
-impl Connections {
-    pub(super) fn new(config: &Config, waiting: &Arc<Waiting>) -> Self {
-        let options = &config.options;
-        match &config.servers {
-            Servers::One(target) => match (**target).clone() {
-                Target::Address(settings) => {
-                    let server = Server::new(settings, options, waiting);
-                    Self::One(Box::new(Endpoint::new(server)))
-                }
-                Target::Master(sentinels) => {
-                    Self::Master(Box::new(Master::new(sentinels, options, waiting)))
-                }
-            },
-            Servers::Cluster(nodes) => {
-                Self::Cluster(Box::new(Cluster::new(nodes.clone(), options, waiting)))
-            }
-            #[cfg(feature = "redis-connection-manager")]
-            Servers::Managed(manager) => Self::Managed(Managed::new(manager.clone(), options)),
-        }
-    }
-
-    /// Runs a script. In a cluster, `slot` returns the slot of the script's keys. `call` prepares
-    /// the call of the script. Its argument is the channel on which the server can push messages,
-    /// or an empty text if the connection receives none. A cluster and a manager ignore `mode`.
-    pub(super) async fn run<'s, T: FromRedisValue>(
-        &self,
-        slot: impl FnOnce() -> u16 + Send,
-        mode: SendMode,
-        call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
-    ) -> Result<Answer<T>, StoreError> {
-        match self {
-            Self::One(server) => server.run(mode, &call).await.map_err(from_single_server),
-            // Boxed, so that these large futures do not enlarge the future for a single server.
-            Self::Master(master) => Box::pin(master.run(mode, &call)).await,
-            Self::Cluster(cluster) => Box::pin(cluster.run(slot(), &call)).await,
-            #[cfg(feature = "redis-connection-manager")]
-            Self::Managed(managed) => {
-                Box::pin(managed.run(&call)).await.map_err(from_single_server)
-            }
-        }
-    }
-
-    /// Runs a script that reads or changes the server's membership of a quorum (`redlock.rs`). Such
-    /// a script concerns no particular lock. Fails for a cluster, which cannot be a member.
-    pub(super) async fn run_on_single_server<'s, T: FromRedisValue>(
-        &self,
-        call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
-    ) -> Result<Answer<T>, StoreError> {
-        match self {
-            Self::One(server) => server.run(SendMode::Plain, &call).await,
-            Self::Master(master) => Box::pin(master.run(SendMode::Plain, &call)).await,
-            Self::Cluster(_) => Err(StoreError::refused("a cluster cannot belong to a quorum")),
-            #[cfg(feature = "redis-connection-manager")]
-            Self::Managed(managed) => Box::pin(managed.run(&call)).await,
-        }
-    }
-
-    /// Waits for the `news` of a waiter. Ends the wait if its locks move to another
-    /// server, and rejects a grant by a master that is deposed.
-    pub(super) async fn wait(
-        &self,
-        slot: impl FnOnce() -> u16 + Send,
-        news: impl Future<Output = Result<Wake, StoreError>>,
-    ) -> Result<Wake, StoreError> {
-        match self {
-            Self::One(endpoint) => endpoint.wait(news).await,
-            Self::Master(master) => Box::pin(master.wait(news)).await,
-            Self::Cluster(cluster) => Box::pin(cluster.wait(slot(), news)).await,
-            #[cfg(feature = "redis-connection-manager")]
-            Self::Managed(_) => news.await,
-        }
-    }
-
-    /// Whether the next call would be sent at its first poll, on the second connection.
-    pub(super) fn has_pipe(&self) -> bool {
-        match self {
-            Self::One(endpoint) => endpoint.server().has_pipe(),
-            Self::Master(master) => master.trusted().is_some_and(|server| server.has_pipe()),
-            Self::Cluster(_) => false,
-            #[cfg(feature = "redis-connection-manager")]
-            Self::Managed(_) => false,
-        }
-    }
-
-    /// Whether sentinels or other nodes have answered lately, and can replace a failed master.
-    pub(super) fn may_fail_over(&self) -> bool {
-        match self {
-            Self::One(_) => false,
-            Self::Master(master) => master.is_watched(),
-            Self::Cluster(cluster) => cluster.is_alive(),
-            #[cfg(feature = "redis-connection-manager")]
-            Self::Managed(_) => false,
-        }
-    }
-}
 
 /// The shared connection to one address.
 pub(super) struct Server {
     settings: ConnectionInfo,
     options: Options,
     waiting: Arc<Waiting>,
-    connection: Shared<Link>,
+    connection: Shared<Arc<Link>>,
 }
 
 impl Server {
@@ -177,14 +74,11 @@ impl Server {
             Some(link) => (link, true),
             None => (Box::pin(self.connect()).await?, false),
         };
-        let shared = if mode == SendMode::Direct { SendMode::Plain } else { mode };
-        // A call that has waited for a connection may run on the driver by now, and must not block.
-        let mode = if had_one { mode } else { shared };
         let mut tries = Tries::default();
-        let progress = Progress::default();
-        let first = {
-            let once = pin!(self.run_once(link.clone(), mode, call, &progress));
-            unless_silent(once, || self.replace(&link, &progress)).await
+        let first = tokio::select! {
+            biased;
+            answer = self.run_once(&link, mode, call) => Some(answer),
+            () = self.until_dead(&link) => None,
         };
         match first {
             Some(Err(error)) if had_one && (error.may_have_acted() || is_demoted(&error)) => {
@@ -193,7 +87,7 @@ impl Server {
             Some(answer) => return answer,
             None => tries.failed(StoreError::interrupted("the connection was silent")),
         }
-        let again = async { self.run_once(self.connect().await?, shared, call, &progress).await };
+        let again = async { self.run_once(&*self.connect().await?, mode, call).await };
         match Box::pin(again).await {
             Ok(answer) => Ok(Answer { repeated: tries.may_have_run(), ..answer }),
             Err(error) => Err(tries.error(error)),
@@ -202,45 +96,31 @@ impl Server {
 
     async fn run_once<'s, T: FromRedisValue>(
         &self,
-        Link { mut client, state, lender, role }: Link,
+        link: &Link,
         mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
-        progress: &Progress,
     ) -> Result<Answer<T>, StoreError> {
-        let call = call(&state.channel);
-        let step = || progress.step();
+        let call = call(&link.state.channel);
         let asked = now();
-        let value = match lender.and_then(|lender| lender.lend(call.step())) {
-            Some(lent) => self.exchange(&state, lent.run(&call, mode, step)).await?,
-            None if role.is_none() => {
-                let checked = on_master(client.clone(), call.run(&mut client, mode, step));
-                self.exchange(&state, Box::pin(checked)).await?
-            }
-            None => self.exchange(&state, call.run(&mut client, mode, step)).await?,
-        };
+        let value = self.exchange(&link.state, link.queue.run(&call, mode)).await?;
         Ok(Answer { value, repeated: false, asked })
-    }
-
-    pub(super) fn has_pipe(&self) -> bool {
-        self.connection.read(|link| link.lender.as_ref().is_some_and(|it| it.has_pipe()))
-            == Some(true)
     }
 
     /// Runs a command that changes nothing.
     pub(super) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, StoreError> {
-        let Link { mut client, state, .. } = self.connect().await?;
-        self.exchange(&state, command.query_async(&mut client)).await
+        let Link { client, state, .. } = &*self.connect().await?;
+        self.exchange(state, command.query_async(&mut client.clone())).await
     }
 
     /// Returns how many replicas have all that the server has written so far. Waits up to `limit`
     /// for `wanted` of them.
     pub(super) async fn copies(&self, wanted: u32, limit: Duration) -> Result<u32, StoreError> {
-        let Link { mut client, state, .. } = self.connect().await?;
+        let Link { client, state, .. } = &*self.connect().await?;
         // `WAIT` waits for the latest write of its own connection. A message counts as a write.
         let mut both = redis::pipe();
         both.cmd("PUBLISH").arg(&*state.channel).arg("").ignore();
         both.cmd("WAIT").arg(wanted).arg(limit.as_millis().to_string());
-        let (copies,) = self.exchange(&state, both.query_async(&mut client)).await?;
+        let (copies,) = self.exchange(state, both.query_async(&mut client.clone())).await?;
         Ok(copies)
     }
 
@@ -252,18 +132,18 @@ impl Server {
 
     /// Asks the server for its role, if there is a connection.
     pub(super) async fn role(&self) -> Option<Role> {
-        Role::ask(self.connection.working()?.client).await.ok()?
+        Role::ask(self.connection.working()?.client.clone()).await.ok()?
     }
 
     /// Whether a new connection leads to another server than the open one.
     pub(super) async fn is_elsewhere(&self) -> bool {
-        let Some(Link { state, .. }) = self.connection.working() else { return false };
+        let Some(link) = self.connection.working() else { return false };
         let listeners = async {
             let config = AsyncConnectionConfig::new().set_response_timeout(None);
             let server = Client::open(self.settings.clone())?;
             let mut client = server.get_multiplexed_async_connection_with_config(&config).await?;
             let mut question = redis::cmd("PUBSUB");
-            question.arg("NUMSUB").arg(&*state.channel);
+            question.arg("NUMSUB").arg(&*link.state.channel);
             question.query_async::<(String, u32)>(&mut client).await
         };
         // Only the server of the open connection has a listener on that connection's channel.
@@ -309,38 +189,67 @@ impl Server {
         }
     }
 
-    async fn connect(&self) -> Result<Link, StoreError> {
+    async fn connect(&self) -> Result<Arc<Link>, StoreError> {
         self.connection.get_or_open(self.open()).await
     }
 
-    /// Opens a connection in place of `silent`, on which the server has not finished a call.
+    /// Resolves if `link` answers nothing at all, although the server answers on another connection.
     ///
-    /// Fails if the call makes progress meanwhile. Such a call is only slow, and repeating it would
-    /// run its script twice. While the server cannot be reached, tries again, because its address
-    /// may come to lead to another server.
-    async fn replace(&self, silent: &Link, progress: &Progress) -> Result<(), StoreError> {
-        let before = progress.steps();
+    /// A router may have forgotten the connection. But a busy connection answers other calls, and a
+    /// slow server is slow on a new connection too. Repeating a call would then only run it twice.
+    async fn until_dead(&self, link: &Arc<Link>) {
+        let mut since = now();
         loop {
-            let open = async {
-                let link = self.open().await?;
-                if progress.steps() != before {
-                    return Err(StoreError::refused("the old connection still works"));
-                }
-                silent.state.close(&self.waiting);
-                Ok(link)
-            };
-            match self.connection.replace(silent, open).await {
-                Err(error) if error.is_unreachable() => sleep(RECONNECT_PAUSE).await,
-                replaced => return replaced,
+            sleep_until((since + LONGEST_SILENCE).into()).await;
+            // This process may have stood still, with the answers unread.
+            yield_now().await;
+            if link.heard_after(since).is_none() && Box::pin(self.is_dead(link, since)).await {
+                return;
             }
+            since = link.heard_after(since).unwrap_or(since);
         }
     }
 
-    async fn open(&self) -> Result<Link, StoreError> {
+    /// Replaces `link` unless it answers after `since`. While the server cannot be reached, tries
+    /// again, because its address may come to lead to another server.
+    async fn is_dead(&self, link: &Arc<Link>, since: Instant) -> bool {
+        let mut is_dead = link.is_dead.lock().await;
+        while !*is_dead && link.heard_after(since).is_none() {
+            let Some(other) = self.other_than(link).await else {
+                sleep(RECONNECT_PAUSE).await;
+                continue;
+            };
+            if link.heard_after(since).is_none() {
+                *is_dead = true;
+                link.state.close(&self.waiting);
+                self.connection.offer(other);
+            }
+        }
+        *is_dead
+    }
+
+    /// Returns another connection, on which the server has just answered the call of a script.
+    async fn other_than(&self, link: &Arc<Link>) -> Option<Arc<Link>> {
+        let other = match self.connection.working().filter(|other| !Arc::ptr_eq(other, link)) {
+            Some(other) => other,
+            None => self.open().await.ok()?,
+        };
+        // No script has this hash. A server whose writes are paused holds the call back all the same.
+        let mut probe = redis::cmd("EVALSHA");
+        probe.arg("0".repeat(40)).arg(0);
+        // After such a pause, the second round trip gives `link` the time to answer.
+        for _ in 0..2 {
+            let mut client = other.client.clone();
+            timeout(CONNECT_TIMEOUT, client.req_packed_command(&probe)).await.ok()?.ok()?;
+        }
+        Some(other)
+    }
+
+    async fn open(&self) -> Result<Arc<Link>, StoreError> {
         let id = RequestId::random().map_err(StoreError::unreachable)?;
         let channel: Arc<str> = self.options.keys.channel(id).into();
         let is_broken = AtomicBool::new(false);
-        let silence = Silence::new();
+        let silence = Arc::new(Silence::new());
         let state = Arc::new(State { channel, is_broken, silence });
         let push = {
             let waiting = Arc::clone(&self.waiting);
@@ -375,16 +284,8 @@ impl Server {
         let all = async { tokio::try_join!(subscribed, checked, role) };
         let ((), (), role) =
             timeout(CONNECT_TIMEOUT, all).await.map_err(StoreError::unreachable)??;
-        let close = {
-            let waiting = Arc::clone(&self.waiting);
-            let state = Arc::clone(&state);
-            Box::new(move || state.close(&waiting))
-        };
-        let channel = Arc::clone(&state.channel);
-        let shared = SharedConnection { client: client.clone(), channel, close };
-        // Without `INFO`, each script needs a second command: see `on_master`.
-        let lender = role.and_then(|_| Lender::new(&self.settings, shared));
-        Ok(Link { client, state, lender, role })
+        let queue = Queue::start(client.clone(), role, Arc::clone(&state.silence));
+        Ok(Arc::new(Link { client, queue, state, role, is_dead: AsyncMutex::default() }))
     }
 }
 
@@ -412,31 +313,22 @@ pub(super) async fn check_policy(
     }
 }
 
-/// Counts the answers that a call gets before its last one, while it loads its script.
-#[derive(Default)]
-struct Progress(AtomicU8);
-
-impl Progress {
-    fn step(&self) {
-        // Relaxed: a single task uses the counter.
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    fn steps(&self) -> u8 {
-        // Relaxed: see `step`.
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
 /// An open connection.
-#[derive(Clone)]
 struct Link {
     client: MultiplexedConnection,
     state: Arc<State>,
-    /// Has the second connection to the same server, which is closed together with this one.
-    lender: Option<Arc<Lender>>,
+    queue: Queue,
+    /// Locked while a call finds that out, so that all calls together open one further connection.
+    is_dead: AsyncMutex<bool>,
     /// The server's role when the connection was opened. `None` if the user may not call `INFO`.
     role: Option<Role>,
+}
+
+impl Link {
+    /// Returns the time of the latest answer, if that was after `since`.
+    fn heard_after(&self, since: Instant) -> Option<Instant> {
+        self.state.silence.latest_answer().filter(|answer| *answer > since)
+    }
 }
 
 impl Connection for Link {
@@ -451,7 +343,7 @@ struct State {
     /// The channel to which the connection is subscribed. No other connection uses it.
     channel: Arc<str>,
     is_broken: AtomicBool,
-    silence: Silence,
+    silence: Arc<Silence>,
 }
 
 impl State {

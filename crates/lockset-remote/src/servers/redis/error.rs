@@ -4,7 +4,7 @@ use core::error::Error as _;
 
 use redis::{ErrorKind, RedisError, ServerErrorKind};
 
-use super::keys::{Keys, literal};
+use super::protocol::keys::{Keys, literal};
 use crate::store::{Fault, StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
@@ -146,7 +146,7 @@ fn missing_permission(error: &RedisError, keys: &Keys) -> StoreError {
     ))
 }
 
-/// The commands that all locks need. `redis.rs` lists them, too.
+/// The commands that all locks need. `manual.md` lists them, too.
 const COMMANDS: &str = "+evalsha +script|load +subscribe +time +hgetall +hget +hset +hdel +pexpire \
     +exists +zrange +zrevrange +zrank +zadd +zrem +pubsub|numsub +publish";
 
@@ -190,6 +190,10 @@ pub(super) fn is_unknown_command(error: &RedisError) -> bool {
     let detail = error.detail().unwrap_or_default().to_lowercase();
     let phrases = ["unknown command", "unknown subcommand", "unsupported command"];
     phrases.iter().any(|phrase| detail.contains(phrase))
+}
+
+pub(super) fn is_unknown_script(error: &RedisError) -> bool {
+    error.kind() == ErrorKind::Server(ServerErrorKind::NoScript)
 }
 
 /// Returns the `redis` crate's error behind a store error, if there is one.

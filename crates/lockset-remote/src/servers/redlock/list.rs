@@ -17,9 +17,8 @@ use super::READ_TIME_LIMIT;
 use super::quorum::Quorum;
 use super::status::Answers;
 use crate::clock::{limited, now};
-use crate::list::{Cursor, Listed, Page};
 use crate::mutex::Mutex;
-use crate::store::{StoreError, with_causes};
+use crate::store::{Cursor, Listed, Page, StoreError, with_causes};
 
 /// How many locks are inspected at once.
 const BATCH: usize = 100;

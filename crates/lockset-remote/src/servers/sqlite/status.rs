@@ -5,8 +5,7 @@ use rusqlite::{Row, params};
 
 use super::acquire::Ledger;
 use super::clock;
-use crate::list::{Cursor, Listed, Page};
-use crate::store::{Party, Status};
+use crate::store::{Cursor, Listed, Page, Party, Status};
 
 impl Ledger<'_> {
     /// Returns the status of a lock. Leaves out holders whose processes have ended, because their

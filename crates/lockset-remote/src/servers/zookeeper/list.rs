@@ -11,8 +11,7 @@ use zookeeper_client::Error;
 use super::connection::{Session, failed};
 use super::status::read_queues;
 use super::{ZooKeeper, encoded};
-use crate::list::{Cursor, Listed, Page};
-use crate::store::StoreError;
+use crate::store::{Cursor, Listed, Page, StoreError};
 use crate::url::decode;
 
 /// The names of a listing, and how many of them have been read.

@@ -6,13 +6,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
-use lockset_api::{Deadline, ErrorKind, Name, block_on};
+use lockset_api::{Deadline, ErrorKind, Name};
 use lockset_remote::backend::Page;
 use lockset_remote::in_memory::InMemory;
 use lockset_remote::postgres::Postgres;
-use lockset_remote::{
-    Attempt, LeaseStore, Locks, Mode, RemoteLease, Request, SlotNotes, SlotState,
-};
+use lockset_remote::{Attempt, LeaseStore, Locks, Mode, Renewed, Request, SlotNotes, SlotState};
 use testbed::Direction::Requests;
 use testbed::{PgBouncer, Proxy, eventually};
 
@@ -172,18 +170,28 @@ fn thousand_leases_last_on_four_connections() {
 fn renewals_share_transactions() {
     let wire =
         Proxy::with_delay(PooledRows::shared().addrs()[0], Duration::from_millis(2)).unwrap();
-    let locks = locks(&PooledRows::url_at(&[wire.addr()]));
-    let names: Vec<_> = (0..100).map(|_| unique()).collect();
-    let lock = |name: &String| locks.mutex(name).unwrap().with_ttl(HOUR).unwrap().lock().unwrap();
-    let leases: Vec<_> = names.iter().map(lock).collect();
-    let revoked = locks.inspect(&names[7]).unwrap().holders[0].id;
-    locks.revoke(&names[7], revoked).unwrap();
+    let store = Postgres::new(&PooledRows::url_at(&[wire.addr()])).unwrap();
+    let requests = [(); 100].map(|()| Request::new(unique().parse().unwrap(), HOUR).unwrap());
+    assert!(store.renewals_per_call() >= requests.len());
     let round_trips = || wire.traffic().iter().map(|link| link.round_trips).sum::<u64>();
-    let before = round_trips();
-    let renewals: Vec<_> = leases.iter().map(RemoteLease::renew_async).collect();
-    let lost = renewals.into_iter().map(block_on).enumerate().filter(|(_, it)| it.is_err());
-    assert_eq!(lost.map(|(n, _)| n).collect::<Vec<_>>(), [7]);
-    assert!(round_trips() - before < 50, "{} round trips", round_trips() - before);
+    runtime().block_on(async {
+        for request in &requests {
+            store.attempt(request, Duration::ZERO).await.unwrap();
+        }
+        store.release(&requests[7]).await.unwrap();
+        let before = round_trips();
+        let answers = store.renew_many(&requests.each_ref()).await.unwrap();
+        let lost = (0..100).filter(|nth| !matches!(answers[*nth], Ok(Renewed::Yes)));
+        assert_eq!(lost.collect::<Vec<_>>(), [7]);
+        assert!(round_trips() - before < 10, "{} round trips", round_trips() - before);
+    });
+}
+
+#[test]
+fn batch_renews_what_is_held() {
+    let store = Postgres::new(&apart::<Rows>()).unwrap();
+    crate::common::crowd::batch_renews_what_is_held(&store);
+    crate::common::crowd::batch_renews_no_expired_lease(&store);
 }
 
 /// A session that listens would stay in the pool, and disturb the pooler's other clients.

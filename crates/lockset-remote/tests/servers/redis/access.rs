@@ -276,11 +276,11 @@ fn missing_tls_names_its_feature() {
 /// The permissions in the documentation of Lockset's Redis module: all words in backticks that
 /// begin with `~`, `&` or `+`.
 pub(super) fn documented_rules() -> Vec<&'static str> {
-    let text = include_str!("../../../src/servers/redis.rs");
+    let text = include_str!("../../../src/servers/redis/manual.md");
     let (_, text) = text.split_once("# Permissions").unwrap();
     let (text, _) = text.split_once("In special cases").unwrap();
     let quoted = text.split('`').skip(1).step_by(2);
-    let words = quoted.flat_map(str::split_whitespace).filter(|word| *word != "//!");
+    let words = quoted.flat_map(str::split_whitespace);
     words.filter(|word| word.starts_with(['~', '&', '+'])).collect()
 }
 

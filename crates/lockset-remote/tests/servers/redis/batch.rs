@@ -1,6 +1,4 @@
 //! Attempts and releases that share a call. A batch must give the same answers as single calls.
-//!
-//! A store sends batches only while it is busy. So on a busy machine, a test may take the other way.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -10,7 +8,7 @@ use lockset_api::{Fence, Name};
 use lockset_remote::{
     Attempt, Enrolled, LeaseStore as _, Memory, Op, Request, StoreError, Withdrawn, redis::Redis,
 };
-use testbed::{Direction, Redis as Server, RedisCluster, eventually};
+use testbed::{Direction, Redis as Server, RedisCluster};
 use tokio::runtime::Runtime;
 
 use super::{admin, keys, server};
@@ -25,7 +23,7 @@ const AHEAD: u64 = 4_900_000_000_000_000;
 fn entries_keep_their_order() {
     for query in ["", "?prefix=shop:"] {
         let server = server();
-        let client = Client::busy(&server, &(server.url() + query));
+        let client = Client::warm(&server, &(server.url() + query));
         let [a, b, c, d, e] = ["job"; 5].map(request);
         let other = request("other");
         let calls = [
@@ -51,19 +49,45 @@ fn entries_keep_their_order() {
 
 #[test]
 fn many_requests_share_a_call() {
+    for query in ["", "?keys=plain", "?keys=plain&prefix=shop:"] {
+        let server = server();
+        Client::new(&(server.url() + query)).assert_batches(&server, "job");
+    }
+}
+
+#[cfg(feature = "redis-tls")]
+#[test]
+fn tls_has_batches() {
+    let tls = testbed::RedisTls::start().unwrap();
+    let url = format!("{}?sslrootcert={}", tls.url(), tls.authority().display());
+    Client::new(&url).assert_batches(tls.server(), "job");
+}
+
+#[test]
+fn sentinels_have_batches() {
+    let sentinel = testbed::RedisSentinel::start().unwrap();
+    let url = format!("redis+sentinel://{}/{}", sentinel.addr(), sentinel.master_name());
+    Client::new(&url).assert_batches(&sentinel.servers()[0], "job");
+}
+
+#[test]
+fn plain_entries_keep_their_order() {
     let server = server();
-    let client = Client::busy(&server, &server.url());
-    let mut monitor = server.monitor().unwrap();
-    eventually("64 attempts and their releases take four calls", || {
-        client.pairs("job", 64);
-        monitor.commands().unwrap().iter().filter(|line| line.contains("EVALSHA")).count() == 4
-    });
+    server.command(&["HSET", "foreign", "field", "value"]).unwrap();
+    let client = Client::new(&format!("{}?keys=plain", server.url()));
+    client.pairs("warm", 2);
+    let [a, b, foreign] = ["job", "job", "foreign"].map(request);
+    let calls = [Try(&a), Wait(&b), Try(&foreign), Release(&b), Release(&a), Try(&b)];
+    let answers = client.together(&calls).into_iter().map(Result::unwrap);
+    let (kinds, fences): (Vec<_>, Vec<_>) = answers.unzip();
+    assert_eq!(kinds, [Granted, Busy, Busy, NotHeld, Freed, Granted]);
+    assert!(fences[0] < fences[5], "{fences:?}");
 }
 
 #[test]
 fn each_entry_keeps_its_terms() {
     let server = server();
-    let client = Client::busy(&server, &server.url());
+    let client = Client::warm(&server, &server.url());
     let [a, b, mut c, mut d] = ["a", "b", "c", "d"].map(request);
     c.ttl = LONG / 4;
     d.ttl = LONG / 4;
@@ -85,7 +109,7 @@ fn each_entry_keeps_its_terms() {
 #[test]
 fn release_serves_an_earlier_waiter() {
     let server = server();
-    let client = Client::busy(&server, &server.url());
+    let client = Client::warm(&server, &server.url());
     let [holder, waiter, late] = ["job"; 3].map(request);
     assert_eq!(client.answers(&[Try(&holder), Wait(&waiter)]), [Granted, Queued]);
     assert_eq!(client.answers(&[Release(&holder), Try(&late)]), [Freed, Busy]);
@@ -95,7 +119,7 @@ fn release_serves_an_earlier_waiter() {
 fn key_of_wrong_type_fails_alone() {
     let server = server();
     server.command(&["SET", "lockset:{bad}", "text"]).unwrap();
-    let client = Client::busy(&server, &server.url());
+    let client = Client::warm(&server, &server.url());
     let [a, bad, b] = ["a", "bad", "b"].map(request);
     let answers = client.together(&[Try(&a), Try(&bad), Release(&bad), Try(&b)]);
     assert_fail_alone(&answers, "another program uses the key");
@@ -107,7 +131,7 @@ fn denied_key_fails_alone() {
     let rules = ["~lockset:{ok*", "~lockset:recent", "&*", "+@all"];
     server.add_user("me", "secret", &rules).unwrap();
     let client = Client::new(&format!("redis://me:secret@{}", server.addr()));
-    client.until_second_connection(&server, "ok");
+    client.pairs("ok", 1);
     let [a, bad, b] = ["ok/a", "bad", "ok/b"].map(request);
     let answers = client.together(&[Try(&a), Try(&bad), Release(&bad), Try(&b)]);
     assert_fail_alone(&answers, "permission");
@@ -121,34 +145,33 @@ fn denied_key_fails_alone() {
 #[test]
 fn documented_permissions_are_enough() {
     let server = server();
-    let mut rules = super::access::documented_rules();
-    rules.push("+info");
-    server.add_user("me", "secret", &rules).unwrap();
-    let client = Client::new(&format!("redis://me:secret@{}", server.addr()));
-    client.until_second_connection(&server, "job");
-    client.pairs("job", 64);
+    server.add_user("me", "secret", &super::access::documented_rules()).unwrap();
+    Client::new(&format!("redis://me:secret@{}", server.addr())).assert_batches(&server, "job");
 }
 
 #[test]
-fn plain_keys_and_slots_do_without_batches() {
-    let server = server();
-    let client = Client::new(&format!("{}?keys=plain", server.url()));
-    client.until_second_connection(&server, "job");
-    client.pairs("job", 64);
-    // Some hosted servers have one address, and still divide their keys into slots.
+fn cluster_has_batches_within_a_slot() {
     let cluster = RedisCluster::own();
-    let node = cluster.node(cluster.node_of("lockset:{{pay}}").unwrap());
-    let client = Client::new(&node.url());
-    client.until_second_connection(node, "{pay}");
-    client.pairs("{pay}", 64);
+    let url = RedisCluster::url_at(&cluster.addrs());
+    let node_of = |key| cluster.node(cluster.node_of(key).unwrap());
+    let node = node_of("lockset:{{pay}}");
+    Client::new(&url).assert_batches(node, "{pay}");
+    assert_eq!(keys(&mut admin(node)).len(), 2, "a slot keeps its list and one free lock");
+    Client::new(&format!("{url}?keys=plain")).assert_batches(node_of("{pay}"), "{pay}");
+    Client::new(&format!("{url}?prefix={{shop}}:")).assert_batches(node_of("{shop}"), "job");
+    let client = Client::new(&url);
+    client.pairs("in many slots", 64);
+    client.assert_batches(node, "{pay}");
+    // Some hosted servers have one address, and still divide their keys into slots.
+    Client::new(&node.url()).pairs("{pay}", 64);
 }
 
 #[test]
 fn forgotten_script_is_reloaded() {
     let server = server();
-    let client = Client::busy(&server, &server.url());
+    let client = Client::warm(&server, &server.url());
     server.command(&["SCRIPT", "FLUSH"]).unwrap();
-    client.until_batches(&server);
+    client.assert_batches(&server, "job");
 }
 
 #[test]
@@ -156,7 +179,7 @@ fn writable_replica_grants_nothing() {
     let master = server();
     let server = server();
     server.command(&["CONFIG", "SET", "replica-read-only", "no"]).unwrap();
-    let client = Client::busy(&server, &server.url());
+    let client = Client::warm(&server, &server.url());
     server.command(&["REPLICAOF", "127.0.0.1", &master.addr().port().to_string()]).unwrap();
     let [a, b] = ["a", "b"].map(request);
     for answer in client.together(&[Try(&a), Try(&b)]) {
@@ -167,7 +190,7 @@ fn writable_replica_grants_nothing() {
 #[test]
 fn fences_rise_above_a_clock_that_was_ahead() {
     let server = server();
-    let client = Client::busy(&server, &server.url());
+    let client = Client::warm(&server, &server.url());
     server.command(&["HSET", "lockset:{known}", "fence", &format!("0{AHEAD}")]).unwrap();
     server.command(&["ZADD", "lockset:recent", &AHEAD.to_string(), "lockset:{known}"]).unwrap();
     let [forgotten, known] = ["forgotten", "known"].map(request);
@@ -180,7 +203,7 @@ fn fences_rise_above_a_clock_that_was_ahead() {
 #[test]
 fn server_keeps_only_recent_locks_and_the_greatest_fence() {
     let server = server();
-    let client = Client::busy(&server, &server.url());
+    let client = Client::warm(&server, &server.url());
     let [long, longer] = ["long", "longer"].map(request);
     assert_eq!(client.answers(&[Try(&long), Try(&longer)]), [Granted; 2]);
     (0..20).for_each(|round| client.pairs(&round.to_string(), 64));
@@ -196,19 +219,21 @@ fn server_keeps_only_recent_locks_and_the_greatest_fence() {
 
 #[test]
 fn late_batch_takes_nothing_after_its_releases() {
-    let (server, proxy, url) = wired::<Server>();
-    let client = Client::busy(&server, &url);
-    proxy.hold_message(0, Direction::Requests);
-    client.pairs("late", 8);
-    assert!(proxy.let_go());
-    assert_eq!(locks(&server.url()).list("").map(Result::unwrap).count(), 0);
+    for query in ["", "?keys=plain"] {
+        let (server, proxy, url) = wired::<Server>();
+        let client = Client::warm(&server, &(url + query));
+        proxy.hold_message(0, Direction::Requests);
+        client.pairs("late", 8);
+        assert!(proxy.let_go());
+        assert_eq!(locks(&(server.url() + query)).list("").map(Result::unwrap).count(), 0);
+    }
 }
 
 #[test]
 fn lost_answers_are_found_again() {
     for bytes in [0, 30] {
         let (server, proxy, url) = wired::<Server>();
-        let client = Client::busy(&server, &url);
+        let client = Client::warm(&server, &url);
         proxy.cut_once_after(bytes, Direction::Replies);
         client.pairs("cut", 8);
         assert!(!proxy.is_cut_pending());
@@ -271,36 +296,29 @@ impl Client {
         Self { store: Redis::new(url).unwrap(), runtime: runtime() }
     }
 
-    /// Returns a client that sends batches.
-    fn busy(server: &Server, url: &str) -> Self {
+    /// Returns a client whose server knows the script of batches.
+    fn warm(server: &Server, url: &str) -> Self {
         let client = Self::new(url);
-        client.until_batches(server);
+        client.assert_batches(server, "warm");
         client
     }
 
-    /// Like [`busy`](Self::busy), for a server that is a member of a quorum.
+    /// Like [`warm`](Self::warm), for a server that is a member of a quorum.
     fn member(server: &Server) -> Self {
         let client = Self::new(&server.url());
         let enroll = client.store.enroll(Duration::ZERO, Memory::new(Fence::new(1), LONG / 2));
         assert_eq!(client.runtime.block_on(enroll).unwrap(), Enrolled::Yes);
-        client.until_batches(server);
+        client.assert_batches(server, "warm");
         client
     }
 
-    fn until_batches(&self, server: &Server) {
+    /// Checks that 64 attempts and their releases take four calls, once the scripts are loaded.
+    fn assert_batches(&self, server: &Server, beginning: &str) {
+        self.pairs(beginning, 64);
         server.command(&["CONFIG", "RESETSTAT"]).unwrap();
-        eventually("the store sends batches", || {
-            self.pairs("warm", 8);
-            // No other script has this command.
-            server.command(&["INFO", "commandstats"]).unwrap().contains("hrandfield")
-        });
-    }
-
-    fn until_second_connection(&self, server: &Server, beginning: &str) {
-        eventually("the store uses a second connection", || {
-            self.pairs(beginning, 8);
-            super::direct::has_second(server)
-        });
+        self.pairs(beginning, 64);
+        let stats = server.command(&["INFO", "commandstats"]).unwrap();
+        assert!(stats.contains("cmdstat_evalsha:calls=4,"), "{stats}");
     }
 
     /// Takes this many locks together, and releases them together.

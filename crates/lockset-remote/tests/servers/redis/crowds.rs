@@ -61,6 +61,30 @@ fn key_outlasts_a_lease_that_is_renewed_in_a_batch() {
 }
 
 #[test]
+fn batch_renews_only_its_own_plain_keys() {
+    let (store, server) = open();
+    let store = store.with_plain_keys();
+    runtime().block_on(async {
+        let mut requests = ["a", "taken", "c"].map(|name| request(name, LONG));
+        for request in &requests {
+            granted(store.attempt(request, Duration::ZERO).await.unwrap());
+        }
+        server.command(&["SET", "taken", "another program"]).unwrap();
+        requests[0].ttl = LONG / 2;
+        requests[2].ttl = HOUR;
+        let answers = store.renew_many(&requests.each_ref()).await.unwrap();
+        let answers: Vec<_> = answers.into_iter().map(Result::unwrap).collect();
+        assert_eq!(answers, [Renewed::Yes, Renewed::Gone, Renewed::Yes]);
+    });
+    let left = |key| server.command(&["TTL", key]).unwrap()[1..].trim().parse::<i64>().unwrap();
+    let long = LONG.as_secs().cast_signed();
+    assert!((1..=long / 2).contains(&left("a")));
+    assert_eq!(left("taken"), -1);
+    assert!(left("c") > long);
+    assert!(left("lockset:plain:{c}:c:holder") > long);
+}
+
+#[test]
 fn full_server_renews_a_batch() {
     let (store, server) = open();
     runtime().block_on(async {

@@ -34,13 +34,12 @@ fn connection_manager_leaves_demoted_master() {
     release(held);
 }
 
-/// The replica is promoted, and nothing tells the old master. The lock has been used so often that
-/// its store has a second connection.
+/// The replica is promoted, and nothing tells the old master.
 #[test]
 fn master_that_runs_on_is_left() {
     let (old, new, endpoint) = managed();
     let lock = job(&endpoint.url(), LONG);
-    (0..100).for_each(|_| release(lock.lock().unwrap()));
+    release(lock.lock().unwrap());
     new.wait_following(&old).unwrap();
     new.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
     endpoint.move_to(new.addr());

@@ -14,16 +14,12 @@ use crate::server::{LONG, Server as _, drain, locks, release, runtime, until_wai
 
 #[test]
 fn late_attempt_takes_nothing_after_release() {
-    // After many blocking calls, the store uses its second connection.
-    for calls in [1, 100] {
-        let (_server, proxy, locks) = behind_proxy();
-        let lock = locks.mutex("job").unwrap();
-        (0..calls).for_each(|_| release(lock.lock().unwrap()));
-        proxy.hold_message(0, Direction::Requests);
-        release(lock.lock().unwrap());
-        assert!(proxy.let_go());
-        assert_unused(&locks);
-    }
+    let (_server, proxy, locks) = behind_proxy();
+    let lock = locks.mutex("job").unwrap();
+    proxy.hold_message(0, Direction::Requests);
+    release(lock.lock().unwrap());
+    assert!(proxy.let_go());
+    assert_unused(&locks);
 }
 
 #[test]

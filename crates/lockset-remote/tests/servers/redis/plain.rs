@@ -103,7 +103,6 @@ fn fence_rises_although_free_locks_leave_no_key() {
     // A fence as from a clock that was a century ahead.
     let ahead = 4_900_000_000_000_000_u64;
     server.command(&["SET", "lockset:plain:fence", &ahead.to_string()]).unwrap();
-    // After many blocking calls, the store uses its second connection.
     for n in 1..=100 {
         let lease = locks.mutex(&format!("job/{}", n % 50)).unwrap().lock().unwrap();
         assert_eq!(lease.fence().value(), ahead + n);

@@ -126,8 +126,13 @@ fn do_everything(servers: &[&Server], store: impl Fn() -> Redis) {
 
 fn use_one_lock(locks: &Locks, name: &str) {
     let lock = locks.mutex(name).unwrap().with_ttl(LONG).unwrap();
-    // After many blocking calls, the store uses its second connection.
-    (0..20).for_each(|_| release(lock.lock().unwrap()));
+    // These share calls.
+    let others = ["a", "b", "c"].map(|end| locks.mutex(&format!("{name}{end}")).unwrap());
+    others
+        .map(|other| other.request(soon()))
+        .map(crate::server::granted)
+        .into_iter()
+        .for_each(release);
     let held = lock.lock().unwrap();
     held.renew().unwrap();
     assert_eq!(names(locks, name), [name]);

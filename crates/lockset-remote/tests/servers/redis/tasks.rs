@@ -1,4 +1,4 @@
-//! Tasks that make their own exchanges with a busy store, on runtimes that cannot be relied on.
+//! Tasks on runtimes that cannot be relied on.
 
 use std::pin::{Pin, pin};
 use std::task::{Context, Waker};
@@ -11,21 +11,20 @@ use testbed::{Redis as Server, eventually};
 use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
-use super::direct::has_second;
 use super::server;
-use crate::server::{BRIEF, HOUR, locks, release, soon, until_waiting, wired};
+use crate::server::{BRIEF, HOUR, locks, release, soon, until_waiting};
 
 #[test]
 fn runtime_needs_neither_io_nor_timers() {
     let server = server();
-    let locks = busy(&server, &server.url());
+    let locks = connected(&server);
     Builder::new_current_thread().build().unwrap().block_on(crowd(&locks, "job"));
 }
 
 #[test]
 fn runtime_may_simulate_time() {
     let server = server();
-    let locks = busy(&server, &server.url());
+    let locks = connected(&server);
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(crowd(&locks, "job"));
 }
@@ -33,7 +32,7 @@ fn runtime_may_simulate_time() {
 #[test]
 fn runtimes_and_threads_share_a_store() {
     let server = server();
-    let locks = &busy(&server, &server.url());
+    let locks = &connected(&server);
     thread::scope(|scope| {
         for name in ["a", "b"] {
             let runtime = Builder::new_current_thread().build().unwrap();
@@ -50,7 +49,7 @@ fn runtimes_and_threads_share_a_store() {
 #[test]
 fn task_may_block_on_its_futures() {
     let server = server();
-    let locks = busy(&server, &server.url());
+    let locks = connected(&server);
     let runtime = Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         block_on(pairs(lock(&locks, "job")));
@@ -62,11 +61,13 @@ fn task_may_block_on_its_futures() {
 #[test]
 fn stuck_task_holds_up_no_other_call() {
     let server = server();
-    let locks = busy(&server, &server.url());
+    let locks = connected(&server);
     let held = lock(&locks, "held").lock().unwrap();
     let stuck = ["a", "b", "c"].map(|name| lock(&locks, name));
     let mut stuck = stuck.each_ref().map(|lock| Box::pin(lock.lock_async()));
+    server.pause().unwrap();
     stuck.iter_mut().for_each(|attempt| begin(attempt.as_mut()));
+    server.resume().unwrap();
     held.renew().unwrap();
     block_on(pairs(lock(&locks, "job")));
     for attempt in stuck {
@@ -80,7 +81,7 @@ fn stuck_task_leaves_queue_at_its_deadline() {
     let server = server();
     let other = locks(&server.url());
     let held = lock(&other, "job").lock().unwrap();
-    let lock = lock(&busy(&server, &server.url()), "job");
+    let lock = lock(&connected(&server), "job");
     let mut waiting = pin!(lock.lock_until_async(Deadline::after(BRIEF / 2)));
     begin(waiting.as_mut());
     let queue = || server.command(&["EXISTS", "lockset:{job}:queue"]).unwrap();
@@ -93,7 +94,7 @@ fn stuck_task_leaves_queue_at_its_deadline() {
 #[test]
 fn attempts_of_a_runtime_that_is_shut_down_are_undone() {
     let server = server();
-    let locks = busy(&server, &server.url());
+    let locks = connected(&server);
     let runtime = Builder::new_current_thread().build().unwrap();
     for task in 0..40 {
         let lock = lock(&locks, &task.to_string());
@@ -112,7 +113,7 @@ fn attempts_of_a_runtime_that_is_shut_down_are_undone() {
 #[test]
 fn no_call_overtakes_a_release() {
     let server = server();
-    let locks = busy(&server, &server.url());
+    let locks = connected(&server);
     let job = lock(&locks, "job");
     let both = locks.mutex_of_all(&["job", "other"]).unwrap();
     let take = |lock: &RemoteLock| block_on(lock.try_lock_async()).unwrap().expect("overtaken");
@@ -129,7 +130,7 @@ fn no_call_overtakes_a_release() {
 #[test]
 fn no_call_overtakes_a_withdrawal() {
     let server = server();
-    let locks = busy(&server, &server.url());
+    let locks = connected(&server);
     // Permits never wait inside the process.
     let pool = locks.semaphore("pool", 1).unwrap();
     for round in 0..100 {
@@ -151,7 +152,7 @@ fn tasks_wait_in_the_order_of_their_calls() {
     let server = server();
     let other = locks(&server.url());
     let held = lock(&other, "job").lock().unwrap();
-    let lock = lock(&busy(&server, &server.url()), "job");
+    let lock = lock(&connected(&server), "job");
     let mut waiting: Vec<_> = (0..40).map(|_| Box::pin(lock.lock_async())).collect();
     waiting.iter_mut().for_each(|waiter| begin(waiter.as_mut()));
     until_waiting(&other, "job", 40);
@@ -159,32 +160,10 @@ fn tasks_wait_in_the_order_of_their_calls() {
     waiting.into_iter().for_each(|waiter| release(block_on(waiter).unwrap()));
 }
 
-/// All scripts use the second connection, but grants to waiters need the first.
-#[test]
-fn silent_first_connection_is_noticed() {
-    let (server, proxy, url) = wired::<Server>();
-    let lock = lock(&locks(&url), "job");
-    release(lock.lock().unwrap());
-    let channels = || server.command(&["PUBSUB", "CHANNELS"]).unwrap();
-    let before = channels();
-    eventually("the store uses a second connection", || {
-        block_on(pairs(lock.clone()));
-        has_second(&server)
-    });
-    proxy.silence_first();
-    eventually("the store has another channel", || {
-        block_on(pairs(lock.clone()));
-        channels() != before
-    });
-}
-
-/// Returns the locks of a store that uses its second connection.
-fn busy(server: &Server, url: &str) -> Locks {
-    let locks = locks(url);
-    eventually("the store uses a second connection", || {
-        block_on(pairs(lock(&locks, "warm")));
-        has_second(server)
-    });
+/// Returns the locks of a store that has its connection.
+fn connected(server: &Server) -> Locks {
+    let locks = locks(&server.url());
+    release(lock(&locks, "warm").lock().unwrap());
     locks
 }
 

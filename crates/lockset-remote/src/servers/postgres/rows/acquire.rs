@@ -38,22 +38,6 @@ pub(super) async fn attempt(
     time_left: Duration,
 ) -> Result<Attempt, StoreError> {
     let server = &store.server;
-    server.start().await?;
-    let is_new = !server.waiters.has(request.id);
-    // In a burst, new waiters stand in line here, where no time limit of an exchange runs.
-    let _seat = match is_new && !time_left.is_zero() {
-        true => match server.pool.admit(request, time_left).await? {
-            None => return Ok(Attempt::Queued { held: REFRESH }),
-            seat => seat,
-        },
-        false => None,
-    };
-    let earlier = is_new.then(|| store.order.earlier(&request.names));
-    let _ahead = (is_new && !time_left.is_zero()).then(|| store.order.begin(&request.names));
-    if let Some(earlier) = earlier {
-        earlier.await;
-    }
-
     // The waiter is known before the server can call it.
     let waiter = server.waiters.add(request.id)?;
     let stay = time_left.min(STAY);
@@ -98,10 +82,6 @@ pub(super) async fn attempt(
 }
 
 pub(super) async fn let_pass(store: &RowLeases, request: &Request) -> Result<Passed, StoreError> {
-    if !store.server.waiters.has(request.id) {
-        // The request still waits for a seat.
-        return Ok(Passed::None);
-    }
     let call = format!("SELECT {}lease_let_pass({})", store.server.tables, subject(request));
     let answer = store.server.ask(Need::Ordinary, request.ttl, || call.clone()).await?;
     Ok(if answer.is_true()? { Passed::Some } else { Passed::None })
@@ -109,9 +89,7 @@ pub(super) async fn let_pass(store: &RowLeases, request: &Request) -> Result<Pas
 
 pub(super) async fn release(store: &RowLeases, request: &Request) -> Result<Withdrawn, StoreError> {
     let server = &store.server;
-    server.pool.leave(request.id);
     server.waiters.remove(request.id);
-    let _ahead = store.order.begin(&request.names);
     let tables = &server.tables;
     let serial = store.unacked.bound(request.id).map_or("NULL".into(), |it| it.to_string());
     let mut call = format!("SELECT {tables}lease_release({}, {serial})", subject(request));

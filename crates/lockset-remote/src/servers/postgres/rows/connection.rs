@@ -9,7 +9,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
-use super::renew::Renewals;
 use super::setup::{Route, prepare};
 use super::wait::Waiters;
 use crate::Slots;
@@ -32,7 +31,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 const LONGEST_EXCHANGE: Duration = Duration::from_secs(5);
 
 /// The default limit is at most that for a server with this many connections, which is eight.
-const ENOUGH: usize = 32;
+pub(super) const ENOUGH: usize = 32;
 
 /// What each transaction relies on, whatever the defaults of the database are.
 ///
@@ -51,7 +50,6 @@ pub(super) struct Server {
     pub(super) tables: Tables,
     pub(super) pool: Arc<Pool<Connection>>,
     pub(super) waiters: Arc<Waiters>,
-    pub(super) renewals: Renewals,
 }
 
 /// The rows that a statement has returned.
@@ -68,7 +66,6 @@ impl Server {
             tables: settings.tables.clone(),
             pool: Arc::new(Pool::new(settings.connection_limit)),
             waiters: Arc::default(),
-            renewals: Renewals::default(),
         })
     }
 
@@ -80,7 +77,7 @@ impl Server {
     }
 
     /// Opens the first connection, which tells how many the store may have.
-    pub(super) async fn start(self: &Arc<Self>) -> Result<(), StoreError> {
+    async fn start(self: &Arc<Self>) -> Result<(), StoreError> {
         let first = || {
             let server = Arc::clone(self);
             async move {

@@ -9,10 +9,9 @@ use tokio_postgres::SimpleQueryRow;
 use super::connection::{Server, column};
 use super::literal;
 use crate::RequestId;
-use crate::list::{Cursor, Listed, Page};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
-use crate::store::{Party, Status, StoreError, Withdrawn};
+use crate::store::{Cursor, Listed, Page, Party, Status, StoreError, Withdrawn};
 
 pub(super) async fn inspect(server: &Arc<Server>, name: &Name) -> Result<Status, StoreError> {
     let names = format!("SELECT {}::text AS name", literal(name.as_str()));

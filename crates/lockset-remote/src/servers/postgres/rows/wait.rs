@@ -84,10 +84,6 @@ impl Waiters {
         Ok(Waiter { waiters: Some(self), id, is_new, channel })
     }
 
-    pub(super) fn has(&self, id: RequestId) -> bool {
-        self.state.lock().bells.contains_key(&id)
-    }
-
     pub(super) fn remove(&self, id: RequestId) {
         self.state.lock().bells.remove(&id);
     }

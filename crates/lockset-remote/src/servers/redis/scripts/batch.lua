@@ -1,17 +1,6 @@
 -- Runs attempts and releases of exclusive locks in their order, and returns an answer or an error
 -- for each. The result is the same as that of single calls. An entry that the fast path declines
 -- goes to `attempt` or `release`, which are the scripts of those calls: see batch.rs.
---
--- KEYS has the lock of each entry, and then RECENT. ARGV has the five values below, the id of each
--- entry, and in a quorum the floor of each entry.
-
--- KINDS has a letter for each entry: `a` for an attempt, `r` for a release. DETAILS has three
--- numbers for each entry, which the fast path does not need.
-local KINDS, TTL, CHANNEL, HOLDER, DETAILS = unpack(ARGV, 1, 5)
-local COUNT = #KINDS
-local IDS, FLOORS = 5, 5 + COUNT
-local ATTEMPT = 97
-local WHOLE = '1073741824' -- the weight and the limit of an exclusive request
 
 local call, byte = redis.call, string.byte
 local answers = {}
@@ -96,14 +85,14 @@ local function finish_run()
         if member and greatest > member.top then call('HSET', MEMBER, 'top', recent[1]) end
         if member and TTL + 0 > member.longest then call('HSET', MEMBER, 'longest', TTL) end
         if call('ZADD', RECENT, 'GT', unpack(recent)) > 0 then
-            for _, oldest in ipairs(call('ZRANGE', RECENT, '0', '-1001')) do
+            for _, oldest in ipairs(call('ZRANGE', RECENT, '0', IS_SINGLE and '-1001' or '-2')) do
                 call('ZREM', RECENT, oldest)
                 forget(oldest)
             end
         end
     end
     -- A list that is not full has dropped no lock.
-    if not freed[1] or not call('ZRANGE', RECENT, '999', '999')[1] then return end
+    if not freed[1] or IS_SINGLE and not call('ZRANGE', RECENT, '999', '999')[1] then return end
     for i = 1, #freed do
         if not call('ZRANK', RECENT, freed[i]) then forget(freed[i]) end
     end
@@ -127,26 +116,11 @@ local function run(is_checked)
     end
 end
 
-local details
-
 -- Runs the script of a single call for the next entry.
 local function alone()
-    local lock, id = KEYS[at], ARGV[IDS + at]
-    local script, args = release, { id, '' }
-    if byte(KINDS, at) == ATTEMPT then
-        details = details or cjson.decode('[' .. DETAILS .. '0]')
-        local serial, stay, time_left = unpack(details, 3 * at - 2, 3 * at)
-        script, args = attempt, {
-            id, WHOLE, WHOLE, TTL, stay, CHANNEL, HOLDER, ARGV[FLOORS + at] or '', serial, '0',
-            time_left, '0',
-        }
-    end
-    if PREFIX ~= '' then table.insert(args, 1, PREFIX) end
+    local lock = KEYS[at]
+    local script, args = entry(at)
     return script({ lock, lock .. ':queue', lock .. ':waiters', RECENT }, args)
-end
-
-local function failure(why)
-    return { err = type(why) == 'table' and why.err or tostring(why) }
 end
 
 while at <= COUNT do

@@ -1,4 +1,4 @@
--- How long keys stay, and how a lock's fence outlives the lock's key. redis.rs describes the keys.
+-- How long keys stay, and how a lock's fence outlives the lock's key. manual.md describes the keys.
 -- PREFIX is the store's prefix: see `Scripts::new`.
 
 -- How long a key stays after the end of its last lease, in milliseconds.

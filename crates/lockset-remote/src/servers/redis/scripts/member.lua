@@ -10,7 +10,12 @@ local function info(section, field)
     if type(text) == 'string' then return string.match(text, '\n' .. field .. ':([^\r]*)') end
 end
 
-local function run_id() return info('server', 'run_id') end
+-- A batch asks only once.
+local known_run_id
+local function run_id()
+    known_run_id = known_run_id or info('server', 'run_id')
+    return known_run_id
+end
 
 -- Returns a time by which the process that wrote this server's data had stopped voting. That is
 -- the start of this process, unless it has been a replica. The uptime is in whole seconds, and may

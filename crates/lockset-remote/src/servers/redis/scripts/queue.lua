@@ -1,4 +1,4 @@
--- Waiters, and how a lock passes from one to the next. redis.rs describes the keys.
+-- Waiters, and how a lock passes from one to the next. manual.md describes the keys.
 
 local function queue_of(lock) return lock .. ':queue' end
 local function waiters_of(lock) return lock .. ':waiters' end

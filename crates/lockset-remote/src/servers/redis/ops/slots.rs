@@ -1,0 +1,80 @@
+//! Records the time slots in which a job has begun.
+
+use std::time::Duration;
+
+use lockset_api::Name;
+
+use crate::servers::redis::Redis;
+use crate::servers::redis::protocol::call::Call;
+use crate::servers::redis::protocol::hash_slots::slot_of;
+use crate::store::{SlotState, SlotVote, StoreError};
+use crate::{RequestId, SlotNotes, Slots};
+
+pub(crate) async fn record(redis: &Redis, name: &Name, slot: u64) -> Result<SlotState, StoreError> {
+    let vote = add(redis, name, slot, None).await?;
+    Ok(SlotState::new_if(matches!(vote, SlotVote::New { .. })))
+}
+
+pub(crate) async fn vote(redis: &Redis, name: &Name, slot: u64) -> Result<SlotVote, StoreError> {
+    add(redis, name, slot, Some("quorum")).await
+}
+
+pub(crate) async fn read(redis: &Redis, name: &Name) -> Result<Slots, StoreError> {
+    // A call with both keys would fail while a cluster migrates them, if one of them is missing.
+    // The slots come first. Then the answer has each note that was written before a slot in it.
+    let recorded = members(redis, &redis.keys().time_slots(name)).await?;
+    let notes = members(redis, &redis.keys().slot_notes(name)).await?;
+    Ok(Slots::new(recorded.iter().filter_map(|slot| slot.parse().ok()), notes))
+}
+
+pub(crate) async fn note(redis: &Redis, name: &Name, notes: &SlotNotes) -> Result<(), StoreError> {
+    let key = redis.keys().slot_notes(name);
+    let removed: Vec<_> = notes.removed().collect();
+    let answer = redis.topology.run(
+        || slot_of(&key),
+        |_| {
+            let mut call =
+                Call::of_keys(&redis.protocol, &redis.protocol.scripts.slot_notes, &[&key]);
+            call.arg(notes.added()).arg(&removed);
+            call
+        },
+    );
+    let _: u8 = answer.await?.value;
+    Ok(())
+}
+
+async fn members(redis: &Redis, key: &str) -> Result<Vec<String>, StoreError> {
+    let script = &redis.protocol.scripts.members;
+    let answer =
+        redis.topology.run(|| slot_of(key), |_| Call::of_keys(&redis.protocol, script, &[key]));
+    Ok(answer.await?.value)
+}
+
+async fn add(
+    redis: &Redis,
+    name: &Name,
+    slot: u64,
+    quorum: Option<&str>,
+) -> Result<SlotVote, StoreError> {
+    // A repetition of the call recognises its own record by this id.
+    let id = RequestId::random().map_err(StoreError::unreachable)?;
+    let digits = format!("{slot:020}");
+    let slots = redis.keys().time_slots(name);
+    let recorder = format!("{slots}:{digits}");
+    let answer = redis.topology.run(
+        || slot_of(&slots),
+        |_| {
+            let mut call =
+                Call::of_keys(&redis.protocol, &redis.protocol.scripts.slot, &[&slots, &recorder]);
+            call.arg(&digits).arg(SlotState::KEPT).arg(&id.digits()[..]).arg(quorum);
+            call
+        },
+    );
+    let (outcome, millis): (u8, i64) = answer.await?.value;
+    let time = u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis);
+    Ok(match outcome {
+        0 => SlotVote::Old { age: time },
+        1 => SlotVote::New { intact: time },
+        _ => SlotVote::Stranger,
+    })
+}

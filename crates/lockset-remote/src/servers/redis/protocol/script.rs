@@ -1,0 +1,164 @@
+//! The Lua scripts, and how a script gets to a server that does not know it.
+
+use redis::aio::ConnectionLike;
+use redis::{Arg, Cmd, ErrorKind, RedisResult, ServerErrorKind};
+
+use super::keys::Keys;
+use crate::servers::redis::error::is_unknown_command;
+
+/// The scripts. Each is loaded into a server once, and called by its hash.
+pub(crate) struct Scripts {
+    pub(crate) attempt: Script,
+    pub(crate) renew: Script,
+    pub(crate) renew_many: Script,
+    pub(crate) release: Script,
+    pub(crate) relay: Script,
+    pub(crate) inspect: Script,
+    pub(crate) list: Script,
+    pub(crate) raise: Script,
+    pub(crate) recall: Script,
+    pub(crate) enroll: Script,
+    pub(crate) slot: Script,
+    pub(crate) slot_notes: Script,
+    pub(crate) members: Script,
+    pub(crate) pass: Script,
+    pub(crate) batch: Script,
+}
+
+impl Scripts {
+    pub(crate) fn new(of: &Keys) -> Self {
+        let prefix = of.prefix_in_script();
+        let script = |parts: &[&str]| Script::new(&[prefix, &parts.join("\n")].concat());
+        let keys = include_str!("../scripts/keys.lua");
+        let basics = include_str!("../scripts/basics.lua");
+        let member = include_str!("../scripts/member.lua");
+        let holders = include_str!("../scripts/holders.lua");
+        let queue = include_str!("../scripts/queue.lua");
+        let inspect = "return status_of(KEYS[1])";
+        let list = include_str!("../scripts/list.lua");
+        let of_member = |main| script(&[keys, basics, member, main]);
+        let recall = of_member(include_str!("../scripts/recall.lua"));
+        let enroll = of_member(include_str!("../scripts/enroll.lua"));
+        let slot = of_member(include_str!("../scripts/slot.lua"));
+        let slot_notes = script(&[include_str!("../scripts/slot_notes.lua")]);
+        let members = script(&["return redis.call('ZRANGE', KEYS[1], 0, -1)"]);
+        let batch = |before: &[&str], attempt, release, main| {
+            let entries = include_str!("../scripts/batch_entries.lua");
+            let attempt = ["local function attempt(KEYS, ARGV)", attempt, "end"];
+            let release = ["local function release(KEYS, ARGV)", release, "end"];
+            script(&[before, &attempt, &release, &[entries, main]].concat())
+        };
+        if of.are_plain {
+            let key = include_str!("../scripts/plain/key.lua");
+            let status = include_str!("../scripts/plain/status.lua");
+            let of_key = |main| script(&[keys, basics, member, key, main]);
+            let attempt = include_str!("../scripts/plain/attempt.lua");
+            let release = include_str!("../scripts/plain/release.lua");
+            let together = include_str!("../scripts/plain/batch.lua");
+            return Self {
+                attempt: of_key(attempt),
+                batch: batch(&[keys, basics, member, key], attempt, release, together),
+                renew: of_key(include_str!("../scripts/plain/renew.lua")),
+                release: of_key(release),
+                // There is no queue in which a waiter could pass.
+                pass: script(&["return 0"]),
+                // Nor is there a queue that shows whether another process waits.
+                relay: script(&["return { 3, 0 }"]),
+                inspect: script(&[keys, basics, key, status, inspect]),
+                list: script(&[keys, basics, member, key, status, list]),
+                raise: of_key(include_str!("../scripts/plain/raise.lua")),
+                renew_many: script(&[key, include_str!("../scripts/plain/renew_many.lua")]),
+                recall,
+                enroll,
+                slot,
+                slot_notes,
+                members,
+            };
+        }
+        let status = include_str!("../scripts/status.lua");
+        let of_queue = |quick, main| [keys, quick, basics, member, holders, queue, main].join("\n");
+        let release = include_str!("../scripts/release.lua");
+        let relay =
+            ["local function release()", release, "end", include_str!("../scripts/relay.lua")];
+        let relay = relay.join("\n");
+        let of_status = |main| script(&[keys, basics, member, holders, queue, status, main]);
+        let attempt = include_str!("../scripts/attempt.lua");
+        let attempt = of_queue(include_str!("../scripts/attempt_quick.lua"), attempt);
+        let release = of_queue(include_str!("../scripts/release_quick.lua"), release);
+        Self {
+            attempt: script(&[&attempt]),
+            batch: batch(&[keys], &attempt, &release, include_str!("../scripts/batch.lua")),
+            renew: script(&[keys, basics, include_str!("../scripts/renew.lua")]),
+            release: script(&[&release]),
+            relay: script(&[&of_queue("", &relay)]),
+            pass: script(&[&of_queue("", include_str!("../scripts/pass.lua"))]),
+            inspect: of_status(inspect),
+            list: of_status(list),
+            raise: of_member(include_str!("../scripts/raise.lua")),
+            renew_many: script(&[keys, basics, include_str!("../scripts/renew_many.lua")]),
+            recall,
+            enroll,
+            slot,
+            slot_notes,
+            members,
+        }
+    }
+}
+
+/// The beginning of every script. A replica with `replica-read-only no` would accept the script's
+/// writes, and a master may become such a replica while its connections stay open. For a user who
+/// may not call `INFO`, `role.rs` checks the role instead.
+const ONLY_ON_MASTER: &str = "do
+    local info = redis.pcall('INFO', 'replication')
+    if type(info) == 'string' and string.find(info, 'role:slave', 1, true) then
+        return redis.error_reply('READONLY the server is a replica, and locks need its master')
+    end
+end
+";
+
+/// A script that runs only on a master.
+pub(crate) struct Script {
+    code: String,
+    hash: String,
+}
+
+impl Script {
+    fn new(code: &str) -> Self {
+        let code = [ONLY_ON_MASTER, code].concat();
+        Self { hash: redis::Script::new(&code).get_hash().to_owned(), code }
+    }
+
+    pub(crate) fn hash(&self) -> &str {
+        &self.hash
+    }
+
+    /// Loads the script, and returns the command that repeats `call`, an `EVALSHA` of it.
+    ///
+    /// If the server lacks `SCRIPT`, or the user may not call it, that command is an `EVAL`, which
+    /// also loads the script.
+    pub(crate) async fn load(
+        &self,
+        connection: &mut impl ConnectionLike,
+        call: &Cmd,
+    ) -> RedisResult<Cmd> {
+        let denied = ErrorKind::Server(ServerErrorKind::NoPerm);
+        match redis::cmd("SCRIPT").arg("LOAD").arg(&self.code).exec_async(connection).await {
+            Ok(()) => Ok(call.clone()),
+            Err(error) if is_unknown_command(&error) || error.kind() == denied => {
+                Ok(self.with_code(call))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn with_code(&self, call: &Cmd) -> Cmd {
+        let mut eval = redis::cmd("EVAL");
+        eval.arg(&self.code);
+        for arg in call.args_iter().skip(2) {
+            if let Arg::Simple(arg) = arg {
+                eval.arg(arg);
+            }
+        }
+        eval
+    }
+}

@@ -1,0 +1,118 @@
+//! Runs scripts through the user's connection manager, which opens and replaces its connection by
+//! itself. It passes no pushes on to the store, so the store's waiters have no channel, and poll.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redis::aio::ConnectionManager;
+use redis::{FromRedisValue, RedisError};
+
+use crate::clock::now;
+use crate::mutex::Mutex;
+use crate::servers::net::Tries;
+use crate::servers::redis::config::parameters::Options;
+use crate::servers::redis::connection::role::{Role, on_master};
+use crate::servers::redis::connection::{Answer, check_policy};
+use crate::servers::redis::error::{failed, is_demoted, is_unknown_script, server_error};
+use crate::servers::redis::protocol::call::Call;
+use crate::store::StoreError;
+
+/// The shortest time between two tries to get the manager away from a replica.
+const LEAVING_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct Managed {
+    manager: ConnectionManager,
+    options: Options,
+    /// `None` until the server's eviction policy is accepted, and after the connection has broken.
+    checked: Mutex<Option<Checked>>,
+    /// When the store last closed the manager's connection.
+    left: Mutex<Option<Instant>>,
+}
+
+#[derive(Clone, Copy)]
+struct Checked {
+    may_call_info: bool,
+}
+
+impl Managed {
+    pub(crate) fn new(manager: ConnectionManager, options: &Options) -> Self {
+        let options = options.clone();
+        Self { manager, options, checked: Mutex::default(), left: Mutex::default() }
+    }
+
+    /// Runs a script. A manager may notice a broken connection only when a command fails, and does
+    /// not repeat that command. So the script is then run once more, on the manager's new
+    /// connection. The same happens if the server has become a replica.
+    pub(crate) async fn run<'s, T: FromRedisValue>(
+        &self,
+        call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
+    ) -> Result<Answer<T>, StoreError> {
+        let call = call(&Arc::default());
+        let mut tries = Tries::default();
+        match self.run_once(&call).await {
+            Err(error) if server_error(&error).is_some_and(is_broken) => tries.failed(error),
+            Err(error) if is_demoted(&error) && self.may_leave() => self.leave().await,
+            answer => return answer,
+        }
+        *self.checked.lock() = None;
+        match self.run_once(&call).await {
+            Ok(answer) => Ok(Answer { repeated: tries.may_have_run(), ..answer }),
+            Err(error) => Err(tries.error(error)),
+        }
+    }
+
+    async fn run_once<T: FromRedisValue>(&self, call: &Call<'_>) -> Result<Answer<T>, StoreError> {
+        let checked = self.check().await?;
+        let asked = now();
+        let mut manager = self.manager.clone();
+        let exchange = async {
+            let command = call.command();
+            match command.query_async(&mut manager).await {
+                Err(error) if is_unknown_script(&error) => {
+                    call.script.load(&mut manager, &command).await?.query_async(&mut manager).await
+                }
+                answer => answer,
+            }
+        };
+        let value = match checked.may_call_info {
+            true => exchange.await,
+            false => on_master(self.manager.clone(), exchange).await,
+        };
+        let value = value.map_err(|error| failed(error, &self.options.keys))?;
+        Ok(Answer { value, repeated: false, asked })
+    }
+
+    async fn check(&self) -> Result<Checked, StoreError> {
+        if let Some(checked) = *self.checked.lock() {
+            return Ok(checked);
+        }
+        let policy = check_policy(self.manager.clone(), &self.options);
+        let ((), role) = tokio::try_join!(policy, Role::ask(self.manager.clone()))?;
+        Ok(*self.checked.lock().insert(Checked { may_call_info: role.is_some() }))
+    }
+
+    fn may_leave(&self) -> bool {
+        let mut left = self.left.lock();
+        let is_due = left.is_none_or(|left| left + LEAVING_PAUSE <= now());
+        if is_due {
+            *left = Some(now());
+        }
+        is_due
+    }
+
+    /// Makes the manager open a new connection, which may lead to the new master. By itself, a
+    /// manager stays with a server that has become a replica.
+    async fn leave(&self) {
+        let mut manager = self.manager.clone();
+        // The manager notices the end of its connection only when the next command fails.
+        for command in ["QUIT", "PING"] {
+            drop(redis::cmd(command).exec_async(&mut manager).await);
+        }
+    }
+}
+
+/// Whether the manager opens a new connection after this error. After a timeout, it keeps the old
+/// one, and the server would run a repeated script right after the first.
+fn is_broken(error: &RedisError) -> bool {
+    error.is_unrecoverable_error() || error.is_io_error() && !error.is_timeout()
+}

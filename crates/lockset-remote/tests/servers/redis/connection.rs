@@ -1,0 +1,111 @@
+//! The one connection of a store, and when it is replaced.
+
+use std::time::Duration;
+
+use lockset_api::{Deadline, Released, block_on};
+use lockset_remote::{RemoteLease, RemoteLock};
+use testbed::{Direction, Redis as Server};
+
+use super::{figure, server};
+use crate::server::{LONG, granted, job, locks, release, soon, until_waiting, wired};
+
+#[test]
+fn burst_has_one_connection() {
+    let (_server, proxy, url) = wired::<Server>();
+    let lock = connected(&url);
+    release_together(take_together(&lock, 600));
+    let carries_scripts = |traffic: &&testbed::Traffic| traffic.requests > 1000;
+    assert_eq!(proxy.traffic().iter().filter(carries_scripts).count(), 1);
+}
+
+/// The server accepts a new connection, but runs no script on it either.
+#[test]
+fn paused_writes_repeat_no_release() {
+    let server = server();
+    let leases = take_together(&connected(&server.url()), 10);
+    let connections = || figure(&server, "stats", "total_connections_received");
+    let before = connections();
+    server.command(&["CLIENT", "PAUSE", "1500", "WRITE"]).unwrap();
+    release_together(leases);
+    // Two of them are the test's own, and one is the store's probe.
+    assert!(connections() - before <= 3);
+}
+
+#[test]
+fn forgotten_scripts_are_reloaded() {
+    let server = server();
+    let lock = connected(&server.url());
+    server.command(&["SCRIPT", "FLUSH"]).unwrap();
+    release(lock.lock().unwrap());
+}
+
+#[test]
+fn broken_or_silent_connection_is_replaced_within_call() {
+    let (_server, proxy, url) = wired::<Server>();
+    let lock = connected(&url);
+    proxy.cut();
+    release(lock.lock().unwrap());
+    proxy.silence();
+    release(lock.lock().unwrap());
+}
+
+/// The server grants the lock, and the answer is cut off at its start or in its middle.
+#[test]
+fn lost_grant_is_found_again() {
+    for bytes in [0, 5] {
+        let (server, proxy, url) = wired::<Server>();
+        let lock = connected(&url);
+        proxy.cut_once_after(bytes, Direction::Replies);
+        let lease = lock.try_lock().unwrap().expect("the request holds the lock already");
+        assert_eq!(locks(&server.url()).inspect("job").unwrap().holders.len(), 1);
+        release(lease);
+    }
+}
+
+#[test]
+fn attempt_that_outlasts_its_deadline_is_undone() {
+    let server = server();
+    let lock = connected(&server.url());
+    server.pause().unwrap();
+    assert!(lock.lock_until(Deadline::after(Duration::from_secs(2))).unwrap().is_none());
+    server.resume().unwrap();
+    release(lock.lock_until(soon()).unwrap().expect("the late grant must be released"));
+}
+
+#[test]
+fn blocked_waiter_gets_its_grant() {
+    let server = server();
+    let other = job(&server.url(), LONG);
+    release(other.lock().unwrap());
+    let lock = connected(&server.url());
+    let held = other.lock().unwrap();
+    std::thread::scope(|scope| {
+        let waiter = scope.spawn(|| lock.lock().unwrap());
+        until_waiting(other.locks(), "job", 1);
+        let before = held.fence();
+        release(held);
+        let lease = waiter.join().unwrap();
+        assert!(lease.fence() > before);
+    });
+}
+
+/// Returns the lock `job` of a store that has its connection.
+fn connected(url: &str) -> RemoteLock {
+    let lock = job(url, LONG);
+    release(lock.lock().unwrap());
+    lock
+}
+
+/// Takes this many other locks of the store of `lock`.
+fn take_together(lock: &RemoteLock, count: usize) -> Vec<RemoteLease> {
+    let request = |number: usize| lock.locks().mutex(&number.to_string()).unwrap().request(soon());
+    let requests: Vec<_> = (0..count).map(request).collect();
+    requests.into_iter().map(granted).collect()
+}
+
+fn release_together(leases: Vec<RemoteLease>) {
+    let releases: Vec<_> = leases.into_iter().map(RemoteLease::release_async).collect();
+    for release in releases {
+        assert_eq!(block_on(release).unwrap(), Released::InTime);
+    }
+}

@@ -1,0 +1,195 @@
+//! The engine's rules of order and of overload, on every store.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use lockset_api::{Deadline, Released};
+use lockset_remote::backend::Limits;
+use lockset_remote::{
+    Attempt, LeaseStore, Locks, Op, Renewed, Request, Wake, Withdrawn, etcd::Etcd,
+    in_memory::InMemory, mysql::Mysql, postgres::Postgres, redis::Redis, redlock::Redlock,
+    sqlite::Sqlite, zookeeper::ZooKeeper,
+};
+use tokio::runtime::Builder;
+use tokio::task::JoinSet;
+
+use crate::redlock::Masters;
+use crate::server::{BRIEF, LONG, Server, kinds, release, runtime, soon, unique};
+
+/// `$server` lives as long as a test, and `$open` opens a store for it.
+macro_rules! stores {
+    ($($name:ident: $server:expr, $open:expr;)+) => { $(
+        mod $name {
+            use super::*;
+
+            #[test]
+            fn calls_keep_their_order() {
+                super::calls_keep_their_order(&$server, $open);
+            }
+
+            #[test]
+            fn burst_is_bounded_and_costs_no_lease() {
+                super::burst_is_bounded_and_costs_no_lease(&$server, $open);
+            }
+        }
+    )+ };
+}
+
+stores! {
+    cluster: kinds::RedisCluster::shared_url(), |url| Redis::new(url).unwrap();
+    etcd: kinds::Etcd::shared_url(), |url| Etcd::new(url).unwrap();
+    in_memory: (), |()| InMemory::new();
+    mysql: kinds::MariaDb::own(), |server| Mysql::new(&server.url()).unwrap();
+    plain: kinds::Redis::shared_url(), |url| Redis::new(url).unwrap().with_plain_keys();
+    postgres: kinds::Postgres::own(), |server| Postgres::new(&server.url()).unwrap();
+    quorum: Masters::with_delays([Duration::ZERO; 5]), quorum;
+    redis: kinds::Redis::own(), |server| Redis::new(&server.url()).unwrap();
+    rows: kinds::Rows::shared_url(), |url| Postgres::new(url).unwrap();
+    sentinel: kinds::RedisSentinel::start().unwrap(), |it| {
+        Redis::sentinel(&[it.url()], it.master_name()).unwrap()
+    };
+    sqlite: tempfile::tempdir().unwrap(), |dir| Sqlite::open(dir.path().join("locks.db")).unwrap();
+    zookeeper: kinds::ZooKeeper::shared_url(), |url| ZooKeeper::new(url).unwrap();
+}
+
+#[test]
+fn hanging_master_delays_no_lock_of_another() {
+    let cluster = kinds::RedisCluster::own();
+    let runtime = runtime();
+    let locks = Locks::on(runtime.handle(), Redis::cluster(&cluster.urls()).unwrap());
+    let node_of = |tag| cluster.node_of(&format!("lockset:{{{{{tag}}}}}")).unwrap();
+    let healthy = (1..).find(|tag| node_of(*tag) != node_of(0)).unwrap();
+    let hanging = cluster.node(node_of(0));
+    let lock = |tag, number| locks.mutex(&format!("{{{tag}}}/{number}")).unwrap();
+    runtime.block_on(async {
+        lock(0, 0).lock_async().await.unwrap().release_async().await.unwrap();
+        hanging.pause().unwrap();
+        let _stuck: Vec<_> = (0..1000).map(|number| lock(0, number).request(soon())).collect();
+        assert!(lock(healthy, 0).try_lock_async().await.unwrap().is_some());
+        let error = lock(0, 1000).request(Duration::from_millis(50).into()).await.unwrap_err();
+        assert!(error.to_string().contains("was not tried"), "{error}");
+    });
+}
+
+fn calls_keep_their_order<T, S: LeaseStore>(server: &T, open: impl Fn(&T) -> S) {
+    let name = unique();
+    let both = [(); 2].map(|()| Locks::new(open(server)).mutex(&name).unwrap());
+    for job in 0..20 {
+        drop(both[job / 2 % 2].try_lock().unwrap().expect("the try overtook the release"));
+    }
+    release(both[0].lock().unwrap());
+    runtime().block_on(in_order(both[0].locks()));
+    for runtime in [runtime(), Builder::new_multi_thread().enable_all().build().unwrap()] {
+        runtime.block_on(in_order(&Locks::on(runtime.handle(), open(server))));
+    }
+}
+
+async fn in_order(locks: &Locks) {
+    let lock = locks.mutex(&unique()).unwrap().with_ttl(LONG).unwrap();
+    let take = async |what| lock.try_lock_async().await.unwrap().expect(what);
+    for _ in 0..10 {
+        drop(take("the try overtook a withdrawal").await);
+        let unpolled = take("the try overtook a drop").await.release_async();
+        let held = take("the try overtook a release").await;
+        assert_eq!(unpolled.await.unwrap(), Released::InTime);
+        let waiter = lock.request(Deadline::NEVER);
+        assert!(lock.try_lock_async().await.unwrap().is_none());
+        drop(held);
+        drop(waiter);
+    }
+    let mut held = take("the try overtook a withdrawal").await;
+    // These stores do not promise to serve their waiters in order.
+    let is_ordered = !["keys=plain", "redlock"].iter().any(|it| locks.label().contains(it));
+    if is_ordered {
+        let waiters = [(); 12].map(|()| lock.request(soon()));
+        assert!(lock.try_lock_async().await.unwrap().is_none());
+        for waiter in waiters {
+            drop(held);
+            held = waiter.await.unwrap().expect("a later waiter has the lock");
+        }
+    }
+    held.release_async().await.unwrap();
+}
+
+/// The burst runs on the test's own thread, where it delays no other test's renewals.
+fn burst_is_bounded_and_costs_no_lease<T, S: LeaseStore>(server: &T, open: impl Fn(&T) -> S) {
+    let store = open(server);
+    let most = store.limits().map_or(128, Limits::calls_at_once);
+    let servers = if store.label().contains("cluster") { 3 } else { 1 };
+    // Each server has this many first attempts, later attempts and releases.
+    let bound = most * 3 * servers;
+    let peak = Arc::new(AtomicUsize::new(0));
+    let runtime = runtime();
+    let store = Counted { store, under_way: AtomicUsize::new(0), peak: Arc::clone(&peak) };
+    let locks = Locks::on(runtime.handle(), store);
+    let lock = |ttl| locks.mutex(&unique()).unwrap().with_ttl(ttl).unwrap();
+    runtime.block_on(async {
+        let leader = lock(BRIEF).lock_async().await.unwrap();
+        let mut burst = JoinSet::new();
+        for _ in 0..bound + 200 {
+            let request = lock(LONG).request(Deadline::NEVER);
+            burst.spawn(async { request.await.unwrap().unwrap().release_async().await });
+        }
+        leader.renew_async().await.unwrap();
+        for released in burst.join_all().await {
+            assert_eq!(released.unwrap(), Released::InTime);
+        }
+        assert_eq!(leader.release_async().await.unwrap(), Released::InTime);
+    });
+    // Relaxed: one thread.
+    let peak = peak.load(Ordering::Relaxed);
+    assert!(peak <= bound, "{peak} calls were under way");
+}
+
+fn quorum(masters: &Masters) -> Redlock {
+    let store = |url| Arc::new(Redis::new(url).unwrap()) as Arc<dyn LeaseStore>;
+    Redlock::new(masters.url().split(',').map(store).collect()).unwrap()
+}
+
+/// Counts the attempts and releases that are under way.
+struct Counted<S> {
+    store: S,
+    under_way: AtomicUsize,
+    peak: Arc<AtomicUsize>,
+}
+
+impl<S: LeaseStore> Counted<S> {
+    fn count<'a, T: 'a>(&'a self, call: Op<'a, T>) -> Op<'a, T> {
+        Box::pin(async move {
+            // Relaxed: one thread.
+            let before = self.under_way.fetch_add(1, Ordering::Relaxed);
+            self.peak.fetch_max(before + 1, Ordering::Relaxed);
+            let answer = call.await;
+            // Relaxed: one thread.
+            self.under_way.fetch_sub(1, Ordering::Relaxed);
+            answer
+        })
+    }
+}
+
+impl<S: LeaseStore> LeaseStore for Counted<S> {
+    fn label(&self) -> &str {
+        self.store.label()
+    }
+
+    fn attempt<'a>(&'a self, request: &'a Request, time_left: Duration) -> Op<'a, Attempt> {
+        self.count(self.store.attempt(request, time_left))
+    }
+
+    fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
+        self.store.wait(request, round, held)
+    }
+
+    fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
+        self.store.renew(request)
+    }
+
+    fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
+        self.count(self.store.release(request))
+    }
+
+    fn limits(&self) -> Option<&dyn Limits> {
+        self.store.limits()
+    }
+}
