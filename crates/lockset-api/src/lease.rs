@@ -476,7 +476,7 @@ impl Drop for Lost {
 /// assert_eq!("billing".parse::<Name>().unwrap().as_str(), "billing");
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(String);
+pub struct Name(Arc<str>);
 
 impl Name {
     /// The longest name, in bytes.
@@ -502,7 +502,7 @@ impl Name {
         if let Some(at) = name.find(char::is_control) {
             return refuse(format!("{name:?} has a control character at byte {at}"));
         }
-        Ok(Self(name))
+        Ok(Self(name.into()))
     }
 
     /// Returns the name.

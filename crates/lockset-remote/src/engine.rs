@@ -3,9 +3,9 @@
 //! A *store* ([`LeaseStore`]) talks to one kind of server, and the engine does the rest.
 //!
 //! A request takes one way. [`acquire`] starts it, and [`handoff`] may serve it inside the process.
-//! Otherwise it takes its turn in the [`order`], and becomes a task of the [`driver`]. There its
-//! [`contender`] waits for that turn and for [`admission`], and calls the store. The lease then goes
-//! through [`renewal`] and [`release`].
+//! Otherwise it takes its turn in the [`order`], and passes through an [`inbox`] to the [`driver`].
+//! There its [`contender`] waits for that turn and for [`admission`], and calls the store. The lease
+//! then goes through [`renewal`] and [`release`].
 //!
 //! The engine follows these rules. Each prevents a bug that other lock libraries have shipped:
 //!
@@ -45,6 +45,7 @@ mod admission;
 mod contender;
 pub(crate) mod driver;
 mod handoff;
+mod inbox;
 mod multi_name_backoff;
 mod order;
 pub(crate) mod release;
@@ -69,8 +70,9 @@ use crate::process::Process;
 use crate::store::{LeaseStore, SlotState, Status};
 use crate::{Mode, Op};
 use admission::Admission;
-use driver::{Answer, Driver, answer};
+use driver::{Answer, Driver, Job, Runner, answer};
 use handoff::LocalQueues;
+use inbox::Inbox;
 use order::Order;
 use renewal::LeaseConfig;
 use schedule::Schedule;
@@ -109,6 +111,9 @@ pub(crate) struct Inner {
     /// The waiters that the server does not know.
     local_queues: LocalQueues,
     order: Order,
+    new_requests: Arc<Inbox>,
+    /// Apart from `new_requests`, so that a burst of those delays no release.
+    other_jobs: Arc<Inbox>,
     admission: Admission,
     /// The process that owns this value. A forked child uses `after_fork` instead.
     pub(crate) process: Process,
@@ -133,6 +138,8 @@ impl Engine {
             driver,
             schedule: Arc::default(),
             local_queues: LocalQueues::default(),
+            new_requests: Arc::default(),
+            other_jobs: Arc::default(),
             admission: Admission::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
@@ -210,10 +217,8 @@ impl Engine {
         exchange: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Result<Answer<Result<T, Error>>, Error> {
         let (reply, answer) = answer();
-        self.for_this_process()?
-            .driver
-            .handle()?
-            .spawn(async move { drop(reply.send(exchange.await)) });
+        let work = Box::pin(async move { drop(reply.send(exchange.await)) });
+        self.for_this_process()?.start(Job::Other(work), Runner::Driver)?;
         Ok(answer)
     }
 

@@ -123,6 +123,10 @@ const ORDERING_REACH: usize = 3;
 /// The `cfg` names of the model checkers, which only `sync` modules and models may use.
 const CHECKERS: &[&str] = &["lockset_loom", "lockset_shuttle"];
 
+/// The interface between the lease engine and its backends, and the modules that are built on it.
+const STORE: &str = "crates/lockset-remote/src/store";
+const ABOVE_STORE: &[&str] = &["engine", "lease", "list", "lock", "locks", "servers"];
+
 /// The page whose map shows every crate.
 const MAP: &str = "ARCHITECTURE.md";
 
@@ -173,8 +177,11 @@ fn check_file(file: &SourceFile) -> Vec<Finding> {
         if names_engine && file.path.starts_with(SERVERS) {
             find(index, "a backend knows `LeaseStore`, but not the engine");
         }
-        // `get_db` belongs to a trait of the Redis client.
-        let is_usual = ["fn get_or_", "get_mut(", "fn get_db("].iter().any(|it| code.contains(it));
+        let is_above = |module: &&str| code.contains(&format!("{module}::"));
+        if file.path.starts_with(STORE) && ABOVE_STORE.iter().any(is_above) {
+            find(index, "the store's interface imports nothing from above it");
+        }
+        let is_usual = ["fn get_or_", "get_mut("].iter().any(|it| code.contains(it));
         if code.contains("fn get_") && !is_usual {
             find(index, "name a getter after what it returns, without `get_`");
         }
@@ -327,6 +334,7 @@ mod tests {
         let bad = [
             (LIB, "pub fn get_name() {}"),
             ("crates/lockset-remote/src/servers/redis.rs", "use crate::{Mode, engine::Engine};"),
+            ("crates/lockset-remote/src/store.rs", "use crate::list::Listing;"),
             (LIB, "#[cfg(not(lockset_loom))]"),
             (LIB, "#[derive(Debug)]\npub struct MutexGuard<'a>;"),
             (LIB, "pub struct Wait;\nimpl Future for Wait {}"),

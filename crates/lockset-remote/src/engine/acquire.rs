@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, sleep_until};
 
 use super::contender::{Contender, Progress, Won};
-use super::driver::{Caller, Outcome, Runner, Work, answer};
+use super::driver::{Caller, Job, Outcome, Runner, Work, answer};
 use super::handoff::{Member, ReservedFences, Waiting};
 use super::order::{Turn, Withdrawal};
 use super::renewal::{Held, LeaseConfig};
@@ -181,7 +181,7 @@ fn renew(lease: RemoteLease) -> Result<Pending, Error> {
             }
             reply.send(Ok(Some(lease)));
         });
-        engine.start(work, Runner::Driver)
+        engine.start(Job::Other(work), Runner::Driver)
     })
 }
 
@@ -222,14 +222,13 @@ impl Waiter {
         caller: Caller,
         member: Option<Member>,
     ) -> Result<Work, Error> {
-        let Self { engine, request, config, wait_mode, began, reply, span } = self;
+        let engine = self.engine.clone();
         let runner = engine.runner(caller);
-        let deadline = wait_mode.deadline();
-        let client =
-            Client { reply, deadline, began, engine: engine.clone(), request: request.clone() };
-        let contender = Contender::new(engine.clone(), request, config, wait_mode, runner, turn);
-        let task = Task { contender, member, unfinished: engine.driver.unfinished() };
-        engine.start(Box::pin(span.around(task.run(client))), runner)
+        let unfinished = engine.driver.unfinished();
+        engine.start(
+            Job::Acquire(Acquisition { waiter: self, turn, runner, member, unfinished }),
+            runner,
+        )
     }
 
     /// Answers with a lease that the server keeps under the id of an earlier holder.
@@ -240,6 +239,27 @@ impl Waiter {
         let held = Held::start(engine, request, config, won.fence, won.since, won.suspended);
         held.carry(fences);
         reply.send(Ok(Some(RemoteLease::of(held))));
+    }
+}
+
+/// An acquisition on its way to the thread that runs it.
+pub(super) struct Acquisition {
+    waiter: Waiter,
+    turn: Turn,
+    runner: Runner,
+    member: Option<Member>,
+    unfinished: Option<Unfinished>,
+}
+
+impl Acquisition {
+    pub(super) fn run(self) -> impl Future<Output = ()> {
+        let Self { waiter, turn, runner, member, unfinished } = self;
+        let Waiter { engine, request, config, wait_mode, began, reply, span } = waiter;
+        let deadline = wait_mode.deadline();
+        let client =
+            Client { reply, deadline, began, engine: engine.clone(), request: request.clone() };
+        let contender = Contender::new(engine, request, config, wait_mode, runner, turn);
+        span.around(Task { contender, member, unfinished }.run(client))
     }
 }
 

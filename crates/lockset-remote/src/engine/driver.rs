@@ -14,6 +14,8 @@ use tokio::sync::oneshot::{self, Receiver};
 use tokio::task::unconstrained;
 
 use super::Engine;
+use super::acquire::Acquisition;
+use super::release::Release;
 use crate::clock::now;
 use crate::process::{Process, ProcessState, Unfinished};
 use crate::store::Direct;
@@ -117,6 +119,24 @@ pub(super) enum Runner {
     Caller,
 }
 
+/// Work that has not begun. Its future is large, so the thread that polls it also allocates it.
+#[allow(clippy::large_enum_variant, reason = "a box would cost each request an allocation")]
+pub(super) enum Job {
+    Acquire(Acquisition),
+    Release(Release),
+    Other(BoxedWork),
+}
+
+impl Job {
+    pub(super) fn into_work(self) -> BoxedWork {
+        match self {
+            Self::Acquire(acquisition) => Box::pin(acquisition.run()),
+            Self::Release(release) => Box::pin(release.run()),
+            Self::Other(work) => work,
+        }
+    }
+}
+
 impl Engine {
     pub(super) fn runner(&self, caller: Caller) -> Runner {
         let is_direct = caller == Caller::Blocking
@@ -136,13 +156,15 @@ impl Engine {
         self.store.direct().filter(|_| runner == Runner::Caller)
     }
 
-    /// Starts `work`, and returns what the caller has to poll.
-    pub(super) fn start(&self, work: BoxedWork, runner: Runner) -> Result<Work, Error> {
+    /// Starts `job`, and returns what the caller has to poll.
+    pub(super) fn start(&self, job: Job, runner: Runner) -> Result<Work, Error> {
         let driver = self.driver.handle()?;
         if runner == Runner::Caller {
-            return Ok(Work(Some((driver.clone(), work, Process::current()))));
+            return Ok(Work(Some((driver.clone(), job.into_work(), Process::current()))));
         }
-        driver.spawn(work);
+        let inbox =
+            if matches!(job, Job::Acquire(_)) { &self.new_requests } else { &self.other_jobs };
+        inbox.push(driver, job);
         Ok(Work::DONE)
     }
 }

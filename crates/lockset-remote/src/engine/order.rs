@@ -11,6 +11,7 @@
 //! Requests that can hold the lock together, such as readers, do not wait for each other. A try waits
 //! only for the oldest of many waiters, because the server refuses it behind any one of them.
 
+use std::collections::hash_map::Entry::Occupied;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -118,10 +119,11 @@ impl Drop for Entry {
         let mut woken = Vec::new();
         let mut table = self.table.0.lock();
         for (name, position) in self.names.iter().zip(&self.positions) {
-            let Some(calls) = table.get_mut(name) else { continue };
-            calls.leave(*position, &mut woken);
-            if calls.unanswered.is_empty() {
-                table.remove(name);
+            if let Occupied(mut calls) = table.entry(name.clone()) {
+                calls.get_mut().leave(*position, &mut woken);
+                if calls.get().oldest.is_none() {
+                    calls.remove();
+                }
             }
         }
         if table.is_empty() {
@@ -179,7 +181,10 @@ type Position = u128;
 /// The calls about one name.
 #[derive(Default)]
 struct Calls {
-    unanswered: BTreeSet<Position>,
+    /// The oldest unanswered call. It is usually the only one, and needs no allocation here.
+    oldest: Option<Position>,
+    /// The other unanswered calls.
+    later: BTreeSet<Position>,
     next: Position,
     /// Each of these channels closes when all calls before its position are answered.
     subscribers: BTreeMap<Position, Vec<oneshot::Sender<()>>>,
@@ -189,7 +194,9 @@ impl Calls {
     fn enter(&mut self, weight: u32) -> Position {
         let position = self.next;
         self.next += Position::from(weight);
-        self.unanswered.insert(position);
+        if *self.oldest.get_or_insert(position) != position {
+            self.later.insert(position);
+        }
         position
     }
 
@@ -199,11 +206,11 @@ impl Calls {
     }
 
     fn after_oldest(&self) -> Position {
-        *self.unanswered.iter().nth(1).unwrap_or(&self.next)
+        *self.later.first().unwrap_or(&self.next)
     }
 
     fn subscribe(&mut self, position: Position) -> Option<oneshot::Receiver<()>> {
-        (*self.unanswered.first()? < position).then(|| {
+        (self.oldest? < position).then(|| {
             let (sender, receiver) = oneshot::channel();
             self.subscribers.entry(position).or_default().push(sender);
             receiver
@@ -211,8 +218,10 @@ impl Calls {
     }
 
     fn leave(&mut self, position: Position, woken: &mut Vec<oneshot::Sender<()>>) {
-        self.unanswered.remove(&position);
-        let oldest = *self.unanswered.first().unwrap_or(&self.next);
+        if !self.later.remove(&position) {
+            self.oldest = self.later.pop_first();
+        }
+        let oldest = self.oldest.unwrap_or(self.next);
         while let Some(first) = self.subscribers.first_entry()
             && *first.key() <= oldest
         {

@@ -6,7 +6,7 @@ use lockset_api::{End, Error, Loss, Released};
 use tokio::time::sleep;
 
 use super::admission::{Kind, Permit};
-use super::driver::{Caller, Runner, Work};
+use super::driver::{Caller, Job, Runner, Work};
 use super::handoff::{Departure, HandoffRequest};
 use super::order::Entry;
 use super::renewal::{Held, LeaseConfig};
@@ -31,7 +31,7 @@ pub(crate) fn start(
             report(Ok(Released::InTime));
             return Work::DONE;
         }
-        Departure::Ask(handoff) => Some(handoff),
+        Departure::Ask(handoff) => Some(Box::new(handoff)),
         Departure::Release => None,
     };
     let runner = engine.runner(caller);
@@ -41,14 +41,15 @@ pub(crate) fn start(
     // the release before it exits. After a loss, a process should exit promptly.
     let is_lost = held.term.ended().is_some();
     let release = Release {
-        held: Arc::clone(held),
+        held: Scheduled(Arc::clone(held)),
+        report: Box::new(report),
         runner,
         handoff,
         entry: (!blocks).then(|| engine.order.release(&held.request)),
         _unfinished: if is_lost { None } else { engine.driver.unfinished() },
     };
     // The driver runs, because it started this lease.
-    engine.start(Box::pin(release.run(report)), runner).unwrap_or(Work::DONE)
+    engine.start(Job::Release(release), runner).unwrap_or(Work::DONE)
 }
 
 impl Engine {
@@ -83,25 +84,29 @@ impl Engine {
 }
 
 /// The release of a lease.
-struct Release {
-    held: Arc<Held>,
+pub(super) struct Release {
+    held: Scheduled,
+    report: Box<dyn FnOnce(Result<Released, Error>) + Send>,
     runner: Runner,
     /// Set if other requests of this process want the lock.
-    handoff: Option<HandoffRequest>,
+    handoff: Option<Box<HandoffRequest>>,
     entry: Option<Entry>,
     _unfinished: Option<Unfinished>,
 }
 
 impl Release {
-    async fn run(mut self, report: impl FnOnce(Result<Released, Error>)) {
-        let handoff = self.handoff.take();
-        let Held { engine, request, config, term, since, .. } = &*self.held;
+    pub(super) async fn run(self) {
+        let held = &*self.held.0;
+        let Held { engine, request, config, term, since, .. } = held;
         // The lease is renewed meanwhile, because a burst of releases may take longer than a TTL.
         let permit = engine.admit(Kind::Release, request, now(), config.time_limit()).await;
-        self.held.stop_renewal();
+        held.stop_renewal();
         let lost_before = term.ended();
-        let freed = async { self.send(permit?, handoff).await }.await;
-        let entry = self.entry.take().filter(|_| freed.is_err());
+        let freed = match permit {
+            Ok(permit) => send(held, self.runner, self.handoff, permit).await,
+            Err(error) => Err(error),
+        };
+        let entry = self.entry.filter(|_| freed.is_err());
         let retry = freed.is_err().then(|| entry.unwrap_or_else(|| engine.order.release(request)));
         let answer = match (lost_before, freed) {
             (Some(_), _) => Ok(term.end(End::Released)),
@@ -114,11 +119,11 @@ impl Release {
             }
             (None, Err(error)) => {
                 term.end(End::Released);
-                Err(self.held.explain(error, "release the lock"))
+                Err(held.explain(error, "release the lock"))
             }
         };
         telemetry::ended(&*engine.store, request, *since, term.ended());
-        report(answer.map(|end| match end {
+        (self.report)(answer.map(|end| match end {
             End::Lost(loss) => Released::AlreadyLost(loss),
             _ => Released::InTime,
         }));
@@ -127,27 +132,30 @@ impl Release {
             Box::pin(engine.withdraw(request, *config, entry)).await;
         }
     }
-
-    async fn send(
-        &self,
-        permit: Permit,
-        handoff: Option<HandoffRequest>,
-    ) -> Result<Withdrawn, StoreError> {
-        let Held { engine, request, config, .. } = &*self.held;
-        let until = now() + config.time_limit();
-        let freed = match (handoff, engine.direct(self.runner)) {
-            (Some(handoff), _) => Box::pin(handoff.ask(&self.held, until)).await,
-            (None, Some(store)) => limited(until, store.release_blocking(request)).await,
-            (None, None) => limited(until, engine.store.release(request)).await,
-        };
-        permit.finish(&freed);
-        freed
-    }
 }
 
-impl Drop for Release {
-    /// Takes the lease out of the schedule even if the driver's runtime was shut down.
+async fn send(
+    held: &Held,
+    runner: Runner,
+    handoff: Option<Box<HandoffRequest>>,
+    permit: Permit,
+) -> Result<Withdrawn, StoreError> {
+    let Held { engine, request, config, .. } = held;
+    let until = now() + config.time_limit();
+    let freed = match (handoff, engine.direct(runner)) {
+        (Some(handoff), _) => Box::pin(handoff.ask(held, until)).await,
+        (None, Some(store)) => limited(until, store.release_blocking(request)).await,
+        (None, None) => limited(until, engine.store.release(request)).await,
+    };
+    permit.finish(&freed);
+    freed
+}
+
+/// A lease that leaves the schedule when this is dropped, even if the driver was shut down.
+struct Scheduled(Arc<Held>);
+
+impl Drop for Scheduled {
     fn drop(&mut self) {
-        self.held.stop_renewal();
+        self.0.stop_renewal();
     }
 }

@@ -1,6 +1,6 @@
 //! Keeps a [`LocalQueue`] for each exclusive lock in use, and carries out its actions.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -16,7 +16,7 @@ use crate::process::ProcessState;
 use crate::{Mode, Request};
 
 #[derive(Default)]
-pub(in crate::engine) struct LocalQueues(Mutex<BTreeMap<Name, LocalQueue<Waiter>>>);
+pub(in crate::engine) struct LocalQueues(Mutex<HashMap<Name, LocalQueue<Waiter>>>);
 
 impl Engine {
     /// Keeps a new request in the local queue of its lock, or returns it if it has to go to the

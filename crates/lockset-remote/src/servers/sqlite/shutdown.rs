@@ -176,10 +176,11 @@ pub(super) fn wait_for(until: Instant, condition: impl Fn() -> bool) -> bool {
     true
 }
 
-/// Waits until the driver has run the tasks that are ready now. It runs them in order.
+/// Waits until the driver has run the tasks that are ready now, and those that they spawn. It runs
+/// them in order.
 fn wait_for_driver(until: Instant) {
     if let Some(driver) = ProcessState::current().driver_on_other_thread() {
-        let last = driver.spawn(async {});
+        let last = driver.spawn(async { tokio::spawn(async {}).await });
         wait_for(until, || last.is_finished());
     }
 }

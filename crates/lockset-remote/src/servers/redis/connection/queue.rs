@@ -1,7 +1,8 @@
 //! The queue in front of a connection, which sends scripts in their order and forms batches.
 //!
-//! One task, the *writer*, takes the calls that are waiting and sends them as one pipeline. It never
-//! waits for more. Neighbouring attempts and releases become a [`Batch`].
+//! One task, the *writer*, takes the calls that are waiting and sends them as one pipeline. On a busy
+//! connection, it first lets the tasks that are ready add theirs. Neighbouring attempts and releases
+//! become a [`Batch`].
 //!
 //! The writer repeats nothing. If the server refuses a batch or lacks a script, each caller repeats
 //! its own call. So a call that was given up is not sent after the release that undoes it.
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{Cmd, FromRedisValue, Pipeline, RedisError, RedisResult, Value};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{AbortHandle, JoinSet, unconstrained};
+use tokio::task::{AbortHandle, JoinSet, unconstrained, yield_now};
 
 use super::role::{Role, on_master};
 use crate::mutex::Mutex;
@@ -67,7 +68,7 @@ impl Queue {
         call: &Call<'_>,
         mode: SendMode,
     ) -> RedisResult<T> {
-        let alone = || Message::Command(call.command().into_owned(), mode);
+        let alone = || Message::Command(call.command().into_owned().into(), mode);
         let step = call.step().filter(|step| mode == SendMode::Plain && step.fits_batch());
         let mut message = step.cloned().map_or_else(alone, Message::Step);
         let mut has_loaded = false;
@@ -79,7 +80,7 @@ impl Queue {
                 Outcome::Answer(Err(error)) if is_unknown_script(&error) && !has_loaded => {
                     has_loaded = true;
                     // Boxed, because it is rare and would enlarge the future of every call.
-                    Message::Command(Box::pin(self.wire.load(call)).await?, mode)
+                    Message::Command(Box::pin(self.wire.load(call)).await?.into(), mode)
                 }
                 Outcome::Answer(value) => return Ok(T::from_redis_value(value?)?),
             };
@@ -96,8 +97,8 @@ impl Drop for Queue {
 
 enum Message {
     /// May become an entry of a batch.
-    Step(Step),
-    Command(Cmd, SendMode),
+    Step(Arc<Step>),
+    Command(Box<Cmd>, SendMode),
 }
 
 enum Outcome {
@@ -130,7 +131,13 @@ impl Wire {
     async fn write(self: Arc<Self>, mut waiting: mpsc::UnboundedReceiver<(Message, Reply)>) {
         let mut under_way = JoinSet::new();
         let mut calls = Vec::new();
+        let mut was_alone = true;
         while waiting.recv_many(&mut calls, MOST_CALLS).await > 0 {
+            while under_way.try_join_next().is_some() {}
+            if !was_alone || !under_way.is_empty() {
+                gather(&mut waiting, &mut calls).await;
+            }
+            was_alone = calls.len() == 1;
             let outgoing = self.pack(&mut calls).await;
             let mut exchange = Box::pin(unconstrained(Arc::clone(&self).exchange(outgoing)));
             // The first poll sends the pipeline. A runtime may begin its tasks in any order.
@@ -155,7 +162,7 @@ impl Wire {
                     if mode == SendMode::Asking {
                         outgoing.add(redis::cmd("ASKING"), Vec::new());
                     }
-                    outgoing.add(command, vec![reply]);
+                    outgoing.add(*command, vec![reply]);
                     continue;
                 }
             };
@@ -252,6 +259,17 @@ impl Outgoing {
     fn add(&mut self, command: Cmd, replies: Vec<Reply>) {
         self.commands.add_command(command);
         self.replies.push(replies);
+    }
+}
+
+/// Lets the other tasks run for as long as they add calls, until a pipeline is full.
+async fn gather<T>(waiting: &mut mpsc::UnboundedReceiver<T>, calls: &mut Vec<T>) {
+    while calls.len() < MOST_CALLS {
+        yield_now().await;
+        if waiting.is_empty() {
+            return;
+        }
+        waiting.recv_many(calls, MOST_CALLS - calls.len()).await;
     }
 }
 

@@ -6,6 +6,7 @@
 //! declines. So a batch takes one round trip, and keeps the order of its entries.
 
 use core::fmt::Write as _;
+use std::sync::Arc;
 
 use redis::Cmd;
 
@@ -17,15 +18,15 @@ use crate::Request;
 /// Steps of one store and one connection that share a call.
 pub(crate) struct Batch {
     /// At least one. Each of them [fits a batch](Step::fits_batch).
-    steps: Vec<Step>,
+    steps: Vec<Arc<Step>>,
 }
 
 impl Batch {
-    pub(crate) fn new(first: Step) -> Self {
+    pub(crate) fn new(first: Arc<Step>) -> Self {
         Self { steps: vec![first] }
     }
 
-    pub(crate) fn steps(&self) -> &[Step] {
+    pub(crate) fn steps(&self) -> &[Arc<Step>] {
         &self.steps
     }
 
@@ -45,7 +46,7 @@ impl Batch {
             })
     }
 
-    pub(crate) fn push(&mut self, step: Step) {
+    pub(crate) fn push(&mut self, step: Arc<Step>) {
         self.steps.push(step);
     }
 
@@ -85,7 +86,7 @@ impl Batch {
     }
 
     fn with_keys(&self) -> Call<'_> {
-        let Step { protocol, request, .. } = &self.steps[0];
+        let Step { protocol, request, .. } = &*self.steps[0];
         let keys = &protocol.keys;
         let names = || self.steps.iter().map(|step| &step.request.names[0]);
         let mut all: Vec<_> = names().map(|name| keys.holders(name)).collect();

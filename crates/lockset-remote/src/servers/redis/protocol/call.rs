@@ -1,6 +1,7 @@
 //! The command that calls a script.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use lockset_api::Name;
 use redis::{Cmd, ToRedisArgs};
@@ -16,16 +17,16 @@ pub(crate) struct Call<'a> {
     pub(crate) script: &'a Script,
     /// Empty for a step, which needs a command of its own only if it is not sent in a batch.
     command: Cmd,
-    step: Option<Step>,
+    step: Option<Arc<Step>>,
 }
 
 impl<'a> Call<'a> {
     /// Prepares an attempt or a release, with all its arguments.
     pub(crate) fn of_step(script: &'a Script, step: Step) -> Self {
-        Self { script, command: Cmd::new(), step: Some(step) }
+        Self { script, command: Cmd::new(), step: Some(Arc::new(step)) }
     }
 
-    pub(crate) const fn step(&self) -> Option<&Step> {
+    pub(crate) const fn step(&self) -> Option<&Arc<Step>> {
         self.step.as_ref()
     }
 

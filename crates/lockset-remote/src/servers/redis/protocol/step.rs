@@ -9,7 +9,6 @@ use super::script::Script;
 use super::{Protocol, millis};
 use crate::{Mode, Request};
 
-#[derive(Clone)]
 pub(crate) struct Step {
     pub(crate) protocol: Arc<Protocol>,
     pub(crate) request: Request,
@@ -17,7 +16,6 @@ pub(crate) struct Step {
 }
 
 /// What the server is told beside the request. Times are in milliseconds.
-#[derive(Clone)]
 pub(crate) enum Action {
     Attempt {
         /// The channel for the grant, if the request has to wait.
