@@ -30,6 +30,9 @@
 //! or slow, or jump. The clients measure the duration of leases with an exact clock, but their time
 //! of day may be wrong.
 //!
+//! The process's own runtime is the driver. Requests take the same way as on the default driver, but
+//! forks, the end of a process and SQLite's direct calls are not simulated.
+//!
 //! # How it works
 //!
 //! The simulation runs the shipped code of [`Locks`](lockset_remote::Locks), including the whole

@@ -76,6 +76,7 @@ impl Script {
                     self.await_multiple(period).await;
                     let name = if self.rng.u8(..5) == 0 { "b".into() } else { self.name.clone() };
                     self.long_turn(&name).await;
+                    self.try_own_lock().await;
                 }
             }
         }
@@ -85,6 +86,20 @@ impl Script {
     async fn await_multiple(&self, period: Duration) {
         let period = period.div_duration_f64(STEP) as u64;
         pass(duration(period - self.step() % period)).await;
+    }
+
+    /// Checks that a try overtakes no release. No other task uses the lock.
+    async fn try_own_lock(&self) {
+        if !self.shared.is_faultless || self.shared.masters.len() > 1 {
+            return;
+        }
+        let lock = self.locks.mutex(&self.name).and_then(|lock| lock.with_ttl(self.shared.ttl));
+        let lock = lock.expect("a good name and a good TTL");
+        for _ in 0..2 {
+            if matches!(lock.try_lock_async().await, Ok(None)) {
+                self.violate("the only user of a lock has found it taken".into());
+            }
+        }
     }
 
     async fn long_turn(&mut self, name: &str) {
@@ -222,7 +237,7 @@ impl Script {
         let time_limit = self.within(self.shared.ttl * 3);
         // A single attempt may be followed by a renewal.
         let one_try = self.shared.ttl * 3 / 2;
-        // A try first waits, for up to half a second, while its process passes the lease on.
+        // A try first waits for the earlier calls of its process about the lock.
         let behind_release = self.shared.ttl.min(Duration::from_millis(500));
         let (limit, answer) = match self.rng.u8(..10) {
             0..=1 => (behind_release + one_try, lock.try_lock_async().await),
