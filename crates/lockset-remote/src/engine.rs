@@ -3,7 +3,7 @@
 //! A *store* ([`LeaseStore`]) talks to one kind of server, and the engine does the rest.
 //!
 //! A request takes one way. [`acquire`] starts it, and [`handoff`] may serve it inside the process.
-//! Otherwise it takes its turn in the [`order`], and passes through an [`inbox`] to the [`driver`].
+//! Otherwise it takes its turn in the [`order`], and passes through the [`inbox`] to the [`driver`].
 //! There its [`contender`] waits for that turn and for [`admission`], and calls the store. The lease
 //! then goes through [`renewal`] and [`release`].
 //!
@@ -111,9 +111,7 @@ pub(crate) struct Inner {
     /// The waiters that the server does not know.
     local_queues: LocalQueues,
     order: Order,
-    new_requests: Arc<Inbox>,
-    /// Apart from `new_requests`, so that a burst of those delays no release.
-    other_jobs: Arc<Inbox>,
+    inbox: Arc<Inbox>,
     admission: Admission,
     /// The process that owns this value. A forked child uses `after_fork` instead.
     pub(crate) process: Process,
@@ -138,8 +136,7 @@ impl Engine {
             driver,
             schedule: Arc::default(),
             local_queues: LocalQueues::default(),
-            new_requests: Arc::default(),
-            other_jobs: Arc::default(),
+            inbox: Arc::default(),
             admission: Admission::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),

@@ -617,8 +617,8 @@ impl Observer {
             let answer = match &mut self.poll {
                 Some(poll) => poll.await,
                 None => {
-                    // Call `for_this_process` before the sleep: a forked child may not have a runtime to sleep
-                    // on.
+                    // Call `for_this_process` before the sleep: a forked child may not have a
+                    // runtime to sleep on.
                     let engine = self.engine.for_this_process()?;
                     let name = self.name.clone();
                     if let Some(at) = self.next {

@@ -162,9 +162,7 @@ impl Engine {
         if runner == Runner::Caller {
             return Ok(Work(Some((driver.clone(), job.into_work(), Process::current()))));
         }
-        let inbox =
-            if matches!(job, Job::Acquire(_)) { &self.new_requests } else { &self.other_jobs };
-        inbox.push(driver, job);
+        self.inbox.push(driver, job);
         Ok(Work::DONE)
     }
 }
