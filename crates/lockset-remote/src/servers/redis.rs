@@ -417,9 +417,10 @@ impl Limits for Redis {
         self.topology.server_of(|| self.keys().slot(&request.names[0]))
     }
 
-    /// So many calls keep the server busy for some milliseconds.
+    /// So many calls keep the server busy for some milliseconds. The calls to a cluster rarely share
+    /// a batch, and those to all its masters share the driver with the renewals.
     fn calls_at_once(&self) -> usize {
-        256
+        if matches!(self.topology, Topology::Cluster(_)) { 64 } else { 256 }
     }
 }
 

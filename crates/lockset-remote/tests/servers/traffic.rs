@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, Released};
 use lockset_remote::backend::Limits;
@@ -12,9 +13,9 @@ use lockset_remote::{
     sqlite::Sqlite, zookeeper::ZooKeeper,
 };
 use tokio::runtime::Builder;
+use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 
-use crate::redlock::Masters;
 use crate::server::{BRIEF, LONG, Server, kinds, release, runtime, soon, unique};
 
 /// `$server` lives as long as a test, and `$open` opens a store for it.
@@ -43,7 +44,7 @@ stores! {
     mysql: kinds::MariaDb::own(), |server| Mysql::new(&server.url()).unwrap();
     plain: kinds::Redis::shared_url(), |url| Redis::new(url).unwrap().with_plain_keys();
     postgres: kinds::Postgres::own(), |server| Postgres::new(&server.url()).unwrap();
-    quorum: Masters::with_delays([Duration::ZERO; 5]), quorum;
+    quorum: [(); 3].map(|()| kinds::Redis::own()), quorum;
     redis: kinds::Redis::own(), |server| Redis::new(&server.url()).unwrap();
     rows: kinds::Rows::shared_url(), |url| Postgres::new(url).unwrap();
     sentinel: kinds::RedisSentinel::start().unwrap(), |it| {
@@ -70,6 +71,24 @@ fn hanging_master_delays_no_lock_of_another() {
         let error = lock(0, 1000).request(Duration::from_millis(50).into()).await.unwrap_err();
         assert!(error.to_string().contains("was not tried"), "{error}");
     });
+}
+
+/// The server may grant the lock first, and then cancel the statement that releases it.
+#[test]
+fn late_cancellation_leaves_no_lock_on_postgres() {
+    let server = kinds::Postgres::own();
+    let lock = Locks::new(Postgres::new(&server.url()).unwrap()).mutex("job").unwrap();
+    for round in 0..500 {
+        let _held = lock.try_lock().unwrap().expect("a waiter that has gone holds the lock");
+        let waiter = lock.request(Deadline::NEVER);
+        assert!(lock.try_lock().unwrap().is_none());
+        drop(waiter);
+        // Moves the release across the moment of the cancellation.
+        let release_at = Instant::now() + Duration::from_micros(round % 20 * 100);
+        while Instant::now() < release_at {
+            thread::yield_now();
+        }
+    }
 }
 
 fn calls_keep_their_order<T, S: LeaseStore>(server: &T, open: impl Fn(&T) -> S) {
@@ -112,26 +131,39 @@ async fn in_order(locks: &Locks) {
     held.release_async().await.unwrap();
 }
 
+/// Lower than the stores' own limits. Without optimization and beside other tests, a call takes
+/// dozens of times as long as in a program.
+const AT_ONCE: usize = 8;
+
 /// The burst runs on the test's own thread, where it delays no other test's renewals.
 fn burst_is_bounded_and_costs_no_lease<T, S: LeaseStore>(server: &T, open: impl Fn(&T) -> S) {
     let store = open(server);
-    let most = store.limits().map_or(128, Limits::calls_at_once);
     let servers = if store.label().contains("cluster") { 3 } else { 1 };
     // Each server has this many first attempts, later attempts and releases.
-    let bound = most * 3 * servers;
+    let bound = AT_ONCE * 3 * servers;
     let peak = Arc::new(AtomicUsize::new(0));
     let runtime = runtime();
-    let store = Counted { store, under_way: AtomicUsize::new(0), peak: Arc::clone(&peak) };
+    let pause = Arc::new(RwLock::new(()));
+    let store = Counted {
+        store,
+        pause: Arc::clone(&pause),
+        under_way: AtomicUsize::new(0),
+        peak: Arc::clone(&peak),
+    };
     let locks = Locks::on(runtime.handle(), store);
     let lock = |ttl| locks.mutex(&unique()).unwrap().with_ttl(ttl).unwrap();
     runtime.block_on(async {
         let leader = lock(BRIEF).lock_async().await.unwrap();
+        let paused = pause.write().await;
         let mut burst = JoinSet::new();
         for _ in 0..bound + 200 {
             let request = lock(LONG).request(Deadline::NEVER);
             burst.spawn(async { request.await.unwrap().unwrap().release_async().await });
         }
+        let error = lock(LONG).request(Duration::from_millis(200).into()).await.unwrap_err();
+        assert!(error.to_string().contains("was not tried"), "{error}");
         leader.renew_async().await.unwrap();
+        drop(paused);
         for released in burst.join_all().await {
             assert_eq!(released.unwrap(), Released::InTime);
         }
@@ -142,14 +174,16 @@ fn burst_is_bounded_and_costs_no_lease<T, S: LeaseStore>(server: &T, open: impl 
     assert!(peak <= bound, "{peak} calls were under way");
 }
 
-fn quorum(masters: &Masters) -> Redlock {
-    let store = |url| Arc::new(Redis::new(url).unwrap()) as Arc<dyn LeaseStore>;
-    Redlock::new(masters.url().split(',').map(store).collect()).unwrap()
+fn quorum(masters: &[kinds::Redis; 3]) -> Redlock {
+    let store = |it: &kinds::Redis| Arc::new(Redis::new(&it.url()).unwrap()) as Arc<dyn LeaseStore>;
+    Redlock::new(masters.iter().map(store).collect()).unwrap()
 }
 
 /// Counts the attempts and releases that are under way.
 struct Counted<S> {
     store: S,
+    /// Locked by the test, so that even the fastest store falls behind.
+    pause: Arc<RwLock<()>>,
     under_way: AtomicUsize,
     peak: Arc<AtomicUsize>,
 }
@@ -160,6 +194,7 @@ impl<S: LeaseStore> Counted<S> {
             // Relaxed: one thread.
             let before = self.under_way.fetch_add(1, Ordering::Relaxed);
             self.peak.fetch_max(before + 1, Ordering::Relaxed);
+            drop(self.pause.read().await);
             let answer = call.await;
             // Relaxed: one thread.
             self.under_way.fetch_sub(1, Ordering::Relaxed);
@@ -190,6 +225,16 @@ impl<S: LeaseStore> LeaseStore for Counted<S> {
     }
 
     fn limits(&self) -> Option<&dyn Limits> {
-        self.store.limits()
+        Some(self)
+    }
+}
+
+impl<S: LeaseStore> Limits for Counted<S> {
+    fn server_of(&self, request: &Request) -> u64 {
+        self.store.limits().map_or(0, |limits| limits.server_of(request))
+    }
+
+    fn calls_at_once(&self) -> usize {
+        self.store.limits().map_or(AT_ONCE, Limits::calls_at_once).min(AT_ONCE)
     }
 }

@@ -18,7 +18,7 @@ use crate::mutex::Mutex;
 use crate::servers::net::{Connection, longest_silence};
 use crate::servers::pool::{Found, Need, Permit, Pool, Pooled};
 use crate::servers::postgres::config::Settings;
-use crate::servers::postgres::error::{NO_SESSION, ReadOnly, failed};
+use crate::servers::postgres::error::{NO_SESSION, ReadOnly, failed, is_end_of_wait};
 use crate::servers::postgres::hosts::Hosts;
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::{Link, Task, one};
@@ -281,8 +281,13 @@ impl Session {
         drop(timeout(SIDE_TIMEOUT, cancelled).await);
         // The server answers this query only after the waiting statement has ended. If the cancel
         // request has failed, the query takes longer, or fails as well.
-        let unlock = "SELECT pg_advisory_unlock_all()";
-        self.client.query_typed(unlock, &[]).await.map(drop).map_err(failed)
+        loop {
+            match self.client.query_typed("SELECT pg_advisory_unlock_all()", &[]).await {
+                // The wait had ended already, so the cancellation has hit this query.
+                Err(error) if is_end_of_wait(&error) => {}
+                unlocked => return unlocked.map(drop).map_err(failed),
+            }
+        }
     }
 }
 
