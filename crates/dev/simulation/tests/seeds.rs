@@ -81,9 +81,12 @@ fn fleets_do_not_notice_a_minority() {
 /// seed that would find it.
 #[test]
 fn seeds_of_rare_bugs_keep_the_rules() {
-    // This seed would fail if a lease's TTL were counted from the server's answer, instead of from
-    // the request.
-    const RARE: [u64; 1] = [753];
+    const RARE: [u64; 2] = [
+        // Fails if a lease's TTL is counted from the server's answer, instead of from the request.
+        753,
+        // Fails if a latecomer gets the fence that was reserved for a waiter that has gone.
+        CROWDED + 346,
+    ];
     for seed in RARE {
         if let Some(report) = run(seed).report(seed) {
             panic!("{report}");
