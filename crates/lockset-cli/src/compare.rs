@@ -14,9 +14,10 @@ use lockset_compare::{Server, everything};
 pub(crate) struct Compare {
     #[command(flatten)]
     options: lockset_compare::Options,
-    /// Also compare leases on this server, such as redis://HOST:PORT/DB, or on a quorum of several,
-    /// separated by commas; may be repeated. An environment variable may have the URL, as for the
-    /// tour
+    /// Also compare leases on this server
+    ///
+    /// Such as redis://HOST:PORT/DB, or a quorum of several, separated by commas; may be repeated.
+    /// An environment variable may have the URL, as for the tour
     #[arg(long, value_name = "URL")]
     server: Vec<String>,
 }

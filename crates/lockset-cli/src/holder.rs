@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use lockset::remote::holder::{self, SPACE, START, detail};
 
+use crate::daemon::Daemons;
 use crate::process::{Life, Process};
 
 /// The TTL in milliseconds. Only a wrapper with a guard records it.
@@ -18,10 +19,17 @@ const GRACE: &str = "grace";
 const IGNORES: &str = "ignores";
 /// The wrapper's session, in which its job runs too.
 const SESSION: &str = "session";
+/// Is 1 if the wrapper has `-o`.
+const CLOSES: &str = "closes";
 
 /// Describes this process as a wrapper that runs `program`. `grace` is `None` if the command goes
 /// on after the loss of the lease.
-pub(crate) fn describe(program: &OsStr, ttl: Duration, grace: Option<Duration>) -> String {
+pub(crate) fn describe(
+    program: &OsStr,
+    ttl: Duration,
+    grace: Option<Duration>,
+    daemons: Daemons,
+) -> String {
     let name = Path::new(program).file_name().unwrap_or(program).to_string_lossy();
     let millis = |time: Duration| time.as_millis() as u64;
     let mut more = match grace {
@@ -31,6 +39,7 @@ pub(crate) fn describe(program: &OsStr, ttl: Duration, grace: Option<Duration>) 
         None => vec![(IGNORES, 1)],
     };
     more.extend(Process::own().map(|own| (SESSION, own.session.into())));
+    more.extend((daemons == Daemons::All).then_some((CLOSES, 1)));
     holder::describe(&name, &more)
 }
 
@@ -40,6 +49,7 @@ pub(crate) struct Details {
     /// The holder's pid and start time, if they mean the same to this process as to the holder.
     pub(crate) here: Option<(u32, u64)>,
     pub(crate) session: Option<u32>,
+    pub(crate) daemons: Daemons,
     pub(crate) after_loss: AfterLoss,
     /// Whether there are no details at all, as for Lockset 0.1.1 and most readers in PostgreSQL.
     pub(crate) are_missing: bool,
@@ -72,7 +82,14 @@ impl Details {
             (None, Some(1)) => AfterLoss::GoesOn,
             (None, _) => AfterLoss::Unknown,
         };
-        Self { here, session: number(SESSION), after_loss, are_missing: details.is_empty() }
+        let daemons = if number(CLOSES) == Some(1) { Daemons::All } else { Daemons::WithOwnOutput };
+        Self {
+            here,
+            session: number(SESSION),
+            daemons,
+            after_loss,
+            are_missing: details.is_empty(),
+        }
     }
 
     pub(crate) fn life(&self) -> Life {

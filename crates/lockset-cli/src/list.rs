@@ -6,6 +6,7 @@ use lockset::Error;
 use lockset::remote::{Listed, url};
 use lockset_cli::error::{printable, tell};
 
+use crate::run::leftovers;
 use crate::state::{State, roughly};
 use crate::status::{as_json, say};
 use crate::target::Server;
@@ -30,7 +31,9 @@ const BATCH: usize = 1000;
 pub(crate) fn list(options: &List) -> Result<u8, Error> {
     let Server { locks, label } = Server::to_list(&options.server)?;
     let prefix = options.prefix.as_deref().unwrap_or_default();
-    let mut listing = locks.iter().flat_map(|locks| locks.list(prefix));
+    let is_mark = |lock: &Listed| lock.name.as_str().starts_with(leftovers::PREFIX);
+    let listing = locks.iter().flat_map(|locks| locks.list(prefix));
+    let mut listing = listing.filter(|lock| !lock.as_ref().is_ok_and(is_mark));
     let mut table = Table::default();
     let mut is_empty = true;
     loop {

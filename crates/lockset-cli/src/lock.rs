@@ -12,7 +12,10 @@ use lockset::remote::url;
 use lockset::{Error, ErrorKind, FileLock, RemoteLock};
 use lockset_cli::error::tell;
 
-/// The help for the argument LOCK.
+/// The help for the argument LOCK in `-h`.
+pub(crate) const SUMMARY: &str = "A path, a URL such as redis://HOST#NAME, or env:VARIABLE#NAME";
+
+/// The whole help for the argument LOCK.
 pub(crate) const HELP: &str = "The path of a lock file, or the URL of a lock, such as \
     sqlite:locks.db#NAME or redis://HOST#NAME. With env:VARIABLE or env:VARIABLE#NAME, the URL comes \
     from the environment, so that the list of processes does not show its password";

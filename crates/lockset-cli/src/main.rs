@@ -36,6 +36,7 @@
 #![deny(unsafe_code)]
 
 mod compare;
+mod daemon;
 mod history;
 mod holder;
 mod label;
@@ -69,7 +70,7 @@ fn main() -> ExitCode {
     ExitCode::from(match command {
         Command::Run(options) => return exit(run::run(&options)),
         Command::Once(options) => return exit(run::once(&options)),
-        Command::Lead(options) => return exit(run::lead(&options)),
+        Command::Lead(options) => return exit(run::lead(options)),
         Command::Status(options) => or_its_code(status::status(&options)),
         Command::Unlock(options) => or_its_code(unlock::unlock(&options)),
         Command::List(options) => or_its_code(list::list(&options)),
@@ -111,21 +112,22 @@ struct Cli {
 #[command(defer = true)]
 enum Command {
     /// Run a command while holding a lock
-    #[command(after_help = EXIT_CODES)]
+    #[command(after_long_help = EXIT_CODES)]
     Run(run::Call),
     /// Run a scheduled job once in each time slot, however many machines start it
-    #[command(after_help = run::ONCE_HELP)]
+    #[command(after_long_help = run::ONCE_HELP)]
     Once(run::Once),
-    /// Run a service on one machine of many, and on another one when that machine fails
+    /// Run a service on one machine of many, with the others as standbys
     #[command(
-        after_help = "If the lease is lost, `lockset lead` stops the command and waits for the lock \
-                            again. If the command ends by itself, `lockset lead` exits with its code."
+        after_long_help = "If the lease is lost, `lockset lead` stops the command and waits for the lock \
+                            again. If the command ends by itself, `lockset lead` ends the rest of its job, \
+                            and exits with the command's code."
     )]
     Lead(run::Lead),
     /// Show who holds a lock, and who waits for it
     Status(status::Status),
     /// Show who holds a lock, and free the lock if its holder is dead
-    #[command(after_help = unlock::EXIT_CODES)]
+    #[command(after_long_help = unlock::EXIT_CODES)]
     Unlock(unlock::Unlock),
     /// Show all held locks of a server
     List(list::List),
@@ -179,7 +181,7 @@ fn manual() -> io::Result<Vec<u8>> {
         man.render_description_section(&mut section)?;
         man.render_synopsis_section(&mut section)?;
         man.render_options_section(&mut section)?;
-        if verb.get_after_help().is_some() {
+        if verb.get_after_long_help().is_some() {
             man.render_extra_section(&mut section)?;
         }
         let section = String::from_utf8_lossy(&section).replace(".SH EXTRA", ".SH NOTES");

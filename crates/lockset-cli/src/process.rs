@@ -18,8 +18,6 @@ pub(crate) struct Process {
     pub(crate) session: u32,
     /// Whether it has ended, and only waits for its parent to notice.
     pub(crate) is_zombie: bool,
-    #[cfg_attr(windows, expect(dead_code, reason = "only Unix stops processes"))]
-    pub(crate) is_stopped: bool,
     /// Bit N - 1 is set if the process ignores signal N.
     ignored: u64,
 }
@@ -79,8 +77,14 @@ impl Process {
         successors(Some(*self), |child| Self::of(child.parent)).skip(1)
     }
 
+    /// Returns whether a script has started the process, or one of its ancestors, with `&`. A shell
+    /// makes such a command ignore INT and QUIT.
+    pub(crate) const fn is_in_background(&self) -> bool {
+        self.ignores(2) && self.ignores(3)
+    }
+
     /// Returns whether the process ignores the signal with this number, which is 1 to 31.
-    pub(crate) const fn ignores(&self, signal: u32) -> bool {
+    const fn ignores(&self, signal: u32) -> bool {
         self.ignored & (1 << (signal - 1)) != 0
     }
 
@@ -125,6 +129,11 @@ impl Process {
         read(self.pid, "cmdline").is_some_and(|words| words.starts_with("lockset\0guard\0"))
     }
 
+    /// Returns whether the process has begun to exit since it was read.
+    pub(crate) fn is_exiting(&self) -> bool {
+        read(self.pid, "cmdline").is_none_or(|words| words.is_empty())
+    }
+
     /// Sends a signal to this very process, and never to a later one with its pid. It is no error
     /// if the process has ended.
     pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
@@ -141,9 +150,8 @@ impl Process {
         let start = field(22)?.parse().ok()?;
         // The ids are -1 while a process is being removed.
         let [parent, group, session] = [4, 5, 6].map(|number| id(number).unwrap_or(0));
-        let is_stopped = field(3)? == "T";
         let ignored = field(33)?.parse().ok()?;
-        Some(Self { pid, start, parent, group, session, is_zombie, is_stopped, ignored })
+        Some(Self { pid, start, parent, group, session, is_zombie, ignored })
     }
 }
 
@@ -157,6 +165,12 @@ pub(crate) fn has_own_pids() -> bool {
         pids.is_some_and(|pids| pids.split_whitespace().count() == 1)
     });
     *HAS
+}
+
+/// Returns whether no running process has this pid.
+#[cfg(target_os = "linux")]
+pub(crate) fn has_ended(pid: u32) -> bool {
+    Process::of(pid).map_or_else(|| system::is_unused(pid), |process| process.is_zombie)
 }
 
 fn read(pid: impl std::fmt::Display, file: &str) -> Option<String> {

@@ -5,6 +5,7 @@
 
 mod acquire;
 mod lead;
+pub(crate) mod leftovers;
 mod nesting;
 mod once;
 mod options;

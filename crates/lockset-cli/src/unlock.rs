@@ -21,7 +21,7 @@ use crate::target::{Access, Target};
 
 #[derive(clap::Args)]
 pub(crate) struct Unlock {
-    #[arg(value_name = "LOCK", help = lock::HELP)]
+    #[arg(value_name = "LOCK", help = lock::SUMMARY, long_help = lock::HELP)]
     lock: OsString,
     /// Free the lock even if its holder may be alive. On the holder's machine, this ENDS ITS JOB
     /// first. Elsewhere, a lease has two holders until the old one notices

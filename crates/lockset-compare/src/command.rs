@@ -33,14 +33,14 @@ pub struct Options {
     pub scenario: Option<String>,
     /// Measure nothing, but check that two earlier runs agree: no lock that is significantly ahead
     /// in one run may be behind in the other
-    #[arg(long, num_args = 2, value_name = "FILE")]
+    #[arg(long, num_args = 2, value_name = "FILE", hide_short_help = true)]
     pub agree: Vec<PathBuf>,
     /// Measure more rounds, and the scenarios that the quick run leaves out
     #[arg(long)]
     pub full: bool,
     /// Determines all random choices, such as the order of the measurements [default: the current
     /// time]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", hide_short_help = true)]
     pub seed: Option<u64>,
     /// The directory for the page, the tables and the raw figures
     #[arg(long, value_name = "DIR", default_value = "lockset-compare")]

@@ -64,11 +64,13 @@ pub(super) fn check_variable(variable: &str, value: &str, name: &str) -> Result<
     }
 }
 
-/// Returns whether the path has `.` as a component, which turns off all checks.
+/// Returns whether the path has `.` as a component, or leads to a file. Either turns off all checks.
 fn is_literal(text: &str) -> bool {
     let starts = ["./", "/./", ".\\"];
     let after_drive = text.get(2..).filter(|_| cfg!(windows)).unwrap_or_default();
-    starts.iter().any(|start| text.starts_with(start)) || after_drive.starts_with("\\.\\")
+    starts.iter().any(|start| text.starts_with(start))
+        || after_drive.starts_with("\\.\\")
+        || (is_path(text) && Path::new(text).exists())
 }
 
 fn check_path(path: &str) -> Result<(), String> {

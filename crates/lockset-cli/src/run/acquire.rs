@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::server::{SILENCE, within};
 use super::signals::Signal;
 use super::timing::OnLost;
-use super::{Run, Wrapper};
+use super::{Run, Wrapper, leftovers};
 use crate::lock::{AnyLock, refuse};
 use crate::state::{State, roughly, seconds};
 
@@ -45,24 +45,27 @@ impl Wrapper<'_> {
         match self.wait(options.share(), deadline) {
             Ok(Waited::Granted(held)) => Ok(held),
             Ok(Waited::Interrupted(signal)) => Err(self.signals.code_of(signal)),
-            Ok(Waited::Busy) if !options.reports_busy() => Err(options.busy_code()),
             Ok(Waited::Busy) => Err(self.report_busy(options, began, "")),
             Err(error) => Err(self.report_failure(options, &error)),
         }
     }
 
     /// Reports that the lock is busy after a wait that started at `began`, and appends `more`.
+    /// With `--skip-ok`, says nothing if there is nothing to append and a command is at work.
     /// Returns the exit code.
     pub(super) fn report_busy(&self, options: &Run, began: Instant, more: &str) -> u8 {
         let waited = seconds(began.elapsed());
-        match self.signals.run(within(SILENCE, self.look())) {
-            Ok(state) => {
-                let (text, fields) = busy(options, state.and_then(Result::ok), waited);
-                self.warn("busy", &(text + more), fields);
-                options.busy_code()
-            }
-            Err(signal) => self.signals.code_of(signal),
+        let (state, is_left_over) =
+            match self.signals.run(within(SILENCE, self.ask(leftovers::inspect))) {
+                Ok(answer) => answer.and_then(Result::ok).unwrap_or_default(),
+                Err(signal) => return self.signals.code_of(signal),
+            };
+        if options.reports_busy() || is_left_over || !more.is_empty() {
+            let (text, fields) = busy(options, state, waited);
+            let cause = if is_left_over { leftovers::EXPLANATION } else { "" };
+            self.warn("busy", &(text + more + cause), fields);
         }
+        options.busy_code()
     }
 
     /// Returns whether the error means that the lock's server does not answer at the moment.
@@ -152,7 +155,8 @@ impl Wrapper<'_> {
     ) -> Result<Option<RemoteLease>, Error> {
         let timing = &self.job.timing;
         let grace = (timing.on_lost != OnLost::Ignore).then(|| timing.grace());
-        let holder = crate::holder::describe(&self.job.program(), timing.ttl(), grace);
+        let holder =
+            crate::holder::describe(&self.job.program(), timing.ttl(), grace, self.job.daemons());
         let locks = lock.locks().clone().with_holder(&holder);
         let names: Vec<_> = lock.names().iter().map(lockset::Name::as_str).collect();
         // The three kinds of lock have the same methods for these settings, but no common trait.
@@ -174,8 +178,8 @@ impl Wrapper<'_> {
 }
 
 /// Returns the text and the fields of the event `busy`, after a wait of `waited` seconds.
-pub(super) fn busy(options: &Run, state: Option<State>, waited: f64) -> (String, Value) {
-    let state = state.and_then(State::of_busy_lock);
+pub(super) fn busy(options: &Run, state: State, waited: f64) -> (String, Value) {
+    let state = state.of_busy_lock();
     let mut text = state.as_ref().map_or("held by another process".into(), State::to_string);
     if !options.is_try() {
         text += &format!("; gave up after {}", roughly(waited));

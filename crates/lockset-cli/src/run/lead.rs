@@ -22,7 +22,8 @@ pub(crate) struct Lead {
     pub(super) job: Job,
 }
 
-pub(crate) fn lead(options: &Lead) -> u32 {
+pub(crate) fn lead(mut options: Lead) -> u32 {
+    options.job.is_leader = true;
     Wrapper::with(&options.job, |wrapper| {
         if wrapper.job.timing.on_lost == OnLost::Ignore {
             return Err(refuse(

@@ -159,10 +159,7 @@ fn wrappers() -> Vec<u32> {
 /// Returns whether a script under the wrapper has started this process with `&`, and goes on with
 /// other work. That script may end before this process.
 fn is_in_the_background_of(wrapper: u32) -> bool {
-    /// A shell makes a command with `&` ignore these signals, and all descendants inherit that.
-    const INT_AND_QUIT: [u32; 2] = [2, 3];
-
-    let ignores = |process: Process| INT_AND_QUIT.iter().all(|signal| process.ignores(*signal));
+    let ignores = |process: Process| process.is_in_background();
     let goes_on = |script: Process| {
         let read = |name| fs::read_to_string(format!("/proc/{0}/task/{0}/{name}", script.pid));
         let has_other_children = read("children").is_ok_and(|all| all.trim().contains(' '));

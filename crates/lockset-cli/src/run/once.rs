@@ -25,11 +25,12 @@ use serde_json::json;
 use super::acquire::{Held, Share, Waited};
 use super::server::{pause, within};
 use super::signals::Signal;
-use super::{Wrapper, options};
+use super::{Wrapper, leftovers, options};
 use crate::history::History;
 use crate::history::note::{Job, Run, Stage, abridged};
 use crate::history::store::{Store, persist};
 use crate::lock::refuse;
+use crate::state::{State, User};
 use origin::Site;
 use schedule::{Schedule, Slot};
 use turn::{RETRY_TIMEOUT, Turn};
@@ -40,9 +41,10 @@ pub(crate) const HELP: &str = "\
 A call that comes up to 45 seconds before a slot waits for that slot. LOCKSET_SLOT is the local time
 at which the slot began. `lockset status` shows the latest slots.
 
-If this job has begun this slot, the call prints nothing and exits with 0. If it leaves the job out
-for another reason, it says why, even with --skip-ok. The exit code is as for `lockset run`, or:
-   78  the call does not fit the schedule, or it is unknown whether the job has begun";
+If this job has begun this slot, the call prints nothing and exits with 0. With -w or --retry, it
+first waits for the job's end. If it leaves the job out for another reason, it says why, even with
+--skip-ok. The exit code is as for `lockset run`, or:
+   78  a retry is refused, or it is unknown whether the job has begun";
 
 /// The most jobs of one lock. Each call reads the notes of all of them.
 const MOST_JOBS: usize = 100;
@@ -64,14 +66,18 @@ const STARTING: Duration = Duration::from_secs(5);
 #[command(override_usage = "lockset once --every TIME [OPTIONS] LOCK [--] COMMAND [ARG]...")]
 // Runs of a job exclude each other, and only one of them at a time may claim a slot.
 #[command(mut_arg("shared", refused), mut_arg("permits", refused), mut_arg("exclusive", |x| x.hide(true)))]
-#[command(mut_arg("skip_ok", |option| option.help("If the lock is busy, exit with 0")))]
+#[command(mut_arg("skip_ok", |option| option.long_help(None)))]
 pub(crate) struct Once {
     #[command(flatten)]
     schedule: Schedule,
-    /// A name for the job, if several jobs with the same --every share the lock, or if the command
-    /// differs between machines
+    /// A name for the job, if several share the lock
+    ///
+    /// Give it if the jobs have the same --every, or if the command differs between machines. Under
+    /// a new name, a job runs again in the same slot
     #[arg(long = "job", value_name = "NAME", value_parser = job_name)]
     name: Option<String>,
+    /// Repeat a failed run up to N times
+    ///
     /// If the command has failed in this slot, run it again, unless it was repeated N times already.
     /// Each repetition needs a call of its own
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1000))]
@@ -137,6 +143,8 @@ struct Call<'w> {
     time: Timestamp,
     slot: Slot,
     wish: Wish,
+    /// Is `None` if the job has a name.
+    site: Option<Site>,
 }
 
 impl<'w> Call<'w> {
@@ -157,8 +165,9 @@ impl<'w> Call<'w> {
         let job = Job { name: options.name.clone(), every: options.schedule.every };
         let site = options.name.is_none().then(|| Site::of(wrapper.job, program));
         let digest = options.digest(&slot);
-        let wish = Wish { job, slot: slot.number, retries: options.retry, digest, site };
-        Ok(Self { wrapper, options, store: Store::of(&wrapper.lock), time, slot, wish })
+        let waits = options.retry > 0 || options.run.has_timeout();
+        let wish = Wish { job, slot: slot.number, retries: options.retry, digest, waits };
+        Ok(Self { wrapper, options, store: Store::of(&wrapper.lock), time, slot, wish, site })
     }
 
     /// Runs the slot or leaves it out, and returns the exit code.
@@ -218,14 +227,20 @@ impl<'w> Call<'w> {
     /// Reports that the lock is busy, unless its holder begins this call's slot. When several
     /// machines start at once, that takes a moment to show.
     fn without_lock(&self, began: Instant) -> Result<u32, Stop> {
-        let state = self.wrapper.signals.run(within(FIRST_LOOK, self.wrapper.look()))?;
-        let state = state.and_then(Result::ok).unwrap_or_default();
+        let answer =
+            self.wrapper.signals.run(within(FIRST_LOOK, self.wrapper.ask(leftovers::inspect)))?;
+        let (state, is_left_over) = answer.and_then(Result::ok).unwrap_or_default();
         let held = state.holders.first().and_then(|holder| holder.seconds).unwrap_or_default();
         let claimed_by = Instant::now() + CLAIMING.saturating_sub(Duration::from_secs_f64(held));
         while let Some(history) = self.look(STARTING)? {
             let until = match self.wish.verdict(&history, Others::MayBeAtWork) {
                 Verdict::Settled(why) => return Ok(self.leave(&history, &why)),
-                Verdict::Running(run) => return Ok(self.leave(&history, &Settled::Begun(run))),
+                // A run has no noted end, and something else has the lock.
+                Verdict::Running(Settled::Begun(run)) if has_left(&run, &state) => claimed_by,
+                Verdict::Running(_) if self.options.run.has_timeout() || is_left_over => {
+                    return Ok(self.wrapper.report_busy(&self.options.run, began, "").into());
+                }
+                Verdict::Running(why) => return Ok(self.leave(&history, &why)),
                 Verdict::Claimed => claimed_by + STARTING,
                 Verdict::Due(_) => claimed_by,
             };
@@ -274,9 +289,15 @@ impl<'w> Call<'w> {
             pid: std::process::id(),
             program: abridged(&file_name(&self.wrapper.job.program()), Run::LONGEST_PROGRAM),
             digest: self.wish.digest,
-            origin: self.wish.site.as_ref().map(|site| site.origin),
+            origin: self.site.as_ref().map(|site| site.origin),
         }
     }
+}
+
+/// Returns whether the lock has holders, and the wrapper of `run` is certainly none of them.
+fn has_left(run: &Run, state: &State) -> bool {
+    let is_other = |holder: &User| holder.pid.is_some_and(|pid| pid != run.pid);
+    !state.holders.is_empty() && state.holders.iter().all(is_other)
 }
 
 fn file_name(program: &OsStr) -> String {

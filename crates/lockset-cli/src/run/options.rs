@@ -16,6 +16,7 @@ use lockset_cli::error::BUSY;
 use super::acquire::Share;
 use super::program;
 use super::timing::Timing;
+use crate::daemon::Daemons;
 use crate::lock::{self, refuse};
 
 // The options of `lockset run`.
@@ -30,10 +31,10 @@ pub(crate) struct Call {
     #[command(flatten)]
     pub(super) run: Run,
     /// Replace this process with the command, which then holds the lock file (Unix)
-    #[arg(short = 'F', long, conflicts_with_all = ["close", "note", "kill_after"])]
+    #[arg(short = 'F', long, conflicts_with_all = ["close", "note", "kill_after"], hide_short_help = true)]
     pub(super) no_fork: bool,
     /// Release the lock of DESCRIPTOR, the number of a file that the shell has opened (Unix)
-    #[arg(short = 'u', long, conflicts_with_all = ["command", "script"])]
+    #[arg(short = 'u', long, conflicts_with_all = ["command", "script"], hide_short_help = true)]
     pub(super) unlock: bool,
 }
 
@@ -43,25 +44,34 @@ pub(crate) struct Run {
     /// Do not wait if the lock is busy
     #[arg(short = 'n', long, visible_alias = "nb", alias = "nonblocking")]
     nonblock: bool,
-    /// Wait for at most this time, such as 30, 0.5, 500ms or 2m [default: without a limit]
+    /// Wait for at most this time
+    ///
+    /// Such as 30, 0.5, 500ms or 2m [default: without a limit]
     #[arg(short = 'w', long, visible_alias = "timeout", value_name = "SECONDS", value_parser = duration)]
     wait: Option<Duration>,
     /// If the server is not there yet, wait for it, within the time of -w, even with -n [default: exit with 69]
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(super) wait_for_server: bool,
     /// The exit code if the lock is busy
-    #[arg(short = 'E', long, value_name = "CODE", default_value_t = BUSY)]
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = BUSY, hide_short_help = true)]
     conflict_exit_code: u8,
-    /// If the lock is busy, print nothing and exit with 0
+    /// If the lock is busy, exit with 0
+    ///
+    /// The call prints nothing, unless only the processes that a command has left behind hold the
+    /// lock
     #[arg(long, conflicts_with = "conflict_exit_code")]
     pub(super) skip_ok: bool,
-    /// Share the lock with other commands that use -s (not in Redlock and MySQL)
+    /// Share the lock with other commands that use -s
+    ///
+    /// Not in Redlock and MySQL
     #[arg(short = 's', long, overrides_with = "exclusive")]
     shared: bool,
     /// Hold the lock alone; this is the default
-    #[arg(short = 'x', short_alias = 'e', long)]
+    #[arg(short = 'x', short_alias = 'e', long, hide_short_help = true)]
     exclusive: bool,
-    /// Let up to N commands hold the lock at once (SQLite, Redis, etcd, ZooKeeper, leases=rows)
+    /// Let up to N commands hold the lock at once
+    ///
+    /// In SQLite, Redis, etcd and ZooKeeper, and with leases=rows
     #[arg(long, value_name = "N", conflicts_with_all = ["shared", "exclusive"])]
     permits: Option<u32>,
     #[command(flatten)]
@@ -76,6 +86,11 @@ impl Run {
 
     pub(super) fn is_try(&self) -> bool {
         self.nonblock || self.wait == Some(Duration::ZERO)
+    }
+
+    /// Returns whether `-w` gives a time to wait for the lock.
+    pub(super) const fn has_timeout(&self) -> bool {
+        self.wait.is_some() && !self.nonblock
     }
 
     pub(super) fn deadline(&self) -> Deadline {
@@ -103,33 +118,42 @@ impl Run {
 pub(super) struct Job {
     #[command(flatten)]
     pub(super) timing: Timing,
-    /// A text for `lockset status`, of at most 200 characters. It is written into a lock file,
-    /// which must have no other content
+    /// A text for `lockset status`
+    ///
+    /// It has at most 200 characters. It is written into a lock file, which must have no other
+    /// content
     #[arg(long, value_name = "TEXT")]
     pub(super) note: Option<String>,
-    /// Release the lock when the command ends by itself, even if it leaves processes behind. The
-    /// command does not inherit a lock file
+    /// Do not keep the lock for background processes
+    ///
+    /// The lock is released when the command ends by itself, even if it leaves processes behind.
+    /// The command does not inherit a lock file
     #[arg(short = 'o', long)]
     pub(super) close: bool,
     /// Accept a lock file on a network file system. Whether it excludes other machines depends on the
     /// mount
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     network_fs: bool,
     /// Report each step on stderr
     #[arg(short = 'v', long)]
     verbose: bool,
     /// Report each step on stderr, as one line of JSON
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(super) json: bool,
-    /// Run this script with `$SHELL -c`, or with /bin/sh, instead of a COMMAND
+    /// Run this script instead of a COMMAND
+    ///
+    /// It runs with `$SHELL -c`, or with /bin/sh
     #[arg(short = 'c', long = "command", value_name = "SCRIPT", allow_hyphen_values = true)]
     script: Option<OsString>,
-    #[arg(value_name = "LOCK", help = lock::HELP)]
+    #[arg(value_name = "LOCK", help = lock::SUMMARY, long_help = lock::HELP)]
     pub(super) lock: OsString,
     /// The program and its arguments, which are passed on unchanged
     #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     #[arg(required_unless_present = "script", conflicts_with = "script")]
     command: Vec<OsString>,
+    /// Whether the verb is `lead`, whose job ends together with its command.
+    #[arg(skip)]
+    pub(super) is_leader: bool,
 }
 
 impl Job {
@@ -152,6 +176,10 @@ impl Job {
 
     pub(super) const fn has_command(&self) -> bool {
         self.script.is_some() || !self.command.is_empty()
+    }
+
+    pub(super) const fn daemons(&self) -> Daemons {
+        if self.close { Daemons::All } else { Daemons::WithOwnOutput }
     }
 
     pub(super) const fn is_script(&self) -> bool {

@@ -47,10 +47,18 @@ impl Wrapper<'_> {
     /// Returns the state of the lock. Another thread asks for it, so that a signal or a deadline can
     /// end the wait for the answer.
     pub(super) async fn look(&self) -> Result<State, Error> {
+        self.ask(AnyLock::state).await
+    }
+
+    /// Like [`look`](Self::look), for any question about the lock.
+    pub(super) async fn ask<T: Send + 'static>(
+        &self,
+        question: fn(&AnyLock) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let lock = self.lock.clone();
         let (reply, answer) = oneshot::channel();
         // If the thread cannot start, `reply` is dropped, which ends the wait.
-        drop(thread::Builder::new().spawn(move || drop(reply.send(lock.state()))));
+        drop(thread::Builder::new().spawn(move || drop(reply.send(question(&lock)))));
         answer.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Other, "cannot start a thread")))
     }
 

@@ -1,9 +1,10 @@
 //! Runs the command while the wrapper holds the lock, and then releases the lock.
 
-use std::io;
+use std::cell::Cell;
 use std::pin::pin;
 use std::process::{Command, ExitStatus};
 use std::time::Instant;
+use std::{io, thread};
 
 use lockset::{End, Error, Loss, Released, RemoteLease};
 #[cfg(unix)]
@@ -13,7 +14,8 @@ use serde_json::json;
 
 use super::acquire::Held;
 use super::timing::OnLost;
-use super::{Wrapper, child, print};
+use super::{Wrapper, child, leftovers, print};
+use crate::lock::AnyLock;
 use crate::state::{roughly, seconds};
 use crate::unlock::job;
 
@@ -34,6 +36,18 @@ pub(super) trait Observer {
 }
 
 impl Observer for () {}
+
+/// What happens while a job runs.
+#[cfg_attr(windows, expect(dead_code, reason = "only Unix waits for the rest of a job"))]
+pub(super) enum Event {
+    Started,
+    /// The lease is lost, and the job goes on.
+    LossIgnored(Loss),
+    /// The wrapper waits for processes that it ends. The text names them.
+    Lingering(String),
+    /// The wrapper keeps the lease for [`leftovers`]. The text names them.
+    LeftBehind(String),
+}
 
 /// How a command has ended.
 pub(super) struct Ending {
@@ -85,12 +99,29 @@ impl Wrapper<'_> {
             let is_json = self.job.json;
             // The line is printed on another thread. A full pipe would block this thread, which has
             // to forward signals to the command.
-            drop(std::thread::Builder::new().spawn(move || print(&line, is_json)));
+            drop(thread::Builder::new().spawn(move || print(&line, is_json)));
         };
-        let ending =
-            child::run(command, self.job, lease, &self.signals, || observer.started(), warn);
+        // The result of this thread is the mark, which lasts until the handle is dropped.
+        let marking = Cell::new(None);
+        let report = |event| match event {
+            Event::Started => observer.started(),
+            Event::LossIgnored(loss) => {
+                warn("lost", &format!("the lease is lost, but the command goes on: {loss}"));
+            }
+            Event::Lingering(text) => warn("lingering", &text),
+            Event::LeftBehind(text) => {
+                warn("lingering", &text);
+                if let AnyLock::Lease(lock) = self.lock.clone() {
+                    let ttl = self.job.timing.ttl();
+                    let mark = move || leftovers::mark_lease(&lock, ttl);
+                    marking.set(thread::Builder::new().spawn(mark).ok());
+                }
+            }
+        };
+        let ending = child::run(command, self.job, lease, &self.signals, report);
+        drop(marking);
         #[cfg(unix)]
-        drop(inherited);
+        inherited.into_iter().for_each(leftovers::mark_file);
         // Whether the server has confirmed that the lease has outlasted the job.
         let mut is_confirmed = false;
         let ending = ending.map(|mut ending| {
@@ -173,8 +204,9 @@ impl Wrapper<'_> {
             // If a child of the command outlives the command, the child keeps the lock, as with
             // flock(1). Dropping the guard would unlock the file for that child, too. So the
             // wrapper leaks the guard, and the kernel closes the wrapper's descriptor when the
-            // wrapper ends. On Windows, no child has the lock.
-            Held::File(guard) if cfg!(unix) => std::mem::forget(guard),
+            // wrapper ends. On Windows, no child has the lock. A leader's job has ended, and its
+            // daemons must not keep a standby out.
+            Held::File(guard) if cfg!(unix) && !self.job.is_leader => std::mem::forget(guard),
             Held::File(guard) => drop(guard),
             Held::Lease(lease) => match lease.release() {
                 Ok(Released::AlreadyLost(loss)) => return Some(loss),

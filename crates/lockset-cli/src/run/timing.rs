@@ -8,17 +8,19 @@ use super::options::duration;
 
 #[derive(Args)]
 pub(super) struct Timing {
-    /// How long a lease lasts unless it is renewed. If this machine dies, others wait that long
-    /// [default: 10, or four times --kill-after if that is more]
+    /// How long a lease lasts unless it is renewed
+    ///
+    /// If this machine dies, others wait that long [default: 10, or four times --kill-after if that
+    /// is more]
     #[arg(long, value_name = "SECONDS", value_parser = duration)]
     ttl: Option<Duration>,
     /// What to do with the command if the lease is lost
-    #[arg(long, value_enum, value_name = "ACTION", default_value = "term")]
+    #[arg(long, value_enum, value_name = "ACTION", default_value = "term", hide_short_help = true)]
     pub(super) on_lost: OnLost,
     /// Send KILL if the command and its children have not ended this long after a TERM. After the
     /// loss of a lease, the time is at most a quarter of the TTL [default: that quarter after a
-    /// loss, otherwise never]
-    #[arg(short = 'k', long, value_name = "SECONDS", value_parser = duration)]
+    /// loss, 10 when a leader's command has ended by itself, otherwise never]
+    #[arg(short = 'k', long, value_name = "SECONDS", value_parser = duration, hide_short_help = true)]
     pub(super) kill_after: Option<Duration>,
 }
 

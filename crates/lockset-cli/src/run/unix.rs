@@ -3,11 +3,14 @@
 pub(super) mod child;
 pub(super) mod flock;
 pub(crate) mod guard;
+#[cfg(target_os = "linux")]
+mod helper;
 mod job;
 mod launch;
+#[cfg(target_os = "linux")]
+mod listener;
 #[cfg(target_os = "linux")]
 mod relay;
 pub(super) mod signals;
 mod terminal;
 mod tree;
-mod witness;

@@ -8,6 +8,7 @@ use std::fs::{File, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::daemon::Daemons;
 use crate::process::{Process, Signal};
 
 /// Returns the variable by which the job of this wrapper is found after the wrapper's death.
@@ -48,9 +49,14 @@ pub(crate) struct Job {
     members: Vec<Process>,
     /// The process groups that members lead or have led, as long as they are not empty.
     groups: Vec<u32>,
+    daemons: Daemons,
 }
 
 impl Job {
+    pub(crate) fn without(daemons: Daemons) -> Self {
+        Self { daemons, ..Self::default() }
+    }
+
     /// Adds the descendants of this wrapper.
     pub(crate) fn add_wrapper(&mut self, wrapper: Process) {
         if !self.wrappers.iter().any(|known| known.is(&wrapper)) {
@@ -80,12 +86,14 @@ impl Job {
                 || belongs(process)
         });
         let mut visited = 0;
-        while let Some(&Process { pid, group, .. }) = found.get(visited) {
+        while let Some(&parent @ Process { pid, group, .. }) = found.get(visited) {
             visited += 1;
             if pid == group && !self.groups.contains(&group) {
                 self.groups.push(group);
             }
-            found.extend(rest.extract_if(.., |other| other.parent == pid || other.group == pid));
+            let is_child =
+                |other: &Process| other.parent == pid && !self.daemons.include(other, &parent, all);
+            found.extend(rest.extract_if(.., |other| is_child(other) || other.group == pid));
         }
         // A guard ends by itself, and has to outlive its job.
         found.retain(|process| !process.is_guard());

@@ -106,7 +106,7 @@ impl Case<'_> {
         let AfterLoss::Ends { grace, .. } = after_loss else {
             return self.revoke(Fate::Running, &format!("its job goes on: {running}"));
         };
-        let mut job = Job::default();
+        let mut job = Job::without(self.holder.details.daemons);
         let belongs = |process: &Process| Some(process.session) == session && is_marked(process);
         let left = self.end(grace, || job.members(&Process::others(), belongs));
         match &survivors()[..] {
@@ -123,7 +123,7 @@ impl Case<'_> {
             return self.free_unseen();
         };
         let Some(_claim) = Claim::on(&wrapper) else { return self.free_unseen() };
-        let mut job = Job::default();
+        let mut job = Job::without(self.holder.details.daemons);
         job.add_wrapper(wrapper);
         let is_marked = is_marked_by(wrapper.pid, wrapper.start);
         // As for the wrapper itself, a daemon with a session of its own is no part of the job.

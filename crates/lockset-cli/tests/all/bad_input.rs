@@ -392,6 +392,7 @@ fn slip_is_not_a_local_lock() {
         let done = call(&["run", lock, "true"]);
         assert!(done.status.success(), "{lock}: {}", String::from_utf8_lossy(&done.stderr));
     }
+    fs::remove_file(dir.path().join("LOCK")).unwrap();
     let done = call(&["run", "LOCK", "true"]);
     assert!(done.status.success());
     assert!(String::from_utf8_lossy(&done.stderr).contains("write ./LOCK, or env:LOCK"));

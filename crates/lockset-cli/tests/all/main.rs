@@ -64,6 +64,16 @@ fn printed(args: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
+#[test]
+fn short_help_fits_on_one_screen() {
+    for verb in ["", "run", "once", "lead", "status", "unlock", "list", "tour", "compare"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_lockset"));
+        let done = command.args(verb.split_whitespace()).arg("-h").env("COLUMNS", "80").output();
+        let help = String::from_utf8(done.unwrap().stdout).unwrap();
+        assert!((5..=24).contains(&help.lines().count()), "{help}");
+    }
+}
+
 /// With `LOCKSET_WRITE=1`, this test writes the page `docs/src/options.md`.
 // Not on Windows: it compares a page of the book, which Linux writes.
 #[cfg(target_os = "linux")]

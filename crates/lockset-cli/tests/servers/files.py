@@ -171,4 +171,12 @@ def network_file_system_needs_an_option(b):
     equal(b.call([*on_nfs, "unlock", b.lock]).returncode, BUSY)
 
 
+@case()
+def file_that_exists_is_no_slip(b):
+    for name in "localhost", "10.0.0.5", "null", "BACKUP_SERVER", "a%b%c.lock", "Outer$Inner.lock", "LOCK":
+        (b.dir / name).touch()
+        done = b.call([LOCKSET, "run", name, "flock", "-nE", "9", name, "true"])
+        equal((done.returncode, done.stderr), (9, b""))
+
+
 main()

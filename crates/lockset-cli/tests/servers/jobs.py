@@ -202,7 +202,8 @@ def lease_waits_for_a_background_worker(b):
     worker = "sh -c 'echo $$; exec cat <&7 >/dev/null 2>&1' &"
     as_under_su = f"setsid -fw sh -c {shlex.quote(worker)}"
     for text in worker, "setsid sh -c 'echo $$; exec cat' <&7 &", as_under_su:
-        wrapper = b.hold(["--json"], script(f"{text}\nexit 5"))
+        words = b.words(["--json"], script(f"{text}\nexit 5"))
+        wrapper = b.ready(b.start(["env", "--default-signal", *words]))
         events = (json.loads(text) for text in wrapper.stderr)
         event = next(event for event in events if event["event"] == "lingering")
         assert f"{wrapper.pids[0]} (" in event["message"], event
@@ -223,7 +224,7 @@ def background_worker_gets_the_signals_of_its_script(b):
 @case(HAS_LEASE)
 def signal_that_ends_a_background_worker_is_no_success(b):
     once = ["once", "--every", "366d", "--retry", "9"]
-    for verb in ["run"], ["lead"], once:
+    for verb in ["run"], once:
         for signal in SIGTERM, SIGINT, SIGHUP:
             words = [LOCKSET, *verb, b.lock, *script("sleep 600 & echo $$ $!")]
             wrapper = b.ready(b.start(["env", "--default-signal", *words]))
@@ -252,11 +253,34 @@ def processes_from_before_the_wrapper_are_left_alone(b):
     assert not have_ended(strangers)
 
 
-@case(like_flock=True)
-def command_may_start_a_session(b):
-    wrapper = b.hold([], ["setsid", "sh", "-c", "echo $$; read line; exit 4"])
-    assert not b.is_free()
-    equal(end(wrapper), 4)
+@case()
+def signals_to_the_jobs_group_spare_its_caller(b):
+    terminal = Terminal(b)
+    # Without the terminal as its stdin, the job does not get the terminal.
+    for stdin in "", "</dev/null":
+        for signal, group in (SIGTERM, "0"), (SIGTERM, "-$$"), (SIGINT, "0"), (SIGHUP, "0"):
+            words = shlex.join(b.words([], ["bash", "-c", f"kill -{signal:d} -- {group}"]))
+            caller = ["sh", "-c", f"{words} {stdin}; echo code-$?"]
+            assert f"code-{128 + signal}" in terminal.type(shlex.join(caller) + "\n", r"[\s\S]*?ready> ")[0]
+            equal(b.call(caller).stdout.decode(), f"code-{128 + signal}\n")
+
+
+@case()
+def ctrl_c_reaches_the_caller_of_a_job_that_has_the_terminal(b):
+    job = ["sh", "-c", "trap 'exit 3' INT; echo pid-$$.; while :; do sleep 0.1; done"]
+    terminal = Terminal(b)
+    for command in job, [LOCKSET, "run", "inner.lock", *job]:
+        text = f"trap 'echo interrupted' INT; {shlex.join(b.words([], command))}; echo code-$?"
+        b.pids.append(int(terminal.type(shlex.join(["sh", "-c", text]) + "\n", r"pid-(\d+)\.")[1]))
+        terminal.type("\x03", r"interrupted\s+code-3")
+
+
+@case()
+def term_to_the_wrappers_children_ends_the_job(b):
+    wrapper = b.hold()
+    for child in children(wrapper.pid):
+        b.call(["sh", "-c", f"kill {child}"])
+    equal(wrapper.wait(PATIENCE), 128 + SIGTERM)
 
 
 @case()
@@ -395,6 +419,15 @@ def prompts_work(b):
 
 
 @case(like_flock=True)
+def prompt_that_cannot_wait_for_the_terminal_works_in_a_script(b):
+    words = shlex.join(b.words([], ["openssl", "passwd", "-1", "-noverify"]))
+    terminal = Terminal(b)
+    for output in "", ">hash":
+        terminal.type(shlex.join(["sh", "-c", f"{words} {output}; echo code-$?"]) + "\n", "Password")
+        equal(terminal.type("secret\n", r"code-(\d+)\s")[1], "0")
+
+
+@case(like_flock=True)
 def prompt_works_after_bg_and_fg(b):
     os.mkfifo(b.dir / "go")
     command = ["sh", "-c", "echo pid-$$.; read go <go; read word; echo got-$word"]
@@ -440,7 +473,7 @@ def signals_arrive_once_on_a_terminal(b):
     terminal.type("\x03", "")
     arrives_once(SIGINT)
     for signal in SIGHUP, SIGINT, SIGUSR1, SIGTERM:
-        os.killpg(os.getpgid(command), signal)
+        os.killpg(os.getpgid(wrapper), signal)
         arrives_once(signal)
         os.kill(wrapper, signal)
         arrives_once(signal)

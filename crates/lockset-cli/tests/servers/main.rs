@@ -19,7 +19,7 @@ static PROCESSORS: RwLock<()> = RwLock::new(());
 
 /// The scripts whose cases run with each kind of lock.
 const SCRIPTS: &[&str] =
-    &["cases.py", "holders.py", "jobs.py", "recipes.py", "slots.py", "waits.py"];
+    &["cases.py", "daemons.py", "holders.py", "jobs.py", "recipes.py", "slots.py", "waits.py"];
 
 /// Defines the tests of `lockset run` and the related subcommands for each kind of lock. `$start`
 /// returns the servers and their URL.
@@ -64,14 +64,14 @@ kinds! {
 }
 
 #[test]
-fn nights_around_a_change_of_clocks_run_once_or_fail_aloud() {
+fn nights_around_a_change_of_clocks_run_once_or_are_reported() {
     let redis = Redis::start().unwrap();
     script("nights.py", &redis.url(), &["2027-03-26", "5"]);
 }
 
 #[test]
 #[ignore = "slow: cargo xtask prove"]
-fn a_thousand_nights_run_once_or_fail_aloud() {
+fn a_thousand_nights_run_once_or_are_reported() {
     let redis = Redis::start().unwrap();
     script("nights.py", &redis.url(), &["2027-03-01", "250"]);
 }

@@ -4,7 +4,8 @@
 
 The processes and the server are real. The wall clocks are wrong, answers get lost, machines are cut
 off or down, and commands cannot start. Each night, the job has to run once, or a machine has to
-exit with an error. A machine that is minutes early may also make up for the night before.
+say why not. A machine that is minutes early may also make up for the night before. If such calls
+are the rule, `status` has to report the night.
 """
 
 import random
@@ -16,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, timezone
 from pathlib import Path
-from subprocess import DEVNULL, PIPE, Popen
+from subprocess import DEVNULL, PIPE, Popen, check_output
 from time import monotonic
 from zoneinfo import ZoneInfo
 
@@ -89,7 +90,7 @@ def start(moment, words):
 def fleet(name, folder):
     at, options, has_hourly_job = FLEETS[name]
     dice, lock = random.Random(f"{SEED} {name}"), f"#{folder.name}/{list(FLEETS).index(name)}"
-    seen, slots, missed = Counter(), set(), None
+    seen, slots, missed, was_early = Counter(), set(), None, False
     for night in (FIRST + timedelta(days=days) for days in range(NIGHTS)):
         moment = scheduled(night, at)
         # The scheduler of the whole fleet, or of one machine, may be far off.
@@ -107,14 +108,18 @@ def fleet(name, folder):
         for call in hourly:
             equal(call.communicate(timeout=5 * PATIENCE), ("ran\n", ""))
         runs = sorted(slot for printed, *_ in ends for slot in printed.split())
-        has_failed = any(code != 0 for *_, code in ends)
+        is_reported = any(said for _, said, _ in ends)
         story = f"{name}, {night}: {ends}, skews {[round(skew) for _, _, skew, _ in machines]}"
 
         assert len(set(runs) - slots) == len(runs), f"a slot has run twice: {story}"
         assert all(said or code == 0 for _, said, code in ends), f"an error has no message: {story}"
         is_early = any(skew < -45 for _, _, skew, _ in machines)
+        if not runs and not is_reported and was_early:
+            status = check_output([LOCKSET, "status", SERVER + lock], env=clock(f"{night} 08:00:00"))
+            is_reported = b"no run of the job with --every 1d" in status
+        was_early = is_early
         makes_up = len(runs) == 2 and is_early and missed is not False
-        assert len(runs) == 1 or makes_up or not runs and has_failed, story
+        assert len(runs) == 1 or makes_up or not runs and is_reported, story
         # Only a machine that is cut off can take the night from a machine that is in order.
         is_cut = any(wire.has_lost and wire.stays_broken for _, wire, *_ in machines)
         is_in_order = any(can and skew > -45 and not wire.has_lost for _, wire, skew, can in machines)
@@ -123,7 +128,7 @@ def fleet(name, folder):
         slots.update(runs)
         missed = not any(run.startswith(str(night)) for run in runs)
         seen["nights"] += 1
-        seen[["with errors and no run", "with one run", "that also make up for the last"][len(runs)]] += 1
+        seen[["with a report and no run", "with one run", "that also make up for the last"][len(runs)]] += 1
         for _, wire, skew, can_start in machines:
             wire.close()
             seen["lost answers"] += wire.has_lost

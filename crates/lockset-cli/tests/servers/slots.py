@@ -66,23 +66,34 @@ def early_call_waits_for_its_slot(b):
 @case()
 def call_that_misses_its_slot_says_so(b):
     equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
-    # A call by hand in the meantime makes no difference.
-    equal(once(b, "2027-01-10 18:00:00"), SILENT)
-    said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "match the scheduler")
+    said(once(b, "2027-01-11 01:25:00"), 0, "the next slot begins in")
     equal(once(b, "2027-01-11 01:30:01"), ran("2027-01-11T01:30:00"))
     equal(once(b, "2027-01-11 01:25:00"), SILENT)
+    equal(once(b, "2027-01-12 01:30:01"), ran("2027-01-12T01:30:00"))
+    said(once(b, "2027-01-13 01:25:00"), 0, "the next slot begins in")
+
+
+@case()
+def fleet_that_is_spread_over_the_slot_does_not_fail(b):
+    for hour in "01", "02", "03":
+        assert once(b, f"2027-01-10 {hour}:03:00", ["--every", "1h"])[1]
+        late = once(b, f"2027-01-10 {hour}:56:00", ["--every", "1h"])
+        if hour == "01":
+            said(late, 0, "the job has run in it")
+        else:
+            equal(late, SILENT)
 
 
 @case()
 def summer_time_in_another_zone_is_no_silent_loss(b):
     equal(once(b, "2027-03-28 01:30:00", ["--every", "1d"]), ran("2027-03-28T00:00:00"))
-    said(once(b, "2027-03-29 01:30:00", ["--every", "1d"]), LEFT_OUT, "--zone")
+    said(once(b, "2027-03-29 01:30:00", ["--every", "1d"]), 0, "--zone")
 
 
 @case()
 def trial_by_hand_hides_no_wrong_zone(b):
     equal(once(b, "2027-07-05 16:00:00", NIGHTLY[:4]), ran("2027-07-05T01:30:00"))
-    said(once(b, "2027-07-06 01:30:01", NIGHTLY[:4]), 0, "if the slot in 119 min is meant")
+    said(once(b, "2027-07-06 01:30:01", NIGHTLY[:4]), 0, "the next slot begins in 119 min")
     # A scheduler that always calls twice hears that only once.
     equal(once(b, "2027-07-06 16:00:00", NIGHTLY[:4]), ran("2027-07-06T01:30:00"))
     equal(once(b, "2027-07-07 01:30:01", NIGHTLY[:4]), SILENT)
@@ -146,7 +157,7 @@ def frequent_job_does_not_crowd_out_a_rare_one(b):
 @case()
 def second_job_without_a_name_is_skipped_aloud(b):
     equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
-    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["echo", "other"]), 0, "--job NAME")
+    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["echo", "other"]), 0, "from the next slot on, give each job its own --job NAME")
     said(once(b, "2027-01-10 12:00:00", NIGHTLY[:4]), 0, "--zone")
     equal(once(b, "2027-01-10 01:30:02", NIGHTLY, ["/bin/sh", *ECHO[1:]]), SILENT)
     named = [*NIGHTLY, "--job", "report"]
@@ -190,10 +201,25 @@ def program_of_the_same_name_is_skipped_aloud(b):
         install(b, folder, "exit 3")
     equal(once_in(b, ".", [f"{b.dir}/shop/job"])[0], 3)
     equal(once_in(b, ".", ["./shop//job"]), SILENT)
-    for options in [], ["--retry", "1"]:
-        said(once_in(b, ".", [f"{b.dir}/blog/job"], options), 0, "another file")
-        said(once_in(b, "blog", ["./job"], options), 0, "another file")
-    equal(once_in(b, "blog", ["../shop/job"], ["--retry", "1"])[0], 3)
+    said(once_in(b, ".", [f"{b.dir}/blog/job"]), 0, "another file")
+    said(once_in(b, "blog", ["./job"]), 0, "another file")
+
+
+@case()
+def retry_runs_a_new_release_and_fails_for_another_command(b):
+    install(b, "1", "exit 3")
+    install(b, "2", "echo mended")
+    equal(once_in(b, "1", ["./job"])[0], 3)
+    said(once_in(b, "2", ["./job", "other"], ["--retry", "1"]), LEFT_OUT, "another command")
+    equal(once_in(b, "2", ["./job"], ["--retry", "1"]), ran("mended"))
+
+
+@case()
+def retry_behind_leftovers_says_so(b):
+    job = ["sh", "-c", "sleep 600 & echo $!; exit 1"]
+    b.ready(b.start(words(b, NIGHTLY, job), env=clock("2027-01-10 01:30:00")))
+    retry = lambda: once(b, "2027-01-10 01:30:01", [*NIGHTLY, "-n", "--retry", "1"], job)
+    eventually("it says so", lambda: "with -o" in retry()[2])
 
 
 @case()
@@ -249,6 +275,32 @@ def calls_leave_while_their_slot_runs(b):
 
 
 @case()
+def call_with_a_timeout_waits_for_the_job(b):
+    first = running(b, "2027-01-10 01:30:00")
+    # This call leaves as soon as the start is noted.
+    equal(once(b, "2027-01-10 01:30:01", NIGHTLY, HOLD), SILENT)
+    said(once(b, "2027-01-10 01:30:01", [*NIGHTLY, "-w", "0.3"], HOLD), BUSY, "gave up")
+    said(once(b, "2027-01-10 01:30:01", [*NIGHTLY, "-w", "0"], HOLD), BUSY, "held by")
+    b.until_waiting(0)
+    second = b.start(words(b, [*NIGHTLY, "-w", "1h"], HOLD), env=clock("2027-01-10 01:30:01"))
+    b.until_waiting(1)
+    equal((end(first), end(second), second.stdout.read(), second.stderr.read()), (0, 0, b"", b""))
+    # It does not wait for another job.
+    b.hold()
+    equal(once(b, "2027-01-10 01:30:01", [*NIGHTLY, "-w", "1h"], HOLD), SILENT)
+
+
+@case(KIND in ("file", "sqlite"))
+def retry_of_a_dead_run_fails_behind_another_job(b):
+    first = running(b, "2027-01-10 01:30:00")
+    equal(once(b, "2027-01-10 01:30:01", NIGHTLY, HOLD), SILENT)
+    first.kill()
+    end(first)
+    b.hold()
+    said(once(b, "2027-01-10 01:30:01", [*NIGHTLY, "-n", "--retry", "1"], HOLD), BUSY, "leaves out")
+
+
+@case()
 def fleet_that_does_not_wait_is_silent(b):
     for day in range(10, 13):
         fleet = [b.start(words(b, [*NIGHTLY, "-n"]), env=clock(f"2027-01-{day} 01:30:00")) for _ in range(3)]
@@ -278,8 +330,8 @@ def failed_slot_is_repeated_on_request(b):
     attempt = lambda *options: once(b, "2027-01-10 02:00:00", [*NIGHTLY, *options], fail)
     (b.dir / "code").write_text("3")
     equal([attempt(), attempt()], [(3, "ran", ""), SILENT])
-    said(once(b, "2027-01-10 02:00:00", [*NIGHTLY, "--retry", "1"]), 0, "another command")
-    equal([attempt("--retry", "1"), attempt("--retry", "1")], [(3, "ran", ""), SILENT])
+    equal(attempt("--retry", "1"), (3, "ran", ""))
+    said(attempt("--retry", "1"), LEFT_OUT, "the retries are used up")
     equal(slots(b, "result", "code", "attempt"), [("failed", 3, 2)])
     assert b"failed with exit code 3" in b.verb("status").stdout
     (b.dir / "code").write_text("0")
@@ -409,10 +461,12 @@ def record_without_notes_counts(b):
     without_notes(b)
     equal(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "--retry", "1"]), SILENT)
     equal(slots(b, "slot", "result")[0], ("2027-01-10T01:30:00", "unknown"))
-    said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "match the scheduler")
+    holder = b.hold()
+    said(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "-w", "0.3"]), BUSY, "gave up")
+    end(holder)
     equal(once(b, "2027-01-11 01:30:00")[0], 0)
     without_notes(b)
-    said(once(b, "2027-01-12 00:30:00"), 0, "match the scheduler")
+    said(once(b, "2027-01-12 00:30:00"), 0, "the next slot begins in")
     for hour in "00", "01":
         equal(once(b, f"2027-01-12 {hour}:00:00", ["--every", "1h"])[0], 0)
     without_notes(b)

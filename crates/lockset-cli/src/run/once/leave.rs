@@ -1,8 +1,7 @@
 //! What a call says and notes when it leaves its job out.
 //!
-//! A slot that is taken is usually no news. But the call may be meant for the next slot, and come
-//! early because of a wrong clock, zone or `--at`. Only the job's earlier calls tell the two apart:
-//! a scheduler that calls several times in a slot does not mind such a call.
+//! A slot that is taken is usually no news. If the call differs from the one that has taken the
+//! slot, it says how. Only the user knows whether another job or the next slot was meant.
 
 use lockset::remote::holder::host;
 use lockset_cli::error::{LEFT_OUT, USAGE};
@@ -17,32 +16,30 @@ use crate::state::roughly;
 /// Shorter slots, in seconds, are polled by a loop, because cron cannot start them.
 const SHORTEST_SCHEDULED: i64 = 60;
 
-const ADVICE: &str = "make --at, --on and --zone match the scheduler, and check the clock";
-
 impl Call<'_> {
     /// Reports why the job is left out, and returns the exit code.
     pub(super) fn leave(&self, history: &History, why: &Settled) -> u32 {
         let start = self.slot.start;
         let fields = json!({ "slot": start.to_string() });
         if matches!(why, Settled::Begun(run) if self.is_part_of(run)) {
-            let text = "the job has not run: its own wrapper has taken the slot; call `lockset \
-                        once` in only one of the two places";
+            let text = "this call is skipped, because its own wrapper has taken the slot; call \
+                        `lockset once` in only one of the two places";
             self.wrapper.warn("error", text, fields);
             return USAGE.into();
         }
         self.note_skip(history);
-        if let Some(text) = self.refusal(history, why) {
-            self.wrapper.warn("error", &format!("the job has not run: {text}"), fields);
+        let skipped = |reason| format!("skipped the slot of {start}, because {reason}");
+        if let Some(reason) = refusal(why) {
+            self.wrapper.warn("error", &skipped(reason), fields);
             return LEFT_OUT.into();
         }
-        if let Some(doubt) = self.doubt(history, why) {
-            let text = format!("skipped the slot of {start}, because {doubt}");
-            self.wrapper.warn("skipped", &text, fields);
+        if let Some(reason) = self.other_job(why).or_else(|| self.lateness(history)) {
+            self.wrapper.warn("skipped", &skipped(reason), fields);
             return 0;
         }
         let mut text = format!("skipped, because the job has already run in the slot of {start}");
         if let Settled::Begun(run) = why {
-            text += &failure(run).unwrap_or_default();
+            text += &outcome(run);
         }
         // A person who types the command would take silence for a run.
         self.wrapper.inform("skipped", &text, fields);
@@ -56,82 +53,47 @@ impl Call<'_> {
             && self.wrapper.is_inside(run.pid)
     }
 
-    /// Returns why the call has to fail, if it has to.
-    fn refusal(&self, history: &History, why: &Settled) -> Option<String> {
-        let start = self.slot.start;
-        match why {
-            Settled::Doubtful(run) => Some(format!(
-                "{} on {} has claimed the slot of {start}, but it is unknown whether its command \
-                 has started; to run it anyway, add --retry 1",
-                run.pid, run.host
-            )),
-            Settled::Forgotten => {
-                Some(format!("the slot of {start} is older than the history; check the clock"))
-            }
-            Settled::Begun(_) | Settled::Foreign | Settled::Ambiguous => {
-                let whole_slot = self.slot.length - self.slot.allowance();
-                let first = history.calls(&self.wish.job, self.wish.slot).min()?;
-                let passed = self.time.as_second() - first;
-                (passed >= whole_slot && self.is_unexpected(history)).then(|| {
-                    format!(
-                        "this call comes {} after the first one in the slot of {start}, which is \
-                         taken; {ADVICE}",
-                        roughly(passed as f64)
-                    )
-                })
-            }
-        }
-    }
-
-    /// Returns why the run of this slot may not be the one that the call is meant for.
-    fn doubt(&self, history: &History, why: &Settled) -> Option<String> {
-        let other_job = |run: &Run, how: &str| {
-            Some(format!(
-                "{} on {} has run it {how}; give each job its own --job NAME, the same on all \
-                 machines",
-                run.program, run.host
-            ))
-        };
-        match why {
-            Settled::Begun(run) if run.digest != self.wish.digest => {
-                other_job(run, "with another command or --zone")
-            }
-            Settled::Begun(run) if self.wish.has_other_program(run) => {
-                other_job(run, "with another file of that name")
-            }
-            Settled::Begun(run) if self.wish.has_other_folder(run) => {
-                other_job(run, "in another working folder")
-            }
+    /// Returns how the run of this slot differs from this call.
+    fn other_job(&self, why: &Settled) -> Option<String> {
+        let run = match why {
+            Settled::Begun(run) => run,
             Settled::Ambiguous => {
-                Some("an older version of lockset has run it, perhaps for another job".into())
+                return Some(
+                    "an older version of lockset has run it, perhaps for another job".into(),
+                );
             }
-            // A trial by hand may have taken the slot of a schedule that does not fit.
-            _ => {
-                let left = self.slot.end - self.time.as_second();
-                let is_first_skip = history.skips_of(&self.wish.job).next().is_none();
-                let is_late = left < self.slot.allowance() * 3 / 2;
-                (is_late && self.is_unexpected(history) && is_first_skip).then(|| {
-                    let left = roughly(left as f64);
-                    format!("the job has run in it; if the slot in {left} is meant, {ADVICE}")
-                })
-            }
-        }
+            _ => return None,
+        };
+        let how = match &self.site {
+            _ if run.digest != self.wish.digest => "with another command or --zone",
+            Some(site) if site.has_other_program(run) => "with another file of that name",
+            Some(site) if site.has_other_folder(run) => "in another working folder",
+            _ => return None,
+        };
+        Some(format!(
+            "{} on {} has run it {how}{}; from the next slot on, give each job its own --job NAME \
+             on all machines, but not sooner, or it runs twice",
+            run.program,
+            run.host,
+            outcome(run)
+        ))
     }
 
-    /// Returns whether the call is no poll: it ends a long pause that differs from the one before,
-    /// and the job has not begun the next slot either.
-    fn is_unexpected(&self, history: &History) -> bool {
+    /// Returns how near the next slot is, if this call comes just before it, long after the run, and
+    /// no other call was skipped in this slot or the one before.
+    fn lateness(&self, history: &History) -> Option<String> {
         let Wish { job, slot, .. } = &self.wish;
-        let next = slot + self.slot.length.cast_unsigned();
-        let is_next_begun = history.runs_in(job, next).any(|run| run.stage.has_started());
+        let left = self.slot.end - self.time.as_second();
         let allowance = self.slot.allowance();
-        let pause = self.pause(history).unwrap_or(self.slot.length);
-        let is_like = |skip: &Skip| {
-            skip.slot == *slot
-                && skip.pause.is_some_and(|before| (pause - before).abs() <= allowance)
-        };
-        let is_regular = pause <= allowance * 2 || history.skips_of(job).any(is_like);
-        self.slot.length >= SHORTEST_SCHEDULED && !is_regular && !is_next_begun
+        let is_late = left < allowance * 3 / 2
+            && self.pause(history).is_none_or(|pause| pause > allowance * 2);
+        let is_usual = history
+            .skips_of(job)
+            .any(|skip| skip.slot.saturating_add(job.every.longest()) >= *slot);
+        (is_late && !is_usual && self.slot.length >= SHORTEST_SCHEDULED).then(|| {
+            let left = roughly(left as f64);
+            format!("the job has run in it; by --at and --zone, the next slot begins in {left}")
+        })
     }
 
     /// Returns the seconds since the job's last noted call in this slot.
@@ -149,19 +111,46 @@ impl Call<'_> {
             let skipped = self.time.as_second();
             let skip = Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped, pause };
             let note = Note::Skip(skip);
-            // Without the note, a later call complains.
+            // Without the note, a later call may print a message.
             drop(self.store.note(&note.to_text(), &history.outdated_by(&note)));
         }
     }
 }
 
-/// Returns the end of a sentence about a run that has failed.
-fn failure(run: &Run) -> Option<String> {
-    let how = match run.stage {
-        Stage::Exited(code @ 1..) => format!("has failed with exit code {code}"),
-        Stage::Lost => "has lost its lease".into(),
-        Stage::Started | Stage::Claimed => "has no known end yet".into(),
-        _ => return None,
-    };
-    Some(format!(", and {how}; --retry {} repeats a failed run", run.attempt))
+/// Returns why the call has to fail, if it has to.
+fn refusal(why: &Settled) -> Option<String> {
+    match why {
+        Settled::Doubtful(run) => Some(format!(
+            "{} on {} has claimed it, and it is unknown whether its command has started; check \
+             that, since --retry 1 runs the job even if it has",
+            run.pid, run.host
+        )),
+        Settled::Exhausted(run) => Some(format!(
+            "the retries are used up: the job has had {} attempts{}",
+            run.attempt,
+            outcome(run)
+        )),
+        Settled::OtherFailure(run) => Some(format!(
+            "{} on {} has failed in it with another command or --zone, and --retry repeats only the \
+             same command; to run this one, use `lockset run`",
+            run.program, run.host
+        )),
+        Settled::Forgotten => Some("it is older than the history; check the clock".into()),
+        Settled::Begun(_) | Settled::Foreign | Settled::Ambiguous => None,
+    }
+}
+
+/// Returns the end of a sentence about a run, which is empty if the run has succeeded.
+fn outcome(run: &Run) -> String {
+    match run.stage {
+        Stage::Exited(code @ 1..) => {
+            format!(
+                ", and has failed with exit code {code}; --retry {} repeats that command",
+                run.attempt
+            )
+        }
+        Stage::Lost => ", and has lost its lease".into(),
+        Stage::Started | Stage::Claimed => ", and has no known end yet".into(),
+        _ => String::new(),
+    }
 }

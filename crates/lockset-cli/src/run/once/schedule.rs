@@ -25,15 +25,19 @@ pub(super) struct Schedule {
     /// The length of a slot, such as 15m, 6h, 1d, 1w or 1mo
     #[arg(long, value_name = "TIME", value_parser = period)]
     pub(super) every: Period,
-    /// The day on which a weekly or monthly slot begins: mon to sun, or 1 to 31. A shorter month
-    /// takes its last day [default: mon, or 1]
+    /// The day on which a weekly or monthly slot begins
+    ///
+    /// mon to sun, or 1 to 31. A shorter month takes its last day [default: mon, or 1]
     #[arg(long, value_name = "DAY", value_parser = day)]
     on: Option<Day>,
-    /// A time of day at which a slot begins. Give the time at which the job is scheduled
+    /// The time at which a slot begins
+    ///
+    /// Give the time at which the job is scheduled
     #[arg(long, value_name = "HH:MM", default_value = "00:00", value_parser = time_of_day)]
     at: Time,
-    /// The time zone of the slots, such as Europe/Berlin. Give the scheduler's zone, and the same
-    /// on all machines
+    /// The time zone of the slots
+    ///
+    /// Such as Europe/Berlin. Give the scheduler's zone, and the same on all machines
     #[arg(long, value_name = "ZONE", default_value = "UTC", value_parser = zone)]
     zone: TimeZone,
 }

@@ -98,8 +98,7 @@ impl<'s> Turn<'s> {
                 && !other.stage.is_given_up()
         };
         if history.runs_in(&self.run.job, self.run.slot).any(is_rival) {
-            let why =
-                "the command has not run, because another call has claimed the slot meanwhile";
+            let why = "skipped, because another call has claimed the slot meanwhile";
             return Err(Error::new(ErrorKind::Lost, why));
         }
         Ok(())

@@ -1,6 +1,5 @@
 //! Decides from the history of a lock whether a call has to run its slot.
 
-use super::origin::Site;
 use crate::history::History;
 use crate::history::note::{Job, Run, Stage};
 
@@ -12,8 +11,8 @@ pub(super) struct Wish {
     pub(super) retries: u32,
     /// See [`Run::digest`].
     pub(super) digest: u32,
-    /// Is `None` if the job has a name.
-    pub(super) site: Option<Site>,
+    /// Whether the call waits for the end of a run that is at work.
+    pub(super) waits: bool,
 }
 
 /// What the caller knows about the runs that have no noted end.
@@ -30,8 +29,8 @@ pub(super) enum Verdict {
     Due(u32),
     /// Another call is about to start the command, which may yet fail.
     Claimed,
-    /// The command runs, and this call would repeat it after a failure.
-    Running(Run),
+    /// The command may be at work, and this call waits for its end.
+    Running(Settled),
     Settled(Settled),
 }
 
@@ -40,6 +39,10 @@ pub(super) enum Verdict {
 pub(super) enum Settled {
     /// This job has begun the slot.
     Begun(Run),
+    /// This job has failed in the slot, and has been repeated as often as the call allows.
+    Exhausted(Run),
+    /// Another command has failed in the slot, and a retry with this one would hide that.
+    OtherFailure(Run),
     /// A program that leaves no notes has begun the slot.
     Foreign,
     /// Like `Foreign`, but the lock has several jobs, so that program may have run another one.
@@ -71,6 +74,9 @@ impl Wish {
         match runs().last() {
             Some(_) if self.retries > 0 => Verdict::Due(2),
             Some(run) => Verdict::Settled(Settled::Doubtful(run.clone())),
+            None if self.waits && others == Others::MayBeAtWork => {
+                Verdict::Running(self.foreign(history))
+            }
             None => Verdict::Settled(self.foreign(history)),
         }
     }
@@ -90,27 +96,18 @@ impl Wish {
         if has_other_jobs { Settled::Ambiguous } else { Settled::Foreign }
     }
 
-    /// Returns whether the run's program is another file than this call's.
-    pub(super) fn has_other_program(&self, run: &Run) -> bool {
-        self.site.as_ref().is_some_and(|site| site.has_other_program(run))
-    }
-
-    /// Returns whether the run had another working folder on this host.
-    pub(super) fn has_other_folder(&self, run: &Run) -> bool {
-        self.site.as_ref().is_some_and(|site| site.has_other_folder(run))
-    }
-
     fn after(&self, run: &Run, others: Others) -> Verdict {
-        // Another command would hide the failure of the first. The working folder does not count,
-        // because a person may repeat the run from any folder.
-        let is_same = run.digest == self.digest && !self.has_other_program(run)
-            || run.stage == Stage::Claimed;
-        let may_repeat = run.attempt <= self.retries && is_same;
         match (run.stage, others) {
             (Stage::Claimed, Others::MayBeAtWork) => Verdict::Claimed,
-            (Stage::Started, Others::MayBeAtWork) if may_repeat => Verdict::Running(run.clone()),
+            (Stage::Started, Others::MayBeAtWork) if self.waits => {
+                Verdict::Running(Settled::Begun(run.clone()))
+            }
             (Stage::Exited(0), _) => Verdict::Settled(Settled::Begun(run.clone())),
-            _ if may_repeat => Verdict::Due(run.attempt + 1),
+            _ if self.retries > 0 && run.stage.has_started() && run.digest != self.digest => {
+                Verdict::Settled(Settled::OtherFailure(run.clone()))
+            }
+            _ if run.attempt <= self.retries => Verdict::Due(run.attempt + 1),
+            _ if self.retries > 0 => Verdict::Settled(Settled::Exhausted(run.clone())),
             (Stage::Claimed, _) if run.attempt == 1 => {
                 Verdict::Settled(Settled::Doubtful(run.clone()))
             }

@@ -3,75 +3,68 @@
 //!
 //! A job is *cut short* if the wrapper gets TERM, if the lease is lost, or if a signal ends the
 //! command. The wrapper then ends all processes of the job, and waits for them. If the command ends
-//! by itself, the wrapper ends nothing. It waits for the processes that the command has left
-//! behind, except for daemons. A lock file needs less care, because those processes have inherited
-//! its descriptor, which keeps the file locked.
+//! by itself, the wrapper waits for the processes that the command has left behind, and only a
+//! leader ends them. A lock file needs less care, because those processes have inherited its
+//! descriptor, which keeps the file locked.
 
-use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::Pin;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use lockset::{End, Lease, Loss, RemoteLease};
 use nix::sys::signal::Signal::{self, *};
-use nix::sys::signal::{SigSet, kill, killpg, raise};
+use nix::sys::signal::{kill, killpg, raise};
 use nix::unistd::{Pid, getpgrp};
 
 use super::guard::Guard;
-use super::job::{Job, Reached, Scope};
-use super::launch::{Group, Launch};
-use super::signals::{ENDING, Origin, STOPPING, Signals, is_ignored, pending};
-use super::terminal::{self, Loan};
+use super::job::Job;
+use super::launch::Launch;
+use super::signals::{ENDING, INTERRUPTING, Origin, STOPPING, Signals, discard, is_ignored};
+use super::terminal::{self, Lending, Loan};
 use super::tree::Process;
 use crate::run::options;
-use crate::run::supervise::Ending;
+use crate::run::supervise::{Ending, Event};
 use crate::run::timing::OnLost;
 
-/// Runs the command's job to its end. Calls `warn` with the name and the text of each event that
-/// the user has to know of meanwhile.
+/// Runs the command's job to its end. Calls `report` with each event meanwhile.
 pub(in crate::run) fn run(
     command: Command,
     options: &options::Job,
     lease: Option<&RemoteLease>,
     signals: &Signals,
-    on_start: impl FnOnce(),
-    warn: impl Fn(&str, &str),
+    report: impl Fn(Event),
 ) -> io::Result<Ending> {
     let mut child = Child::start(command, options, lease, signals)?;
-    on_start();
+    report(Event::Started);
     let mut lost = lease.map(Lease::lost);
     let status = loop {
         // The check for a lost lease comes first, so that a stopped command does not continue
         // without its lease.
         if let Some(End::Lost(why)) = lost.as_mut().and_then(|lost| signals.poll(Pin::new(lost))) {
             lost = None;
-            child.lose(why, &warn);
+            child.lose(why, &report);
         }
         child.job.update();
         let pause = match child.job.status {
             None => {
                 child.follow_stop();
-                [child.hasten(), child.follow_foreground()].into_iter().flatten().min()
+                child.hasten()
             }
-            Some(status) => match child.wind_up(status, &warn) {
+            Some(status) => match child.wind_up(status, &report) {
                 None => break status,
                 pause => pause,
             },
         };
-        child.name_survivors(&warn);
+        child.name_survivors(&report);
         let next_check = pause.map(|pause| Instant::now() + pause);
         let next_deadline = child.job.guard.as_mut().and_then(Guard::postpone);
         let wake_at = [next_check, next_deadline, child.job.kill_at].into_iter().flatten().min();
-        let (signal, origin) = if child.is_in_own_group {
-            signals.next(wake_at)
-        } else {
-            // The kernel stops the wrapper together with a command that lacks the terminal.
-            signals.next_except(SIGTTIN | SIGTTOU, wake_at)
-        };
+        let (signal, origin) = signals.next(wake_at);
         child.handle(signal, origin);
     };
-    if child.had_terminal && status.signal() == Some(SIGINT as i32) {
+    if child.misses_ctrl_c() && status.signal() == Some(SIGINT as i32) {
         // Ctrl-C has reached only the command's group. A script that runs the wrapper has to
         // receive SIGINT too.
         let _ = killpg(getpgrp(), SIGINT);
@@ -103,18 +96,21 @@ const QUIET_IN_A_SHUTDOWN: Duration = Duration::from_secs(10);
 /// If a command fails within this time after HUP, INT or QUIT, that signal counts as the cause.
 /// So does any signal that the rest of a job outlives by less than this time.
 const REACTION: Duration = Duration::from_secs(1);
+/// The default time from TERM to KILL for what a leader's command leaves behind. No service runs
+/// meanwhile.
+const TAKEOVER: Duration = Duration::from_secs(10);
+/// Programs such as sudo(8) handle TTIN and TTOU, and then stop themselves. They get this much time,
+/// because an earlier CONT would be lost.
+const STOPPING_ITSELF: Duration = Duration::from_millis(20);
 
 struct Child<'a> {
     job: Job<'a>,
     options: &'a options::Job,
     signals: &'a Signals,
     has_lease: bool,
-    is_in_own_group: bool,
-    /// Signals that may have arrived before the command existed.
-    early: SigSet,
     loss: Option<Loss>,
     was_asked_to_end: bool,
-    /// The latest HUP, INT or QUIT. Some commands end at these signals, and others go on.
+    /// The latest HUP, INT or QUIT.
     interruption: Option<(Signal, Instant)>,
     /// The latest signal that may end processes, and has arrived after the command's end.
     late_signal: Option<(Signal, Instant)>,
@@ -128,6 +124,8 @@ struct Child<'a> {
     /// The terminal, while the command has it.
     loan: Option<Loan>,
     had_terminal: bool,
+    /// Whether another process of the wrapper's group has asked for the terminal.
+    shares_terminal: bool,
 }
 
 impl<'a> Child<'a> {
@@ -137,14 +135,15 @@ impl<'a> Child<'a> {
         lease: Option<&'a RemoteLease>,
         signals: &'a Signals,
     ) -> io::Result<Self> {
-        let group = terminal::choose_group();
+        let lending = Lending::choose();
         let has_lease = lease.is_some();
         // The command ends even if the wrapper and the guard are killed together.
         let ends_with_parent = has_lease && options.timing.on_lost != OnLost::Ignore;
-        let launch = Launch { group, signals: signals.inherited, ends_with_parent };
+        let launch =
+            Launch { lending, signals: signals.inherited, ends_with_parent, listener: None };
         signals.discard_reloads();
-        let job = Job::start(command, launch, lease, &options.timing);
-        let had_terminal = group == Group::Foreground;
+        let job = Job::start(command, launch, lease, options);
+        let had_terminal = lending == Lending::AtOnce;
         if had_terminal && job.is_err() {
             terminal::take_back();
         }
@@ -155,8 +154,6 @@ impl<'a> Child<'a> {
             options,
             signals,
             has_lease,
-            is_in_own_group: group != Group::Shared,
-            early: pending(),
             loss: None,
             was_asked_to_end: false,
             interruption: None,
@@ -167,14 +164,15 @@ impl<'a> Child<'a> {
             has_named_survivors: false,
             named: None,
             had_terminal,
+            shares_terminal: false,
         })
     }
 
     /// Handles the loss of the lease. The same round of the loop sends TERM, unless KILL is due.
-    fn lose(&mut self, loss: Loss, warn: impl Fn(&str, &str)) {
+    fn lose(&mut self, loss: Loss, report: impl Fn(Event)) {
         self.loss = Some(loss);
         if !self.must_end() {
-            return warn("lost", &format!("the lease is lost, but the command goes on: {loss}"));
+            return report(Event::LossIgnored(loss));
         }
         let time_left = self.job.guard.as_ref().map_or(Duration::MAX, Guard::time_left);
         let grace = self.options.timing.grace().min(time_left);
@@ -192,83 +190,124 @@ impl<'a> Child<'a> {
         if !self.was_asked_to_end && !self.must_end() {
             return self.job.killed_at.map(|_| PAUSES.1);
         }
-        let began = *self.shutdown_began.get_or_insert_with(Instant::now);
+        Some(pause_after(self.shut_down().elapsed()))
+    }
+
+    /// Sends TERM to the parts of the job that have had none. Returns when the shutdown began.
+    fn shut_down(&mut self) -> Instant {
+        let began = *self.shutdown_began.get_or_insert_with(|| {
+            self.job.note_sessions();
+            Instant::now()
+        });
         if self.job.killed_at.is_none() {
-            // Given the time, a script may stop its daemons in its own way.
-            self.job.terminate(if self.must_end() { Scope::All } else { Scope::WithoutDaemons });
+            self.job.terminate();
         }
-        Some(pause_after(began.elapsed()))
+        began
     }
 
     /// Reports the processes that KILL does not end. They may belong to another user.
-    fn name_survivors(&mut self, warn: impl Fn(&str, &str)) {
+    fn name_survivors(&mut self, report: impl Fn(Event)) {
         let is_overdue = self.job.killed_at.is_some_and(|at| at.elapsed() >= QUIET_AFTER_AN_END);
         if is_overdue && !self.has_named_survivors {
             self.has_named_survivors = true;
             let names = names(&self.job.processes());
-            warn("lingering", &format!("KILL has not ended {names}; waiting for the job's end"));
+            report(Event::Lingering(format!(
+                "KILL has not ended {names}; waiting for the job's end"
+            )));
         }
     }
 
     /// Sees to the processes that outlive the command. Returns the pause until the next call, or
     /// `None` if the job is over.
-    fn wind_up(&mut self, status: ExitStatus, warn: impl Fn(&str, &str)) -> Option<Duration> {
-        self.loan = None;
-        let ended_at = *self.ended_at.get_or_insert_with(Instant::now);
-        let is_cut_short = self.was_asked_to_end
-            || self.must_end()
-            || (self.has_lease && self.is_due_to_a_signal(status, ended_at));
-        if !is_cut_short && (self.options.close || !self.has_lease) {
-            return None;
-        }
-        // A worker may run for days. A look at it is cheaper than a search of all processes.
-        if !is_cut_short
-            && self
-                .named
-                .as_ref()
-                .is_some_and(|named| named.iter().any(Process::is_still_in_session))
-        {
-            return Some(PAUSES.1);
-        }
-        let spares_daemons = !is_cut_short || (self.options.close && !self.must_end());
-        let scope = if spares_daemons { Scope::WithoutDaemons } else { Scope::All };
-        let leftovers = self.job.leftovers(scope)?;
-        if self.job.killed_at.is_some() {
-            return Some(pause_after(ended_at.elapsed()));
-        }
-        if is_cut_short {
-            self.job.terminate(scope);
-            self.plan_kill();
-        }
+    fn wind_up(&mut self, status: ExitStatus, report: impl Fn(Event)) -> Option<Duration> {
+        let ended_at = self.ended_at.unwrap_or_else(|| self.note_end(status));
         let waited = ended_at.elapsed();
+        let is_cut_short = self.is_cut_short(status, ended_at);
+        let is_leader = self.options.is_leader;
+        if !is_cut_short && !is_leader {
+            if self.options.close || !self.has_lease {
+                return None;
+            }
+            // A worker may run for days. A look at it is cheaper than a search of all processes.
+            if self.named.iter().flatten().any(Process::is_still_in_session) {
+                return Some(PAUSES.1);
+            }
+        }
+        let leftovers = self.job.leftovers()?;
+        if self.job.killed_at.is_some() {
+            return Some(pause_after(waited));
+        }
         let quiet = if is_cut_short { QUIET_IN_A_SHUTDOWN } else { QUIET_AFTER_AN_END };
         if waited >= quiet && self.named.is_none() {
             let advice = if is_cut_short {
                 "--kill-after limits this wait"
+            } else if is_leader {
+                "ending the rest of the job, so that a standby can take over"
             } else {
                 "with -o, the lock is released when the command ends"
             };
             let names = names(&leftovers);
-            warn(
-                "lingering",
-                &format!("the command has ended, but the lock waits for {names}; {advice}"),
-            );
+            let text = format!("the command has ended, but the lock waits for {names}; {advice}");
+            report(if is_cut_short || is_leader {
+                Event::Lingering(text)
+            } else {
+                Event::LeftBehind(text)
+            });
             self.named = Some(leftovers);
         }
+        // A leader is patient at first, so that a logger can write the command's last lines.
+        if is_cut_short || (is_leader && waited >= quiet) {
+            self.shut_down();
+            self.plan_kill();
+            let is_interrupted = matches!(self.interruption, Some((SIGINT, _)));
+            if is_leader && !self.was_asked_to_end && !is_interrupted {
+                self.job.kill_within(self.options.timing.kill_after.unwrap_or(TAKEOVER));
+            }
+        }
         Some(pause_after(waited))
+    }
+
+    /// Notes that the command has just ended, and returns the time.
+    fn note_end(&mut self, status: ExitStatus) -> Instant {
+        let now = Instant::now();
+        self.ended_at = Some(now);
+        let was_lent = self.loan.take().is_some();
+        #[cfg(target_os = "linux")]
+        self.job.stop_listening();
+        if was_lent {
+            // The command may have ended before the listener could report the cause.
+            for signal in INTERRUPTING.into_iter().filter(|signal| discard(*signal)) {
+                self.interruption = Some((signal, now));
+            }
+        }
+        if !self.is_cut_short(status, now) {
+            self.job.forget_sessions();
+        }
+        now
+    }
+
+    fn is_cut_short(&self, status: ExitStatus, ended_at: Instant) -> bool {
+        let awaits_the_rest = self.has_lease || self.options.is_leader;
+        self.was_asked_to_end
+            || self.must_end()
+            || (awaits_the_rest && self.is_due_to_a_signal(status, ended_at))
     }
 
     /// Returns whether a signal has ended the command, directly or through a handler.
     fn is_due_to_a_signal(&self, status: ExitStatus, ended_at: Instant) -> bool {
         let Some(code) = status.code() else { return true };
         match self.interruption {
-            // The wrapper does not see the Ctrl-C of a terminal that it has lent.
-            _ if self.had_terminal && code == 128 + SIGINT as i32 => true,
+            _ if self.misses_ctrl_c() && code == 128 + SIGINT as i32 => true,
             Some((signal, at)) if at <= ended_at => {
                 code == 128 + signal as i32 || (code != 0 && ended_at - at < REACTION)
             }
             _ => false,
         }
+    }
+
+    /// Returns whether the wrapper has lent the terminal, and has no listener that reports Ctrl-C.
+    const fn misses_ctrl_c(&self) -> bool {
+        self.had_terminal && self.job.listener_id.is_none()
     }
 
     /// Returns the signal that has ended the processes which outlived the command. Call this when
@@ -286,53 +325,54 @@ impl<'a> Child<'a> {
 
     /// Handles a signal that the wrapper has received.
     fn handle(&mut self, signal: Signal, origin: Origin) {
+        let is_from = |pid: Option<Pid>| pid.map(Origin::Process) == Some(origin);
+        let is_from_guard = is_from(self.job.guard.as_ref().map(|guard| guard.pid));
+        let is_from_listener = is_from(self.job.listener_id);
         let may_end_the_job = ENDING.contains(&signal) && !is_ignored(signal);
         if may_end_the_job && !self.was_asked_to_end && self.job.outlives_command() {
             self.late_signal = Some((signal, Instant::now()));
         }
+        if may_end_the_job && self.shutdown_began.is_none() {
+            self.job.note_sessions();
+        }
         match signal {
             SIGCHLD => return,
+            // The sender has signalled both the wrapper and its guard.
+            SIGTERM if is_from_guard && self.was_asked_to_end => {}
+            SIGTTIN | SIGTTOU if is_from_listener => {
+                if self.job.status.is_none() && !self.has_lent_terminal() {
+                    self.stopped_by(signal);
+                }
+            }
+            // The job has had this signal from the terminal.
+            _ if is_from_listener => {}
             // Another process of the wrapper's group needs the terminal, such as a pager.
             SIGTTIN | SIGTTOU if self.loan.is_some() => {
                 self.loan = None;
+                self.shares_terminal = true;
                 let _ = killpg(getpgrp(), SIGCONT);
             }
             SIGTTIN | SIGTTOU => self.job.send(SIGTSTP),
             SIGCONT => {
                 self.is_asked_to_stop = false;
-                if self.had_terminal && self.job.status.is_none() && terminal::is_alone() {
+                if self.job.status.is_none()
+                    && !self.shares_terminal
+                    && Lending::choose() == Lending::AtOnce
+                {
                     self.lend_terminal();
                 }
                 self.job.send(SIGCONT);
             }
             // These signals are meant for the command alone, and would kill its children.
-            SIGUSR1 | SIGUSR2 | SIGALRM => {
-                let reached = self.reached_by(signal, origin);
-                self.job.forward_to_command(signal, reached);
-            }
-            _ => {
-                let reached = self.reached_by(signal, origin);
-                self.job.forward(signal, reached);
-            }
+            SIGUSR1 | SIGUSR2 | SIGALRM => self.job.forward_to_command(signal),
+            SIGHUP if self.signals.is_reload(signal) => self.job.forward_to_command(signal),
+            _ => self.job.forward(signal),
         }
         if signal == SIGTERM {
             self.plan_kill();
         }
         if !is_ignored(signal) {
             self.interpret(signal);
-        }
-    }
-
-    fn reached_by(&mut self, signal: Signal, origin: Origin) -> Reached {
-        let is_from_terminal = origin == Origin::Terminal;
-        // WINCH comes in bursts, and does no harm twice.
-        let is_witnessed = signal != SIGWINCH && self.job.has_reached_group(signal);
-        let is_early = self.early.contains(signal);
-        self.early.remove(signal);
-        if (is_from_terminal || is_witnessed) && !is_early {
-            Reached::WrappersGroup
-        } else {
-            Reached::Wrapper
         }
     }
 
@@ -367,34 +407,14 @@ impl<'a> Child<'a> {
         };
         self.job.stop = None;
         self.is_asked_to_stop = false;
-        if self.is_in_own_group {
-            self.stopped_in_own_group(signal);
-        } else if signal == SIGTSTP {
-            let command = self.job.command;
-            self.stop(signal, || {
-                raise(signal)?;
-                // The shell may have continued the group already. CONT cancels the pending stop.
-                let is_stopped =
-                    Process::read(command).is_none_or(|command| command.stat.is_stopped);
-                if is_stopped { Ok(()) } else { kill(Pid::this(), SIGCONT) }
-            });
-        }
+        self.stopped_by(signal);
     }
 
-    /// Lends the terminal again after `bg` and `fg`. A shell sends no signal to a running job that
-    /// it brings to the foreground. Returns the pause until the next call.
-    fn follow_foreground(&mut self) -> Option<Duration> {
-        if !self.had_terminal || self.loan.is_some() || !terminal::is_alone() {
-            return None;
+    /// Lends the terminal to a job that has stopped for lack of it, or else stops the wrapper too.
+    fn stopped_by(&mut self, signal: Signal) {
+        if signal != SIGTSTP && !self.has_lent_terminal() {
+            thread::sleep(STOPPING_ITSELF);
         }
-        if self.lend_terminal() {
-            // A child of the command may have been stopped when it tried to read.
-            self.job.send(SIGCONT);
-        }
-        Some(PAUSES.1)
-    }
-
-    fn stopped_in_own_group(&mut self, signal: Signal) {
         if signal != SIGTSTP && self.lend_terminal() {
             return self.job.send(SIGCONT);
         }

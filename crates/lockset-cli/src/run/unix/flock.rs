@@ -20,7 +20,7 @@ use super::signals::Signals;
 use crate::lock::{AnyLock, open_file, refuse};
 use crate::run::acquire::{Share, busy};
 use crate::run::nesting::check_descriptors;
-use crate::run::{Call, Wrapper, fail, line, print};
+use crate::run::{Call, Wrapper, fail, leftovers, line, print};
 use crate::state::seconds;
 
 /// Locks or unlocks an inherited descriptor, and returns the exit code. The lock belongs to the open
@@ -101,7 +101,10 @@ fn change(call: &Call, number: RawFd) -> Result<u8, Error> {
     }
     if options.reports_busy() {
         let waited = seconds(began.elapsed());
-        let (text, fields) = busy(options, lock.and_then(|lock| lock.state().ok()), waited);
+        let (state, is_left_over) =
+            lock.and_then(|lock| leftovers::inspect(&lock).ok()).unwrap_or_default();
+        let (mut text, fields) = busy(options, state, waited);
+        text.extend(is_left_over.then_some(leftovers::EXPLANATION));
         report("busy", &text, fields);
     }
     Ok(options.busy_code())

@@ -8,12 +8,13 @@
 //! the wrapper.
 //!
 //! The two processes exchange lines of JSON through a socket. The wrapper sends a [`Plan`], and
-//! then deadlines. The guard sends [`Report`]s, and SIGCHLD after each of them.
+//! then [`Update`]s. The guard sends [`Report`]s, and SIGCHLD after each of them.
 //!
 //! This file is the wrapper's side, and [`process`] is the guard's.
 
 mod process;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::AsRawFd;
@@ -33,8 +34,9 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::launch::{Group, Launch, Started};
+use super::launch::Launch;
 use super::tree::end_child;
+use crate::daemon::Daemons;
 use crate::run::timing::{OnLost, Timing};
 pub(crate) use process::main;
 
@@ -51,10 +53,8 @@ pub(super) struct Guard<'a> {
 /// What the guard tells the wrapper.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Report {
-    Started {
-        command: i32,
-        group: Option<i32>,
-    },
+    /// The command has started, with this id.
+    Started(i32),
     /// The command could not be started, for this number of an error of the system.
     Failed(i32),
     /// The command was not started, because the first deadline had passed.
@@ -71,25 +71,25 @@ impl<'a> Guard<'a> {
     pub(super) fn start(
         command: &Command,
         launch: Launch,
+        daemons: Daemons,
         lease: &'a RemoteLease,
         timing: &'a Timing,
-    ) -> io::Result<(Self, Started)> {
+    ) -> io::Result<(Self, Pid)> {
         let cannot = |error| io::Error::other(format!("cannot start its guard: {error}"));
-        let (pid, channel) = spawn(command, launch.group).map_err(cannot)?;
+        let (pid, channel) = spawn(command).map_err(cannot)?;
         let mut guard = Self { pid, lease, timing, channel, deadline: Duration::ZERO };
         let deadline = match timing.on_lost {
             OnLost::Ignore => None,
             _ => Some(guard.extend().ok_or(io::ErrorKind::TimedOut)?),
         };
         let words = iter::once(command.get_program()).chain(command.get_args());
-        let plan = Plan { words: words.map(OsString::from).collect(), launch, deadline };
+        let plan = Plan { words: words.map(OsString::from).collect(), launch, daemons, deadline };
         guard.channel.send(&plan).map_err(cannot)?;
         match guard.channel.receive().map_err(cannot)? {
-            Report::Started { command, group } => {
+            Report::Started(command) => {
                 // A guard that is paused must not block the wrapper.
                 guard.channel.socket().set_nonblocking(true)?;
-                let command = Pid::from_raw(command);
-                Ok((guard, Started { command, group: group.map(Pid::from_raw) }))
+                Ok((guard, Pid::from_raw(command)))
             }
             Report::Failed(number) => Err(io::Error::from_raw_os_error(number)),
             _ => Err(io::ErrorKind::TimedOut.into()),
@@ -108,13 +108,18 @@ impl<'a> Guard<'a> {
         }
         if let Some(deadline) = self.extend() {
             // If the guard is gone, the wrapper still stops the job in time.
-            let _ = self.channel.send(&deadline);
+            let _ = self.channel.send(&Update::Deadline(deadline));
         }
         // A renewal may succeed at the last moment. The guard has to learn of the renewal before
         // the old deadline passes. The time between the renewal and that deadline is at least half
         // of the *reserve*. The reserve is the time from when the wrapper sends KILL until the
         // lease ends.
         Some(Instant::now() + self.timing.reserve() / 3)
+    }
+
+    /// Sends the job's [sessions](super::tree::Tree::sessions).
+    pub(super) fn set_sessions(&self, sessions: &BTreeSet<u32>) {
+        let _ = self.channel.send(&Update::Sessions(sessions.clone()));
     }
 
     /// Returns the time until the guard kills the job.
@@ -158,8 +163,16 @@ const SOCKET: &str = "LOCKSET_GUARD_SOCKET";
 struct Plan {
     words: Vec<OsString>,
     launch: Launch,
+    daemons: Daemons,
     /// The first deadline, on the machine's monotonic clock. Without one, the job is never killed.
     deadline: Option<Duration>,
+}
+
+/// What the wrapper tells the guard while the job runs.
+#[derive(Serialize, Deserialize)]
+enum Update {
+    Deadline(Duration),
+    Sessions(BTreeSet<u32>),
 }
 
 /// One end of the socket between a wrapper and its guard.
@@ -191,7 +204,7 @@ impl Channel {
 }
 
 /// Starts a guard with the environment that `command` is to have.
-fn spawn(command: &Command, group: Group) -> io::Result<(Pid, Channel)> {
+fn spawn(command: &Command) -> io::Result<(Pid, Channel)> {
     let (socket, other_end) = UnixStream::pair()?;
     let mut guard = Command::new(own_program()?);
     guard.arg0("lockset").arg("guard");
@@ -202,10 +215,8 @@ fn spawn(command: &Command, group: Group) -> io::Result<(Pid, Channel)> {
         };
     }
     guard.env(SOCKET, other_end.as_raw_fd().to_string());
-    // A command that shares the wrapper's group inherits it from the guard, which then leaves.
-    if group != Group::Shared {
-        guard.process_group(0);
-    }
+    // The guard has to outlive KILL to the wrapper's group.
+    guard.process_group(0);
     let prepare = move || {
         fcntl_setfd(&other_end, FdFlags::empty())?;
         // A service manager may send TERM to all processes of a service. The guard has to end last.

@@ -1,5 +1,5 @@
-//! A running *job*, which is a command and all that it has started. The wrapper learns here how
-//! the job fares, sends it signals, and ends it.
+//! A running *job*, which is a command and all that it has started, except for daemons. The wrapper
+//! learns here how the job fares, sends it signals, and ends it.
 //!
 //! TERM goes to each process group of the job once. The command's group comes first. A group whose
 //! parent still runs is left to that parent, which may forward TERM as su(1) and timeout(1) do, or
@@ -17,13 +17,12 @@ use nix::sys::signal::{kill, killpg};
 use nix::unistd::{Pid, getpgid, getpgrp};
 
 use super::guard::{Guard, Report};
-use super::launch::{Group, Launch, Started};
-#[cfg(target_os = "linux")]
-use super::relay::Relay;
+use super::launch::Launch;
 use super::signals::is_ignored;
 use super::tree::{self, Process, Tree};
-use super::witness::Witness;
-use crate::run::timing::Timing;
+#[cfg(target_os = "linux")]
+use super::{helper::Helper, listener, relay, terminal};
+use crate::run::options;
 
 pub(super) struct Job<'a> {
     pub(super) command: Pid,
@@ -42,61 +41,44 @@ pub(super) struct Job<'a> {
     terminated: Vec<Pid>,
     /// Whether the guard has reported that it has no child left.
     is_childless: bool,
-    witness: Option<Witness>,
+    /// The id of the listener, if the job has or has had one.
+    pub(super) listener_id: Option<Pid>,
     #[cfg(target_os = "linux")]
-    _relay: Option<Relay>,
-}
-
-/// Which of the processes that outlive a command the wrapper cares about.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
-    All,
-    WithoutDaemons,
-}
-
-/// Which processes a signal has reached before the wrapper forwards it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reached {
-    Wrapper,
-    WrappersGroup,
-}
-
-impl Reached {
-    fn includes(self, group: Pid) -> bool {
-        self == Self::WrappersGroup && group == getpgrp()
-    }
+    listener: Option<Helper>,
+    #[cfg(target_os = "linux")]
+    _relay: Option<Helper>,
 }
 
 impl<'a> Job<'a> {
+    #[allow(unused_mut, reason = "only Linux has helpers")]
     pub(super) fn start(
-        command: Command,
-        launch: Launch,
+        mut command: Command,
+        mut launch: Launch,
         lease: Option<&'a RemoteLease>,
-        timing: &'a Timing,
+        options: &'a options::Job,
     ) -> io::Result<Self> {
         // With a guard, this process adopts the job only if the guard is killed.
-        let mut tree = Tree::new();
-        let is_shared = launch.group == Group::Shared;
+        let mut tree = Tree::new(options.daemons());
+        // The lock does not depend on a helper, so the command runs without one, too.
         #[cfg(target_os = "linux")]
-        let mut relay = None;
-        let (guard, Started { command, group }) = if let Some(lease) = lease {
-            let (guard, started) = Guard::start(&command, launch, lease, timing)?;
+        let relay = lease.is_none().then(|| relay::start(&mut command).ok()).flatten();
+        #[cfg(target_os = "linux")]
+        let listener = terminal::exists().then(|| listener::start().ok()).flatten();
+        #[cfg(target_os = "linux")]
+        {
+            relay.iter().chain(&listener).for_each(|helper| tree.exclude(helper.pid));
+            launch.listener = listener.as_ref().map(|listener| listener.pid.as_raw());
+        }
+        let listener_id = launch.listener.map(Pid::from_raw);
+        let (guard, command) = if let Some(lease) = lease {
+            let (guard, command) =
+                Guard::start(&command, launch, options.daemons(), lease, &options.timing)?;
             tree.root = guard.pid;
-            (Some(guard), started)
+            (Some(guard), command)
         } else {
-            let started = launch.start(command, |_group| {
-                // The lock does not depend on the relay, so the command runs without one, too.
-                #[cfg(target_os = "linux")]
-                if let Ok(started) = Relay::start(_group) {
-                    tree.exclude(started.pid);
-                    relay = Some(started);
-                }
-            })?;
-            (None, started)
+            (None, launch.start(command)?)
         };
-        tree.group = group;
-        // `lockset status` takes the wrapper's first child for the command, so this comes later.
-        let witness = is_shared.then(|| Witness::start(&mut tree).ok()).flatten();
+        tree.group = Some(command);
         Ok(Self {
             command,
             status: None,
@@ -107,10 +89,18 @@ impl<'a> Job<'a> {
             tree,
             terminated: Vec::new(),
             is_childless: false,
-            witness,
+            listener_id,
+            #[cfg(target_os = "linux")]
+            listener,
             #[cfg(target_os = "linux")]
             _relay: relay,
         })
+    }
+
+    /// Ends the listener. It first reports the signals that it has received.
+    #[cfg(target_os = "linux")]
+    pub(super) fn stop_listening(&mut self) {
+        self.listener = None;
     }
 
     /// Sends KILL if that is due, reaps children, and updates the command's status.
@@ -118,7 +108,6 @@ impl<'a> Job<'a> {
         let due = self.kill_at.take_if(|at| *at <= Instant::now());
         self.killed_at = self.killed_at.or(due.map(|_| Instant::now()));
         if self.killed_at.is_some() {
-            self.send(SIGKILL);
             self.tree.kill();
         }
         let mut changes = Vec::new();
@@ -142,39 +131,49 @@ impl<'a> Job<'a> {
         self.tree.has_group();
     }
 
-    /// Returns the processes in `scope` that outlive the command, or `None` if there are none. The
-    /// list lacks the processes that the wrapper cannot see, and so may be empty.
-    pub(super) fn leftovers(&mut self, scope: Scope) -> Option<Vec<Process>> {
+    /// Keeps the present processes in the job, even if their parents end. Call this before any
+    /// signal that may begin a shutdown.
+    pub(super) fn note_sessions(&mut self) {
+        self.tree.note_sessions();
+        self.guard.iter().for_each(|guard| guard.set_sessions(&self.tree.sessions));
+    }
+
+    /// Undoes [`note_sessions`](Self::note_sessions), because no shutdown has followed.
+    pub(super) fn forget_sessions(&mut self) {
+        self.tree.sessions.clear();
+        self.guard.iter().for_each(|guard| guard.set_sessions(&self.tree.sessions));
+    }
+
+    /// Returns the processes that outlive the command, or `None` if there are none. The list lacks
+    /// the processes that the wrapper cannot see, and so may be empty.
+    pub(super) fn leftovers(&mut self) -> Option<Vec<Process>> {
         if !tree::is_visible() {
             return self.tree.has_group().then(Vec::new);
         }
         if self.is_childless {
             return None;
         }
-        let mut has_daemons = false;
         // One search may miss a process that loses its parent at that moment.
         for _ in 0..2 {
-            let all = self.tree.processes();
-            let counts = |process: &&Process| scope == Scope::All || !process.is_daemon(&all);
-            let left: Vec<_> = all.iter().filter(counts).cloned().collect();
+            let left = self.tree.processes();
             if !left.is_empty() {
                 return Some(left);
             }
-            has_daemons = !all.is_empty();
         }
         // `/proc` may hide the processes of other users, but the guard knows that it has children.
-        (self.guard.is_some() && !has_daemons).then(Vec::new)
+        let has_daemons = || self.tree.descendants().iter().any(|other| !other.stat.is_zombie);
+        (self.guard.is_some() && !has_daemons()).then(Vec::new)
     }
 
     /// Returns whether the command has ended, and other processes keep the job going.
     pub(super) fn outlives_command(&mut self) -> bool {
         if self.status.is_some() {
-            return self.leftovers(Scope::WithoutDaemons).is_some();
+            return self.leftovers().is_some();
         }
         // The report of the command's end may still be on its way.
         let has_ended = kill(self.command, None) == Err(Errno::ESRCH)
             || Process::read(self.command).is_some_and(|command| command.stat.is_zombie);
-        has_ended && self.leftovers(Scope::WithoutDaemons).is_some_and(|left| !left.is_empty())
+        has_ended && self.leftovers().is_some_and(|left| !left.is_empty())
     }
 
     /// Returns the processes of the job that the wrapper can see.
@@ -182,52 +181,44 @@ impl<'a> Job<'a> {
         self.tree.processes()
     }
 
-    /// Returns whether a witness has seen that a signal was sent to the wrapper's whole group.
-    pub(super) fn has_reached_group(&mut self, signal: Signal) -> bool {
-        self.witness.as_mut().is_some_and(|witness| witness.has_seen(signal, &mut self.tree))
-    }
-
     /// Sends a signal to the command's process group. When the command has ended, sends it to the
     /// groups of the orphans too.
     pub(super) fn send(&self, signal: Signal) {
-        self.send_to(&self.groups(), signal);
+        send_to(&self.groups(), signal);
     }
 
     /// Like [`send`](Self::send), for a signal that the wrapper has received.
-    pub(super) fn forward(&mut self, signal: Signal, reached: Reached) {
+    pub(super) fn forward(&mut self, signal: Signal) {
         let groups = self.groups();
         if signal == SIGTERM {
             self.terminated.extend(&groups);
         }
-        let others: Vec<_> = groups.iter().copied().filter(|one| !reached.includes(*one)).collect();
-        self.send_to(&others, signal);
+        send_to(&groups, signal);
         // A stopped process has to continue before a signal can end it.
         if matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) && !is_ignored(signal) {
-            self.send_to(&groups, SIGCONT);
+            send_to(&groups, SIGCONT);
         }
     }
 
     /// Forwards a signal to the command alone. When it has ended, the orphans take its place.
-    pub(super) fn forward_to_command(&self, signal: Signal, reached: Reached) {
+    pub(super) fn forward_to_command(&self, signal: Signal) {
         let pids = match self.status {
             None => vec![self.command],
-            Some(_) => self.orphans(Scope::WithoutDaemons).iter().map(|one| one.pid).collect(),
+            Some(_) => self.orphans().iter().map(|one| one.pid).collect(),
         };
         for pid in pids {
-            if !getpgid(Some(pid)).is_ok_and(|group| reached.includes(group)) {
-                let _ = kill(pid, signal);
-            }
+            let _ = kill(pid, signal);
         }
     }
 
-    /// Sends TERM to the command's group and to the groups of the orphans in `scope`, unless they
-    /// have had one.
-    pub(super) fn terminate(&mut self, scope: Scope) {
-        let mut groups = self.groups_of(&self.orphans(scope));
+    /// Sends TERM to the command's group and to the groups of the orphans, unless they have
+    /// had one.
+    pub(super) fn terminate(&mut self) {
+        let mut groups = self.groups_of(&self.orphans());
         groups.retain(|group| !self.terminated.contains(group));
-        self.send_to(&groups, SIGTERM);
+        send_to(&groups, SIGTERM);
         // A stopped process has to continue before it can handle TERM.
-        self.send_to(&groups, SIGCONT);
+        send_to(&groups, SIGCONT);
         self.terminated.extend(groups);
     }
 
@@ -256,17 +247,17 @@ impl<'a> Job<'a> {
     }
 
     /// Returns the children of the command's parent, which include the command.
-    fn orphans(&self, scope: Scope) -> Vec<Process> {
-        let all = self.tree.processes();
-        let orphans = all.iter().filter(|process| process.parent == self.tree.root);
-        orphans.filter(|orphan| scope == Scope::All || !orphan.is_daemon(&all)).cloned().collect()
+    fn orphans(&self) -> Vec<Process> {
+        let mut orphans = self.tree.processes();
+        orphans.retain(|process| process.parent == self.tree.root);
+        orphans
     }
 
     /// Returns the groups that get the signals which the wrapper forwards.
     fn groups(&self) -> Vec<Pid> {
         match self.status {
             None => self.groups_of(&[]),
-            Some(_) => self.groups_of(&self.orphans(Scope::WithoutDaemons)),
+            Some(_) => self.groups_of(&self.orphans()),
         }
     }
 
@@ -280,22 +271,12 @@ impl<'a> Job<'a> {
         groups.dedup();
         groups
     }
+}
 
-    fn send_to(&self, groups: &[Pid], signal: Signal) {
-        for group in groups {
-            if *group != getpgrp() {
-                let _ = killpg(*group, signal);
-                continue;
-            }
-            // The wrapper's own group also has processes that are not part of the job.
-            let members = self.tree.processes().into_iter().filter(|one| one.group == *group);
-            let mut pids: Vec<_> = members.map(|member| member.pid).collect();
-            // `/proc` may hide a command that runs with the rights of another user.
-            if pids.is_empty() && self.status.is_none() {
-                pids.push(self.command);
-            }
-            pids.into_iter().for_each(|pid| _ = kill(pid, signal));
-        }
+fn send_to(groups: &[Pid], signal: Signal) {
+    // A process of the job may have joined the group of the wrapper's caller.
+    for group in groups.iter().filter(|group| **group != getpgrp()) {
+        let _ = killpg(*group, signal);
     }
 }
 

@@ -26,6 +26,8 @@ pub(super) const ENDING: [Signal; 7] =
     [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 /// Signals that ask a service to read its settings again, or to reopen its logs.
 const RELOADING: [Signal; 3] = [SIGHUP, SIGUSR1, SIGUSR2];
+/// Signals by which a terminal interrupts a job. Some commands end at them, and others go on.
+pub(super) const INTERRUPTING: [Signal; 3] = [SIGHUP, SIGINT, SIGQUIT];
 /// Signals that stop a process on behalf of its terminal.
 pub(super) const STOPPING: [Signal; 3] = [SIGTSTP, SIGTTIN, SIGTTOU];
 
@@ -98,7 +100,9 @@ impl Signals {
     /// Discards the requests to reload that a standby has not handled yet. They would kill a
     /// command that has just started, and that reads the latest settings anyway.
     pub(super) fn discard_reloads(&self) {
-        RELOADING.into_iter().filter(|signal| self.is_reload(*signal)).for_each(discard);
+        for signal in RELOADING.into_iter().filter(|signal| self.is_reload(*signal)) {
+            discard(signal);
+        }
     }
 
     /// Polls a future. When the future is woken, [`next`](Self::next) returns.
@@ -111,20 +115,11 @@ impl Signals {
 
     /// Waits for a signal. Returns `SIGCHLD` at `deadline`, or if a polled future is woken.
     pub(super) fn next(&self, deadline: Option<Instant>) -> (Signal, Origin) {
-        self.next_of(&self.blocked, deadline)
-    }
-
-    /// Like [`next`](Self::next), but the signals in `obeyed` have their usual effect meanwhile.
-    pub(super) fn next_except(
-        &self,
-        obeyed: SigSet,
-        deadline: Option<Instant>,
-    ) -> (Signal, Origin) {
-        let awaited = self.blocked.iter().filter(|signal| !obeyed.contains(*signal)).collect();
-        let _ = obeyed.thread_unblock();
-        let next = self.next_of(&awaited, deadline);
-        let _ = obeyed.thread_block();
-        next
+        let mut timer = deadline.map(|deadline| Term::until(deadline).lost());
+        if timer.as_mut().is_some_and(|timer| self.poll(Pin::new(timer)).is_some()) {
+            return (SIGCHLD, Origin::Unknown);
+        }
+        receive(&self.blocked).unwrap_or((SIGCHLD, Origin::Unknown))
     }
 
     /// Runs a future while no command is running. If a signal asks this process to end, drops the
@@ -182,16 +177,9 @@ impl Signals {
         128 + signal as u8
     }
 
-    fn next_of(&self, awaited: &SigSet, deadline: Option<Instant>) -> (Signal, Origin) {
-        let mut timer = deadline.map(|deadline| Term::until(deadline).lost());
-        if timer.as_mut().is_some_and(|timer| self.poll(Pin::new(timer)).is_some()) {
-            return (SIGCHLD, Origin::Unknown);
-        }
-        receive(awaited).unwrap_or((SIGCHLD, Origin::Unknown))
-    }
-
-    /// Returns whether this process is a standby, and takes the signal as a request to reload.
-    fn is_reload(&self, signal: Signal) -> bool {
+    /// Returns whether this process is a standby or a leader, and takes the signal as a request to
+    /// reload.
+    pub(super) fn is_reload(&self, signal: Signal) -> bool {
         let is_hang_up = || signal == SIGHUP && self.had_terminal && !terminal::exists();
         // Relaxed: the same thread has written the flag.
         IS_STANDBY.load(Ordering::Relaxed) && RELOADING.contains(&signal) && !is_hang_up()
@@ -275,7 +263,7 @@ extern "C" fn exit_by(signal: libc::c_int) {
 /// Waits for one of some blocked signals. Returns `None` if the wait is interrupted.
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code, reason = "nix has no `sigwaitinfo`")]
-fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
+pub(super) fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
     // SAFETY: all zeros are a valid `siginfo_t`, and the call only writes into it. The id is a
     // plain number, whichever variant of the union the kernel has written.
     let (number, code, sender) = unsafe {
@@ -297,21 +285,19 @@ fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
+pub(super) fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
     awaited.wait().ok().map(|signal| (signal, Origin::Unknown))
 }
 
-/// Discards a blocked signal, if it is pending.
-pub(super) fn discard(signal: Signal) {
-    if pending().contains(signal) {
-        // This does not block, because only this thread receives signals.
-        receive(&signal.into());
-    }
+/// Discards a blocked signal. Returns whether it was pending.
+pub(super) fn discard(signal: Signal) -> bool {
+    // This does not block, because only this thread receives signals.
+    pending().contains(signal) && receive(&signal.into()).is_some()
 }
 
 /// Returns the blocked signals that have arrived, and have not been received yet.
 #[allow(unsafe_code, reason = "nix has no `sigpending`")]
-pub(super) fn pending() -> SigSet {
+fn pending() -> SigSet {
     let mut set = *SigSet::empty().as_ref();
     // SAFETY: the set is initialized, and the call only writes into it.
     unsafe {

@@ -1,39 +1,42 @@
 //! Shares the wrapper's terminal with its command.
 //!
-//! Only one process group at a time may use a terminal. If the wrapper is a shell's whole job, it
-//! lends the terminal to the command's group at the start. Otherwise other processes of the
-//! wrapper's group may need the terminal too, such as a script or a pager. The command then stays
-//! in that group, as it does under flock(1).
-//!
-//! That is possible only where the wrapper finds the command's children without a group. Elsewhere,
-//! the wrapper lends the terminal when the command tries to use it.
+//! Only one process group at a time may use a terminal. The wrapper lends the terminal to the
+//! command's group at the start, because programs such as openssl(1) fail if they have to wait for
+//! it. But a neighbour in a pipeline may need the terminal too, and so may a script that has started
+//! the wrapper with `&`. The wrapper then lends the terminal when the job tries to use it.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
 
-use nix::sys::signal::Signal::SIGTTIN;
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
+use rustix::fs::{FileType, fstat};
+use serde::{Deserialize, Serialize};
 
-use super::launch::Group;
-use super::signals::is_ignored;
-use super::tree;
+/// When a command gets the terminal.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Lending {
+    AtOnce,
+    OnDemand,
+    /// The wrapper has no terminal, or is in the background.
+    NotNow,
+}
 
-/// Chooses the process group of a command that is about to start.
-pub(super) fn choose_group() -> Group {
-    let is_in_foreground = in_foreground().is_some();
-    if is_in_foreground && is_alone() {
-        return Group::Foreground;
+impl Lending {
+    /// Decides for a command that is about to start.
+    pub(super) fn choose() -> Self {
+        if in_foreground().is_none() {
+            return Self::NotNow;
+        }
+        let is_whole_job = getpgrp() == Pid::this() && io::stdout().is_terminal();
+        // Some shells build their pipelines of sockets.
+        let output = fstat(io::stdout()).map(|file| FileType::from_raw_mode(file.st_mode));
+        let is_piped = matches!(output, Ok(FileType::Fifo | FileType::Socket));
+        if is_whole_job || (io::stdin().is_terminal() && !is_piped) {
+            Self::AtOnce
+        } else {
+            Self::OnDemand
+        }
     }
-    if tree::is_visible() {
-        return if exists() { Group::Shared } else { Group::Joined };
-    }
-    // The wrapper learns that the command needs the terminal only if TTIN stops the command itself.
-    // So it lends the terminal early if TTIN is ignored, or if it is not part of a pipeline.
-    let is_outside_a_pipeline = io::stdin().is_terminal() && io::stdout().is_terminal();
-    if is_in_foreground && (is_ignored(SIGTTIN) || is_outside_a_pipeline) {
-        return Group::Foreground;
-    }
-    Group::Led
 }
 
 /// Returns whether this process has a terminal. After a hang-up, it has none.
@@ -44,11 +47,6 @@ pub(super) fn exists() -> bool {
 /// Returns the terminal of this process, if its process group is in the foreground there.
 pub(super) fn in_foreground() -> Option<File> {
     File::open("/dev/tty").ok().filter(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
-}
-
-/// Returns whether this process is the only one of a shell's job.
-pub(super) fn is_alone() -> bool {
-    getpgrp() == Pid::this() && io::stdout().is_terminal()
 }
 
 /// The terminal, while another process group has it. Dropping the loan takes the terminal back.

@@ -1,36 +1,47 @@
-//! Finds the processes of a *job*: a command, and all that the command has started.
+//! Finds the processes of a *job*: a command, and all that the command has started, except for
+//! [daemons](crate::daemon).
 //!
 //! On Linux, the command's parent adopts each process of the job whose own parent ends. So the job
-//! is the tree below the command's parent, whatever groups, sessions and users its processes have.
-//! `/proc` shows that tree. Without `/proc`, only the command's process group can be found.
+//! is in the tree below the command's parent, whatever groups, sessions and users its processes
+//! have. `/proc` shows that tree. Without `/proc`, only the command's process group can be found.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use nix::errno::Errno;
-use nix::sys::signal::Signal::{self, SIGINT, SIGKILL, SIGQUIT};
+use nix::sys::signal::Signal::SIGKILL;
 use nix::sys::signal::{kill, killpg};
 use nix::unistd::{Pid, getsid};
 use rustix::process::{WaitOptions, wait, waitpid};
 
+use crate::daemon::Daemons;
+
 /// The processes of one job.
-#[derive(Clone)]
 pub(super) struct Tree {
     /// The command's parent, which is not part of the job.
     pub(super) root: Pid,
     /// The process group that was created for the command, for as long as that group exists.
     pub(super) group: Option<Pid>,
+    /// The sessions that the job had when its shutdown began. A shutdown turns processes into
+    /// orphans, as under su(1), and those must not pass for daemons.
+    pub(super) sessions: BTreeSet<u32>,
+    daemons: Daemons,
     /// Processes below the root that are not part of the job. Nor are their descendants.
     strangers: Vec<Process>,
 }
 
 impl Tree {
     /// Makes this process the root of a job that has yet to start.
-    pub(super) fn new() -> Self {
+    pub(super) fn new(daemons: Daemons) -> Self {
         #[allow(unused_mut, reason = "only Linux has more to do")]
-        let mut tree = Self { root: Pid::this(), group: None, strangers: Vec::new() };
+        let mut tree = Self {
+            root: Pid::this(),
+            group: None,
+            sessions: BTreeSet::new(),
+            daemons,
+            strangers: Vec::new(),
+        };
         #[cfg(target_os = "linux")]
         {
             use rustix::process::{WaitId, WaitIdOptions, waitid};
@@ -41,13 +52,14 @@ impl Tree {
             // `exec lockset run ... > >(tee log)`.
             let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
             if waitid(WaitId::All, peek).is_ok() {
-                tree.strangers = tree.processes();
+                tree.strangers = tree.descendants();
             }
         }
         tree
     }
 
     /// Declares that a child of the root is not part of the job.
+    #[cfg(target_os = "linux")]
     pub(super) fn exclude(&mut self, pid: Pid) {
         self.strangers.extend(Process::read(pid));
     }
@@ -55,6 +67,20 @@ impl Tree {
     /// Returns the processes of the job that have not ended, each one before its children. A
     /// process that loses its parent during the call may be missing.
     pub(super) fn processes(&self) -> Vec<Process> {
+        let mut found = self.without_daemons(self.descendants());
+        found.retain(|process| !process.stat.is_zombie);
+        found
+    }
+
+    /// Adds the job's present sessions to [`sessions`](Self::sessions).
+    pub(super) fn note_sessions(&mut self) {
+        // Zombies count, because su(1) may have ended its shell before the wrapper hears of Ctrl-C.
+        let found = self.without_daemons(self.descendants());
+        self.sessions.extend(found.iter().map(|process| process.stat.session));
+    }
+
+    /// Like [`processes`](Self::processes), but with daemons and zombies.
+    pub(super) fn descendants(&self) -> Vec<Process> {
         if !is_visible() {
             return Vec::new();
         }
@@ -72,7 +98,6 @@ impl Tree {
             found.extend(children.remove(&pid).into_iter().flatten());
             next += 1;
         }
-        found.retain(|process| !process.stat.is_zombie);
         found
     }
 
@@ -85,6 +110,7 @@ impl Tree {
 
     /// Sends KILL to the whole job, as far as this process has the permission.
     pub(super) fn kill(&mut self) {
+        self.note_sessions();
         if let Some(group) = self.group {
             let _ = killpg(group, SIGKILL);
         }
@@ -103,6 +129,21 @@ impl Tree {
             }
         }
         self.has_group();
+    }
+
+    fn without_daemons(&self, mut descendants: Vec<Process>) -> Vec<Process> {
+        let all: Vec<_> = descendants.iter().map(|process| process.stat).collect();
+        let root = Process::read(self.root).map(|root| (root.pid, root.stat));
+        let mut parents: HashMap<_, _> = root.into_iter().collect();
+        descendants.retain(|process| {
+            let belongs = parents.get(&process.parent).is_some_and(|parent| {
+                self.sessions.contains(&process.stat.session)
+                    || !self.daemons.include(&process.stat, parent, &all)
+            });
+            parents.extend(belongs.then_some((process.pid, process.stat)));
+            belongs
+        });
+        descendants
     }
 }
 
@@ -129,23 +170,6 @@ impl Process {
         })
     }
 
-    /// Returns whether this process has detached itself from the job on purpose. A daemon is in
-    /// another session, and has neither the job's stdout nor its stderr. `job` are all processes of
-    /// the job.
-    pub(super) fn is_daemon(&self, job: &[Self]) -> bool {
-        if getsid(None) == Ok(self.session) {
-            return false;
-        }
-        // In `su -c 'worker &'`, the session was created for a shell that has ended. A shell's
-        // background job can be recognized, because it ignores these two signals.
-        let has_leader = job.iter().any(|process| process.pid == self.session);
-        if !has_leader && self.ignores(SIGINT) && self.ignores(SIGQUIT) {
-            return false;
-        }
-        let own = outputs(Pid::this());
-        !outputs(self.pid).iter().any(|file| own.contains(file))
-    }
-
     /// Returns whether this process still runs, and is in the session of the caller.
     pub(super) fn is_still_in_session(&self) -> bool {
         let now = Self::read(self.pid).filter(|now| now.is(self) && !now.stat.is_zombie);
@@ -154,10 +178,6 @@ impl Process {
 
     fn is(&self, other: &Self) -> bool {
         self.stat.is(&other.stat)
-    }
-
-    const fn ignores(&self, signal: Signal) -> bool {
-        self.stat.ignores(signal as u32)
     }
 }
 
@@ -190,12 +210,4 @@ pub(super) fn end_child(pid: Pid) {
         let _ = kill(pid, SIGKILL);
         let _ = waitpid(child, WaitOptions::empty());
     }
-}
-
-/// Identifies the files of a process's stdout and stderr, except for `/dev/null`.
-fn outputs(pid: Pid) -> Vec<(u64, u64)> {
-    let identify = |path: &str| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    let null = identify("/dev/null");
-    let files = [1, 2].map(|descriptor| identify(&format!("/proc/{pid}/fd/{descriptor}")));
-    files.into_iter().filter(|file| *file != null).flatten().collect()
 }

@@ -16,29 +16,27 @@ use windows_sys::Win32::Foundation::STATUS_CONTROL_C_EXIT;
 
 use super::signals::Signals;
 use crate::run::options::Job;
-use crate::run::supervise::Ending;
+use crate::run::supervise::{Ending, Event};
 use crate::run::timing::OnLost;
 
 /// How often the wrapper checks its lease. Timers stand still while the machine sleeps, but the lease
 /// runs out. So after a sleep, no timer reports the loss in time.
 const CHECK: Duration = Duration::from_millis(100);
 
-/// Runs the command to its end. Calls `warn` with the name and the text of each event that the user
-/// has to know of meanwhile.
+/// Runs the command to its end. Calls `report` with each event meanwhile.
 pub(in crate::run) fn run(
     mut command: Command,
     options: &Job,
     lease: Option<&RemoteLease>,
     signals: &Signals,
-    on_start: impl FnOnce(),
-    warn: impl Fn(&str, &str),
+    report: impl Fn(Event),
 ) -> io::Result<Ending> {
     let is_guarded = options.timing.on_lost != OnLost::Ignore;
     if is_guarded && lease.is_some_and(|lease| lease.remaining().is_zero()) {
         return Err(io::ErrorKind::TimedOut.into());
     }
     let (group, mut child) = Group::start(&mut command)?;
-    on_start();
+    report(Event::Started);
     let (sender, ended) = mpsc::channel();
     let waker = signals.waker.clone();
     thread::Builder::new().spawn(move || {
@@ -56,7 +54,7 @@ pub(in crate::run) fn run(
                 signals.take();
                 group.kill();
             } else {
-                warn("lost", &format!("the lease is lost, but the command goes on: {why}"));
+                report(Event::LossIgnored(why));
             }
         }
         match ended.try_recv() {
@@ -67,8 +65,9 @@ pub(in crate::run) fn run(
     };
     // Ctrl-C may end the command before the wrapper's own handler has run.
     let was_asked_to_end = signals.take().is_some() || status.code() == Some(STATUS_CONTROL_C_EXIT);
-    // If the command was cut short, its children may still be at work.
-    if was_asked_to_end || (is_guarded && loss.is_some()) {
+    // If the command was cut short, its children may still be at work. A leader's would run beside
+    // the next leader.
+    if was_asked_to_end || options.is_leader || (is_guarded && loss.is_some()) {
         group.kill();
         group.wait_until_empty();
     } else {

@@ -11,12 +11,11 @@ use std::{env, io, thread};
 use nix::libc;
 use nix::sys::signal::Signal::SIGCHLD;
 use nix::sys::signal::kill;
-use nix::unistd::{Pid, getppid, setsid};
+use nix::unistd::{Pid, getppid};
 use rustix::io::{FdFlags, fcntl_setfd};
 
-use super::{Channel, Plan, Report, SOCKET, clock};
-use crate::run::unix::launch::{Group, Started};
-use crate::run::unix::signals::{Origin, Signals};
+use super::{Channel, Plan, Report, SOCKET, Update, clock};
+use crate::run::unix::signals::{ENDING, Signals};
 use crate::run::unix::tree::{self, Tree};
 
 /// The main function of the guard process. It returns only if no command has started.
@@ -35,14 +34,14 @@ pub(crate) fn main() -> u8 {
         report(Report::TooLate);
         return 1;
     }
-    let (Started { command, group }, tree) = match start(&plan, channel) {
-        Ok(started) => started,
+    let command = match start(&plan, channel) {
+        Ok(command) => command,
         Err(error) => {
             report(Report::Failed(error.raw_os_error().unwrap_or(libc::EINVAL)));
             return 1;
         }
     };
-    report(Report::Started { command: command.as_raw(), group: group.map(Pid::as_raw) });
+    report(Report::Started(command.as_raw()));
     let mut has_children = true;
     loop {
         if has_children {
@@ -55,19 +54,16 @@ pub(crate) fn main() -> u8 {
             }
             changes.into_iter().map(Report::Changed).for_each(report);
         }
-        // A command that signals its parent, as in `kill $PPID`, means the wrapper.
-        if let (signal, Origin::Process(sender)) = signals.next(None)
-            && signal != SIGCHLD
-            && tree.processes().iter().any(|process| process.pid == sender)
-            && getppid() == wrapper
-        {
+        // A signal to the command's parent, or to the wrapper's child, is meant for the job.
+        let (signal, _) = signals.next(None);
+        if ENDING.contains(&signal) && getppid() == wrapper {
             let _ = kill(wrapper, signal);
         }
     }
 }
 
 /// Starts the command, and the thread that watches the wrapper.
-fn start(plan: &Plan, channel: Channel) -> io::Result<(Started, Tree)> {
+fn start(plan: &Plan, channel: Channel) -> io::Result<Pid> {
     // The thread comes first, so that no command runs if the system has no thread to spare.
     let (sender, receiver) = mpsc::channel();
     let deadline = plan.deadline;
@@ -80,15 +76,11 @@ fn start(plan: &Plan, channel: Channel) -> io::Result<(Started, Tree)> {
     let (program, arguments) = plan.words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let mut command = Command::new(program);
     command.args(arguments).env_remove(SOCKET);
-    let mut tree = Tree::new();
-    let started = plan.launch.start(command, |group| tree.group = Some(group))?;
-    if plan.launch.group == Group::Shared {
-        // The guard has to outlive KILL to the wrapper's group. It also leaves the session, or else
-        // the kernel would take it for a shell that can continue the group after Ctrl-Z.
-        let _ = setsid();
-    }
-    let _ = sender.send(tree.clone());
-    Ok((started, tree))
+    let mut tree = Tree::new(plan.daemons);
+    let command = plan.launch.start(command)?;
+    tree.group = Some(command);
+    let _ = sender.send(tree);
+    Ok(command)
 }
 
 /// Kills the job if its deadline passes, or if it has a deadline and the wrapper ends. Returns when
@@ -101,7 +93,8 @@ fn watch(mut channel: Channel, mut deadline: Option<Duration>, mut tree: Tree) {
         // Linux rounds long timeouts of sockets up by as much as an eighth.
         let _ = channel.socket().set_read_timeout(left.map(|left| left.min(LONGEST_READ)));
         match channel.receive() {
-            Ok(next) => deadline = Some(next),
+            Ok(Update::Deadline(next)) => deadline = Some(next),
+            Ok(Update::Sessions(sessions)) => tree.sessions = sessions,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if deadline.take_if(|at| *at <= clock()).is_some() {
                     tree.kill();

@@ -1,0 +1,156 @@
+"""Tries what becomes of the daemons and background processes of a job. `bench.py` has the arguments."""
+
+import os
+import shlex
+from signal import SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR1
+
+from bench import BUSY, HOLD, KIND, LISTEN, LOCKSET, PATIENCE, TTL
+from bench import Terminal, case, end, equal, eventually, have_ended, line, main
+
+HAS_LEASE = KIND != "file"
+SKIP = ["-n", "--skip-ok"]
+# Writes its id into the pipe `id`.
+SERVICE = "sh -c 'echo $$ >id; exec sleep 600'"
+
+
+def start(b, words, text, signals="--default-signal"):
+    """Starts `lockset WORDS sh -c TEXT`, and waits until the script has printed some ids."""
+    if not (b.dir / "id").exists():
+        os.mkfifo(b.dir / "id")
+    return b.ready(b.start(["env", signals, LOCKSET, *words, "sh", "-c", text]))
+
+
+def daemon_survives(b, cut, words, starter=f"setsid -f {SERVICE} >log 2>&1", **more):
+    wrapper = start(b, words, f"{starter}; echo $$ $(cat id); exec sleep 600", **more)
+    command, daemon = wrapper.pids
+    cut(wrapper)
+    eventually("the command has ended", lambda: have_ended([command]))
+    wrapper.send_signal(SIGCONT)
+    wrapper.wait(PATIENCE)
+    if HAS_LEASE:
+        equal(b.run([], ["true"]).returncode, 0)
+    assert not have_ended([daemon])
+    os.kill(daemon, SIGKILL)
+
+
+@case()
+def daemon_survives_a_signal(b):
+    for verb in "run", "lead":
+        for signal in SIGINT, SIGHUP, SIGTERM:
+            daemon_survives(b, lambda it: it.send_signal(signal), [verb, "-k", "0", b.lock])
+
+
+@case(HAS_LEASE)
+def daemon_survives_the_guard(b):
+    for signal in SIGKILL, SIGSTOP:
+        daemon_survives(b, lambda it: it.send_signal(signal), ["run", *TTL, b.lock])
+
+
+@case(HAS_LEASE)
+def daemon_survives_unlock(b):
+    daemon_survives(b, lambda _: b.verb("unlock", "--force"), ["run", b.lock])
+
+
+@case()
+def daemon_may_keep_its_output_with_o(b):
+    for cut in (lambda it: it.terminate()), (lambda _: b.verb("unlock", "--force")):
+        daemon_survives(b, cut, ["run", "-o", b.lock], f"setsid -f {SERVICE}")
+
+
+@case()
+def daemon_survives_under_two_wrappers(b):
+    for inner in "inner.lock", "sqlite:inner.db#job":
+        daemon_survives(b, lambda it: it.terminate(), ["run", b.lock, LOCKSET, "run", inner])
+
+
+@case()
+def daemon_that_forks_twice_survives_a_wrapper_in_the_background(b):
+    starter = f"setsid -w sh -c {shlex.quote(SERVICE + ' &')} >log 2>&1"
+    words = ["run", b.lock]
+    daemon_survives(b, lambda it: it.terminate(), words, starter, signals="--ignore-signal=INT,QUIT")
+
+
+@case(HAS_LEASE)
+def orphan_of_a_shutdown_is_no_daemon(b):
+    worker = "setsid sh -c 'trap \"\" TERM; echo $$; exec sleep 600 >log 2>&1'; exit"
+    for options in ["-k", "0.3"], TTL:
+        wrapper = start(b, ["run", *options, b.lock], f"echo $$; {worker}")
+        command = wrapper.pids
+        b.ready(wrapper).terminate()
+        eventually("the command has ended", lambda: have_ended(command))
+        if options == TTL:
+            wrapper.kill()
+        eventually("the worker has ended", lambda: have_ended(wrapper.pids))
+
+
+@case(HAS_LEASE and os.getuid() == 0)
+def ctrl_c_ends_a_quiet_job_under_su(b):
+    job = "sh -c 'echo pid-$$.; exec sleep 600 >/dev/null 2>&1'; exit"
+    terminal = Terminal(b)
+    words = shlex.join(b.words([], ["su", "-s", "/bin/sh", "root", "-c", job]))
+    b.pids.append(worker := int(terminal.type(words + "\n", r"pid-(\d+)\.")[1]))
+    eventually("it is quiet", lambda: os.readlink(f"/proc/{worker}/fd/2") == "/dev/null")
+    terminal.type("\x03", "ready> ")
+    assert have_ended([worker])
+
+
+@case()
+def leader_ends_the_rest_of_its_job(b):
+    for options, before, code in ([], ":", 1), (["-o"], ":", 0), ([], "trap '' TERM", 1):
+        text = f"{before}; sleep 600 & echo $!; read line; exit {code}"
+        leader = start(b, ["lead", *options, b.lock], text)
+        standby = b.successor(leader.pids)
+        equal((end(leader), end(standby)), (code, 0))
+
+
+@case()
+def leaders_daemon_keeps_no_standby_out(b):
+    leader = start(b, ["lead", b.lock], f"setsid -f {SERVICE} >log 2>&1; cat id")
+    equal(end(leader), 0)
+    assert b.is_free()
+    assert not have_ended(leader.pids)
+
+
+@case()
+def reload_goes_to_the_leaders_command_alone(b):
+    leader = start(b, ["lead", b.lock], f"sleep 600 & echo $!; exec {shlex.join(LISTEN)}")
+    task = leader.pids
+    b.ready(leader)
+    for signal in SIGHUP, SIGUSR1:
+        leader.send_signal(signal)
+        equal(line(leader)[0], signal.name)
+    assert not b.is_free()
+    assert not have_ended(task)
+
+
+@case()
+def call_behind_leftovers_says_so(b):
+    wrapper = b.hold([], ["sh", "-c", "env -i sleep 600 & echo $!; read line"])
+    equal(b.run(SKIP, ["true"]).stderr, b"")
+    wrapper.stdin.close()
+    eventually("it says so", lambda: b"with -o" in b.run(SKIP, ["true"]).stderr)
+    for words, code in (["run", *SKIP], 0), (["run", "-w", "0.1"], BUSY), (["once", "--every", "366d", *SKIP], 0):
+        done = b.call([LOCKSET, *words, b.lock, "echo", "ran"])
+        equal((done.returncode, done.stdout), (code, b""))
+        assert b"with -o" in done.stderr, done
+    if HAS_LEASE:
+        assert b"leftovers" not in b.call([LOCKSET, "list", b.lock.split("#")[0]]).stdout
+    os.kill(*wrapper.pids, SIGKILL)
+    b.hold()
+    equal(b.run(SKIP, ["true"]).stderr, b"")
+
+
+@case(KIND == "file")
+def command_without_a_wrapper_is_no_leftover(b):
+    by_descriptor = ["sh", "-c", f"exec 9>>lock; {LOCKSET} run 9; {HOLD[-1]}"]
+    for words in by_descriptor, b.words(["-F"], HOLD), b.words([], HOLD):
+        holder = b.ready(b.start(words))
+        if holder.pids != [holder.pid]:
+            holder.kill()
+            holder.wait()
+        done = b.run(SKIP, ["echo", "ran"])
+        equal((done.stdout, done.stderr), (b"", b""))
+        end(holder)
+
+
+main()
