@@ -74,7 +74,22 @@ pub(crate) fn upgrade() -> Result<Tally> {
     RELEASES.iter().map(|release| upgrade_from(release)).sum()
 }
 
+/// Runs ordinary scripts on the command of each of [`RELEASES`] and on today's, and compares them.
+pub(crate) fn scripts() -> Result<Tally> {
+    let earlier = RELEASES.iter().copied().map(command_of).collect::<Result<Vec<_>>>()?;
+    let (_, today) = build()?;
+    let script = Path::new(COMPAT).join("scripts/compare.py");
+    check(Command::new("python3").arg(script).arg(today).args(earlier))
+}
+
 fn upgrade_from(release: &str) -> Result<Tally> {
+    let old = command_of(release)?;
+    let (programs, new) = build()?;
+    check(Program::named(&programs, "old-and-new")?.command().arg(old).arg(new))
+}
+
+/// Builds the command of a release, and returns its path.
+fn command_of(release: &str) -> Result<PathBuf> {
     let target = target_dir()?;
     let home = target.join("releases").join(release);
     let old = home.join("lockset");
@@ -86,8 +101,7 @@ fn upgrade_from(release: &str) -> Result<Tally> {
         run_command(build.current_dir(source).env("CARGO_TARGET_DIR", &target))?;
         fs::rename(target.join("debug/lockset"), &old)?;
     }
-    let (programs, new) = build()?;
-    check(Program::named(&programs, "old-and-new")?.command().arg(old).arg(new))
+    Ok(old)
 }
 
 /// Builds the programs of `compat` and the command. Returns those programs and the command's path.

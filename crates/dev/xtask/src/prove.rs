@@ -123,6 +123,9 @@ enum Part {
     Promises,
     /// The commands of earlier releases beside today's, on every kind of lock.
     Upgrade,
+    /// Ordinary scripts on the commands of earlier releases and on today's: each difference must be
+    /// in a list.
+    Scripts,
     /// Every public item, compared with earlier releases.
     Semver,
     /// The packages, and a user's program that depends on them. Also `cargo install` of the command
@@ -190,7 +193,9 @@ impl Part {
             Self::Seeds | Self::DeeperSeeds => Inputs::new(&["simulation"], &[]),
             Self::Learn => Inputs::new(&["learn"], &["docs/src/learn"]),
             Self::Mutants => mutants::inputs(),
-            Self::Promises | Self::Upgrade => Inputs::new(&["compat", "lockset-cli"], &[]),
+            Self::Promises | Self::Upgrade | Self::Scripts => {
+                Inputs::new(&["compat", "lockset-cli"], &[])
+            }
             Self::Semver => Inputs::new(LIBRARIES, &[]),
             Self::Packages => {
                 let files = [promises::USER, "LICENSE-APACHE", "LICENSE-MIT"];
@@ -222,6 +227,7 @@ impl Part {
             Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER, FOR_INSTRUCTIONS],
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
+            Self::Scripts => &[FOR_BUILDS, REDIS, FOR_TESTS],
             Self::Semver | Self::Features | Self::Lowest => &[FOR_BUILDS],
             Self::Packages => &[FOR_INSTALLS],
             Self::Learn | Self::Benches => &[REDIS],
@@ -245,6 +251,7 @@ impl Part {
             Self::Mutants => mutants::run(&args.file, changes),
             Self::Promises => promises::run(),
             Self::Upgrade => promises::upgrade(),
+            Self::Scripts => promises::scripts(),
             Self::Semver => promises::semver(),
             Self::Packages => {
                 let mut tally = promises::packages()?;
