@@ -48,6 +48,37 @@ impl<S> Tls<S> {
         self.authority.with_file_name("client.key")
     }
 
+    /// Replaces the certificate of `owner`, which is `server` or `client`, and returns its path. The
+    /// key stays. A server shows the new certificate after a restart.
+    ///
+    /// `signer` is `authority` or the owner. `extensions` are lines for OpenSSL, such as
+    /// `subjectAltName=DNS:localhost`. Without any, the certificate has version 1.
+    ///
+    /// # Errors
+    ///
+    /// If `openssl` fails.
+    pub fn reissue(&self, owner: &str, signer: &str, extensions: &str) -> Result<PathBuf, Error> {
+        let dir = self.authority.with_file_name("");
+        let openssl = |line: &str| {
+            let mut command = Command::new(find(OPENSSL)?);
+            run(OPENSSL.name, command.current_dir(&dir).args(line.split_whitespace()))
+        };
+        fs::write(dir.join("extensions"), extensions)?;
+        let request = format!("req -new -config openssl.cnf -key {owner}.key -subj /CN=localhost");
+        let signed = match signer == owner {
+            true => format!("-key {owner}.key"),
+            false => format!("-CA {signer}.crt -CAkey {signer}.key"),
+        };
+        // OpenSSL 3.2 and later write version 1 only with this option, which earlier ones lack.
+        let first_version = format!("{request} -x509v1 {signed} -out {owner}.crt");
+        if !extensions.is_empty() || openssl(&first_version).is_err() {
+            let extended = if extensions.is_empty() { "" } else { "-extfile extensions" };
+            openssl(&format!("{request} -out request"))?;
+            openssl(&format!("x509 -req -in request {signed} {extended} -out {owner}.crt"))?;
+        }
+        Ok(dir.join(format!("{owner}.crt")))
+    }
+
     /// Returns the server. Except for etcd, the server also accepts connections without TLS, at its
     /// ordinary address and URL.
     #[must_use]

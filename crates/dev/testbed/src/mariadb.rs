@@ -42,6 +42,16 @@ impl MariaDb {
         on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(Vec::new())))
     }
 
+    /// Like [`start`](Self::start), for a server that claims to be MySQL 5.7. Clients then send it
+    /// their statements for MySQL.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn start_as_mysql() -> Result<Self, Error> {
+        on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(vec!["--version=5.7.19".into()])))
+    }
+
     /// Like [`start`](Self::start), for a server that can be a primary or a replica. `id` has to
     /// differ among the servers, and `format` is that of the binary log, such as `ROW`.
     ///

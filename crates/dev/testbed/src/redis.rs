@@ -188,6 +188,15 @@ impl RedisTls {
     ///
     /// As [`Redis::start`]; [`Error::Missing`] also if `openssl` is not installed.
     pub fn start() -> Result<Self, Error> {
+        Self::start_with(&[])
+    }
+
+    /// Like [`start`](Self::start), with additional arguments.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn start_with(more: &[&str]) -> Result<Self, Error> {
         on_free_ports(|[plain, addr]| {
             let server = Redis::start_at(plain, |dir| {
                 make_certificates(dir)?;
@@ -200,9 +209,42 @@ impl RedisTls {
                     args.extend([option.into(), dir.join(file).into()]);
                 }
                 args.extend(["--tls-auth-clients", "no"].map(OsString::from));
+                args.extend(more.iter().map(OsString::from));
                 Ok(args)
             })?;
             Ok(Self { authority: server.dir().join("authority.crt"), server, addr })
+        })
+    }
+
+    /// Starts a sentinel that has this server's certificate, and watches it as the master `main`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::start`].
+    pub fn start_sentinel(&self) -> Result<Self, Error> {
+        let files = self.server.dir().display();
+        on_free_ports(|[plain, addr]: [SocketAddr; 2]| {
+            let process = Supervised::start(PROGRAM, |dir| {
+                let config = format!(
+                    "bind 127.0.0.1\nport {}\ntls-port {}\n\
+                     tls-replication yes\ntls-auth-clients no\n\
+                     tls-cert-file \"{files}/server.crt\"\n\
+                     tls-key-file \"{files}/server.key\"\n\
+                     tls-ca-cert-file \"{files}/authority.crt\"\n\
+                     sentinel monitor main 127.0.0.1 {} 1\n",
+                    plain.port(),
+                    addr.port(),
+                    self.addr.port(),
+                );
+                let path = dir.join("sentinel.conf");
+                std::fs::write(&path, config)?;
+                Ok(vec![path.into(), "--sentinel".into()])
+            })?;
+            let pid = format!("process_id:{}\r", process.pid().as_raw_nonzero());
+            process
+                .wait_ready(|| ask(plain, &["INFO", "server"]).is_ok_and(|it| it.contains(&pid)))?;
+            let server = Redis { process, addr: plain };
+            Ok(Self { authority: self.authority(), server, addr })
         })
     }
 
