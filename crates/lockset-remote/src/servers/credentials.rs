@@ -1,22 +1,26 @@
-//! Reads the passwords and certificates that a URL names as files.
+//! Reads the passwords and certificates that a URL names as files, and explains their faults.
 //!
 //! All servers take the same parameters, each under the names that the servers' own tools use.
 //! The files are read once, when the store is created.
 
+use core::error::Error as _;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
 use lockset_api::{Error, ErrorKind};
 
+use crate::store::{StoreError, with_causes};
 use crate::url::Url;
 
 /// The file with the certificates of the authorities that the client trusts.
-const ROOTS: &[&str] = &["sslrootcert", "ssl-ca", "ssl_ca", "sslca", "ssl_ca_certs", "cacert"];
+pub(crate) const ROOTS: &[&str] =
+    &["sslrootcert", "ssl-ca", "ssl_ca", "sslca", "ssl_ca_certs", "cacert"];
 /// The file with the client's own certificate.
-const CERTIFICATE: &[&str] = &["sslcert", "ssl-cert", "ssl_cert", "ssl_certfile", "cert"];
+pub(crate) const CERTIFICATE: &[&str] =
+    &["sslcert", "ssl-cert", "ssl_cert", "ssl_certfile", "cert"];
 /// The file with the key of the client's certificate.
-const KEY: &[&str] = &["sslkey", "ssl-key", "ssl_key", "ssl_keyfile", "key"];
+pub(crate) const KEY: &[&str] = &["sslkey", "ssl-key", "ssl_key", "ssl_keyfile", "key"];
 /// The file with the password.
 const PASSWORD: &[&str] = &["password_file", "password-file"];
 
@@ -53,6 +57,12 @@ pub(crate) struct Identity {
     pub(crate) key: Vec<u8>,
 }
 
+impl Identity {
+    pub(crate) fn new(certificate: &[u8], key: &[u8]) -> Self {
+        Self { certificate: pem(certificate), key: pem(key) }
+    }
+}
+
 impl Certificates {
     /// Reads the files that the parameters of `url` name. The certificate's file may also have the
     /// key. As in `libpq`, `sslrootcert=system` names no file, but the system's authorities.
@@ -60,7 +70,7 @@ impl Certificates {
         let file = |keys, what| {
             let path = single(url, keys)?;
             let path = path.filter(|&path| keys != ROOTS || path != "system");
-            path.map(|path| read(Path::new(path), what)).transpose()
+            path.map(|path| read(Path::new(path), what).map(|text| pem(&text))).transpose()
         };
         let roots = file(ROOTS, "the root certificates")?;
         let certificate = file(CERTIFICATE, "the client certificate")?;
@@ -86,6 +96,69 @@ impl Certificates {
     pub(crate) const fn is_empty(&self) -> bool {
         self.roots.is_none() && self.identity.is_none()
     }
+}
+
+/// Returns a PEM text as UTF-8 without byte order marks, which all clients can read.
+///
+/// A mark would hide the block that follows it, also within a bundle of several files. Only comments
+/// can have other bytes than ASCII.
+pub(crate) fn pem(text: &[u8]) -> Vec<u8> {
+    String::from_utf8_lossy(text).replace('\u{feff}', "").into_bytes()
+}
+
+/// What rustls demands of a server's certificate. OpenSSL, and so most servers' own clients, demand
+/// less.
+pub(crate) const DEMANDS: &str = "a server's certificate needs version 3 of X.509, \
+    `basicConstraints=CA:FALSE` even if it is self-signed, and the URL's host as \
+    `subjectAltName=DNS:HOST` or `IP:ADDRESS`";
+
+/// The words of rustls for a trusted certificate of another host.
+pub(crate) const WRONG_NAME: &str = "not valid for name";
+
+/// If `error` is the rejection of a server's certificate, returns it with what to change. `roots` is
+/// the parameter for the authorities, as the backend's other messages write it.
+///
+/// Some clients keep only the text of an error of rustls, so this goes by the text.
+pub(crate) fn rejected_certificate(
+    error: &(dyn core::error::Error + 'static),
+    roots: &str,
+) -> Option<StoreError> {
+    let said = with_causes(String::new(), Some(error));
+    let (_, fault) = said.split_once("invalid peer certificate")?;
+    let advice = if fault.contains(WRONG_NAME) {
+        "use a host that the certificate names, or issue it again with `subjectAltName=DNS:HOST` or \
+         `IP:ADDRESS`; its common name (CN) does not count"
+    } else if fault.contains("UnknownIssuer") {
+        &format!("to trust a private authority, add {roots} to the URL")
+    } else if fault.contains("Signature") {
+        &format!(
+            "{roots} must name the authority that has signed it, with SHA-256 or better and a key \
+             of RSA (2048 bits or more), P-256, P-384 or Ed25519"
+        )
+    } else if fault.contains("expired") || fault.contains("not valid yet") {
+        "renew the server's certificate, or correct this machine's clock"
+    } else if fault.contains("extended key usage") {
+        "issue it again with `extendedKeyUsage=serverAuth`"
+    } else {
+        &format!("issue it again: {DEMANDS}")
+    };
+    Some(StoreError::unreachable(format!("{said}; {advice}")))
+}
+
+/// Adds a hint to a refused login if the password has blanks that its owner may not see.
+pub(crate) fn with_password_hint(
+    error: StoreError,
+    password: Option<impl AsRef<[u8]>>,
+) -> StoreError {
+    let is_padded = password.is_some_and(|it| it.as_ref().trim_ascii() != it.as_ref());
+    if !is_padded || !error.is_refusal() {
+        return error;
+    }
+    let said = with_causes(String::new(), error.source());
+    StoreError::refused(format!(
+        "{said}; the password begins or ends with a blank, a tab or a line end: remove that unless \
+         it belongs to the password"
+    ))
 }
 
 /// Returns the user and the password of `url`. The password may come from `password_file`.

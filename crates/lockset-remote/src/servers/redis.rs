@@ -199,7 +199,9 @@ impl Redis {
     /// if `roots` contains no valid certificates.
     #[cfg(feature = "redis-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        self.config.with_certificates(|all| all.roots = Some(roots.to_owned())).map(Self::of)
+        self.config
+            .with_certificates(|all| all.roots = Some(super::credentials::pem(roots)))
+            .map(Self::of)
     }
 
     /// Sets the certificate and its key (both PEM) that the store shows to servers and sentinels.
@@ -212,7 +214,7 @@ impl Redis {
     /// if `key` is not the unencrypted key of `certificate`.
     #[cfg(feature = "redis-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
-        let identity = Identity { certificate: certificate.to_owned(), key: key.to_owned() };
+        let identity = Identity::new(certificate, key);
         self.config.with_certificates(|all| all.identity = Some(identity)).map(Self::of)
     }
 

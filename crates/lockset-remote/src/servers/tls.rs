@@ -41,17 +41,12 @@ pub(crate) fn roots(pem: &[u8]) -> Result<RootCertStore, Error> {
 
 /// Reads the certificates in a PEM text; fails if there are none.
 pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
-    // The database clients would skip a certificate whose first line begins with a byte order mark.
-    let hidden = "\u{feff}-----BEGIN".as_bytes();
-    if pem.windows(hidden.len()).any(|bytes| bytes == hidden) {
-        return Err(refuse("a byte order mark hides a certificate; save the file without it"));
-    }
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let read = read.map_err(|error| refuse(DAMAGED).with_source(error))?;
     if read.is_empty() {
         return Err(refuse(
-            "found no certificate in the PEM text; if it is in DER format, convert it with \
-             `openssl x509 -inform der`",
+            "found no certificate in the PEM text; save it as UTF-8, or if it is in DER format, \
+             convert it with `openssl x509 -inform der`",
         ));
     }
     Ok(read)
@@ -69,10 +64,26 @@ pub(crate) fn identity(
             "the key of the client certificate has a passphrase; remove it with `openssl pkey`",
         ));
     }
-    let key = PrivateKeyDer::from_pem_slice(&identity.key)
-        .map_err(|_| refuse("found no key of the client certificate in the PEM text"))?;
+    let key = PrivateKeyDer::from_pem_slice(&identity.key).map_err(|_| {
+        refuse(
+            "found no key of the client certificate in the PEM text; save it as UTF-8, or if it is \
+             in DER format, convert it with `openssl pkey -inform der`",
+        )
+    })?;
     CertifiedKey::from_der(chain.clone(), key.clone_key(), &choose_cryptography()).map_err(
-        |error| refuse("the client certificate cannot be used with this key").with_source(error),
+        |error| {
+            let why = match error {
+                rustls::Error::InvalidCertificate(_) => {
+                    "the client certificate must have version 3 of X.509; issue it again with an \
+                     extension, such as `basicConstraints=CA:FALSE`"
+                }
+                _ => {
+                    "the client certificate cannot be used with this key; it needs its own key, of \
+                     RSA (2048 to 4096 bits), P-256, P-384 or Ed25519"
+                }
+            };
+            refuse(why).with_source(error)
+        },
     )?;
     Ok((chain, key))
 }
@@ -100,13 +111,17 @@ fn refuse(why: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::certificates;
+    use crate::servers::credentials::pem;
 
     #[test]
     fn a_certificate_that_no_client_would_find_is_reported() {
+        let error = certificates(&pem(b"\x30\x82")).unwrap_err().to_string();
+        assert!(error.contains("-inform der"), "{error}");
+    }
+
+    #[test]
+    fn byte_order_marks_hide_nothing_in_a_bundle() {
         let marked = "\u{feff}-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-        for (file, why) in [(marked.as_bytes(), "byte order mark"), (b"\x30\x82", "-inform der")] {
-            let error = certificates(file).unwrap_err().to_string();
-            assert!(error.contains(why), "{error}");
-        }
+        assert_eq!(certificates(&pem(marked.repeat(2).as_bytes())).unwrap().len(), 2);
     }
 }

@@ -277,7 +277,7 @@ impl ZooKeeper {
     #[cfg(feature = "zookeeper-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut ensemble = self.sessions.ensemble;
-        ensemble.certificates.roots = Some(roots.to_owned());
+        ensemble.certificates.roots = Some(super::credentials::pem(roots));
         Self::at(ensemble)
     }
 
@@ -293,8 +293,7 @@ impl ZooKeeper {
         use crate::servers::credentials::Identity;
 
         let mut ensemble = self.sessions.ensemble;
-        ensemble.certificates.identity =
-            Some(Identity { certificate: certificate.to_owned(), key: key.to_owned() });
+        ensemble.certificates.identity = Some(Identity::new(certificate, key));
         Self::at(ensemble)
     }
 

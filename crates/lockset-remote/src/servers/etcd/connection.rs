@@ -233,7 +233,8 @@ impl Cluster {
             // Relaxed: as above.
             self.is_accepted.store(true, Ordering::Relaxed);
         }
-        let client = Client::new(channel, login).await.map_err(login_failed)?;
+        let client =
+            Client::new(channel, login).await.map_err(|error| login_failed(error, &self.config))?;
         let watches = Watches::default();
         Ok(Link { client, broken: Flag::default(), watches, silence: Silence::new() })
     }

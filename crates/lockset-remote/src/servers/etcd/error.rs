@@ -8,6 +8,7 @@ use core::fmt;
 use tonic::{Code, Status};
 
 use super::config::Config;
+use crate::servers::credentials::{rejected_certificate, with_password_hint};
 use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
@@ -141,8 +142,12 @@ impl core::error::Error for SessionGone {}
 
 /// Converts the error of a login. If the server rejects the login, the result is a refusal, because
 /// the server has been reached.
-pub(super) fn login_failed(error: StoreError) -> StoreError {
-    if error.may_have_acted() { StoreError::unreachable(error) } else { error }
+pub(super) fn login_failed(error: StoreError, config: &Config) -> StoreError {
+    if error.may_have_acted() {
+        StoreError::unreachable(error)
+    } else {
+        with_password_hint(error, config.login.password())
+    }
 }
 
 /// Adds the keys that a store needs to a refusal for lack of a permission.
@@ -159,9 +164,8 @@ pub(super) fn advised(error: StoreError, config: &Config) -> StoreError {
 /// Converts the error of an attempt to connect.
 pub(super) fn not_connected(error: tonic::transport::Error, config: &Config) -> StoreError {
     let said = with_causes(String::new(), Some(&error));
-    if said.contains("UnknownIssuer") {
-        let advice = "to trust a private authority, add `cacert=FILE` to the URL";
-        StoreError::unreachable(format!("{said}; {advice}"))
+    if let Some(rejected) = rejected_certificate(&error, "`cacert=FILE`") {
+        rejected
     } else if said.contains("fatal alert") {
         turned_away(&said, config)
     } else {

@@ -5,6 +5,7 @@ use mysql_async::{DriverError, Error, ServerError};
 
 use super::config::Config;
 use super::tables::Tables;
+use crate::servers::credentials::rejected_certificate;
 use crate::store::StoreError;
 use crate::transaction::mysql::ENDED;
 
@@ -67,11 +68,9 @@ pub(super) fn not_connected(error: Error, config: &Config) -> StoreError {
     match &error {
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),
         _ if is_passing(&error) => StoreError::not_now(error),
-        Error::Io(_) if error.to_string().contains("UnknownIssuer") => StoreError::unreachable(
-            format!("{error}; to trust a private authority, add ssl-ca=FILE to the URL"),
-        ),
         Error::Io(_) | Error::Driver(DriverError::ConnectionClosed) => {
-            StoreError::unreachable(error)
+            rejected_certificate(&error, "ssl-ca=FILE")
+                .unwrap_or_else(|| StoreError::unreachable(error))
         }
         Error::Server(answer) if !has_tls && DENIED.contains(&answer.code) => {
             StoreError::refused(format!(

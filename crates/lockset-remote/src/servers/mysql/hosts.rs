@@ -11,6 +11,7 @@ use super::config::Config;
 use super::error::not_connected;
 use super::session::Session;
 use crate::mutex::Mutex;
+use crate::servers::credentials::with_password_hint;
 use crate::servers::net::longest_silence;
 use crate::store::StoreError;
 
@@ -104,7 +105,10 @@ impl Hosts {
         let opts = self.config.hosts[host].clone();
         let config = Arc::clone(&self.config);
         let open = Session::open(opts, config.replicas);
-        async move { open.await.map_err(|error| not_connected(error, &config)) }
+        async move {
+            let opened = open.await.map_err(|error| not_connected(error, &config));
+            opened.map_err(|error| with_password_hint(error, config.hosts[host].pass()))
+        }
     }
 
     /// If the session's server accepts writes, records it as the primary. Sessions on an earlier

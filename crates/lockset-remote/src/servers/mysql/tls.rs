@@ -114,7 +114,7 @@ impl Tls {
 /// signature is checked before its name.
 pub(super) async fn connect(opts: Opts) -> Result<Conn, mysql_async::Error> {
     let error = match Conn::new(opts.clone()).await {
-        Err(error) if error.to_string().contains("not valid for name") => error,
+        Err(error) if error.to_string().contains(credentials::WRONG_NAME) => error,
         connected => return connected,
     };
     let Some(ssl) = opts.ssl_opts().filter(|ssl| ssl.skip_domain_validation()) else {
@@ -136,9 +136,8 @@ fn with_certificates(mut ssl: SslOpts, certificates: &Certificates) -> Result<Ss
     }
     if let Some(identity) = &certificates.identity {
         tls::identity(identity)?;
-        // The client reads anything but UTF-8 as DER, although PEM may have such comments.
-        let pem = |pem| String::from_utf8_lossy(pem).into_owned().into_bytes().into();
-        let identity = ClientIdentity::new(pem(&identity.certificate), pem(&identity.key));
+        let identity =
+            ClientIdentity::new(identity.certificate.clone().into(), identity.key.clone().into());
         ssl = ssl.with_client_identity(Some(identity));
     }
     Ok(ssl)

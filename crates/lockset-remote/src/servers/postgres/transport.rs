@@ -12,6 +12,7 @@ use tokio_postgres::{AsyncMessage, CancelToken, Client, Config, NoTls, Row, Sock
 
 use super::config::TlsSettings;
 use super::error::{POOLED, failed, not_connected};
+use crate::servers::credentials::with_password_hint;
 use crate::store::StoreError;
 
 /// Makes all connections to a server, including those that cancel statements.
@@ -58,7 +59,7 @@ impl Transport {
             #[cfg(feature = "postgres-tls")]
             Self::NoRoots(why) => return Err(StoreError::refused(why.clone())),
         };
-        connected.map_err(not_connected)
+        connected.map_err(|error| with_password_hint(not_connected(error), config.get_password()))
     }
 
     /// Asks the server to cancel what a session is doing. The server may do so after this returns.

@@ -342,17 +342,19 @@ impl Transport {
     }
 
     /// Returns the message for servers that could not be reached. The client does not report why.
-    pub(super) const fn no_answer(&self) -> &'static str {
+    pub(super) fn no_answer(&self) -> String {
         match self {
             Self::Plain => {
                 "no server answers in time; if the servers want TLS, write zks:// in the URL"
+                    .to_owned()
             }
             #[cfg(feature = "zookeeper-tls")]
-            Self::Tls(_) | Self::NoRoots(_) => {
+            Self::Tls(_) | Self::NoRoots(_) => format!(
                 "no server answers in time with TLS and a trusted certificate; to trust a private \
                  authority, add `sslrootcert=FILE` to the URL; if the servers want a client \
-                 certificate, add `sslcert=FILE&sslkey=FILE`, from an authority that they trust"
-            }
+                 certificate, add `sslcert=FILE&sslkey=FILE`, from an authority that they trust; {}",
+                crate::servers::credentials::DEMANDS,
+            ),
         }
     }
 }
