@@ -164,7 +164,8 @@
 //! has undone it. `etcd/acquire.rs` explains why such an attempt cannot take the lock.
 //!
 //! If a login has expired, or if it has become invalid because an administrator has changed a user
-//! or a role, the store logs in again and repeats the request.
+//! or a role, the store logs in again and repeats the request. A URL with a login also works while the
+//! server has its logins turned off, so `etcdctl auth enable` needs no restart of the clients.
 //!
 //! If the database is full (`database space exceeded`), leases are still renewed and released, and
 //! waiters get their turn. New requests fail until an administrator has made room: see
@@ -297,7 +298,7 @@ impl Etcd {
     #[cfg(feature = "etcd-store-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
-        config.certificates.roots = Some(roots.to_owned());
+        config.certificates.roots = Some(super::credentials::pem(roots));
         Self::of(config)
     }
 
@@ -313,8 +314,7 @@ impl Etcd {
         use crate::servers::credentials::Identity;
 
         let mut config = self.config().clone();
-        config.certificates.identity =
-            Some(Identity { certificate: certificate.to_owned(), key: key.to_owned() });
+        config.certificates.identity = Some(Identity::new(certificate, key));
         Self::of(config)
     }
 

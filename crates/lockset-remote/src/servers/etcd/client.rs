@@ -37,7 +37,8 @@ pub(super) struct Client {
 
 struct Login {
     credentials: Authenticate,
-    token: Mutex<Token>,
+    /// `None` while the server has its logins turned off.
+    token: Mutex<Option<Token>>,
     /// Held during a new login, so that the calls that meet the same expired token share one.
     renewing: AsyncMutex<()>,
 }
@@ -152,29 +153,40 @@ impl Client {
     ) -> Result<T, StoreError> {
         let Some(login) = &self.login else { return call(None).await.map_err(failed) };
         let token = login.token.lock().clone();
-        match call(Some(token.clone())).await {
+        match call(token.clone()).await {
             Err(status) if is_about_token(&status) => {}
+            // Without a token, the server takes the name in a client certificate for the user.
+            Err(status) if token.is_none() && status.code() == Code::PermissionDenied => {}
             answer => return answer.map_err(failed),
         }
-        let token = self.renew(login, &token).await?;
-        call(Some(token)).await.map_err(failed)
+        let token = self.renew(login, token).await?;
+        call(token).await.map_err(failed)
     }
 
     /// Returns the successor of the token `refused`. Logs in, unless another call has done so.
-    async fn renew(&self, login: &Login, refused: &Token) -> Result<Token, StoreError> {
+    async fn renew(
+        &self,
+        login: &Login,
+        refused: Option<Token>,
+    ) -> Result<Option<Token>, StoreError> {
         let _alone = login.renewing.lock().await;
-        if *login.token.lock() == *refused {
+        if *login.token.lock() == refused {
             let token = self.authenticate(&login.credentials).await?;
             *login.token.lock() = token;
         }
         Ok(login.token.lock().clone())
     }
 
-    async fn authenticate(&self, credentials: &Authenticate) -> Result<Token, StoreError> {
+    async fn authenticate(&self, credentials: &Authenticate) -> Result<Option<Token>, StoreError> {
         let path = "/etcdserverpb.Auth/Authenticate";
         let login = unary(&self.channel, path, request(credentials.clone(), None), LARGEST_ANSWER);
-        let answer: AuthenticateResponse = login.await.map_err(failed)?;
-        answer.token.parse().map_err(StoreError::interrupted)
+        match login.await {
+            Ok(AuthenticateResponse { token }) => {
+                token.parse().map(Some).map_err(StoreError::interrupted)
+            }
+            Err(status) if status.message().ends_with("authentication is not enabled") => Ok(None),
+            Err(status) => Err(failed(status)),
+        }
     }
 }
 
@@ -218,12 +230,9 @@ async fn ready(channel: &Channel, limit: usize) -> Result<Grpc<Channel>, Status>
     Ok(grpc)
 }
 
-/// Whether the server has refused a call because its token is invalid or has expired.
+/// Whether the server has refused a call because its token is missing, is invalid or has expired.
 fn is_about_token(status: &Status) -> bool {
-    match status.code() {
-        Code::Unauthenticated => true,
-        // Some of etcd's services lose the code.
-        Code::Unknown => status.message() == "etcdserver: invalid auth token",
-        _ => false,
-    }
+    // Some of etcd's services lose the code, and a missing token has no code of its own.
+    let texts = ["invalid auth token", "user name is empty"];
+    status.code() == Code::Unauthenticated || texts.iter().any(|it| status.message().ends_with(it))
 }

@@ -29,6 +29,31 @@ fn only_valid_logins_are_accepted() {
     for url in [format!("etcd://{addr}"), format!("etcd://root:hunter3@{addr}")] {
         refused(job(&url, LONG).lock(), ErrorKind::Denied, "");
     }
+    let padded = format!("etcd://root:hunter2%20@{addr}");
+    refused(job(&padded, LONG).lock(), ErrorKind::Denied, "blank");
+}
+
+/// To turn logins on without a pause, an operator first gives all clients their passwords.
+#[test]
+fn logins_are_turned_on_and_off_under_running_clients() {
+    use crate::server::{hand_over, held_and_waiting};
+
+    let server = Server::start_with(&["--bcrypt-cost", "4"]).unwrap();
+    let url = format!("etcd://root:hunter2@{}", server.addr());
+    let idle = locks(&url);
+    use_every_operation(&idle);
+    let (held, waiting) = held_and_waiting(&url, &job(&url, LONG));
+    server.require_login("hunter2").unwrap();
+    held.renew().unwrap();
+    release(hand_over(held, waiting));
+    use_every_operation(&idle);
+
+    runtime().block_on(async {
+        let login = ConnectOptions::new().with_user("root", "hunter2");
+        let mut root = Client::connect([server.addr().to_string()], Some(login)).await.unwrap();
+        root.auth_disable().await.unwrap();
+    });
+    use_every_operation(&idle);
 }
 
 /// The documentation of the module `etcd` names one prefix of keys. A user needs permission for the
