@@ -68,7 +68,8 @@
 //!
 //! When a waiter gives up, another session ends the waiter's statement with `KILL QUERY`, which
 //! needs no privilege if both sessions belong to the same user. If the waiter got the lock before
-//! its statement was ended, the lock is released.
+//! its statement was ended, the lock is released. The statement itself passes on a turn that comes
+//! after the waiter's deadline.
 //!
 //! If the answer to an attempt is lost or late, the store ends that session with `KILL` before it
 //! tries again or releases. So a late statement cannot take the lock after its release.
@@ -173,7 +174,8 @@
 //! [`list`](crate::Locks::list) takes two round trips: for 500 rows, and for the list of sessions.
 //!
 //! The server has to be MySQL 5.7 or MariaDB 10.1, or later. The tests run against MariaDB, because
-//! Debian's stable release does not have MySQL.
+//! Debian's stable release does not have MySQL. Under a version number of MySQL, MariaDB also runs
+//! the waits for MySQL, which last for whole seconds.
 //!
 //! # Permissions
 //!
@@ -318,7 +320,7 @@ impl Mysql {
     #[cfg(feature = "mysql-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
-        config.tls.certificates.roots = Some(roots.to_owned());
+        config.tls.certificates.roots = Some(credentials::pem(roots));
         config.secured().map(Self::of)
     }
 
@@ -333,10 +335,7 @@ impl Mysql {
     #[cfg(feature = "mysql-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
-        config.tls.certificates.identity = Some(credentials::Identity {
-            certificate: certificate.to_owned(),
-            key: key.to_owned(),
-        });
+        config.tls.certificates.identity = Some(credentials::Identity::new(certificate, key));
         config.secured().map(Self::of)
     }
 

@@ -12,6 +12,7 @@ mod repeats;
 #[cfg(feature = "sqlx-mysql")]
 mod sqlx;
 mod transactions;
+pub(crate) mod whole_seconds;
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -35,6 +36,12 @@ fn request_owns_only_its_grant() {
     let mysql = Mysql::new(&SERVER.url()).unwrap();
     store::request_owns_only_its_grant(&mysql);
     store::expired_lease_is_not_renewed(&mysql);
+}
+
+#[test]
+fn refusal_points_to_blank_after_password() {
+    let lock = named(&SERVER.url_of("lockset:secret%20"), "job", LONG);
+    crate::server::refused(lock.lock(), lockset_api::ErrorKind::Denied, "blank");
 }
 
 /// If a holder's session breaks, the holder renews its lease in another session. Waiters queue for

@@ -55,6 +55,11 @@ macro_rules! rules {
 }
 
 rules!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, rows: Rows, redis: Redis, zookeeper: ZooKeeper);
+rules! { as_mysql: AsMysql;
+    cancelled_waits_leave_queue
+    cancelled_request_holds_nothing
+    ended_program_holds_nothing
+}
 
 /// Bug to avoid: `lockset unlock` would take a resumed lease for that of the process which put it
 /// into a ticket, and free it once that process has ended.

@@ -23,6 +23,7 @@ pub(crate) use crate::common::{HOUR, LONG, soon};
 pub(crate) mod kinds {
     pub(crate) use testbed::*;
 
+    pub(crate) use crate::mysql::whole_seconds::AsMysql;
     pub(crate) use crate::postgres::rows::{PooledRows, Rows};
 }
 

@@ -99,18 +99,25 @@ impl Take {
     fn wait(&self, tables: &Tables, lock: &str) -> String {
         let mark = whole_mark(tables, &self.request);
         let seconds = whole_seconds(self.request.ttl);
-        let limit = if self.time_left.is_zero() {
+        let exact = self.time_left.as_secs_f64().max(0.001);
+        let waited = if self.time_left.is_zero() {
             "0".to_owned()
         } else {
-            // MariaDB waits for fractions of a second, MySQL for whole ones.
-            let exact = self.time_left.as_secs_f64().max(0.001);
+            // MariaDB waits for fractions of a second, MySQL for whole ones. So a turn may come after
+            // the deadline, when the client may have ended. Such a turn is passed on. `NOW` is the
+            // start of the statement, and `SYSDATE` the present.
             let whole = whole_seconds(self.time_left);
-            format!("IF(VERSION() LIKE '%MariaDB%', {exact:.3}, {whole})")
+            let micros = self.time_left.as_micros();
+            format!(
+                "IF(GET_LOCK({lock}, IF(VERSION() LIKE '%MariaDB%', {exact:.3}, {whole})), \
+                 IF(SYSDATE(6) <= NOW(6) + INTERVAL {micros} MICROSECOND, 1, \
+                 1 - RELEASE_LOCK({lock})), 0)"
+            )
         };
         let turn = format!(
             "SET SESSION wait_timeout = {seconds}, {TOOK} = 0, {GOT} = /* {mark} */ \
              IF({REFUSES}, 0, \
-             IF(IS_USED_LOCK({lock}) <=> CONNECTION_ID(), 1, GET_LOCK({lock}, {limit})))"
+             IF(IS_USED_LOCK({lock}) <=> CONNECTION_ID(), 1, IF(GET_LOCK({lock}, 0), 1, {waited})))"
         );
         if self.start == Start::AtOnce {
             return turn;
@@ -119,8 +126,8 @@ impl Take {
         let name = name_of(&self.request);
         let id = id_of(&self.request);
         format!(
-            "SELECT COALESCE(MAX(LEAST({TURN_SECONDS}, {LEFT} / 1e6)), 0) INTO @lockset_pause \
-             FROM {leases} WHERE name = {name} AND request <> {id}; \
+            "SELECT COALESCE(MAX(LEAST({TURN_SECONDS}, {exact:.3}, {LEFT} / 1e6)), 0) \
+             INTO @lockset_pause FROM {leases} WHERE name = {name} AND request <> {id}; \
              SELECT /* {mark} */ SLEEP(@lockset_pause); {turn}"
         )
     }

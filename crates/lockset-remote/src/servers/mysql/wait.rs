@@ -37,6 +37,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// statement may not have reached the server yet.
 const CANCELLATION: Duration = Duration::from_millis(200);
 
+/// How long a wait may outlast its deadline before it is cancelled. MySQL would go on for up to a
+/// second, which is longer than an exiting process waits.
+const LATENESS: Duration = Duration::from_millis(100);
+
+/// How long to wait for the answer to a try that was given up.
+const TRY: Duration = Duration::from_millis(1200);
+
 /// The least time limit of a wait. A limit of zero would make it a try.
 const SHORTEST_WAIT: Duration = Duration::from_millis(50);
 
@@ -137,8 +144,13 @@ impl RequestSession {
             answer = timeout(soon, pending.answer()).await.ok();
         }
         if let Some(token) = pending.session().filter(|_| answer.is_none()) {
-            end = End::Forced;
-            if server.cancel(request, token).await? {
+            let in_queue = server.in_queue(request.id, token, request.ttl).await?;
+            let mut has_session = in_queue != InQueue::Gone;
+            if in_queue == InQueue::Yes {
+                end = End::Forced;
+                has_session = server.cancel(request, token).await?;
+            }
+            if has_session {
                 answer = timeout(CANCELLATION, pending.answer()).await.ok();
             }
         }
@@ -206,11 +218,14 @@ impl PendingWait {
         (&mut self.task).await.unwrap_or_else(|error| Err(StoreError::interrupted(error)))
     }
 
-    /// If the exchange is about to end by itself, returns how long to wait for its end. MySQL's
-    /// time limits are whole seconds, so the end may come up to a second late.
+    /// Returns how long to wait for the answer before the exchange is cancelled, if it may end by
+    /// itself now. That saves its session.
     fn ends_in(&self) -> Option<Duration> {
-        let left = (self.sent + self.time_left).saturating_duration_since(Instant::now());
-        (left < Duration::from_secs(1)).then(|| left + Duration::from_millis(1200))
+        if self.time_left.is_zero() {
+            // A try does not wait on the server, so a cancellation would not end it sooner.
+            return Some(TRY);
+        }
+        (self.time_left < self.sent.elapsed() + LATENESS).then_some(LATENESS)
     }
 
     fn next_check(&self, ttl: Duration) -> Duration {
@@ -246,10 +261,6 @@ impl Server {
     /// Ends the waiting statement of `request` in the session of `token`. Returns whether that
     /// session still exists.
     async fn cancel(self: &Arc<Self>, request: &Request, token: Token) -> Result<bool, StoreError> {
-        match self.in_queue(request.id, token, request.ttl).await? {
-            InQueue::Yes => {}
-            other => return Ok(other != InQueue::Gone),
-        }
         let lock = token.lock();
         let kill = format!("SET {SESSION} = IS_USED_LOCK({lock}); KILL QUERY {SESSION}");
         match self.ask(Need::Urgent, &Text::read(kill), request.ttl).await {
