@@ -76,6 +76,11 @@ impl Hosts {
         }
     }
 
+    /// Returns the application name with which connections log in.
+    pub(super) fn application(&self) -> &str {
+        self.configs[0].get_application_name().unwrap_or_default()
+    }
+
     pub(super) async fn connect(&self, host: usize) -> Result<Link, StoreError> {
         let config = &self.configs[host];
         let connected = self.transport.connect(config);

@@ -236,7 +236,7 @@ impl Connection {
     async fn open(server: &Server, permit: Permit) -> Result<Self, StoreError> {
         let primary = server.hosts.primary().await?;
         let deposed = server.hosts.deposed(primary.lineage);
-        let route = prepare(&primary, &server.tables).await?;
+        let route = prepare(&primary, &server.tables, server.hosts.application()).await?;
         let Link { client, wire, mut notifications } = primary.link;
         let waiters = Arc::clone(&server.waiters);
         let wire = Task::spawn(async move {

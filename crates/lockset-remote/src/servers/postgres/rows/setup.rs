@@ -42,10 +42,15 @@ pub(in crate::servers::postgres) fn grants(tables: &Tables, user: &str) -> Strin
     )
 }
 
-/// Creates what is missing, and updates the functions if the user may.
-pub(super) async fn prepare(primary: &Primary, tables: &Tables) -> Result<Route, StoreError> {
+/// Creates what is missing, and updates the functions if the user may. `application` is the name with
+/// which the connection has logged in.
+pub(super) async fn prepare(
+    primary: &Primary,
+    tables: &Tables,
+    application: &str,
+) -> Result<Route, StoreError> {
     let client = &primary.link.client;
-    let found = Found::ask(client, tables).await?;
+    let found = Found::ask(client, tables, application).await?;
     if found.is_complete {
         if found.can_update {
             // If this fails, the earlier functions still work.
@@ -61,7 +66,7 @@ pub(super) async fn prepare(primary: &Primary, tables: &Tables) -> Result<Route,
     let create = format!("{}{ONE_AT_A_TIME}; {schema}\n{objects}", found.route.access());
     let Err(error) = client.batch_execute(&create).await else { return Ok(found.route) };
     // Another user may have been faster, and owns the functions now.
-    if Found::ask(client, tables).await?.is_complete {
+    if Found::ask(client, tables, application).await?.is_complete {
         return Ok(found.route);
     }
     let why = format!(
@@ -93,11 +98,12 @@ struct Found {
 }
 
 impl Found {
-    async fn ask(client: &Client, tables: &Tables) -> Result<Self, StoreError> {
+    async fn ask(client: &Client, tables: &Tables, application: &str) -> Result<Self, StoreError> {
         // The application's name comes from the client only in a session that was started for this
-        // very connection. A pooler sets it by a statement.
+        // very connection. A pooler sets it by a statement, or logs in with a name of its own.
         let ask = format!(
-            "SELECT (SELECT source = 'client' FROM pg_settings WHERE name = 'application_name'),
+            "SELECT (SELECT setting FROM pg_settings
+                    WHERE name = 'application_name' AND source = 'client'),
                 current_setting('transaction_read_only')::bool,
                 to_regnamespace('{}') IS NOT NULL,
                 num_nulls(to_regclass('{tables}leases'), to_regclass('{tables}lease_fences'),
@@ -110,7 +116,17 @@ impl Found {
         );
         let row = one(client.query_typed(&ask, &[]).await)?;
         let column = |index: usize| row.try_get(index).map_err(StoreError::refused);
-        let route = Route { is_direct: column(0)?, has_read_only_default: column(1)? };
+        let at_login: Option<&str> = row.try_get(0).map_err(StoreError::refused)?;
+        let is_direct = at_login.is_some_and(|shown| is_same_name(application, shown));
+        let route = Route { is_direct, has_read_only_default: column(1)? };
         Ok(Self { route, has_schema: column(2)?, is_complete: column(3)?, can_update: column(4)? })
     }
+}
+
+/// Whether the server shows the application name `sent` as `shown`. It keeps 63 bytes, and replaces
+/// those that are not printable ASCII with `?` or an escape, depending on its version.
+fn is_same_name(sent: &str, shown: &str) -> bool {
+    let is_kept = |byte: &u8| (b' '..=b'~').contains(byte) && !b"?\\".contains(byte);
+    let [sent, shown] = [sent, shown].map(|name| name.bytes().take(63).take_while(is_kept));
+    sent.eq(shown)
 }
