@@ -54,6 +54,7 @@ pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), St
 /// statement once, instead of at each of the first five executions. Such a plan has
 /// to use the indexes, however small the tables are at the time (`enable_seqscan`). A scan that
 /// cannot be avoided then looks so costly that the server would compile it (`jit`).
+/// `transaction_timeout`, since PostgreSQL 17, would end the session of a waiter.
 /// `lock_timeout`: maintenance may lock the tables. The server then has to refuse before the client
 /// takes it for silent.
 /// `default_transaction_read_only`: only a default of the database or the role is overridden. A
@@ -63,6 +64,8 @@ const SETTINGS: &str = "SELECT set_config('lockset.session', $1, false),
         set_config('application_name', 'lockset', false),
         set_config('idle_session_timeout', $2, false),
         set_config('statement_timeout', '0', false),
+        CASE WHEN current_setting('transaction_timeout', true) IS NOT NULL
+            THEN set_config('transaction_timeout', '0', false) END,
         set_config('lock_timeout', '1500', false),
         set_config('default_transaction_isolation', 'read committed', false),
         CASE WHEN current_setting('transaction_read_only')::bool THEN (

@@ -50,7 +50,13 @@ pub(super) const RENEW: &str = "SELECT coalesce(current_setting('lockset.request
     current_setting('transaction_read_only')::bool";
 
 /// Ends the sessions that hold or wait for a lock for the request `$1`.
-pub(super) const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid, 1000) FROM pg_stat_activity
+///
+/// The user may end its own sessions, but a role as which it acts may not. So the statement first
+/// leaves that role.
+pub(super) const END_SESSIONS: &str =
+    "SELECT CASE WHEN set_config('role', 'none', true) IS NOT NULL
+        THEN pg_terminate_backend(pid, 1000) END
+    FROM pg_stat_activity
     WHERE starts_with(application_name, $1) AND usename = session_user";
 
 /// Removes the TTL from the row of the lock `$1`, which the request `$2` is about to release. The

@@ -116,10 +116,14 @@ pub(super) async fn revoke(
     holder: RequestId,
 ) -> Result<Withdrawn, StoreError> {
     // A single statement both finds and ends the session. Between two statements, the session could
-    // begin to serve another request.
+    // begin to serve another request. For a session of the same user, it leaves the role as which
+    // the user acts: see `END_SESSIONS`.
     let parties = store.server.tables.qualify(PARTIES);
     let end = format!(
-        "SELECT pg_terminate_backend(pid, 1500) FROM ({parties}) AS parties
+        "SELECT pg_terminate_backend(CASE
+            WHEN pid NOT IN (SELECT pid FROM pg_stat_activity WHERE usename = session_user) THEN pid
+            WHEN set_config('role', 'none', true) IS NOT NULL THEN pid END, 1500)
+         FROM ({parties}) AS parties
          WHERE granted AND (starts_with(application, $2) OR lpad(to_hex(pid), 32, '0') = $2)"
     );
     let parameters = [(&store.key(name)? as _, Type::INT8), (&holder.to_string() as _, Type::TEXT)];
