@@ -129,7 +129,8 @@
 //! connection of any client, whichever is earlier.
 //!
 //! A promotion shows in the timeline. So there is no delay after a restart, after a switch by
-//! logical replication or shared storage, or on a server that lacks `pg_walfile_name`. If the
+//! logical replication or shared storage, or on a server that lacks `pg_walfile_name` or
+//! `pg_current_wal_lsn`, such as Amazon Aurora. If the
 //! server's machine vanishes, TCP tells the holders after 11 s, or within a second of its return.
 //!
 //! A standby grants nothing. Nor does a server with `default_transaction_read_only = on` in its own
@@ -232,7 +233,9 @@
 //! user that does not own them needs `USAGE` on the schema, `EXECUTE` on the functions, and
 //! `SELECT`, `INSERT`, `UPDATE` and
 //! `DELETE` on the tables. Stores remove the rows of crashed processes along with some of their
-//! releases. Autovacuum has to run, as for any table that changes often.
+//! releases. Autovacuum has to run, as for any table that changes often. A long transaction in the
+//! same database, such as that of `pg_dump`, keeps the removed rows. Until it ends, each use of a lock
+//! is slower than the one before.
 //!
 //! **Waiters** of all processes are served in the order of their arrival. On a direct connection, the
 //! server notifies them. Behind a pooler, a store polls for all its waiters together, after 5 ms at
@@ -287,8 +290,23 @@
 //!    `~/.pgpass` (on Windows, `%APPDATA%\postgresql\pgpass.conf`). Like `psql`, Lockset ignores such
 //!    a file if other users have access to it.
 //!
-//! Other variables, such as `PGHOST` and `PGDATABASE`, are not read, because they could change which
-//! lock a URL means.
+//! # Settings for `psql`
+//!
+//! The store also follows the settings of security of `libpq`, wherever its password comes from. A
+//! parameter in the URL comes first, then the service that `PGSERVICE` names, and then the variable.
+//!
+//! | setting | effect |
+//! |---|---|
+//! | `PGSSLMODE`, `PGSSLROOTCERT`, `PGSSLCERT`, `PGSSLKEY`, `PGCHANNELBINDING`, `PGSSLMINPROTOCOLVERSION` | as the parameter in the URL; if it needs TLS and no mode is set, the mode is `prefer` |
+//! | `PGREQUIRESSL=1` | `sslmode=require`, unless a mode is set |
+//! | `~/.postgresql/root.crt` | the default of `sslrootcert` with `require`, `verify-ca` and `verify-full` |
+//! | `PGSSLCRL`, `PGSSLCRLDIR`, `~/.postgresql/root.crl` | refused if the server's certificate is checked |
+//! | `PGREQUIREAUTH` | refused, unless it allows SCRAM and `channel_binding` is `require` |
+//! | `PGGSSENCMODE=require`, `PGSSLCERTMODE=require`; on a socket, `PGREQUIREPEER` | refused |
+//!
+//! A client certificate has to be named: `~/.postgresql/postgresql.crt` is no default. Other settings,
+//! such as `PGHOST`, `PGDATABASE` and a service's `host`, are not read, because they could change
+//! which lock a URL means.
 //!
 //! # TLS
 //!
@@ -309,7 +327,11 @@
 //! `sslrootcert=system` without an `sslmode` means `verify-full`.
 //!
 //! `sslcert` and `sslkey` are the files with the client's own certificate and its key, which has no
-//! passphrase. Certificates need an `sslmode`.
+//! passphrase. Certificates need an `sslmode`. All certificates must have version 3 of X.509, even
+//! with `sslmode=require`.
+//!
+//! `ssl_min_protocol_version=TLSv1.3` refuses TLS 1.2. Prisma's `sslaccept=strict` means
+//! `verify-full`, unless the mode is `disable`. A Unix socket uses no TLS, whatever the mode.
 //!
 //! If neither `sslmode` nor `sslrootcert` is set, PostgreSQL's own client tries TLS (`prefer`), but
 //! Lockset does not. So a URL without these parameters behaves the same, whether or not another
@@ -319,6 +341,7 @@
 //! Without that parameter, any accepted server may ask for the plain password.
 
 mod config;
+mod environment;
 mod error;
 mod hosts;
 mod password;
@@ -369,7 +392,8 @@ impl Postgres {
     /// ignored. If the URL has several hosts, the [primary](self#failovers) is used. Nothing is sent
     /// yet.
     ///
-    /// [TLS](self#tls) is used if the URL asks for it (feature `postgres-tls`). If the URL has no
+    /// [TLS](self#tls) is used if the URL or the [settings for `psql`](self#settings-for-psql) ask for
+    /// it (feature `postgres-tls`). If the URL has no
     /// password, the store [looks for one](self#passwords) as `psql` does.
     ///
     /// # Errors
@@ -473,7 +497,7 @@ impl Postgres {
     #[cfg(feature = "postgres-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut tls = self.settings.tls.clone();
-        tls.roots = config::Roots::Given(roots.to_owned());
+        tls.roots = config::Roots::Given(super::credentials::pem(roots));
         self.settings.with_tls(tls).map(Self::of)
     }
 
@@ -489,7 +513,7 @@ impl Postgres {
         use crate::servers::credentials::Identity;
 
         let mut tls = self.settings.tls.clone();
-        tls.identity = Some(Identity { certificate: certificate.to_owned(), key: key.to_owned() });
+        tls.identity = Some(Identity::new(certificate, key));
         self.settings.with_tls(tls).map(Self::of)
     }
 

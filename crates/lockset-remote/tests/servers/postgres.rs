@@ -4,6 +4,8 @@
 //! grant.
 
 mod access;
+#[cfg(feature = "postgres-tls")]
+mod environment;
 mod failover;
 mod growth;
 mod library;
@@ -40,6 +42,20 @@ fn ended_session_is_reported_lost() {
     assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
     assert!(job(&server.url(), LONG).try_lock().unwrap().is_none(), "the stale release freed it");
     release(next);
+}
+
+#[test]
+fn user_that_acts_as_another_role_revokes_its_own_lease() {
+    let server = server();
+    let roles = "CREATE ROLE owner; GRANT CREATE ON DATABASE postgres TO owner; \
+        CREATE ROLE app LOGIN NOINHERIT IN ROLE owner; ALTER ROLE app SET role owner";
+    server.query(roles).unwrap();
+    let url = server.url().replace("postgres@", "app@");
+    let lease = job(&url, HOUR).lock().unwrap();
+    let locks = locks(&url);
+    locks.revoke("job", locks.inspect("job").unwrap().holders[0].id).unwrap();
+    assert_eq!(lease.lost().wait(soon()), Some(End::Lost(Loss::Revoked)));
+    release(locks.mutex("job").unwrap().lock().unwrap());
 }
 
 /// The connection stays open, but nothing gets through. The server ends the session after the TTL,

@@ -7,6 +7,7 @@ use lockset_api::{Error, ErrorKind};
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
+use super::environment::Environment;
 use super::password::Passwords;
 use super::tables::{Keys, Tables};
 use super::transport::Transport;
@@ -47,7 +48,7 @@ const KNOWN: &str = "
 /// that cannot keep a lock. That parameter is still safe to ignore, because the first connection
 /// detects such a pooler.
 const IGNORED: &str = "
-    ApplicationName binary_parameters client_encoding connectTimeout currentSchema
+    ApplicationName binary_parameters client_encoding connectTimeout currentSchema keepalives_count
     encoding fallback_application_name gssencmode idle_in_transaction_session_timeout lock_timeout
     loginTimeout max_conns pgbouncer pool pool_max_conns pool_size pool_timeout prepareThreshold
     prepared_statements reWriteBatchedInserts schema search_path socketTimeout socket_timeout
@@ -124,10 +125,24 @@ impl Settings {
 }
 
 pub(super) fn parse(url: &str) -> Result<Settings, Error> {
-    let url = Url::parse(url).map_err(not_a_url)?;
+    let mut url = Url::parse(url).map_err(not_a_url)?;
     if !["postgres", "postgresql"].contains(&&*url.scheme) {
         return Err(not_a_url("it does not begin with postgres://"));
     }
+    // Prisma demands a checked certificate in this way.
+    if url.parameter(&["sslaccept"]) == Some("strict") {
+        let is_weaker = |mode: &str| is_in("allow prefer require verify-ca", mode);
+        url.parameters.retain(|(key, mode)| key != "sslmode" || !is_weaker(mode));
+        if url.parameter(&["sslmode"]).is_none() {
+            url.parameters.push(("sslmode".to_owned(), "verify-full".to_owned()));
+        }
+    }
+    let mut environment = Environment::read()?;
+    environment.complete(&mut url)?;
+    settings(&url).map_err(|error| environment.explain(error))
+}
+
+fn settings(url: &Url) -> Result<Settings, Error> {
     let mut mode = None;
     let mut connection_limit = None;
     let mut query = String::new();
@@ -139,6 +154,17 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
                 return refuse("sslrootcert must be the path of a certificate file, or `system`");
             }
             "keys" | "leases" | "lockset_schema" | "passfile" | "prefix" => {}
+            "ssl_min_protocol_version" => {
+                if !is_in("tlsv1 tlsv1.1 tlsv1.2 tlsv1.3", &value.to_lowercase()) {
+                    return refuse("ssl_min_protocol_version must be TLSv1.2 or TLSv1.3");
+                }
+            }
+            "gssencmode" if value == "require" => {
+                return refuse(
+                    "Lockset cannot encrypt with GSSAPI; for TLS instead, write \
+                     `gssencmode=disable&sslmode=verify-full` in the URL",
+                );
+            }
             key if credentials::is_parameter(key) => {}
             "connection_limit" => connection_limit = limit_of(value).map_err(not_a_url)?,
             "ssl" => return refuse("write `sslmode=verify-full` or `sslmode=disable`, not `ssl`"),
@@ -150,7 +176,7 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
             key => return Err(not_a_url(&url.unknown(key))),
         }
     }
-    let tls = TlsSettings::new(mode, &url)?;
+    let tls = TlsSettings::new(mode, url)?;
     // The host may also be a parameter, as in `postgres:///DATABASE?host=/run/postgresql`.
     let hosts = match &*url.hosts {
         "" => String::new(),
@@ -163,7 +189,7 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
     if config.get_hosts().is_empty() {
         return Err(not_a_url("a host is missing"));
     }
-    let (user, password) = credentials::login(&url)?;
+    let (user, password) = credentials::login(url)?;
     if config.get_user().is_none()
         && let Some(user) = user
     {
@@ -241,6 +267,11 @@ fn each_host(config: &Config) -> Vec<Config> {
         match host {
             Host::Tcp(name) => one.host(name),
             #[cfg(unix)]
+            Host::Unix(path) if addresses.is_empty() => {
+                // As in `libpq`, `sslmode` does not apply to a socket.
+                one.host_path(path).ssl_mode(SslMode::Disable)
+            }
+            #[cfg(unix)]
             Host::Unix(path) => one.host_path(path),
         };
         if let Some(address) = addresses.get(i) {
@@ -302,6 +333,9 @@ pub(super) struct TlsSettings {
     pub(super) mode: TlsMode,
     pub(super) roots: Roots,
     pub(super) identity: Option<Identity>,
+    /// Whether TLS 1.2 is refused.
+    #[cfg(feature = "postgres-tls")]
+    pub(super) needs_tls13: bool,
 }
 
 impl TlsSettings {
@@ -322,7 +356,16 @@ impl TlsSettings {
             Roots::System => TlsMode::VerifyFull,
             _ => TlsMode::Disable,
         });
-        Self { mode, roots, identity }.checked()
+        let settings = Self {
+            mode,
+            roots,
+            identity,
+            #[cfg(feature = "postgres-tls")]
+            needs_tls13: url
+                .parameter(&["ssl_min_protocol_version"])
+                .is_some_and(|version| version.eq_ignore_ascii_case("TLSv1.3")),
+        };
+        settings.checked()
     }
 
     fn checked(self) -> Result<Self, Error> {

@@ -9,6 +9,7 @@ use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 
 use super::password;
+use crate::servers::credentials::rejected_certificate;
 use crate::store::StoreError;
 
 /// Converts the error of an exchange in an open session.
@@ -36,6 +37,8 @@ pub(super) fn not_connected(error: Error) -> StoreError {
     let Some(state) = error.code() else {
         return if has_found_read_only(&error) {
             StoreError::not_now(ReadOnly)
+        } else if let Some(rejected) = rejected_certificate(&error, "`sslrootcert=FILE`") {
+            rejected
         } else if error.is_closed() || is_connection_error(&error) {
             StoreError::unreachable(error)
         } else {
@@ -150,6 +153,10 @@ fn refused(error: Error) -> StoreError {
         Some("28000") if described(&error).contains("client certificate") => CERTIFICATE,
         None if causes(&error).any(|cause| cause.to_string() == "password missing") => {
             return StoreError::refused(format!("it asks for a password; {}", password::ADVICE));
+        }
+        None if causes(&error).any(|cause| cause.to_string() == "server does not support TLS") => {
+            "the server does not support TLS, which the URL or a setting for psql such as PGSSLMODE \
+             demands: turn on its `ssl`, or write `sslmode=disable` in the URL"
         }
         Some("28000") if wants_tls(&described(&error)) => {
             "if the server wants TLS, add ?sslmode=verify-full to the URL, or ?sslmode=require to \

@@ -7,6 +7,7 @@ use lockset_api::Error;
 use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 
+use super::environment::{own_file, variable};
 use crate::servers::credentials::read;
 
 /// The passwords that the environment has.
@@ -53,10 +54,10 @@ impl Passwords {
             }
         };
         let port = config.get_ports().first().unwrap_or(&5432).to_string();
-        let own_name = || ["USER", "LOGNAME", "USERNAME"].iter().find_map(|it| env::var(it).ok());
         let user = config.get_user().map(str::to_owned).or_else(own_name).unwrap_or_default();
         let database = config.get_dbname().unwrap_or(&user);
         let lines = self.file.trim_start_matches('\u{feff}').lines();
+        let lines = lines.map(|line| line.trim_end_matches('\r'));
         lines.filter(|line| !line.starts_with('#')).find_map(|line| {
             let [host, its_port, its_database, its_user, password, ..] = &fields(line)[..] else {
                 return None;
@@ -105,13 +106,22 @@ fn fields(line: &str) -> Vec<Field> {
 }
 
 fn usual_file() -> Option<PathBuf> {
-    let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let path = variable("PGPASSFILE").or_else(|| match cfg!(windows) {
-        true => Some(variable("APPDATA")?.join("postgresql").join("pgpass.conf")),
-        false => Some(env::home_dir()?.join(".pgpass")),
-    });
+    let path = variable("PGPASSFILE").map(PathBuf::from);
+    let path = path.or_else(|| own_file(".pgpass", "pgpass.conf"));
     // To open a pipe could block for ever.
     path.filter(|path| path.is_file())
+}
+
+/// Returns the user as which the client logs in if the URL names none.
+#[cfg(unix)]
+fn own_name() -> Option<String> {
+    use nix::unistd::{Uid, User};
+    Some(User::from_uid(Uid::effective()).ok()??.name)
+}
+
+#[cfg(not(unix))]
+fn own_name() -> Option<String> {
+    env::var("USERNAME").ok()
 }
 
 #[cfg(unix)]

@@ -24,8 +24,12 @@ pub(super) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Err
         Roots::Unspecified | Roots::System => Some(system_roots()?),
         Roots::Given(pem) => Some(crate::servers::tls::roots(pem)?),
     };
+    let versions = match settings.needs_tls13 {
+        true => &[&rustls::version::TLS13],
+        false => rustls::DEFAULT_VERSIONS,
+    };
     let builder = ClientConfig::builder_with_provider(cryptography)
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(versions)
         .map_err(|error| {
             let why = "the program's cryptography provider cannot be used for TLS";
             Error::new(ErrorKind::Config, why).with_source(error)

@@ -2,6 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::Command;
 
 use lockset_api::ErrorKind;
@@ -10,7 +11,7 @@ use lockset_remote::postgres::Postgres;
 use testbed::eventually;
 
 use super::server;
-use crate::server::{LONG, job, refused, release};
+use crate::server::{LONG, refused, release, until_some};
 
 #[test]
 fn password_is_found_outside_url() {
@@ -27,19 +28,7 @@ fn password_is_found_outside_url() {
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
         path.display().to_string()
     };
-    let outcome = |url: &str, variables: &[(&str, &str)]| {
-        let output = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "postgres::passwords::client", "--nocapture"])
-            .env_remove("PGPASSWORD")
-            .env_remove("PGPASSFILE")
-            .env("HOME", home.path())
-            .env(CLIENT, url)
-            .envs(variables.iter().copied())
-            .output();
-        let said = String::from_utf8(output.unwrap().stdout).unwrap();
-        assert!(!said.contains("hunter"), "{said}");
-        said
-    };
+    let outcome = |url: &str, variables: &[(&str, &str)]| outcome(home.path(), url, variables);
     let gets_in = |url: &str, variables: &[_]| outcome(url, variables).contains("granted");
     eventually("the rules are in force", || !gets_in(&url, &[]));
     assert!(outcome(&url, &[]).contains("PGPASSWORD"));
@@ -57,6 +46,18 @@ fn password_is_found_outside_url() {
     assert!(!gets_in(&url, &[("PGPASSWORD", "hunter3")]), "the variable comes before the file");
     let unknown = url.replace("app@", "hunter3@");
     assert!(outcome(&unknown, &[("PGPASSWORD", "hunter3")]).contains("***"));
+    assert!(outcome(&url, &[("PGPASSWORD", "hunter:2 ")]).contains("blank"));
+
+    // Without a user in the URL, the name of the account counts, whatever `USER` says.
+    let account = String::from_utf8(Command::new("id").arg("-un").output().unwrap().stdout);
+    let account = account.unwrap().trim().to_owned();
+    // This fails if the role exists already.
+    drop(server.query(&format!("CREATE ROLE \"{account}\" LOGIN SUPERUSER PASSWORD 'hunter:2'")));
+    for end in ["\n", "\r", "\r\r\n"] {
+        file(".pgpass", &format!("*:*:*:{account}:hunter\\:2{end}"), 0o600);
+        let url = url.replace("app@", "") + "?keepalives_count=3";
+        assert!(gets_in(&url, &[("USER", "other")]), "{end:?}");
+    }
 
     for text in ["hunter:2", "hunter:2\n", "\u{feff}hunter:2\r\n"] {
         let secret = file("mounted", text, 0o444);
@@ -78,14 +79,35 @@ fn password_is_found_outside_url() {
     refused(Postgres::new(&both), ErrorKind::Config, "remove one");
 }
 
+/// Returns what a process with these variables of `libpq` says: "granted", or its error.
+pub(super) fn outcome(home: &Path, url: &str, variables: &[(&str, &str)]) -> String {
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", "postgres::passwords::client", "--nocapture"])
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"PG")))
+        .env("HOME", home)
+        .env(CLIENT, url)
+        .envs(variables.iter().copied())
+        .output();
+    let said = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(!said.contains("hunter"), "{said}");
+    said
+}
+
 /// The variable with the URL for [`client`].
 const CLIENT: &str = "LOCKSET_PASSWORD_CLIENT";
 
-/// Not a test. The test above runs this in processes with other environments.
+/// Not a test. [`outcome`] runs this in processes with other environments.
 #[test]
 fn client() {
     let Ok(url) = std::env::var(CLIENT) else { return };
-    match job(&url, LONG).lock() {
+    let lock = || Locks::new(Postgres::new(&url)?).mutex("job")?.with_ttl(LONG)?.lock();
+    // On a busy machine, a login may time out. That says nothing about the settings.
+    let answer = until_some("the server answers", || match lock() {
+        Err(error) if error.kind() == ErrorKind::Unknown => None,
+        answer => Some(answer),
+    });
+    match answer {
         Ok(_) => println!("granted"),
         Err(error) => println!("{error}"),
     }
