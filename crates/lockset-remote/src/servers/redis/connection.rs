@@ -2,6 +2,7 @@
 //! also subscribes to a channel of its own, on which the server pushes a message when it grants a
 //! lock to a waiter. All scripts pass through its [`queue`].
 
+mod address;
 mod queue;
 pub(super) mod role;
 
@@ -11,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, ErrorKind, FromRedisValue,
-    PushInfo, PushKind, RedisResult,
+    AsyncConnectionConfig, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, PushInfo, PushKind,
+    RedisResult,
 };
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::yield_now;
@@ -27,11 +28,13 @@ use super::ops::wait::{Push, Waiting};
 use super::protocol::call::Call;
 use crate::RequestId;
 use crate::clock::now;
+use crate::servers::credentials::with_password_hint;
 use crate::servers::net::{Connection, Shared, Silence, Tries};
 use crate::store::StoreError;
 use queue::Queue;
 use role::{Info, Role};
 
+pub(super) use address::Address;
 pub(super) use queue::SendMode;
 
 /// The time limit for opening a connection. Subscribing to its channel has the same limit.
@@ -46,16 +49,16 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The shared connection to one address.
 pub(super) struct Server {
-    settings: ConnectionInfo,
+    address: Address,
     options: Options,
     waiting: Arc<Waiting>,
     connection: Shared<Arc<Link>>,
 }
 
 impl Server {
-    pub(super) fn new(settings: ConnectionInfo, options: &Options, waiting: &Arc<Waiting>) -> Self {
+    pub(super) fn new(address: Address, options: &Options, waiting: &Arc<Waiting>) -> Self {
         let waiting = Arc::clone(waiting);
-        Self { settings, options: options.clone(), waiting, connection: Shared::default() }
+        Self { address, options: options.clone(), waiting, connection: Shared::default() }
     }
 
     /// Runs a script.
@@ -106,6 +109,14 @@ impl Server {
         Ok(Answer { value, repeated: false, asked })
     }
 
+    /// Connects, unless there is a connection. That takes several round trips, so a caller with a time
+    /// limit for one round trip calls this first.
+    pub(super) async fn reach(&self) -> Result<(), StoreError> {
+        // The limit includes the wait for other callers' tries, which would otherwise pile up.
+        let connected = timeout(CONNECT_TIMEOUT * 2, self.connect()).await;
+        connected.map_err(StoreError::unreachable)?.map(drop)
+    }
+
     /// Runs a command that changes nothing.
     pub(super) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, StoreError> {
         let Link { client, state, .. } = &*self.connect().await?;
@@ -139,9 +150,7 @@ impl Server {
     pub(super) async fn is_elsewhere(&self) -> bool {
         let Some(link) = self.connection.working() else { return false };
         let listeners = async {
-            let config = AsyncConnectionConfig::new().set_response_timeout(None);
-            let server = Client::open(self.settings.clone())?;
-            let mut client = server.get_multiplexed_async_connection_with_config(&config).await?;
+            let mut client = self.address.connect(AsyncConnectionConfig::new()).await?;
             let mut question = redis::cmd("PUBSUB");
             question.arg("NUMSUB").arg(&*link.state.channel);
             question.query_async::<(String, u32)>(&mut client).await
@@ -259,20 +268,15 @@ impl Server {
                 Ok(())
             }
         };
-        // The engine (`engine.rs`) limits the time of each exchange. A shorter limit in the `redis`
-        // crate would discard answers that are merely late.
-        let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(CONNECT_TIMEOUT))
-            .set_response_timeout(None)
-            .set_push_sender(push);
-        let server = self.settings.clone();
+        let server = &self.address.settings;
         let explain = match server.addr() {
             ConnectionAddr::Tcp(..) => not_connected_without_tls,
             ConnectionAddr::TcpTls { .. } => not_connected_with_tls,
             _ => not_connected,
         };
-        let server = Client::open(server).map_err(StoreError::refused)?;
-        let connecting = server.get_multiplexed_async_connection_with_config(&config);
+        let explain =
+            |error| with_password_hint(explain(error), server.redis_settings().password());
+        let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
         let mut client = connecting.await.map_err(explain)?;
         let checked = check_policy(client.clone(), &self.options);
         let role = Role::ask(client.clone());

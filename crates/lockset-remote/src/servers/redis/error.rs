@@ -5,6 +5,7 @@ use core::error::Error as _;
 use redis::{ErrorKind, RedisError, ServerErrorKind};
 
 use super::protocol::keys::{Keys, literal};
+use crate::servers::credentials::rejected_certificate;
 use crate::store::{Fault, StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
@@ -29,7 +30,8 @@ pub(super) fn not_connected(error: RedisError) -> StoreError {
     // If the connection breaks in the middle of an answer, that is also a parse error.
     let is_cut_off = error.detail().is_some_and(|detail| detail.contains("end of input"));
     match error.kind() {
-        ErrorKind::Io => StoreError::unreachable(error),
+        ErrorKind::Io => rejected_certificate(&error, "`sslrootcert=FILE`")
+            .unwrap_or_else(|| StoreError::unreachable(error)),
         ErrorKind::Parse if is_cut_off => StoreError::unreachable(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
         _ if lacks_command(&error) => missing_command(&error),
@@ -55,15 +57,13 @@ pub(super) fn not_connected_without_tls(error: RedisError) -> StoreError {
 pub(super) fn not_connected_with_tls(error: RedisError) -> StoreError {
     let said = error.to_string();
     let is_dropped = error.is_connection_dropped() && !error.is_connection_refusal();
-    let advice = if said.contains("UnknownIssuer") {
-        "if the server has a private authority, add ?sslrootcert=FILE to the URL"
-    } else if said.contains("fatal alert") || is_dropped {
-        "if the server wants a client certificate, add ?sslcert=FILE&sslkey=FILE to the URL, with \
-         a certificate that the server trusts"
-    } else {
+    if said.contains("invalid peer certificate") || !said.contains("fatal alert") && !is_dropped {
         return not_connected(error);
-    };
-    StoreError::unreachable(format!("{said}; {advice}"))
+    }
+    StoreError::unreachable(format!(
+        "{said}; if the server wants a client certificate, add ?sslcert=FILE&sslkey=FILE to the URL, \
+         with a certificate that the server trusts"
+    ))
 }
 
 /// Like [`not_connected`], for the subscription to a connection's channel.
@@ -118,7 +118,7 @@ fn missing_command(error: &RedisError) -> StoreError {
 }
 
 /// Whether an access control list has refused a command. Within a script, that error has no code.
-fn lacks_permission(error: &RedisError) -> bool {
+pub(super) fn lacks_permission(error: &RedisError) -> bool {
     let detail = error.detail().unwrap_or_default();
     let phrases = ["The user executing the script can't", "ACL failure in script"];
     has_code(error, &["NOPERM"]) || phrases.iter().any(|phrase| detail.contains(phrase))
@@ -178,10 +178,13 @@ pub(super) fn is_not_now(error: &RedisError) -> bool {
 }
 
 /// Whether the error has one of these codes. Before Redis 7, a script's error has the code only in
-/// the text of its message.
+/// the text of its message. Some proxies put `ERR` before the code.
 fn has_code(error: &RedisError, codes: &[&str]) -> bool {
     let detail = error.detail().unwrap_or_default();
-    codes.iter().any(|&code| error.code() == Some(code) || detail.contains(&format!("-{code} ")))
+    let first_words = [error.code(), detail.split(' ').next()];
+    codes
+        .iter()
+        .any(|&code| first_words.contains(&Some(code)) || detail.contains(&format!("-{code} ")))
 }
 
 /// Whether the server does not know a command: it is old, the command was renamed, or a proxy does
@@ -193,7 +196,7 @@ pub(super) fn is_unknown_command(error: &RedisError) -> bool {
 }
 
 pub(super) fn is_unknown_script(error: &RedisError) -> bool {
-    error.kind() == ErrorKind::Server(ServerErrorKind::NoScript)
+    has_code(error, &["NOSCRIPT"])
 }
 
 /// Returns the `redis` crate's error behind a store error, if there is one.
@@ -203,7 +206,7 @@ pub(super) fn server_error(error: &StoreError) -> Option<&RedisError> {
 
 /// Whether the server has refused a call because its keys are in different slots.
 pub(super) fn is_cross_slot(error: &StoreError) -> bool {
-    server_error(error).is_some_and(|error| error.code() == Some("CROSSSLOT"))
+    server_error(error).is_some_and(|error| has_code(error, &["CROSSSLOT"]))
 }
 
 /// Whether the error shows that the server is a replica instead of the expected master.
@@ -228,7 +231,8 @@ pub(super) fn from_single_server(error: StoreError) -> StoreError {
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
     match redirection(&error) {
         Some(Redirection::Moved(_)) => StoreError::refused(format!(
-            "{cause}; this is a cluster: write redis+cluster:// in the URL"
+            "{cause}; this is a cluster: write redis+cluster:// in the URL, or rediss+cluster:// \
+             for TLS"
         )),
         _ => error,
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use redis::FromRedisValue;
 
 use super::config::{Config, Servers, Target};
-use super::connection::{Answer, Server};
+use super::connection::{Address, Answer, Server};
 use super::error::from_single_server;
 use super::ops::wait::Waiting;
 use super::protocol::call::Call;
@@ -41,7 +41,7 @@ impl Topology {
         match &config.servers {
             Servers::One(target) => match (**target).clone() {
                 Target::Address(settings) => {
-                    let server = Server::new(settings, options, waiting);
+                    let server = Server::new(Address::named(settings), options, waiting);
                     Self::One(Box::new(Endpoint::new(server)))
                 }
                 Target::Master(sentinels) => {

@@ -22,6 +22,7 @@ use crate::servers::net::Silence;
 use crate::servers::redis::error::{is_not_now, is_unknown_script};
 use crate::servers::redis::protocol::batch::Batch;
 use crate::servers::redis::protocol::call::Call;
+use crate::servers::redis::protocol::script::WITHOUT_INFO;
 use crate::servers::redis::protocol::step::Step;
 
 /// The most calls of a pipeline. Larger batches save little more, and the server could not work on
@@ -162,7 +163,7 @@ impl Wire {
                     if mode == SendMode::Asking {
                         outgoing.add(redis::cmd("ASKING"), Vec::new());
                     }
-                    outgoing.add(*command, vec![reply]);
+                    outgoing.add(self.completed(*command), vec![reply]);
                     continue;
                 }
             };
@@ -185,9 +186,15 @@ impl Wire {
                     self.load(&call).await.unwrap_or_else(|_| call.into_command())
                 }
             };
-            outgoing.add(command, replies);
+            outgoing.add(self.completed(command), replies);
         }
         outgoing
+    }
+
+    /// Adds to the call of a script what only the connection knows.
+    fn completed(&self, mut call: Cmd) -> Cmd {
+        call.arg((!self.may_call_info).then_some(WITHOUT_INFO));
+        call
     }
 
     /// Sends a pipeline, and hands out its answers.

@@ -45,6 +45,9 @@ pub(crate) async fn page(
 /// The cursor with which `SCAN` begins and ends.
 const START: &str = "0";
 
+/// How many keys a page looks at if each lock takes a round trip of its own.
+const FEW: usize = 50;
+
 #[derive(Clone)]
 struct Position {
     /// The slots at the start of the listing, if the server is a cluster.
@@ -78,18 +81,30 @@ async fn scan(
     let apart = ["lockset:recent", "lockset:member"].map(|key| keys.prefixed(key));
     let apart = apart.each_ref().map(String::as_str);
     let declared = if position.slots.is_some() { &[][..] } else { &apart };
+    let from = position.scan.as_ref().map_or(START, |scan| &scan.next);
+    let pattern = keys.pattern(prefix);
+    let kind = if keys.are_plain { "string" } else { "hash" };
     let call = |_: &_| {
         let mut call = Call::of_keys(&redis.protocol, &redis.protocol.scripts.list, declared);
-        call.arg(position.scan.as_ref().map_or(START, |scan| &scan.next));
-        call.arg(keys.pattern(prefix)).arg(Page::SIZE);
-        call.arg(if keys.are_plain { "string" } else { "hash" });
+        call.arg(from).arg(&pattern).arg(Page::SIZE).arg(kind);
         call
     };
     match redis.topology.run(|| slot, call).await {
         Ok(answer) => Ok(answer.value),
+        // Some hosted clusters refuse a script without keys. They show many shards as one node, so a
+        // script with a key would see only a part of the locks.
+        Err(error)
+            if error.is_refusal()
+                && let Topology::Cluster(cluster) = &redis.topology =>
+        {
+            let mut scan = redis::cmd("SCAN");
+            scan.arg(from).arg("MATCH").arg(&pattern).arg("COUNT").arg(FEW).arg("TYPE").arg(kind);
+            let (next, found): (_, Vec<_>) = cluster.ask_owner(slot, &scan).await?;
+            Ok((String::new(), next, found.into_iter().map(|key| (key, None)).collect()))
+        }
         Err(error) if is_cross_slot(&error) => Err(StoreError::refused(
-            "it divides its keys into slots: write redis+cluster:// in the URL, or give all locks \
-             one slot with a prefix such as `{shop}:`",
+            "it divides its keys into slots: write redis+cluster:// in the URL (rediss+cluster:// \
+             for TLS), or give all locks one slot with a prefix such as `{shop}:`",
         )),
         Err(error) => Err(error),
     }
@@ -102,7 +117,7 @@ async fn read(redis: &Redis, found: Found) -> Result<Vec<Listed>, StoreError> {
         let Some(name) = name else { continue };
         let status = match answer {
             Some(answer) => status::parse(answer)?,
-            // The lock's slot is being migrated, or this call reports what else is wrong.
+            // For example, the lock's slot is being migrated. This call reports what else is wrong.
             None => status::inspect(redis, &name).await?,
         };
         // Another program's key may be any data, so it is not listed.

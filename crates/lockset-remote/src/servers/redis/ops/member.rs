@@ -9,6 +9,7 @@ use crate::Request;
 use crate::servers::redis::Redis;
 use crate::servers::redis::protocol::call::Call;
 use crate::servers::redis::protocol::millis;
+use crate::servers::redis::protocol::script::Script;
 use crate::store::{Enrolled, Memory, Raised, StoreError};
 
 /// The id of a server's process and the time on its clock, in milliseconds.
@@ -29,7 +30,7 @@ pub(crate) async fn raise(
 }
 
 pub(crate) async fn recall(redis: &Redis) -> Result<Option<Memory>, StoreError> {
-    let call = |_: &_| Call::of_keys(&redis.protocol, &redis.protocol.scripts.recall, &[]);
+    let call = |_: &_| call_of(redis, &redis.protocol.scripts.recall);
     let (process, time, known): (String, u64, Vec<u64>) =
         redis.topology.run_on_single_server(call).await?.value;
     *redis.recalled.lock() = Some((process, time));
@@ -47,11 +48,16 @@ pub(crate) async fn enroll(
 ) -> Result<Enrolled, StoreError> {
     let recalled = redis.recalled.lock().take();
     let answer = redis.topology.run_on_single_server(|_| {
-        let mut call = Call::of_keys(&redis.protocol, &redis.protocol.scripts.enroll, &[]);
+        let mut call = call_of(redis, &redis.protocol.scripts.enroll);
         call.arg(millis(abstinence)).arg(memory.top.value()).arg(millis(memory.longest));
         call.arg(&recalled);
         call
     });
     let left: u64 = answer.await?.value;
     Ok(if left > 0 { Enrolled::In(Duration::from_millis(left)) } else { Enrolled::Yes })
+}
+
+/// Prepares a call with the key of the membership. Some servers refuse a script without keys.
+fn call_of<'a>(redis: &Redis, script: &'a Script) -> Call<'a> {
+    Call::of_keys(&redis.protocol, script, &[&redis.keys().prefixed("lockset:member")])
 }

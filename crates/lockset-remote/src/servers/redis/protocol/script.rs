@@ -105,16 +105,9 @@ impl Scripts {
     }
 }
 
-/// The beginning of every script. A replica with `replica-read-only no` would accept the script's
-/// writes, and a master may become such a replica while its connections stay open. For a user who
-/// may not call `INFO`, `role.rs` checks the role instead.
-const ONLY_ON_MASTER: &str = "do
-    local info = redis.pcall('INFO', 'replication')
-    if type(info) == 'string' and string.find(info, 'role:slave', 1, true) then
-        return redis.error_reply('READONLY the server is a replica, and locks need its master')
-    end
-end
-";
+/// The last argument of every call on a connection whose user may not call `INFO`. It is not UTF-8,
+/// so no other argument equals it.
+pub(crate) const WITHOUT_INFO: &[u8] = b"\xff";
 
 /// A script that runs only on a master.
 pub(crate) struct Script {
@@ -124,7 +117,7 @@ pub(crate) struct Script {
 
 impl Script {
     fn new(code: &str) -> Self {
-        let code = [ONLY_ON_MASTER, code].concat();
+        let code = [include_str!("../scripts/start.lua"), code].concat();
         Self { hash: redis::Script::new(&code).get_hash().to_owned(), code }
     }
 

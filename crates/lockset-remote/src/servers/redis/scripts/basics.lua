@@ -13,7 +13,7 @@ local function digits(number) return string.format('%.0f', number) end
 -- Makes a lock's key outlast a lease with this TTL, and the leases of the other holders. A user
 -- without the permission for PTTL keeps the key for two days, which is twice the longest TTL.
 local function keep(lock, ttl)
-    local left = redis.pcall('PTTL', lock)
+    local left = try('PTTL', lock)
     if type(left) ~= 'number' or left < 0 then left = 2 * 24 * 60 * 60 * 1000 end
     redis.call('PEXPIRE', lock, digits(math.max(left, ttl + LINGER)))
 end

@@ -27,11 +27,11 @@ local function are_plain(from, to)
     return redis.pcall('EXISTS', unpack(keys)) == 0
 end
 
--- Returns what the server remembers of its quorum, or false unless this process is a member.
+-- Returns what the server remembers of its quorum, or false unless INFO shows a member's process.
 local function read_member()
     local known = call('HMGET', MEMBER, 'base', 'run', 'top', 'longest')
-    server_info = server_info or call('INFO', 'server')
-    return known[1] and known[2] and known[3] and known[4]
+    server_info = server_info or try('INFO', 'server')
+    return known[1] and known[2] and known[3] and known[4] and type(server_info) == 'string'
         and string.find(server_info, '\nrun_id:' .. known[2] .. '\r', 1, true)
         and { base = known[1] + 0, top = known[3] + 0, longest = known[4] + 0 }
         or false
@@ -49,8 +49,11 @@ local function begin_run(floor)
     record = before_fence .. clock .. after_fence
 end
 
+local may_peek = may('HRANDFIELD', KEYS[1])
+
 -- Grants a lock without holders, and returns the fence. Returns nothing if it declines.
 local function take(lock, id, floor)
+    if not may_peek then return end
     -- Unlike HGETALL, this costs the same however many holders there are.
     local fields = redis.pcall('HRANDFIELD', lock, '2', 'WITHVALUES')
     if fields.err or fields[3] then return end

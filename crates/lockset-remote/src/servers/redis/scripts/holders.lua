@@ -29,7 +29,7 @@ local function read_sum(lock)
     local sum = redis.call('HGET', lock, SUM)
     if not sum then return nil end
     local out, soonest, count = string.match(sum, '^0 (%d+) (%d+) (%d+)')
-    if tonumber(soonest) <= now or redis.pcall('HLEN', lock) ~= count + 2 then return nil end
+    if tonumber(soonest) <= now or try('HLEN', lock) ~= count + 2 then return nil end
     return {
         out = tonumber(out), count = tonumber(count), soonest = tonumber(soonest),
         fence = tonumber(redis.call('HGET', lock, 'fence')), is_summed = true,

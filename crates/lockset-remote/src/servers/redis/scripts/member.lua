@@ -6,7 +6,7 @@
 
 -- Returns a field of the server's INFO, or nil if the user lacks the permission for INFO.
 local function info(section, field)
-    local text = redis.pcall('INFO', section)
+    local text = try('INFO', section)
     if type(text) == 'string' then return string.match(text, '\n' .. field .. ':([^\r]*)') end
 end
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use redis::{ConnectionInfo, FromRedisValue, Value};
+use redis::{Cmd, ConnectionInfo, FromRedisValue, Value};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::{sleep, timeout};
 
@@ -27,7 +27,7 @@ use crate::mutex::Mutex;
 use crate::servers::net::Tries;
 use crate::servers::redis::config;
 use crate::servers::redis::config::parameters::Options;
-use crate::servers::redis::connection::{Answer, SendMode, Server};
+use crate::servers::redis::connection::{Address, Answer, SendMode, Server};
 use crate::servers::redis::error::{Redirection, reason, redirection};
 use crate::servers::redis::ops::wait::Waiting;
 use crate::servers::redis::protocol::call::Call;
@@ -42,7 +42,7 @@ const MAX_CALLS: usize = 16;
 /// keys usually arrive soon.
 const MIGRATION_PAUSE: Duration = Duration::from_millis(20);
 
-/// The time limit for a node to list the slots. A node gets two tries, each with this limit. All
+/// The time limit for a node to list the slots on an open connection. A node gets two tries. All
 /// nodes are asked at the same time, so the limit matters only if no node answers.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
 
@@ -142,6 +142,15 @@ impl Cluster {
     pub(crate) async fn current_slots(&self) -> Result<Arc<Slots>, StoreError> {
         self.refresh_slots().await?;
         Ok(self.slots().unwrap_or_default())
+    }
+
+    /// Runs a command without keys that changes nothing, on the node that has this slot.
+    pub(crate) async fn ask_owner<T: FromRedisValue>(
+        &self,
+        slot: u16,
+        command: &Cmd,
+    ) -> Result<T, StoreError> {
+        self.server(&self.owner_of(slot).await?).ask(command).await
     }
 
     async fn run_on<'s, T: FromRedisValue>(
@@ -298,8 +307,10 @@ impl Cluster {
         let mut known = self.known.lock();
         let server = known.servers.entry(Arc::clone(node)).or_insert_with(|| {
             let server = match (self.seed(node), config::split(node)) {
-                (None, Some((host, port))) => config::at(&self.seeds[0], host, port),
-                (seed, _) => seed.unwrap_or(&self.seeds[0]).clone(),
+                (None, Some((host, port))) => {
+                    Address::listed(config::at(&self.seeds[0], host, port), &self.seeds)
+                }
+                (seed, _) => Address::named(seed.unwrap_or(&self.seeds[0]).clone()),
             };
             Arc::new(Server::new(server, &self.options, &self.waiting))
         });
@@ -449,10 +460,12 @@ async fn slots_of(server: Arc<Server>, node: Arc<str>) -> Result<Slots, StoreErr
     let mut question = redis::cmd("CLUSTER");
     question.arg("SLOTS");
     let ask = || timeout(TIME_LIMIT, server.ask::<Value>(&question));
+    server.reach().await?;
     let mut answer = ask().await;
     if answer.is_err() {
         // A router may have forgotten the connection. The timeout of the first try has closed that
         // connection, so the second try opens a new one.
+        server.reach().await?;
         answer = ask().await;
     }
     let answer = answer.map_err(StoreError::unreachable)??;

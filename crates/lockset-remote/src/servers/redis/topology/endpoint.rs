@@ -29,8 +29,11 @@ const RARELY: Duration = Duration::from_secs(60);
 /// A replica that has been missing for this long was not promoted, or the address would have moved.
 const FORGOTTEN: Duration = Duration::from_secs(10 * 60);
 
-/// The time limit of a check. Calls wait for the check, and go on without it if it fails.
+/// The time limit of each question of a check. Calls wait for the check, and go on if it fails.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
+
+/// The most round trips that open a connection: one for TCP, two for TLS 1.2, and the login.
+const OPENING: u32 = 4;
 
 pub(crate) struct Endpoint {
     server: Server,
@@ -115,7 +118,7 @@ impl Endpoint {
             return;
         }
         let asked = now();
-        let has_moved = timeout(TIME_LIMIT, self.has_moved()).await.unwrap_or(false);
+        let has_moved = self.has_moved().await;
         let mut known = self.known.lock();
         known.checked = Some(asked);
         known.moves += u64::from(has_moved);
@@ -126,14 +129,15 @@ impl Endpoint {
     }
 
     async fn has_moved(&self) -> bool {
-        let Some(role) = self.server.role().await else { return false };
+        let Ok(Some(role)) = timeout(TIME_LIMIT, self.server.role()).await else { return false };
         if !role.is_master {
             // The script's refusal tells the caller. Waiters have to be told, too.
             self.server.close();
             return false;
         }
         let lacks_replica = self.known.lock().learn(role);
-        lacks_replica && self.server.is_elsewhere().await
+        let limit = TIME_LIMIT + (now() - role.asked) * OPENING;
+        lacks_replica && timeout(limit, self.server.is_elsewhere()).await.unwrap_or(false)
     }
 }
 

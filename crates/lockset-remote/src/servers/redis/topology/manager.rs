@@ -15,6 +15,7 @@ use crate::servers::redis::connection::role::{Role, on_master};
 use crate::servers::redis::connection::{Answer, check_policy};
 use crate::servers::redis::error::{failed, is_demoted, is_unknown_script, server_error};
 use crate::servers::redis::protocol::call::Call;
+use crate::servers::redis::protocol::script::WITHOUT_INFO;
 use crate::store::StoreError;
 
 /// The shortest time between two tries to get the manager away from a replica.
@@ -66,7 +67,10 @@ impl Managed {
         let asked = now();
         let mut manager = self.manager.clone();
         let exchange = async {
-            let command = call.command();
+            let mut command = call.command();
+            if !checked.may_call_info {
+                command.to_mut().arg(WITHOUT_INFO);
+            }
             match command.query_async(&mut manager).await {
                 Err(error) if is_unknown_script(&error) => {
                     call.script.load(&mut manager, &command).await?.query_async(&mut manager).await

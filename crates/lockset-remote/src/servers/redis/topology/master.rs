@@ -201,7 +201,13 @@ impl Master {
     }
 
     /// Whether this many replicas have all that `server` has written before `at`.
-    async fn is_copied(&self, server: &Server, place: &Place, replicas: u32, at: Instant) -> bool {
+    async fn is_copied(
+        &self,
+        server: &Arc<Server>,
+        place: &Place,
+        replicas: u32,
+        at: Instant,
+    ) -> bool {
         if replicas == 0 {
             // No server can be promoted.
             return true;
@@ -211,8 +217,14 @@ impl Master {
             return copied.is_complete;
         }
         let asked = now();
-        let copies = timeout(REPLICATION * 3, server.copies(replicas, REPLICATION)).await;
-        let is_complete = matches!(copies, Ok(Ok(copies)) if copies >= replicas);
+        let is_reached = tokio::select! {
+            biased;
+            reached = server.reach() => reached.is_ok(),
+            () = self.replaced(server, RECHECK_PERIOD) => false,
+        };
+        let copies = timeout(REPLICATION * 3, server.copies(replicas, REPLICATION));
+        let is_complete =
+            is_reached && matches!(copies.await, Ok(Ok(copies)) if copies >= replicas);
         *copied = Some(Copied { place: place.clone(), asked, is_complete });
         is_complete
     }
@@ -240,7 +252,7 @@ impl Master {
             Some(current) => current.server.close(),
             None => {}
         }
-        let server = Server::new(self.watch.settings_at(place), &self.options, &self.waiting);
+        let server = Server::new(self.watch.address_at(place), &self.options, &self.waiting);
         let server = Arc::new(server);
         *current = Some(Current {
             place: place.clone(),

@@ -17,6 +17,7 @@ use tokio::time::timeout_at;
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::redis::config;
+use crate::servers::redis::connection::Address;
 use crate::servers::redis::error::{copy, reason};
 use crate::store::StoreError;
 use report::{Report, Sentinel};
@@ -94,7 +95,10 @@ type Surveying = OwnedMutexGuard<Vec<Arc<Sentinel>>>;
 impl Watch {
     pub(crate) fn new(settings: Sentinels) -> Self {
         let has_news = Arc::default();
-        let listed = settings.sentinels.iter().map(|it| Sentinel::new(it.clone(), &has_news));
+        let listed = settings
+            .sentinels
+            .iter()
+            .map(|it| Sentinel::new(Address::named(it.clone()), &has_news));
         let sentinels = Arc::new(AsyncMutex::new(listed.collect()));
         Self { settings, latest: Mutex::default(), sentinels, has_news }
     }
@@ -133,9 +137,9 @@ impl Watch {
         self.has_news.load(Ordering::Relaxed)
     }
 
-    /// Returns the connection settings for a master at this place.
-    pub(crate) fn settings_at(&self, (host, port): &Place) -> ConnectionInfo {
-        config::at(&self.settings.master, host, *port)
+    /// Returns the address of a master at this place.
+    pub(crate) fn address_at(&self, (host, port): &Place) -> Address {
+        Address::listed(config::at(&self.settings.master, host, *port), &self.settings.sentinels)
     }
 
     fn recent(&self, at: Instant, age: Duration) -> Option<Arc<View>> {
@@ -201,7 +205,8 @@ impl Watch {
         for place in known {
             if !sentinels.iter().any(|it| it.is_at(place)) {
                 let settings = config::at(&self.settings.sentinels[0], &place.0, place.1);
-                sentinels.push(Sentinel::new(settings, &self.has_news));
+                let address = Address::listed(settings, &self.settings.sentinels);
+                sentinels.push(Sentinel::new(address, &self.has_news));
             }
         }
         sentinels[before..].to_vec()

@@ -12,6 +12,6 @@ if not is_held then return 0 end
 -- does not depend on the permission for their channel.
 local tagged = string.find(KEY, '{', 1, true) and KEY or '{' .. KEY .. '}'
 local channel = 'redisson_lock__channel:' .. tagged
-local listeners = redis.pcall('PUBSUB', 'NUMSUB', channel)[2]
-if listeners and listeners > 0 then redis.pcall('PUBLISH', channel, '0') end
+local listeners = try('PUBSUB', 'NUMSUB', channel)[2]
+if listeners and listeners > 0 then try('PUBLISH', channel, '0') end
 return 1

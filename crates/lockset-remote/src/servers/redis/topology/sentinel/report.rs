@@ -8,21 +8,28 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{
-    AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, FromRedisValue, PushInfo,
-    PushKind, RedisResult,
+    AsyncConnectionConfig, ConnectionAddr, FromRedisValue, PushInfo, PushKind, RedisResult,
 };
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::timeout;
 
 use super::Place;
-use crate::servers::redis::error::not_connected_to_sentinel;
+use crate::mutex::Mutex;
+use crate::servers::credentials::with_password_hint;
+use crate::servers::redis::connection::Address;
+use crate::servers::redis::error::{lacks_permission, not_connected_to_sentinel};
 use crate::store::StoreError;
 
 /// How long a sentinel may take to answer on an open connection.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
 
-/// How long a sentinel may take to accept a connection and answer on it.
-const CONNECTING: Duration = Duration::from_secs(1);
+/// How long a sentinel may take to accept a connection and answer on it. With TLS, that takes about
+/// six round trips.
+const CONNECTING: Duration = Duration::from_secs(3);
+
+/// The same right after its connection has failed. The sentinel may hang, and renewals wait for it.
+/// If it is only far away, the next question has the full time.
+const RECONNECTING: Duration = Duration::from_secs(1);
 
 /// The steps of a failover in which the old master is still named, but no longer safe. Before them,
 /// the sentinel waits to be elected, perhaps in vain. After them, it names the new master.
@@ -50,7 +57,7 @@ pub(super) struct Report {
 ///
 /// The flags guard no other data, so all their accesses are relaxed.
 pub(super) struct Sentinel {
-    settings: ConnectionInfo,
+    address: Address,
     /// Locked while the sentinel is asked.
     line: Arc<AsyncMutex<Option<Line>>>,
     /// Whether the latest question has failed.
@@ -64,14 +71,35 @@ struct Line {
     client: MultiplexedConnection,
     /// Whether the latest report has shown sentinels that the URL does not list.
     knows_more: bool,
+    /// The questions for which the user lacks the permission.
+    denied: Mutex<Vec<&'static str>>,
+}
+
+impl Line {
+    /// Asks a question that a report can do without. Does not repeat one that was denied, because the
+    /// sentinel logs each denial.
+    async fn ask_if_allowed<T: FromRedisValue>(
+        &self,
+        question: &'static str,
+        about: &[&str],
+    ) -> Option<T> {
+        if self.denied.lock().contains(&question) {
+            return None;
+        }
+        let answer = ask(&self.client, &[&[question], about].concat()).await;
+        if answer.as_ref().is_err_and(lacks_permission) {
+            self.denied.lock().push(question);
+        }
+        answer.ok()
+    }
 }
 
 type Fields = HashMap<String, String>;
 
 impl Sentinel {
-    pub(super) fn new(settings: ConnectionInfo, has_news: &Arc<AtomicBool>) -> Arc<Self> {
+    pub(super) fn new(address: Address, has_news: &Arc<AtomicBool>) -> Arc<Self> {
         Arc::new(Self {
-            settings,
+            address,
             line: Arc::default(),
             has_failed: AtomicBool::new(false),
             has_news: Arc::clone(has_news),
@@ -79,7 +107,7 @@ impl Sentinel {
     }
 
     pub(super) fn is_at(&self, (host, port): &Place) -> bool {
-        match self.settings.addr() {
+        match self.address.settings.addr() {
             ConnectionAddr::Tcp(own, at) | ConnectionAddr::TcpTls { host: own, port: at, .. } => {
                 own == host && at == port
             }
@@ -124,9 +152,10 @@ impl Sentinel {
                 Err(_) => {}
             }
         }
-        *line = None;
+        let limit = if line.take().is_some() { RECONNECTING } else { CONNECTING };
         let anew = async {
-            let mut new = Line { client: self.connect().await?, knows_more: false };
+            let mut new =
+                Line { client: self.connect().await?, knows_more: false, denied: Mutex::default() };
             let mut subscriber = new.client.clone();
             // The announcement only saves a call to the old master, so the user may lack the
             // permission.
@@ -135,7 +164,7 @@ impl Sentinel {
             *line = Some(new);
             report
         };
-        timeout(CONNECTING, anew).await.map_err(StoreError::unreachable)?
+        timeout(limit, anew).await.map_err(StoreError::unreachable)?
     }
 
     async fn connect(&self) -> Result<MultiplexedConnection, StoreError> {
@@ -146,11 +175,11 @@ impl Sentinel {
             }
             Ok(())
         };
-        // The callers limit the time of the whole exchange.
-        let config = AsyncConnectionConfig::new().set_response_timeout(None).set_push_sender(push);
-        let client = Client::open(self.settings.clone()).map_err(StoreError::refused)?;
-        let connecting = client.get_multiplexed_async_connection_with_config(&config);
-        connecting.await.map_err(not_connected_to_sentinel)
+        let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
+        let password = self.address.settings.redis_settings().password();
+        connecting
+            .await
+            .map_err(|error| with_password_hint(not_connected_to_sentinel(error), password))
     }
 
     async fn report(
@@ -160,21 +189,21 @@ impl Sentinel {
         listed: usize,
     ) -> Result<Report, StoreError> {
         let client = &line.client;
-        let others = async || ask::<Vec<Fields>>(client, &["SENTINELS", name]).await.ok();
-        let master = ["MASTER", name];
+        let master = [name];
+        let others = || line.ask_if_allowed::<Vec<Fields>>("SENTINELS", &master);
         let address = ["get-master-addr-by-name", name];
         // The questions share one round trip, and are sent in this order. So if a promotion ends
         // between them, the state shows it, or the address is the new one.
         let (fields, place, id, mut known) = tokio::join!(
-            ask::<Fields>(client, &master),
+            line.ask_if_allowed::<Fields>("MASTER", &master),
             ask::<Option<Place>>(client, &address),
-            ask::<String>(client, &["MYID"]),
+            line.ask_if_allowed::<String>("MYID", &[]),
             async { if line.knows_more { others().await } else { None } },
         );
         let Some(place) = place.map_err(not_connected_to_sentinel)? else {
             return Err(unknown(client, name).await);
         };
-        let id = id.unwrap_or_else(|_| self.settings.addr().to_string());
+        let id = id.unwrap_or_else(|| self.address.settings.addr().to_string());
         let mut report = Report::of(id, place, &fields.unwrap_or_default());
         let knows_more = report.sentinels.is_some_and(|all| all > listed);
         if knows_more && !line.knows_more {
