@@ -99,7 +99,8 @@ use quorum::{Quorum, Verdict};
 /// cannot do so any more. So a slow or missing minority usually costs nothing. If the votes are
 /// split, the attempt waits for the slow nodes, but only for a small multiple of the time that the
 /// majority took to answer. If no majority answers, the attempt ends after a fifth of the TTL, or
-/// after 2 s if that is shorter. If the fences of the votes differ, for example after a failure, a
+/// after 2 s if that is shorter. The first attempt also has to connect, and gets up to half the TTL
+/// within those 2 s. If the fences of the votes differ, for example after a failure, a
 /// second round of messages raises the lower fences.
 ///
 /// # Waiting
@@ -233,8 +234,9 @@ impl Redlock {
     }
 }
 
-/// How long to wait for each node's answer to a question that changes nothing.
-const READ_TIME_LIMIT: Duration = Duration::from_secs(1);
+/// How long to wait for each node's answer to a question that changes nothing. The node may first
+/// have to connect and to load a script, which takes up to eight round trips in all.
+const READ_TIME_LIMIT: Duration = Duration::from_secs(2);
 
 impl LeaseStore for Redlock {
     fn label(&self) -> &str {

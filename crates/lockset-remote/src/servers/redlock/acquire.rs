@@ -66,7 +66,7 @@ pub(super) async fn wait(quorum: &Quorum, request: &Request, round: u32, held: D
 /// Each of these steps has the same time, and a pause has half of it, so that the try ends within
 /// the engine's time limit.
 async fn bid_until_decided(quorum: &Arc<Quorum>, wanted: &Request) -> Result<Attempt, StoreError> {
-    let patience = limit(wanted.ttl).min(READ_TIME_LIMIT);
+    let patience = limit(wanted.ttl).min(READ_TIME_LIMIT / 2);
     let last_bid_at = now() + patience;
     let mut round = 0;
     let (defeat, held) = loop {

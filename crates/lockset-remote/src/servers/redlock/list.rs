@@ -62,7 +62,7 @@ impl Position {
     async fn fetch_names(&mut self, quorum: &Quorum, prefix: &str) {
         if !self.has_failed(self.node) {
             let page = quorum.nodes[self.node].store.list(prefix, self.cursor.as_ref());
-            match limited(now() + READ_TIME_LIMIT * 2, page).await {
+            match limited(now() + READ_TIME_LIMIT, page).await {
                 Ok(page) => return self.add(page),
                 Err(error) => self.fail(self.node, &error),
             }
@@ -84,7 +84,7 @@ impl Position {
 
     async fn inspect_names(&mut self, quorum: &Quorum) -> Result<Vec<Listed>, StoreError> {
         let names: Vec<_> = self.names.drain(..self.names.len().min(BATCH)).collect();
-        let until = now() + READ_TIME_LIMIT * 2;
+        let until = now() + READ_TIME_LIMIT;
         let mut asking = JoinSet::new();
         for node in (0..quorum.nodes.len()).filter(|&node| !self.has_failed(node)) {
             for (index, name) in names.iter().cloned().enumerate() {

@@ -4,7 +4,7 @@ use core::future::poll_fn;
 use core::pin::Pin;
 use core::task::Poll;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
@@ -32,11 +32,13 @@ const AGAIN: Duration = Duration::from_millis(100);
 pub(super) struct Node {
     pub(super) store: Arc<dyn LeaseStore>,
     pending: Mutex<PendingReleases>,
+    /// When the first request was sent.
+    first_asked: OnceLock<Instant>,
 }
 
 impl Node {
     pub(super) fn new(store: Arc<dyn LeaseStore>) -> Self {
-        Self { store, pending: Mutex::default() }
+        Self { store, pending: Mutex::default(), first_asked: OnceLock::new() }
     }
 
     /// Runs an exchange with this node on behalf of a request. The time limit depends on the
@@ -48,7 +50,11 @@ impl Node {
     ) -> Exchange<Result<T, StoreError>> {
         let store = Arc::clone(&self.store);
         let request = Arc::clone(request);
-        Box::pin(async move { limited(until(&request), exchange(&*store, &request)).await })
+        // The first exchanges also have to connect.
+        let connected = *self.first_asked.get_or_init(now) + (request.ttl / 2).min(READ_TIME_LIMIT);
+        Box::pin(async move {
+            limited(until(&request).max(connected), exchange(&*store, &request)).await
+        })
     }
 
     /// Asks whether the node is a member of the quorum.
