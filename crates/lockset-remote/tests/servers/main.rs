@@ -4,6 +4,13 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+#[cfg(all(
+    feature = "etcd-tls",
+    feature = "mysql-tls",
+    feature = "postgres-tls",
+    feature = "redis-tls"
+))]
+mod certificates;
 mod conformance;
 mod coordinators;
 mod cuts;
@@ -18,6 +25,7 @@ mod postgres;
 mod redis;
 mod redlock;
 mod repeats;
+mod rewriting;
 mod round_trips;
 mod rules;
 mod server;

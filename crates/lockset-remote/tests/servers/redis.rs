@@ -8,9 +8,12 @@ mod cluster;
 mod connection;
 mod credentials;
 mod crowds;
+mod denials;
+mod distance;
 mod endpoint;
 mod fenced;
 mod growth;
+pub(crate) mod hosted;
 mod late;
 pub(crate) mod list;
 #[cfg(feature = "redis-connection-manager")]

@@ -580,3 +580,29 @@ fn pair() -> (Server, Server, String) {
     let (primary, standby, url) = super::failover::pair();
     (primary, standby, format!("{url}?leases=rows"))
 }
+
+/// Supabase's pooler logs in with an application name of its own.
+#[test]
+fn pooler_with_a_name_of_its_own_is_left_no_listener() {
+    use crate::rewriting::{relay, replace};
+
+    let server = Server::start_with(&["log_statement=all", "logging_collector=on"]).unwrap();
+    let pooler = relay(server.addr(), |login| replace(login, "name\0lockset\0", "name\0another\0"));
+    let log = || {
+        let read = "SELECT pg_read_file(pg_current_logfile())";
+        server.query(read).unwrap().swap_remove(0).swap_remove(0)
+    };
+    let url = Rows::url_at(&[pooler]);
+    let (held, waiting) = held_and_waiting(&url, &job(&url, LONG));
+    drain(held, [waiting]);
+    assert!(!log().contains("LISTEN "));
+
+    // The server itself changes a name that is long, or not ASCII.
+    for name in ["a".repeat(70), "b%C3%BCro".to_owned()] {
+        let before = log().matches(" LISTEN ").count();
+        let url = format!("{}&application_name={name}", Rows::url_at(&[server.addr()]));
+        let (held, waiting) = held_and_waiting(&url, &job(&url, LONG));
+        eventually("the waiter listens", || log().matches(" LISTEN ").count() > before);
+        drain(held, [waiting]);
+    }
+}

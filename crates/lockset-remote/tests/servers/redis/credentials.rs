@@ -29,6 +29,8 @@ fn password_comes_from_a_file_and_is_redacted() {
     }
     assert_redacted(&Redis::cluster(&[&with_file]).unwrap());
     assert_redacted(&Redis::sentinel(&["redis://h"], &with_file).unwrap());
+    fs::write(&file, "hunter2\t\n").unwrap();
+    refused(job(&with_file, LONG).lock(), ErrorKind::Denied, "blank");
     let missing = Redis::new(&url).unwrap().with_password_file(server.dir().join("missing"));
     refused(missing, ErrorKind::Config, "missing");
 }
