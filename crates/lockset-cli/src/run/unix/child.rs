@@ -271,10 +271,10 @@ impl<'a> Child<'a> {
     fn note_end(&mut self, status: ExitStatus) -> Instant {
         let now = Instant::now();
         self.ended_at = Some(now);
-        let was_lent = self.loan.take().is_some();
+        self.loan = None;
         #[cfg(target_os = "linux")]
         self.job.stop_listening();
-        if was_lent {
+        if self.had_terminal {
             // The command may have ended before the listener could report the cause.
             for signal in INTERRUPTING.into_iter().filter(|signal| discard(*signal)) {
                 self.interruption = Some((signal, now));
@@ -329,7 +329,9 @@ impl<'a> Child<'a> {
         let is_from_guard = is_from(self.job.guard.as_ref().map(|guard| guard.pid));
         let is_from_listener = is_from(self.job.listener_id);
         let may_end_the_job = ENDING.contains(&signal) && !is_ignored(signal);
-        if may_end_the_job && !self.was_asked_to_end && self.job.outlives_command() {
+        // The listener reports only what has reached the command, perhaps a moment after its end.
+        let may_be_late = may_end_the_job && !is_from_listener && !self.was_asked_to_end;
+        if may_be_late && self.job.outlives_command() {
             self.late_signal = Some((signal, Instant::now()));
         }
         if may_end_the_job && self.shutdown_began.is_none() {
