@@ -298,6 +298,8 @@
 //! | setting | effect |
 //! |---|---|
 //! | `PGSSLMODE`, `PGSSLROOTCERT`, `PGSSLCERT`, `PGSSLKEY`, `PGCHANNELBINDING`, `PGSSLMINPROTOCOLVERSION` | as the parameter in the URL; if it needs TLS and no mode is set, the mode is `prefer` |
+//! | `PGSSLMODE=allow` | no TLS |
+//! | `~/.postgresql/postgresql.key` | the default key of `PGSSLCERT` |
 //! | `PGREQUIRESSL=1` | `sslmode=require`, unless a mode is set |
 //! | `~/.postgresql/root.crt` | the default of `sslrootcert` with `require`, `verify-ca` and `verify-full` |
 //! | `PGSSLCRL`, `PGSSLCRLDIR`, `~/.postgresql/root.crl` | refused if the server's certificate is checked |

@@ -72,7 +72,11 @@ impl Environment {
         self.add(url, &["gssencmode"], self.get("gssencmode"));
         let required = Setting::of("PGREQUIRESSL").filter(|it| it.value.starts_with('1'));
         let required = required.map(|it| it.meaning("require"));
-        self.add(url, &["sslmode"], self.get("sslmode").or(required));
+        // With `allow`, `libpq` first connects without TLS.
+        let mode = self
+            .get("sslmode")
+            .map(|it| if it.value == "allow" { it.meaning("disable") } else { it });
+        self.add(url, &["sslmode"], mode.or(required));
 
         // `libpq` does without a missing file, unless it has to verify the server.
         let verifies = url.parameter(&["sslmode"]).is_some_and(|it| it.starts_with("verify"));
@@ -97,9 +101,12 @@ impl Environment {
         };
         let usual = |name| Setting::usual_file(name).filter(|_| is_required);
         self.add(url, ROOTS, roots.or_else(|| usual("root.crt")));
+        // A certificate that the URL names may have its key in the same file.
+        let has_usual_key = url.parameter(CERTIFICATE).is_none();
+        let key = Setting::usual_file("postgresql.key").filter(|_| has_usual_key);
         self.add(url, CERTIFICATE, certificate);
         if url.parameter(CERTIFICATE).is_some() {
-            self.add(url, KEY, self.get("sslkey"));
+            self.add(url, KEY, self.get("sslkey").or(key));
         }
         self.add(url, &["ssl_min_protocol_version"], version);
         let revoked = self.get("sslcrl").or(self.get("sslcrldir")).or_else(|| usual("root.crl"));

@@ -10,7 +10,7 @@ use tokio_postgres::error::SqlState;
 
 use super::password;
 use crate::servers::credentials::rejected_certificate;
-use crate::store::StoreError;
+use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange in an open session.
 pub(super) fn failed(error: Error) -> StoreError {
@@ -38,7 +38,11 @@ pub(super) fn not_connected(error: Error) -> StoreError {
         return if has_found_read_only(&error) {
             StoreError::not_now(ReadOnly)
         } else if let Some(rejected) = rejected_certificate(&error, "`sslrootcert=FILE`") {
-            rejected
+            StoreError::unreachable(format!(
+                "{}; besides the URL, PGSSLMODE, PGSSLROOTCERT and ~/.postgresql/root.crt decide \
+                 what is checked",
+                with_causes(String::new(), core::error::Error::source(&rejected))
+            ))
         } else if error.is_closed() || is_connection_error(&error) {
             StoreError::unreachable(error)
         } else {

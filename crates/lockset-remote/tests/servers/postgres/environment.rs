@@ -91,6 +91,10 @@ fn certificates_are_found_where_psql_looks() {
     fs::create_dir(&folder).unwrap();
     fs::copy(tls.client_certificate(), folder.join("root.crt")).unwrap();
     check(home, &url, "PGSSLMODE=require", "UnknownIssuer");
+    check(home, &url, "PGSSLMODE=require", "root.crt");
+    check(home, &server.url(), "PGSSLMODE=allow PGSSLROOTCERT=~/client.crt", "granted");
+    fs::copy(tls.client_key(), folder.join("postgresql.key")).unwrap();
+    check(home, &format!("{url}?user=client"), "PGSSLCERT=~/client.crt", "granted");
     fs::copy(tls.authority(), folder.join("root.crt")).unwrap();
     check(home, &url, "PGSSLMODE=verify-full", "granted");
     fs::write(folder.join("root.crl"), "").unwrap();
