@@ -29,7 +29,7 @@ impl Daemons {
             return false;
         }
         // In `su -c 'worker &'`, the session was created for a shell that has ended.
-        let has_leader = all.iter().any(|other| other.pid == process.session && !other.is_zombie);
+        let has_leader = all.iter().any(|other| other.pid == process.session);
         let is_worker = !has_leader && process.is_in_background() && !parent.is_in_background();
         self == Self::All || !(is_worker || has_output_of(process, parent))
     }

@@ -85,7 +85,7 @@ def orphan_of_a_shutdown_is_no_daemon(b):
 
 @case(HAS_LEASE and os.getuid() == 0)
 def ctrl_c_ends_a_quiet_job_under_su(b):
-    job = "sh -c 'echo pid-$$.; exec sleep 600 >/dev/null 2>&1'; exit"
+    job = "sh -c 'echo pid-$$.; exec sleep 600 >/dev/null 2>&1' & wait"
     terminal = Terminal(b)
     words = shlex.join(b.words([], ["su", "-s", "/bin/sh", "root", "-c", job]))
     b.pids.append(worker := int(terminal.type(words + "\n", r"pid-(\d+)\.")[1]))

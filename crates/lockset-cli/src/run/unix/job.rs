@@ -161,8 +161,7 @@ impl<'a> Job<'a> {
             }
         }
         // `/proc` may hide the processes of other users, but the guard knows that it has children.
-        let has_daemons = || self.tree.descendants().iter().any(|other| !other.stat.is_zombie);
-        (self.guard.is_some() && !has_daemons()).then(Vec::new)
+        (self.guard.is_some() && self.tree.descendants().is_empty()).then(Vec::new)
     }
 
     /// Returns whether the command has ended, and other processes keep the job going.

@@ -67,19 +67,16 @@ impl Tree {
     /// Returns the processes of the job that have not ended, each one before its children. A
     /// process that loses its parent during the call may be missing.
     pub(super) fn processes(&self) -> Vec<Process> {
-        let mut found = self.without_daemons(self.descendants());
-        found.retain(|process| !process.stat.is_zombie);
-        found
+        self.without_daemons(self.descendants())
     }
 
     /// Adds the job's present sessions to [`sessions`](Self::sessions).
     pub(super) fn note_sessions(&mut self) {
-        // Zombies count, because su(1) may have ended its shell before the wrapper hears of Ctrl-C.
-        let found = self.without_daemons(self.descendants());
+        let found = self.processes();
         self.sessions.extend(found.iter().map(|process| process.stat.session));
     }
 
-    /// Like [`processes`](Self::processes), but with daemons and zombies.
+    /// Like [`processes`](Self::processes), but with daemons.
     pub(super) fn descendants(&self) -> Vec<Process> {
         if !is_visible() {
             return Vec::new();
@@ -98,6 +95,7 @@ impl Tree {
             found.extend(children.remove(&pid).into_iter().flatten());
             next += 1;
         }
+        found.retain(|process| !process.stat.is_zombie);
         found
     }
 
