@@ -326,15 +326,16 @@ mod tests {
             (
                 "crates/lockset-mutex/src/mutex.rs",
                 "slow portable models coverage shuttle tsan asan learn mutants promises upgrade \
-                 semver packages features lowest instructions benches platforms",
+                 scripts semver packages features lowest instructions benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
-                "slow promises upgrade semver packages features lowest benches platforms",
+                "slow promises upgrade scripts semver packages features lowest benches platforms",
             ),
             (
                 "crates/lockset-remote/src/servers/redlock.rs",
-                "slow seeds mutants promises upgrade semver packages features lowest benches platforms",
+                "slow seeds mutants promises upgrade scripts semver packages features lowest benches \
+                 platforms",
             ),
             ("docs/src/learn/01-a-counter-that-forgets.md", "learn platforms book"),
             ("docs/src/run.md", "slow platforms book"),
