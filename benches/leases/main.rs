@@ -28,9 +28,6 @@ use crate::rslock::Rslock;
 struct Words {
     #[command(flatten)]
     options: Options,
-    /// Deprecated: judge the goals for speed
-    #[arg(long, hide = true)]
-    goals: bool,
 }
 
 fn main() -> ExitCode {
@@ -48,16 +45,13 @@ fn main() -> ExitCode {
     )
 }
 
-fn compare(Words { options, goals }: &Words) -> Result<()> {
+fn compare(Words { options }: &Words) -> Result<()> {
     let servers = match options.has_leases() {
         true => Some(servers::Servers::start(own("servers")?)?),
         false => None,
     };
     let list = servers.as_ref().map_or(&[][..], |servers| &servers.list);
-    #[expect(deprecated, reason = "so is the option")]
-    let compare =
-        if *goals { lockset_compare::compare_with_goals } else { lockset_compare::compare };
-    compare(options, entries, list, || own("round"), &mut stdout())
+    lockset_compare::compare(options, entries, list, || own("round"), &mut stdout())
 }
 
 fn own(what: &str) -> Result<Command> {

@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use lockset_api::Released;
+use lockset_compare::Result;
 use lockset_remote::postgres::Postgres;
 use lockset_remote::redis::Redis;
 use lockset_remote::{Locks, RemoteLease};
@@ -13,7 +14,7 @@ use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
 use crate::held::peak_memory;
-use crate::measure::{Figure, Result};
+use crate::measure::{Figures, Value};
 use crate::run_apart;
 
 /// Each of these is a process of its own, so that it shows its own memory.
@@ -26,7 +27,7 @@ const RUNS: [[&str; 2]; 6] = [
     ["rows", "20000"],
 ];
 
-pub(crate) fn run(arguments: &[String]) -> Result<Vec<Figure>> {
+pub(crate) fn run(arguments: &[String]) -> Result<Vec<Figures>> {
     let [store, count] = arguments else {
         let runs = RUNS.iter().map(|arguments| run_apart("burst", arguments));
         return Ok(runs.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect());
@@ -50,7 +51,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<Vec<Figure>> {
     }
 }
 
-async fn burst(store: &str, locks: Locks, count: u32) -> Result<Vec<Figure>> {
+async fn burst(store: &str, locks: Locks, count: u32) -> Result<Vec<Figures>> {
     let leader = locks.mutex("leader")?.with_ttl(Duration::from_secs(3))?.lock_async().await?;
     let bytes_before = peak_memory()?;
     let began = Instant::now();
@@ -67,13 +68,11 @@ async fn burst(store: &str, locks: Locks, count: u32) -> Result<Vec<Figure>> {
     let micros = began.elapsed().as_secs_f64() * 1e6;
     release(leader).await?;
     let bytes = peak_memory()? - bytes_before;
-    Ok(vec![
-        Figure::new(
-            format!("{count} tasks at once, {store}: µs a pair"),
-            micros / f64::from(count),
-        ),
-        Figure::new("… bytes for each, at the peak", bytes / f64::from(count)),
-    ])
+    let cells = vec![
+        ("µs a pair", Value::Amount(micros / f64::from(count))),
+        ("bytes for each", Value::Amount(bytes / f64::from(count))),
+    ];
+    Ok(vec![Figures::new("tasks at once", format!("{count}, {store}"), cells)])
 }
 
 async fn release(lease: RemoteLease) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Many leases that are held for some TTLs: how many are lost, and what they cost.
 //!
-//! `load once "held leases, Redis" COUNT TTLS` holds only this number of leases, for so many TTLs.
+//! `load once "held leases, Redis" COUNT TTLS` holds this number of leases, for so many TTLs.
 //! With a further argument `busy`, a thread spins meanwhile. The costs are read from Linux's `/proc`.
 
 use std::hint::spin_loop;
@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use lockset_api::{Deadline, Released, block_on};
+use lockset_compare::Result;
 use lockset_remote::{Locks, RemoteLease};
 
-use crate::measure::{Figure, Result};
-use crate::run_apart;
+use crate::measure::{Figures, Value};
+
+pub(crate) const TABLE: &str = "held leases";
 
 /// The default TTL.
 const TTL: Duration = Duration::from_secs(10);
@@ -20,43 +22,22 @@ const TTL: Duration = Duration::from_secs(10);
 /// How many requests are under way at once while the leases are taken.
 const AT_ONCE: usize = 64;
 
-/// Each of these is a process of its own, so that it shows its own memory.
-const RUNS: [&[&str]; 4] =
-    [&["1000", "1"], &["10000", "1"], &["100000", "3"], &["100000", "3", "busy"]];
-
-#[cfg(feature = "redis")]
-pub(crate) fn in_redis(arguments: &[String]) -> Result<Vec<Figure>> {
-    if arguments.is_empty() {
-        return all_runs("held leases, Redis");
-    }
+pub(crate) fn in_redis(arguments: &[String]) -> Result<Vec<Figures>> {
     let server = testbed::Redis::start()?;
     let locks = Locks::new(lockset_remote::redis::Redis::new(&server.url())?);
     hold("Redis", &locks, &[server.pid()], arguments)
 }
 
-#[cfg(feature = "sqlite")]
-pub(crate) fn in_sqlite(arguments: &[String]) -> Result<Vec<Figure>> {
-    if arguments.is_empty() {
-        return all_runs("held leases, SQLite");
-    }
+pub(crate) fn in_sqlite(arguments: &[String]) -> Result<Vec<Figures>> {
     let dir = tempfile::tempdir()?;
     let locks = Locks::new(lockset_remote::sqlite::Sqlite::open(dir.path().join("locks.db"))?);
     hold("SQLite", &locks, &[], arguments)
 }
 
-fn all_runs(scenario: &str) -> Result<Vec<Figure>> {
-    let mut figures = Vec::new();
-    for arguments in RUNS {
-        figures.extend(run_apart(scenario, arguments)?);
-    }
-    Ok(figures)
-}
-
-fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Result<Vec<Figure>> {
-    let [count, ttls, rest @ ..] = arguments else { return Err("give COUNT and TTLS".into()) };
-    let count: usize = count.parse()?;
-    let time = TTL * ttls.parse()?;
-    let is_busy = !rest.is_empty();
+fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Result<Vec<Figures>> {
+    let count: usize = arguments.first().map_or(Ok(100_000), |count| count.parse())?;
+    let time = TTL * arguments.get(1).map_or(Ok(3), |ttls| ttls.parse())?;
+    let is_busy = arguments.len() > 2;
     let pids = [&[std::process::id()], servers].concat();
     let is_over = AtomicBool::new(false);
     let (leases, used) = thread::scope(|scope| {
@@ -75,16 +56,13 @@ fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Re
         // The server has the last word.
         lost += u32::from(lease.release()? != Released::InTime);
     }
-    let figure = |unit: &str, value| Figure::new(format!("{count} leases in {store}{unit}"), value);
-    if is_busy {
-        return Ok(vec![figure(", beside a busy loop: lost", lost.into())]);
-    }
-    Ok(vec![
-        figure(": lost", lost.into()),
-        figure(": µs to take one", used.to_take.as_secs_f64() * 1e6 / count as f64),
-        figure(": % of a processor, with the server", used.processors * 100.0),
-        figure(": bytes for each, at the peak", used.bytes / count as f64),
-    ])
+    let cells = vec![
+        ("lost", Value::Count(lost)),
+        ("µs to take one", Value::Amount(used.to_take.as_secs_f64() * 1e6 / count as f64)),
+        ("% of a processor", Value::Amount(used.processors * 100.0)),
+        ("bytes for each", Value::Amount(used.bytes / count as f64)),
+    ];
+    Ok(vec![Figures::new(TABLE, format!("{count} in {store}"), cells)])
 }
 
 struct Used {

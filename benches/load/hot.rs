@@ -6,35 +6,36 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use lockset_compare::Result;
 use lockset_remote::Locks;
 
-use crate::measure::{Figure, Result, interleaved, median};
+use crate::measure::{Figures, Value, interleaved};
+
+pub(crate) const TABLE: &str = "8 threads, one lease";
 
 const THREADS: usize = 8;
-const ROUND: Duration = Duration::from_millis(400);
+const ROUND: Duration = Duration::from_millis(300);
 
-#[cfg(feature = "redis")]
-pub(crate) fn in_redis(_: &[String]) -> Result<Vec<Figure>> {
+pub(crate) fn in_redis(_: &[String]) -> Result<Vec<Figures>> {
     let server = testbed::Redis::start()?;
     let wire = testbed::Proxy::with_delay(server.addr(), Duration::from_millis(1))?;
     let url = format!("redis://{}", wire.addr());
     compare("Redis 1 ms away", || Ok(Locks::new(lockset_remote::redis::Redis::new(&url)?)))
 }
 
-#[cfg(feature = "sqlite")]
-pub(crate) fn in_sqlite(_: &[String]) -> Result<Vec<Figure>> {
+pub(crate) fn in_sqlite(_: &[String]) -> Result<Vec<Figures>> {
     let dir = tempfile::tempdir()?;
     let path = dir.path().join("locks.db");
     compare("SQLite", || Ok(Locks::new(lockset_remote::sqlite::Sqlite::open(&path)?)))
 }
 
-fn compare(store: &str, open: impl Fn() -> Result<Locks>) -> Result<Vec<Figure>> {
+fn compare(store: &str, open: impl Fn() -> Result<Locks>) -> Result<Vec<Figures>> {
     let apart = (0..THREADS).map(|_| open()).collect::<Result<Vec<_>>>()?;
     let shared = vec![apart[0].clone(); THREADS];
     let mut mixed = shared.clone();
     mixed[0] = apart[1].clone();
     let mut shares = Vec::new();
-    let rounds = interleaved::<3>(5, |contestant| {
+    let rounds = interleaved::<3>(11, |contestant| {
         let began = Instant::now();
         let counts = sections([&shared, &apart, &mixed][contestant])?;
         let all: f64 = counts.iter().copied().map(f64::from).sum();
@@ -43,16 +44,12 @@ fn compare(store: &str, open: impl Fn() -> Result<Locks>) -> Result<Vec<Figure>>
         }
         Ok(began.elapsed().as_secs_f64() * 1e6 / all)
     })?;
-    let figure =
-        |unit: &str, value| Figure::new(format!("8 threads, one lock, {store}: {unit}"), value);
-    Ok(vec![
-        figure("µs a section with one `Locks`", median(rounds.iter().map(|round| round[0]))),
-        figure(
-            "speed, of one `Locks` each",
-            median(rounds.iter().map(|round| round[1] / round[0])),
-        ),
-        figure("turns of a thread with its own `Locks`, of a fair share", median(shares)),
-    ])
+    let speed = rounds.iter().map(|[shared, apart, _]| apart / shared).collect();
+    let cells = vec![
+        ("speed with one `Locks`, of one each", Value::Ratios(speed)),
+        ("an outsider's turns, of a fair share", Value::Ratios(shares.split_off(1))),
+    ];
+    Ok(vec![Figures::new(TABLE, store, cells)])
 }
 
 /// Runs a thread for each of the `Locks`, and returns how often each has held the lock.

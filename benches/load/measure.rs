@@ -1,20 +1,46 @@
 //! What the scenarios share: figures, and rounds in which the contestants take turns.
 
-#![allow(dead_code, reason = "what is used depends on the features")]
+use std::fmt;
 
-/// Errors are only shown to people, so any error with a message will do.
-pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+use lockset_compare::Result;
+use lockset_compare::internal::digits;
+use lockset_compare::stats::Ratio;
+use serde::{Deserialize, Serialize};
 
-/// One result of a scenario.
-pub(crate) struct Figure {
-    /// The work and the unit, as the table shows them.
-    pub(crate) what: String,
-    pub(crate) value: f64,
+/// One row of a table.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Figures {
+    pub(crate) table: String,
+    pub(crate) name: String,
+    pub(crate) columns: Vec<String>,
+    pub(crate) values: Vec<Value>,
 }
 
-impl Figure {
-    pub(crate) fn new(what: impl Into<String>, value: f64) -> Self {
-        Self { what: what.into(), value }
+impl Figures {
+    pub(crate) fn new(table: &str, name: impl Into<String>, cells: Vec<(&str, Value)>) -> Self {
+        let (columns, values) =
+            cells.into_iter().map(|(column, it)| (column.to_owned(), it)).unzip();
+        Self { table: table.into(), name: name.into(), columns, values }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Value {
+    Count(u32),
+    /// The result of a single measurement.
+    Amount(f64),
+    /// A ratio in each round.
+    Ratios(Vec<f64>),
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Count(count) => count.fmt(f),
+            Self::Amount(amount) => digits(*amount).fmt(f),
+            Self::Ratios(rounds) => Ratio::of_rounds(rounds.iter().copied()).fmt(f),
+        }
     }
 }
 
@@ -32,10 +58,4 @@ pub(crate) fn interleaved<const N: usize>(
         }
     }
     Ok(all.split_off(1))
-}
-
-pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
-    let mut values: Vec<f64> = values.into_iter().collect();
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }

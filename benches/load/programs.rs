@@ -1,9 +1,11 @@
 //! `Mutex`, `RwLock` and `Condvar` beside those of std and parking_lot, in small programs, on an
 //! idle machine and on a busy one.
 //!
-//! Which lock wins depends on where the system puts the threads and their data. So five processes
-//! each run every program, and a figure is the median of the five. Figures for several programs or
-//! numbers of threads are geometric means. The speed of each single program goes to stderr.
+//! Which lock wins depends on where the system puts the threads and their data. So each round is a
+//! process of its own. Figures for several programs or numbers of threads are geometric means.
+//!
+//! The tables have the programs in `judging.rs`. To tune a lock, set `LOCKSET_BENCH_TUNING`, which
+//! selects those in `tuning.rs`.
 
 mod locks;
 mod race;
@@ -23,11 +25,17 @@ mod rwlock {
 }
 
 use std::time::Duration;
+use std::{env, thread};
 
-use crate::measure::{Figure, Result, median};
+use lockset_compare::Result;
+use lockset_compare::stats::{geometric_mean, median};
+
+use crate::measure::{Figures, Value};
 use crate::run_apart;
 use locks::{Kind, Lockset, ParkingLot, Std, Timed};
-use race::{Race, Sample, on_busy_machine};
+use race::Race;
+
+pub(crate) const TABLE: &str = "small programs";
 
 /// The lock that a set of programs tests.
 #[derive(Clone, Copy, Debug)]
@@ -37,18 +45,21 @@ pub(crate) enum Subject {
     Condvar,
 }
 
-const PROCESSES: usize = 5;
-const THREADS: [usize; 4] = [2, 4, 8, 16];
+const ROUNDS: usize = 9;
+const THREADS: [u32; 3] = [2, 4, 16];
 /// Lockset, and its two rivals.
 const LIBRARIES: usize = 3;
 /// How long a race lasts on the idle machine. A further race of half that time measures the longest
 /// wait.
 const IDLE_SPAN: Duration = Duration::from_millis(25);
 /// The same for the busy machine, where a race has to cover many time slices of the scheduler.
-const BUSY_SPAN: Duration = Duration::from_millis(80);
+const BUSY_SPAN: Duration = Duration::from_millis(60);
 
-/// The samples of one program with one number of threads: one for each process and library.
-type Cell = Vec<[Sample; LIBRARIES]>;
+/// What is measured. Each is a ratio of Lockset's figure to a rival's.
+const FIGURES: [&str; 4] = ["speed", "longest wait", "CPU time", "Jain"];
+
+/// Each of the [`FIGURES`] in each round.
+type Rounds = [Vec<f64>; FIGURES.len()];
 
 impl Subject {
     pub(crate) const fn scenario(self) -> &'static str {
@@ -60,64 +71,61 @@ impl Subject {
     }
 
     /// Compares the libraries. With arguments, this is one of the processes.
-    pub(crate) fn run(self, arguments: &[String]) -> Result<Vec<Figure>> {
+    pub(crate) fn run(self, arguments: &[String]) -> Result<Vec<Figures>> {
         match arguments {
-            [machine, process] if machine == "busy" => {
-                on_busy_machine(|| self.measure(process.parse()?, BUSY_SPAN))
+            [machine, round] if machine == "busy" => {
+                let processors = thread::available_parallelism()?.get().try_into()?;
+                self.round(round.parse()?, processors, BUSY_SPAN)
             }
-            [_, process] => self.measure(process.parse()?, IDLE_SPAN),
+            [_, round] => self.round(round.parse()?, 0, IDLE_SPAN),
             _ => Ok(self.compare("idle")?.into_iter().chain(self.compare("busy")?).collect()),
         }
     }
 
-    /// Returns the tuning half, and then the judging half.
     fn programs<K: Kind>(self) -> Vec<(&'static str, Race)> {
-        match self {
-            Self::Mutex => {
-                [mutex::tuning::programs::<K>(), mutex::judging::programs::<K>()].concat()
-            }
-            Self::RwLock => {
-                [rwlock::tuning::programs::<K>(), rwlock::judging::programs::<K>()].concat()
-            }
-            Self::Condvar => {
-                [condvar::tuning::programs::<K>(), condvar::judging::programs::<K>()].concat()
-            }
+        match (self, env::var_os("LOCKSET_BENCH_TUNING")) {
+            (Self::Mutex, None) => mutex::judging::programs::<K>().into(),
+            (Self::Mutex, Some(_)) => mutex::tuning::programs::<K>().into(),
+            (Self::RwLock, None) => rwlock::judging::programs::<K>().into(),
+            (Self::RwLock, Some(_)) => rwlock::tuning::programs::<K>().into(),
+            (Self::Condvar, None) => condvar::judging::programs::<K>().into(),
+            (Self::Condvar, Some(_)) => condvar::tuning::programs::<K>().into(),
         }
     }
 
-    fn compare(self, machine: &str) -> Result<Vec<Figure>> {
+    /// Compares Lockset with the faster rival of each program.
+    fn compare(self, machine: &str) -> Result<Vec<Figures>> {
         let programs = self.programs::<Lockset>();
-        let mut cells = vec![Cell::new(); programs.len() * THREADS.len()];
-        for process in 0..PROCESSES {
-            let samples = self.measure_apart(machine, process)?;
-            for (cell, samples) in cells.iter_mut().zip(samples.as_chunks().0) {
-                cell.push(*samples);
+        let mut all = vec![Rounds::default(); programs.len() * (LIBRARIES - 1)];
+        for round in 0..ROUNDS {
+            let rows = run_apart(self.scenario(), &[machine, &round.to_string()])?;
+            let values = rows.into_iter().flat_map(|row| row.values);
+            for (rounds, value) in all.iter_mut().flatten().zip(values) {
+                let Value::Amount(ratio) = value else { unreachable!("a round returns amounts") };
+                rounds.push(ratio);
             }
         }
-        let speeds = of_best_rival(&cells, |sample| sample.speed);
-        for ((name, _), speeds) in programs.iter().zip(speeds.chunks(THREADS.len())) {
-            eprintln!("{self:?}, {machine}, {THREADS:?} threads: {speeds:.2?} in {name}");
+        let chosen: Vec<Rounds> = all.chunks(LIBRARIES - 1).map(slowest).cloned().collect();
+        let mean = |figure: usize| {
+            let of_round =
+                |round: usize| chosen.iter().map(|it| it[figure][round]).collect::<Vec<_>>();
+            Value::Ratios((0..ROUNDS).map(|round| geometric_mean(&of_round(round))).collect())
+        };
+        let worst = Value::Ratios(slowest(&chosen)[0].clone());
+        let name = format!("`{self:?}`, {machine}");
+        let cells =
+            vec![(FIGURES[0], mean(0)), ("in the worst program", worst), (FIGURES[1], mean(1))];
+        let mut rows = vec![Figures::new(TABLE, &name, cells)];
+        for ((program, _), rounds) in programs.iter().zip(chosen) {
+            let cells = FIGURES.into_iter().zip(rounds.map(Value::Ratios)).collect();
+            rows.push(Figures::new("each program", format!("{name}: {program}"), cells));
         }
-        let (tuning, judging) = speeds.split_at(speeds.len() / 2);
-        let mean = |merit| geometric_mean(&of_best_rival(&cells, merit));
-        let mut rows = vec![
-            ("speed in the tuning half", geometric_mean(tuning)),
-            ("speed in the judging half", geometric_mean(judging)),
-            ("speed in the worst program", least(speeds.chunks(THREADS.len()).map(geometric_mean))),
-            ("speed in the worst program and number of threads", least(speeds.iter().copied())),
-            ("Jain's index", mean(|sample| sample.fairness)),
-            ("longest wait", mean(|sample| sample.longest_wait.recip()).recip()),
-        ];
-        if cfg!(unix) {
-            rows.push(("processor time", mean(|sample| sample.processor_time.recip()).recip()));
-        }
-        let name = |what| format!("`{self:?}`, {machine}: {what}, of best rival");
-        Ok(rows.into_iter().map(|(what, value)| Figure::new(name(what), value)).collect())
+        Ok(rows)
     }
 
-    /// Runs each program once with each number of threads and each library. Returns the fields of
-    /// the samples, for [`measure_apart`](Self::measure_apart) to read.
-    fn measure(self, process: usize, span: Duration) -> Result<Vec<Figure>> {
+    /// Runs each program once with each number of threads and each library. Returns a row for each
+    /// program and rival.
+    fn round(self, round: usize, busy: u32, span: Duration) -> Result<Vec<Figures>> {
         let plain =
             [self.programs::<Lockset>(), self.programs::<ParkingLot>(), self.programs::<Std>()];
         let timed = [
@@ -125,60 +133,35 @@ impl Subject {
             self.programs::<Timed<ParkingLot>>(),
             self.programs::<Timed<Std>>(),
         ];
-        let mut fields = Vec::new();
-        for program in 0..plain[0].len() {
+        let mut rows = Vec::new();
+        for (program, (name, _)) in plain[0].iter().enumerate() {
+            let mut measured = <[[Vec<f64>; FIGURES.len()]; LIBRARIES]>::default();
             for (nth, threads) in THREADS.into_iter().enumerate() {
-                let mut samples = [Sample::default(); LIBRARIES];
-                let order = (0..LIBRARIES).map(|turn| (process + nth + turn) % LIBRARIES);
-                for library in order.clone() {
-                    let (_, race) = plain[library][program];
-                    samples[library] = race(threads, span)?;
+                for library in (0..LIBRARIES).map(|turn| (round + nth + turn) % LIBRARIES) {
+                    let sample = plain[library][program].1(threads, busy, span)?;
+                    let waits = timed[library][program].1(threads, busy, span / 2)?.waits;
+                    let figures = [
+                        sample.rate(),
+                        waits.longest() as f64,
+                        sample.cpu_ns().max(1.0),
+                        sample.jain,
+                    ];
+                    measured[library].iter_mut().zip(figures).for_each(|(all, it)| all.push(it));
                 }
-                for library in order {
-                    let (_, race) = timed[library][program];
-                    samples[library].longest_wait = race(threads, span / 2)?.longest_wait;
-                }
-                fields.extend(samples.into_iter().flat_map(to_fields));
+            }
+            let [ours, rivals @ ..] =
+                measured.map(|library| library.map(|all| geometric_mean(&all)));
+            for rival in rivals {
+                let cell = |nth: usize| (FIGURES[nth], Value::Amount(ours[nth] / rival[nth]));
+                rows.push(Figures::new(TABLE, *name, (0..FIGURES.len()).map(cell).collect()));
             }
         }
-        Ok(fields.into_iter().map(|value| Figure::new("", value)).collect())
-    }
-
-    /// Runs [`measure`](Self::measure) in a new process.
-    fn measure_apart(self, machine: &str, process: usize) -> Result<Vec<Sample>> {
-        let figures = run_apart(self.scenario(), &[machine, &process.to_string()])?;
-        let fields: Vec<f64> = figures.iter().map(|figure| figure.value).collect();
-        Ok(fields.as_chunks().0.iter().copied().map(from_fields).collect())
+        Ok(rows)
     }
 }
 
-/// Returns Lockset's `merit` in each cell, as a multiple of the better rival's. More is better.
-fn of_best_rival(cells: &[Cell], merit: fn(&Sample) -> f64) -> Vec<f64> {
-    let of_cell = |cell: &Cell| {
-        let against = |rival| median(cell.iter().map(|all| merit(&all[0]) / merit(&all[rival])));
-        least((1..LIBRARIES).map(against))
-    };
-    cells.iter().map(of_cell).collect()
-}
-
-/// Times become nanoseconds, since a figure is printed with four decimals.
-fn to_fields(sample: Sample) -> [f64; 4] {
-    [sample.speed, sample.fairness, sample.processor_time * 1e9, sample.longest_wait * 1e9]
-}
-
-fn from_fields([speed, fairness, processor_time, longest_wait]: [f64; 4]) -> Sample {
-    Sample {
-        speed,
-        fairness,
-        processor_time: processor_time / 1e9,
-        longest_wait: longest_wait / 1e9,
-    }
-}
-
-fn geometric_mean(values: &[f64]) -> f64 {
-    (values.iter().map(|value| value.ln()).sum::<f64>() / values.len() as f64).exp()
-}
-
-fn least(values: impl Iterator<Item = f64>) -> f64 {
-    values.fold(f64::INFINITY, f64::min)
+/// Returns the comparison in which Lockset's speed is lowest.
+fn slowest(all: &[Rounds]) -> &Rounds {
+    let speed = |[speed, ..]: &Rounds| median(speed.iter().copied());
+    all.iter().min_by(|one, other| speed(one).total_cmp(&speed(other))).expect("there are programs")
 }

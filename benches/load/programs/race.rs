@@ -1,13 +1,11 @@
 //! Runs a program on several threads for a fixed time, and checks its result.
 
-use std::hint::black_box;
-use std::sync::Barrier;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use lockset_compare::internal::{self, Apart, Run};
+use lockset_compare::{Result, Sample};
 
 use super::locks::longest_wait;
-use crate::measure::Result;
 
 /// The shared state of a program whose threads each repeat a step.
 pub(crate) trait Program: Sync {
@@ -56,126 +54,34 @@ pub(crate) fn wrapping_sum(values: impl IntoIterator<Item = u64>) -> u64 {
     values.into_iter().fold(0, u64::wrapping_add)
 }
 
-/// The result of one race.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Sample {
-    /// The steps of all threads in a second.
-    pub(crate) speed: f64,
-    /// Jain's index of the threads' steps: 1 if all made equally many.
-    pub(crate) fairness: f64,
-    /// The processor time for a step, in seconds.
-    pub(crate) processor_time: f64,
-    /// In seconds. It is 0 unless the locks are [`Timed`](super::locks::Timed).
-    pub(crate) longest_wait: f64,
-}
-
 /// [`race`] for one program and one kind of lock.
-pub(crate) type Race = fn(usize, Duration) -> Result<Sample>;
+pub(crate) type Race = fn(u32, u32, Duration) -> Result<Sample>;
 
-/// Lets `threads` threads repeat the program's step for `span`.
-pub(crate) fn race<P: Program>(threads: usize, span: Duration) -> Result<Sample> {
-    let program = Apart(P::new(threads));
-    let run = |worker: &mut Worker, is_over: &AtomicBool| {
-        let mut done = Done { steps: 0, total: 0, used: Duration::ZERO };
-        // Relaxed: the flag publishes no data.
-        while !is_over.load(Relaxed) {
-            done.total = done.total.wrapping_add(program.0.step(worker));
-            done.steps += 1;
-        }
-        Done { used: thread_time(), ..done }
+/// Lets `threads` threads repeat the program's step for `span`, beside `busy` threads that compute.
+/// If the locks are [`Timed`](super::locks::Timed), the sample has each thread's longest wait.
+pub(crate) fn race<P: Program>(threads: u32, busy: u32, span: Duration) -> Result<Sample> {
+    let Apart(program) = &Apart(P::new(threads as usize));
+    let race = &internal::Race::new(threads, busy, span, span);
+    let run = |nth: usize| -> Run<'_, (u64, Duration)> {
+        Box::new(move || {
+            let mut worker = Worker { nth, seed: digest(nth as u64 + 1, 4), text: String::new() };
+            let mut steps = 0;
+            let mut total = 0_u64;
+            while race.goes_on(nth, steps) {
+                total = total.wrapping_add(program.step(&mut worker));
+                steps += 1;
+            }
+            (total, longest_wait())
+        })
     };
-    let (sample, expected) = on_threads(threads, span, &run, &|| program.0.close())?;
-    let total = program.0.total();
+    let (mut sample, ends) =
+        race.run((0..threads as usize).map(run).collect(), &|| program.close())?;
+    ends.iter().for_each(|(_, wait)| sample.waits.add(wait.as_nanos() as u64));
+    let expected = wrapping_sum(ends.iter().map(|(total, _)| *total));
+    let total = program.total();
     if total != expected {
         let name = std::any::type_name::<P>();
         return Err(format!("{name} has the total {total}, and should have {expected}").into());
     }
     Ok(sample)
-}
-
-/// Calls `measure` beside one thread for each processor that computes and takes no lock.
-pub(crate) fn on_busy_machine<T: Send>(measure: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-    let processors = thread::available_parallelism()?.get();
-    let is_over = Apart(AtomicBool::new(false));
-    let compute = || {
-        // Relaxed: the flag publishes no data.
-        while !is_over.0.load(Relaxed) {
-            black_box(digest(black_box(1), 1_000));
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..processors {
-            scope.spawn(compute);
-        }
-        let measured = scope.spawn(measure).join();
-        // Relaxed: the flag publishes no data.
-        is_over.0.store(true, Relaxed);
-        measured.or(Err("a thread has panicked"))?
-    })
-}
-
-/// A value that shares no cache line with another.
-#[repr(align(128))]
-struct Apart<T>(T);
-
-/// What one thread has done.
-struct Done {
-    steps: u64,
-    total: u64,
-    /// The thread's processor time.
-    used: Duration,
-}
-
-/// Returns the sample, and the sum of the threads' totals.
-fn on_threads(
-    threads: usize,
-    span: Duration,
-    run: &(dyn Fn(&mut Worker, &AtomicBool) -> Done + Sync),
-    close: &dyn Fn(),
-) -> Result<(Sample, u64)> {
-    let is_over = Apart(AtomicBool::new(false));
-    let start = Barrier::new(threads + 1);
-    let work = |nth: usize| {
-        let mut worker = Worker { nth, seed: digest(nth as u64 + 1, 4), text: String::new() };
-        start.wait();
-        (run(&mut worker, &is_over.0), longest_wait())
-    };
-    thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads).map(|nth| scope.spawn(move || work(nth))).collect();
-        let began = Instant::now();
-        start.wait();
-        #[expect(clippy::disallowed_methods, reason = "the race lasts for a fixed time")]
-        thread::sleep(span);
-        // Relaxed: the flag publishes no data.
-        is_over.0.store(true, Relaxed);
-        let elapsed = began.elapsed();
-        close();
-        let ends = workers.into_iter().map(|worker| worker.join().or(Err("a thread has panicked")));
-        let (done, waits): (Vec<Done>, Vec<Duration>) =
-            ends.collect::<std::result::Result<_, _>>()?;
-        let used: Duration = done.iter().map(|done| done.used).sum();
-
-        let steps: f64 = done.iter().map(|done| done.steps as f64).sum();
-        let squares: f64 = done.iter().map(|done| (done.steps as f64).powi(2)).sum();
-        let sample = Sample {
-            speed: steps / elapsed.as_secs_f64(),
-            fairness: steps * steps / (threads as f64 * squares),
-            processor_time: used.as_secs_f64() / steps,
-            longest_wait: waits.into_iter().max().unwrap_or_default().as_secs_f64(),
-        };
-        Ok((sample, wrapping_sum(done.iter().map(|done| done.total))))
-    })
-}
-
-/// Returns the processor time that this thread has used so far.
-#[cfg(unix)]
-fn thread_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-}
-
-/// Returns 0. Windows counts processor time in steps that are nearly as long as a race.
-#[cfg(not(unix))]
-fn thread_time() -> Duration {
-    Duration::ZERO
 }

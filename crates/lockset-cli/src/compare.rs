@@ -9,7 +9,7 @@ use lockset_cli::error::{Context, Result};
 use lockset_cli::setting;
 use lockset_compare::{Server, everything};
 
-/// Measure every lock beside its rivals: throughput, fairness, waits and processor time
+/// Measure locks beside their rivals, under your workload or built-in ones
 #[derive(clap::Args)]
 pub(crate) struct Compare {
     #[command(flatten)]

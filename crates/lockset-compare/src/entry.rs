@@ -1,7 +1,6 @@
 //! A lock to measure: its kind, its origin, its server, and the scenarios that it supports.
 
 use std::fmt;
-use std::io::{Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::measure::{self, Contender, Figures, Pace, Pairs, Task};
 use crate::report::{Fault, Outcome};
-use crate::rival::{Cancelled, Place, Readers, Rival, Tasks, Timed};
+use crate::rival::{Cancelled, Place, Readers, Rival, Spawned, Tasks, Timed};
 use crate::scenario::{ALONE, CROWD, Extent, Group, MOSTLY_READ, Scenario};
+use crate::server::Server;
 
 /// A kind of lock. Only locks of the same kind are interchangeable for a user.
 #[derive(
@@ -34,6 +34,8 @@ pub enum Primitive {
     /// Admits one async task at a time.
     #[serde(rename = "async-mutex")]
     AsyncMutex,
+    /// Lets threads wait until a resource is free, and notifies one of them.
+    Condvar,
 }
 
 impl Primitive {
@@ -41,8 +43,15 @@ impl Primitive {
     /// nanoseconds to milliseconds.
     pub const ALL: [Self; 4] = [Self::Mutex, Self::Semaphore, Self::File, Self::Lease];
     /// All kinds, in the order of the tables.
-    pub(crate) const SHOWN: [Self; 6] =
-        [Self::Mutex, Self::RwLock, Self::AsyncMutex, Self::Semaphore, Self::File, Self::Lease];
+    pub(crate) const SHOWN: [Self; 7] = [
+        Self::Mutex,
+        Self::RwLock,
+        Self::Condvar,
+        Self::AsyncMutex,
+        Self::Semaphore,
+        Self::File,
+        Self::Lease,
+    ];
 
     /// Returns the plural of the name, as a heading.
     #[must_use]
@@ -54,6 +63,7 @@ impl Primitive {
             Self::Lease => "Leases",
             Self::RwLock => "Reader-writer locks",
             Self::AsyncMutex => "Mutexes for tasks",
+            Self::Condvar => "Condition variables",
         }
     }
 }
@@ -67,6 +77,7 @@ impl fmt::Display for Primitive {
             Self::Lease => "lease",
             Self::RwLock => "rwlock",
             Self::AsyncMutex => "async-mutex",
+            Self::Condvar => "condvar",
         })
     }
 }
@@ -89,6 +100,8 @@ pub enum Origin {
     /// Not a whole lock, but only the steps that every lock of this kind needs, such as a request
     /// to the server.
     Bare,
+    /// A lock of your own. It is compared with all other locks of its kind, Lockset's included.
+    Yours,
 }
 
 /// A lock to measure, which has a row in the tables.
@@ -98,9 +111,12 @@ pub struct Entry {
     pub(crate) name: String,
     pub(crate) origin: Origin,
     pub(crate) server: Option<Server>,
+    pub(crate) is_ordered: bool,
+    /// Whether the lock is made for tasks, although threads can block on it.
+    pub(crate) is_for_tasks: bool,
     pace: Pace,
     is_in_quick_runs: bool,
-    open: fn(&Place) -> Contender,
+    pub(crate) open: fn(&Place) -> Contender,
     pairs: fn(&Place) -> Pairs,
     /// The measures of the scenarios `Contended` and `Real`, if threads can wait for the lock.
     waiting: Option<(Measure, Measure)>,
@@ -109,6 +125,8 @@ pub struct Entry {
     timed: Option<Measure>,
     cancelled: Option<Measure>,
     tasks: Option<Measure>,
+    awaited: Option<Measure>,
+    spawned: Option<Measure>,
 }
 
 type Measure = fn(&Task) -> Outcome;
@@ -138,6 +156,8 @@ impl Entry {
             name: name.into(),
             origin,
             server: None,
+            is_ordered: false,
+            is_for_tasks: false,
             pace,
             is_in_quick_runs: true,
             open: Contender::open::<R>,
@@ -147,6 +167,8 @@ impl Entry {
             timed: None,
             cancelled: None,
             tasks: None,
+            awaited: None,
+            spawned: None,
         }
     }
 
@@ -170,6 +192,28 @@ impl Entry {
     #[must_use]
     pub fn tasks<R: Tasks>(mut self) -> Self {
         self.tasks = Some(measure::tasks::<R>);
+        self
+    }
+
+    /// Like [`tasks`](Self::tasks), and also adds the scenarios on a multi-thread runtime. A
+    /// semaphore's future is then measured without contention, too. It has to be ready at once.
+    #[must_use]
+    pub fn spawned<R: Spawned>(mut self) -> Self {
+        self.awaited = Some(measure::awaited::<R>);
+        self.spawned = Some(measure::spawned::<R>);
+        self.tasks::<R>()
+    }
+
+    /// Declares that the lock serves its waiters in order. That costs throughput, so the lock is
+    /// compared with other such locks.
+    #[must_use]
+    pub fn ordered(mut self) -> Self {
+        self.is_ordered = true;
+        self
+    }
+
+    pub(crate) fn made_for_tasks(mut self) -> Self {
+        self.is_for_tasks = true;
         self
     }
 
@@ -214,6 +258,13 @@ impl Entry {
         self.origin
     }
 
+    /// Returns whether the lock is made for tasks, and this scenario blocks threads on it. Few
+    /// programs do that, so such a figure says little about the lock.
+    #[must_use]
+    pub fn blocks_in(&self, scenario: &Scenario) -> bool {
+        self.is_for_tasks && !scenario.group.is_async()
+    }
+
     /// Opens the lock for another benchmark harness, which decides how much to measure. The
     /// returned function runs the given number of lock-unlock pairs, and returns how long they
     /// took. `dir` and `name` are as for [`Entry::run`].
@@ -230,8 +281,8 @@ impl Entry {
         Place { dir: dir.to_owned(), name, url, permits }
     }
 
-    /// Returns whether the lock is measured in this scenario. `is_quick` says whether the run is a
-    /// quick run or a full run.
+    /// Returns whether the lock is measured in this row of the table. `is_quick` says whether the
+    /// run is a quick run or a full run.
     #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
     pub(crate) fn has(&self, scenario: &Scenario, is_quick: bool) -> bool {
         let is_meant = match scenario.extent {
@@ -239,53 +290,61 @@ impl Entry {
             Extent::Full => !is_quick,
             Extent::Near => self.pace != Pace::Server,
             Extent::NearInFull => !is_quick && self.pace != Pace::Server,
+            Extent::Map => {
+                !is_quick && [Primitive::Mutex, Primitive::Semaphore].contains(&self.primitive)
+            }
+        };
+        let is_usual = match scenario.group {
+            Group::Contended => self.waiting.is_some(),
+            Group::Mixed => self.readers.is_some(),
+            Group::Uncontended => !(self.is_for_tasks && self.awaited.is_some()),
+            _ => true,
         };
         // The stages of a ladder are measured only in a full run, and only in two scenarios: one
         // scenario has no contention, and the other has 8 threads. With more threads, the stages
         // that spin would take minutes, because each thread waits for the turns of all others.
         let is_shown = self.origin != Origin::Stage
             || !is_quick && [ALONE, CROWD, MOSTLY_READ].contains(scenario);
-        is_meant && is_shown && (self.is_in_quick_runs || !is_quick) && self.fits(scenario)
+        is_meant
+            && is_usual
+            && is_shown
+            && (self.is_in_quick_runs || !is_quick)
+            && self.fits(scenario)
     }
 
     /// Returns whether the scenario is meaningful for this lock, and the lock supports it.
-    fn fits(&self, scenario: &Scenario) -> bool {
+    pub(crate) fn fits(&self, scenario: &Scenario) -> bool {
         let is_semaphore = self.primitive == Primitive::Semaphore;
         let stoppable = self.server.as_ref().map_or(0, |server| server.processes.len());
         let fits = match scenario.group {
             Group::Processes => self.pace != Pace::Memory && self.server.is_none(),
             Group::Tasks => self.pace == Pace::Memory && (scenario.permits == 1 || is_semaphore),
+            Group::ContendedProcesses => self.pace == Pace::Kernel,
+            Group::Awaited => is_semaphore,
             Group::Many => self.pace == Pace::Server,
             // A majority of the servers must keep running.
             Group::Hung => scenario.hung as usize * 2 < stoppable,
             _ => scenario.permits == 1 || is_semaphore,
         };
-        fits && self.measure(scenario.group).is_some()
+        fits && self.measure(scenario).is_some()
     }
 
-    /// Runs the waiting side of a hand-over between processes. The waiter acquires the lock
-    /// whenever a byte arrives in `orders`.
-    pub(crate) fn wait(
-        &self,
-        place: &Place,
-        orders: impl Read,
-        answers: impl Write,
-    ) -> crate::Result<()> {
-        measure::wait((self.open)(place), orders, answers)
-    }
-
-    fn measure(&self, group: Group) -> Option<Measure> {
+    fn measure(&self, scenario: &Scenario) -> Option<Measure> {
         let if_it_waits = |measure: Measure| self.waiting.and(Some(measure));
-        match group {
+        let exclusive = self.waiting.map(|(contended, _)| contended);
+        let shared = self.readers.map(|(_, mixed)| mixed);
+        match scenario.group {
             Group::Uncontended => Some(measure::alone),
-            Group::Contended => self.waiting.map(|(contended, _)| contended),
+            Group::Awaited => self.awaited,
+            Group::Contended | Group::Mixed => shared.or(exclusive),
             Group::Handover => if_it_waits(measure::handover),
-            Group::Processes => if_it_waits(measure::processes),
+            Group::Processes => if_it_waits(measure::to_process),
+            Group::ContendedProcesses => if_it_waits(measure::processes),
             Group::Real => self.waiting.map(|(_, real)| real),
             Group::Reading => self.readers.map(|(reading, _)| reading),
-            Group::Mixed => self.readers.map(|(_, mixed)| mixed),
             Group::Timed => self.timed,
             Group::Cancelled => self.cancelled,
+            Group::Tasks if scenario.workers > 0 => self.spawned,
             Group::Tasks | Group::Many => self.tasks,
             Group::Hung => Some(measure::hung),
         }
@@ -307,7 +366,9 @@ impl Entry {
         effort: u32,
         seed: u64,
     ) -> Option<Outcome> {
-        self.supports(scenario).then(|| self.run_in_round(scenario, dir, name, effort, seed))?
+        let span = self.span(scenario) * effort;
+        let task = Task { span, seed, ..self.task(scenario, dir, name) };
+        self.supports(scenario).then(|| self.run_task(task))?
     }
 
     /// Like [`Entry::run`], for another benchmark harness: measures for about `span`, and spends
@@ -321,36 +382,26 @@ impl Entry {
         name: String,
         span: Duration,
     ) -> Option<Outcome> {
-        let measure = self.measure(scenario.group).filter(|_| self.supports(scenario))?;
         let task = Task { span, figures: Figures::Throughput, ..self.task(scenario, dir, name) };
-        Some(measure::with_time_limit(measure, task))
+        self.supports(scenario).then(|| self.run_task(task))?
     }
 
     /// Returns whether [`Entry::run`] can measure the lock in this scenario.
     #[must_use]
     pub fn supports(&self, scenario: &Scenario) -> bool {
-        scenario.group != Group::Processes && self.fits(scenario)
+        ![Group::Processes, Group::ContendedProcesses].contains(&scenario.group)
+            && self.fits(scenario)
     }
 
     /// Like [`Entry::run`], but also supports the scenarios that need another process. Call it only
     /// in a process that runs a [`round`](crate::round): these scenarios start this program again
     /// with the same arguments, and the new process must call `round` as well.
-    pub(crate) fn run_in_round(
-        &self,
-        scenario: &Scenario,
-        dir: &Path,
-        name: String,
-        effort: u32,
-        seed: u64,
-    ) -> Option<Outcome> {
-        let measure = self.measure(scenario.group).filter(|_| self.fits(scenario))?;
-        let span = self.span(scenario) * effort;
-        let task = Task { span, seed, ..self.task(scenario, dir, name) };
-        Some(measure::with_time_limit(measure, task))
+    pub(crate) fn run_task(&self, task: Task) -> Option<Outcome> {
+        Some(measure::with_time_limit(self.measure(&task.scenario)?, task))
     }
 
     /// Returns the shortest useful measurement of all figures.
-    fn task(&self, scenario: &Scenario, dir: &Path, name: String) -> Task {
+    pub(crate) fn task(&self, scenario: &Scenario, dir: &Path, name: String) -> Task {
         let server = self.server.as_ref();
         Task {
             open: self.open,
@@ -360,7 +411,7 @@ impl Entry {
             place: self.place(dir, name, scenario.permits as usize),
             pace: self.pace,
             span: self.span(scenario),
-            figures: Figures::All,
+            figures: Figures::AllAfterTryOut,
             round_trip: server.map_or(Duration::ZERO, Server::least_round_trip),
             processes: server.map(|server| server.processes.clone()).unwrap_or_default(),
             seed: 0,
@@ -370,12 +421,12 @@ impl Entry {
     /// Returns the shortest useful time for a measurement. Under contention, this time is long
     /// enough for a thread to be preempted, and for a server to grant the lock to each contender.
     pub(crate) fn span(&self, scenario: &Scenario) -> Duration {
-        let contends = [Group::Contended, Group::Mixed].contains(&scenario.group);
         Duration::from_millis(match (self.pace, scenario.group) {
-            (Pace::Memory, _) if contends => 60,
-            (Pace::Memory, Group::Uncontended | Group::Reading) => 8,
+            (Pace::Memory | Pace::Kernel, _) if scenario.busy > 0 => 50,
+            (Pace::Memory, Group::Uncontended | Group::Reading | Group::Awaited) => 8,
             (Pace::Kernel, Group::Uncontended) => 10,
             (Pace::Server, Group::Uncontended) => 60,
+            (Pace::Memory, group) if group.is_race() => return measure::SHORTEST_RACE,
             (Pace::Memory | Pace::Kernel, _) => 25,
             (Pace::Server, Group::Handover) => 210,
             (Pace::Server, Group::Timed | Group::Cancelled) => 40,
@@ -392,82 +443,6 @@ impl fmt::Debug for Entry {
             .field("origin", &self.origin)
             .finish_non_exhaustive()
     }
-}
-
-/// A server that keeps leases, or the servers of a quorum.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Server {
-    /// The server's name in the tables, such as `redis, 1 ms away`.
-    pub name: String,
-    /// The URL for [`lockset::open_server`]; for a quorum, all URLs with commas between them.
-    pub url: String,
-    /// The least time that a message takes in one direction, in microseconds: 0 for a server on
-    /// this machine.
-    pub one_way_us: u64,
-    /// The ids of the server's processes that the benchmark may pause, to measure locks while
-    /// servers hang. List only processes that you have started.
-    #[serde(default)]
-    pub processes: Vec<u32>,
-}
-
-impl Server {
-    /// Describes a running server for which Lockset has a backend. For a quorum, `url` has all URLs
-    /// with commas between them.
-    #[must_use]
-    pub fn new(name: impl Into<String>, url: impl Into<String>, one_way: Duration) -> Self {
-        let one_way_us = one_way.as_micros() as u64;
-        Self { name: name.into(), url: url.into(), one_way_us, processes: Vec::new() }
-    }
-
-    /// Returns the kind of server from its URL, such as `redis` or `postgres`.
-    #[must_use]
-    pub fn scheme(&self) -> &str {
-        self.url.split_once(':').map_or("", |(scheme, _)| scheme)
-    }
-
-    /// Returns the part `HOST:PORT` of a single server's URL.
-    #[must_use]
-    pub fn address(url: &str) -> &str {
-        let address = url.split_once("://").map_or(url, |(_, address)| address);
-        let address = address.rsplit('@').next().unwrap_or(address);
-        address.split(['/', '?']).next().unwrap_or(address)
-    }
-
-    /// Returns whether this is a quorum of several servers.
-    ///
-    /// ```
-    /// use lockset_compare::Server;
-    /// use std::time::Duration;
-    ///
-    /// let server = |url: &str| Server::new("mine", url, Duration::ZERO);
-    /// assert!(server("redis://a,redis://b,redis://c").is_quorum());
-    /// assert!(!server("redis+cluster://a,b,c").is_quorum());
-    /// ```
-    #[must_use]
-    pub fn is_quorum(&self) -> bool {
-        is_quorum(&self.url)
-    }
-
-    /// Returns the minimum round-trip time.
-    #[must_use]
-    pub fn least_round_trip(&self) -> Duration {
-        Duration::from_micros(2 * self.one_way_us)
-    }
-}
-
-impl fmt::Debug for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Omits the URL, which may contain a password.
-        f.debug_struct("Server").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-/// Returns whether `url` lists the URLs of several servers. A single URL with several hosts does
-/// not count.
-pub(crate) fn is_quorum(url: &str) -> bool {
-    let is_url = |text: &str| text.contains("://") || text.starts_with("sqlite:");
-    url.split(',').filter(|part| is_url(part)).count() > 1
 }
 
 /// Returns whether `word` is a lock's full `name`, or the part of it before a comma. So `std`

@@ -16,8 +16,9 @@ use lockset::{Deadline, Locks, Released, RemoteLock};
 use rusqlite::Connection;
 use tokio::runtime::Runtime;
 
-use crate::entry::{Entry, Origin, Primitive, Server, is_quorum};
+use crate::entry::{Entry, Origin, Primitive};
 use crate::rival::{Cancelled, Place, Rival, Tasks, Timed, runtime};
+use crate::server::{Server, is_quorum};
 
 /// Returns the entries for leases. The leases are kept on each of `servers`, and in a SQLite
 /// database, which needs no server.

@@ -21,13 +21,14 @@
 //!
 //! | to | use |
 //! |---|---|
+//! | compare a lock of your own, in a program with the options of `lockset compare` | [`main`] |
 //! | run the whole comparison, like the command `lockset compare` | [`compare`] |
 //! | run it, and get the figures as a value instead of files | [`run`] |
 //! | measure one lock once | [`Entry::run`] |
 //! | use the locks in another benchmark harness | [`Entry::run_for`], [`Entry::pairs`] |
 //!
 //! [`everything`] returns the built-in locks. To measure your own lock, implement the three methods
-//! of [`Rival`], and add it as an [`Entry`].
+//! of [`Rival`], and add it as an [`Entry`]. [`main`] has the example.
 //!
 //! # Limits
 //!
@@ -38,9 +39,11 @@
 //! - Each critical section changes a counter, which has a cache line of its own. In a program, a
 //!   mutex and its data may share a cache line. That makes a hand-over cheaper, but the saving is
 //!   the same for every mutex.
-//! - Contenders are threads or tasks of one process. The only exception is a scenario that hands a
-//!   file lock or a lease to another process. Each thread opens the file, or connects to the
-//!   server, by itself.
+//! - Contenders are threads or tasks of one process. Only file locks and leases in SQLite also
+//!   have scenarios between processes. Each thread opens the file, or connects to the server, by
+//!   itself.
+//! - A contender that waits makes no further requests (coordinated omission). So percentiles of
+//!   the waits flatter a lock that starves a waiter, and the tables show the longest wait.
 //! - A semaphore has one permit unless the scenario says otherwise, so that exclusion can be
 //!   checked.
 //! - Small changes in a lock's speed are lost in the noise. In a checkout of the sources,
@@ -62,44 +65,77 @@
 #![cfg_attr(not(windows), forbid(unsafe_code))]
 #![cfg_attr(windows, deny(unsafe_code))]
 
-mod command;
+// What is measured.
 mod entry;
-pub mod files;
-mod goals;
-mod leases;
-mod measure;
-mod mutexes;
-mod page;
-mod report;
+mod options;
 mod rival;
-mod run;
-mod rwlocks;
 mod scenario;
+mod server;
+mod workload;
+
+// The built-in locks.
+mod condvars;
+pub mod files;
+#[cfg(not(lockset_no_leases))]
+mod leases;
+mod mutexes;
+mod rwlocks;
 pub mod semaphores;
-pub mod stats;
-mod summary;
+
+// Measuring.
+mod command;
+mod measure;
+mod race;
+mod report;
+mod run;
 mod system;
-mod table;
-mod verdict;
 pub mod work;
 
+// Judging.
+mod agreement;
+mod baseline;
+pub mod stats;
+mod verdict;
+
+// Showing.
+mod book;
+mod page;
+mod plot;
+mod ranking;
+mod sweep;
+mod table;
+mod text;
+
+pub use agreement::{Agreement, Called};
+pub use baseline::{Change, Changes};
+pub use book::results;
 #[expect(deprecated, reason = "programs may still call it")]
 pub use command::compare_with_goals;
-pub use command::{Options, compare};
-pub use entry::{Entry, Origin, Primitive, Server};
+pub use command::{compare, main};
+pub use condvars::condvars;
+pub use entry::{Entry, Origin, Primitive};
 pub use files::files;
+#[cfg(not(lockset_no_leases))]
 pub use leases::leases;
 pub use mutexes::{async_mutexes, mutexes};
+pub use options::Options;
 pub use page::page;
+pub use plot::plots;
 pub use report::{Fault, LockReport, Machine, Outcome, Report, Row, Sample};
-pub use rival::{Cancelled, Place, Readers, Rival, Tasks, Timed};
+pub use rival::{Cancelled, Place, Readers, Rival, Spawned, Tasks, Timed};
 pub use run::{Entries, Progress, round, run};
 pub use rwlocks::rwlocks;
 pub use scenario::{ALONE, CROWD, Group, HANDED_OVER, Scenario, TABLE};
 pub use semaphores::semaphores;
-pub use summary::plots;
-pub use table::{results, table};
-pub use verdict::{Agreement, Called, Change, Changes};
+pub use server::Server;
+pub use table::table;
+
+/// The parts of the engine that Lockset's own benchmarks use. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::race::{Apart, Race, Run};
+    pub use crate::text::{Table, block, digits};
+}
 
 /// The result of a run. Errors are only shown to people, so any error with a message will do.
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -108,5 +144,8 @@ pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + S
 /// leases that are kept on `servers`.
 #[must_use]
 pub fn everything(servers: &[Server]) -> Vec<Entry> {
-    [mutexes(), rwlocks(), async_mutexes(), semaphores(), files(), leases(servers)].concat()
+    #[cfg(lockset_no_leases)]
+    let leases = |_| Vec::new();
+    [mutexes(), rwlocks(), condvars(), async_mutexes(), semaphores(), files(), leases(servers)]
+        .concat()
 }

@@ -3,6 +3,8 @@
 
 mod contended;
 mod handover;
+mod processes;
+mod tasks;
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,12 +12,15 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use contended::{contended, mixed, real, tasks};
-pub(crate) use handover::{Waiter, handover, processes, wait};
+pub(crate) use contended::{contended, mixed, real};
+pub(crate) use handover::{handover, to_process};
+pub(crate) use processes::{Peer, processes};
+pub(crate) use tasks::{awaited, spawned, tasks};
 
+use crate::race::Race;
 use crate::report::{Fault, Outcome, Sample};
 use crate::rival::{Cancelled, Place, Readers, Rival, Timed};
-use crate::scenario::Scenario;
+use crate::scenario::{Group, Scenario};
 use crate::stats::median;
 use crate::system::{self, process_time};
 use crate::work::Witness;
@@ -41,9 +46,40 @@ pub(crate) struct Task {
     pub(crate) seed: u64,
 }
 
+/// The least time that a race waits for the first turn of each contender. It covers many time
+/// slices of the scheduler.
+const WARM_UP: Duration = Duration::from_millis(100);
+
+/// A shorter race would miss threads and their processor time, since the kernel switches and accounts
+/// for threads only every few milliseconds.
+pub(crate) const SHORTEST_RACE: Duration = Duration::from_millis(20);
+
+impl Task {
+    /// Returns the race that measures throughput, fairness and processor time.
+    fn race(&self) -> Race {
+        let warm_up = match self.figures {
+            // No task can starve on a lock of its own, and each may first have to connect.
+            _ if self.scenario.group == Group::Many => MOST_OVERTIME,
+            Figures::Throughput => self.span,
+            _ => WARM_UP + 2 * self.scenario.cycle(),
+        };
+        Race::new(self.scenario.threads, self.scenario.busy, self.span, warm_up)
+    }
+
+    /// Returns a second race, for the waits of a lock in memory. Reading the clock costs as much as
+    /// such a lock, and would distort its throughput.
+    fn race_for_waits(&self) -> Option<Race> {
+        let warm_up = SHORTEST_RACE + 2 * self.scenario.cycle();
+        (self.pace == Pace::Memory && self.figures != Figures::Throughput)
+            .then(|| Race::new(self.scenario.threads, self.scenario.busy, self.span, warm_up))
+    }
+}
+
 /// The figures that the caller of a measurement needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figures {
+    /// The measurement first tries to provoke a second holder.
+    AllAfterTryOut,
     All,
     /// No time is spent on measuring waits, or on provoking a second holder.
     Throughput,
@@ -301,12 +337,11 @@ const MOST_OVERTIME: Duration = Duration::from_secs(30);
 /// soon, because each process runs only one round.
 pub(crate) fn with_time_limit(measure: fn(&Task) -> Outcome, task: Task) -> Outcome {
     let (answer, answers) = channel();
-    let limit = task.span + MOST_OVERTIME;
+    let limit = 2 * task.span + MOST_OVERTIME;
     thread::spawn(move || {
         let outcome = catch_unwind(AssertUnwindSafe(|| measure(&task)));
         // Fails if the outcome comes too late, when the receiver is gone.
-        let _ =
-            answer.send(outcome.unwrap_or_else(|panic| Err(Fault::Failed(panic_message(&*panic)))));
+        let _ = answer.send(outcome.unwrap_or_else(|panic| Err(failed(panic))));
     });
     answers.recv_timeout(limit).unwrap_or_else(|error| match error {
         RecvTimeoutError::Timeout => {
@@ -318,9 +353,11 @@ pub(crate) fn with_time_limit(measure: fn(&Task) -> Outcome, task: Task) -> Outc
     })
 }
 
-fn panic_message(panic: &(dyn Any + Send)) -> String {
+/// Returns a panic as the fault of a lock.
+pub(crate) fn failed(panic: Box<dyn Any + Send>) -> Fault {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message").to_owned()
+    let text = text.or(panic.downcast_ref::<&str>().copied());
+    Fault::Failed(text.unwrap_or("a panic without a message").to_owned())
 }
 
 /// Returns the nanoseconds since `epoch`.

@@ -14,7 +14,7 @@ use lockset_mutex::{self as ours, Asymmetric, Barging, Bounded, Fifo};
 use tokio::runtime::Runtime;
 
 use crate::entry::{Entry, Origin, Primitive};
-use crate::rival::{Cancelled, Place, Rival, Tasks, Timed, runtime};
+use crate::rival::{Cancelled, Place, Rival, Spawned, Tasks, Timed, runtime};
 
 /// Returns the built-in mutexes.
 #[must_use]
@@ -24,16 +24,23 @@ pub fn mutexes() -> Vec<Entry> {
         entry::<Ours<Bounded>>("Mutex", Origin::Ours).timed::<Ours<Bounded>>(),
         entry::<Ours<Bounded>>("Mutex (again)", Origin::Twin).timed::<Ours<Bounded>>(),
         entry::<Ours<Barging>>("Barging", Origin::Ours).timed::<Ours<Barging>>(),
-        entry::<Ours<Fifo>>("Fifo", Origin::Ours).timed::<Ours<Fifo>>(),
+        entry::<Ours<Fifo>>("Fifo", Origin::Ours).timed::<Ours<Fifo>>().ordered(),
         entry::<Ours<Asymmetric<Bounded>>>("Asymmetric", Origin::Ours)
             .timed::<Ours<Asymmetric<Bounded>>>(),
         entry::<Std>("std", Origin::Rival),
         entry::<Raw<parking_lot::RawMutex>>("parking_lot", Origin::Rival)
             .timed::<Raw<parking_lot::RawMutex>>(),
+        entry::<Raw<parking_lot::RawFairMutex>>("parking_lot, fair", Origin::Rival)
+            .timed::<Raw<parking_lot::RawFairMutex>>()
+            .ordered(),
         entry::<Usync>("usync", Origin::Rival),
         entry::<Spin>("spin", Origin::Rival),
-        entry::<Tokio>("tokio", Origin::Rival).timed::<Tokio>().cancelled::<Tokio>(),
-        entry::<AsyncLock>("async-lock", Origin::Rival).cancelled::<AsyncLock>(),
+        entry::<Tokio>("tokio", Origin::Rival)
+            .timed::<Tokio>()
+            .cancelled::<Tokio>()
+            .ordered()
+            .made_for_tasks(),
+        entry::<AsyncLock>("async-lock", Origin::Rival).cancelled::<AsyncLock>().made_for_tasks(),
     ];
     macro_rules! stages {
         ($($name:ident: $Stage:ident),*) => {
@@ -41,6 +48,9 @@ pub fn mutexes() -> Vec<Entry> {
         };
     }
     ours::for_each_stage!(stages);
+    for entry in &mut all {
+        entry.is_ordered |= ["ticket", "clh", "mcs"].contains(&entry.name.as_str());
+    }
     all
 }
 
@@ -48,14 +58,20 @@ pub fn mutexes() -> Vec<Entry> {
 #[must_use]
 pub fn async_mutexes() -> Vec<Entry> {
     fn entry<M: ForTasks>(name: &str, origin: Origin) -> Entry {
-        Entry::uncontended::<Awaited<M>>(Primitive::AsyncMutex, origin, name).tasks::<Awaited<M>>()
+        Entry::uncontended::<Awaited<M>>(Primitive::AsyncMutex, origin, name)
+            .spawned::<Awaited<M>>()
     }
     vec![
-        entry::<lockset::AsyncMutex<()>>("AsyncMutex", Origin::Ours),
-        entry::<lockset::AsyncMutex<()>>("AsyncMutex (again)", Origin::Twin),
-        entry::<tokio::sync::Mutex<()>>("tokio", Origin::Rival),
+        entry::<lockset::AsyncMutex<()>>("AsyncMutex", Origin::Ours).ordered(),
+        entry::<lockset::AsyncMutex<()>>("AsyncMutex (again)", Origin::Twin).ordered(),
+        entry::<tokio::sync::Mutex<()>>("tokio", Origin::Rival).ordered(),
         entry::<async_lock::Mutex<()>>("async-lock", Origin::Rival),
     ]
+}
+
+/// Returns the lock that every run measures, to show how fast the machine was.
+pub(crate) fn control() -> Entry {
+    entry::<Std>("control", Origin::Bare)
 }
 
 fn entry<R: Rival>(name: &str, origin: Origin) -> Entry {
@@ -152,23 +168,23 @@ impl Cancelled for AsyncLock {
 
 /// A mutex that tasks await.
 trait ForTasks: Default + Send + Sync + 'static {
-    fn locked(&self) -> impl Future<Output = impl Sized>;
+    fn locked(&self) -> impl Future<Output = impl Send> + Send;
 }
 
 impl ForTasks for lockset::AsyncMutex<()> {
-    fn locked(&self) -> impl Future<Output = impl Sized> {
+    fn locked(&self) -> impl Future<Output = impl Send> + Send {
         self.lock()
     }
 }
 
 impl ForTasks for tokio::sync::Mutex<()> {
-    fn locked(&self) -> impl Future<Output = impl Sized> {
+    fn locked(&self) -> impl Future<Output = impl Send> + Send {
         self.lock()
     }
 }
 
 impl ForTasks for async_lock::Mutex<()> {
-    fn locked(&self) -> impl Future<Output = impl Sized> {
+    fn locked(&self) -> impl Future<Output = impl Send> + Send {
         self.lock()
     }
 }
@@ -199,5 +215,14 @@ impl<M: ForTasks> Tasks for Awaited<M> {
     async fn section_async(&self, inside: impl Future<Output = ()> + Send) {
         let _guard = self.0.locked().await;
         inside.await;
+    }
+}
+
+impl<M: ForTasks> Spawned for Awaited<M> {
+    fn section_spawned(
+        &self,
+        inside: impl Future<Output = ()> + Send,
+    ) -> impl Future<Output = ()> + Send {
+        self.section_async(inside)
     }
 }

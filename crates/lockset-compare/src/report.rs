@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Result;
 use crate::entry::{Entry, Origin, Primitive};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, TABLE};
 use crate::stats::{Histogram, median};
+use crate::text::time;
 
 /// All measurements of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -21,7 +22,8 @@ pub struct Report {
     pub quick: bool,
     /// The seed of everything random, such as the order of the measurements.
     pub seed: u64,
-    /// How often each lock was measured in each scenario.
+    /// How often each lock was measured in each scenario. In the built-in scenarios, a lease on a
+    /// server takes part only in every second round.
     pub rounds: u32,
     /// How long the run took.
     pub seconds: f64,
@@ -29,16 +31,32 @@ pub struct Report {
     pub machine: Machine,
     /// The locks.
     pub locks: Vec<LockReport>,
+    /// The user's workloads. Empty if the run measured the table of scenarios.
+    #[serde(default)]
+    pub(crate) workloads: Vec<Scenario>,
+    /// The figures of a fixed lock, which show how fast the machine was. Files of versions before
+    /// 0.1.3 have none.
+    #[serde(default)]
+    pub(crate) control: Option<LockReport>,
 }
 
 /// The version of the file format. Other versions are rejected.
 const FORMAT: u32 = 1;
 
 impl Report {
-    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    pub(crate) fn new(quick: bool, seed: u64, rounds: u32, entries: &[Entry]) -> Self {
-        let locks = entries.iter().map(LockReport::new).collect();
-        Self { format: FORMAT, quick, seed, rounds, seconds: 0.0, machine: Machine::this(), locks }
+    /// Returns a report without rounds.
+    pub(crate) fn new(entries: &[Entry], workloads: Vec<Scenario>) -> Self {
+        Self {
+            format: FORMAT,
+            quick: true,
+            seed: 0,
+            rounds: 0,
+            seconds: 0.0,
+            machine: Machine::this(),
+            locks: entries.iter().map(LockReport::new).collect(),
+            workloads,
+            control: Some(LockReport::new(&crate::mutexes::control())),
+        }
     }
 
     /// Loads the figures of an earlier run.
@@ -62,6 +80,18 @@ impl Report {
     /// Returns the locks of one kind.
     pub fn of(&self, primitive: Primitive) -> impl Iterator<Item = &LockReport> {
         self.locks.iter().filter(move |lock| lock.primitive == primitive)
+    }
+
+    /// Returns the scenarios that have figures. Similar scenarios follow each other.
+    #[must_use]
+    pub fn scenarios(&self) -> Vec<Scenario> {
+        let mut all = if self.workloads.is_empty() { TABLE } else { &self.workloads }.to_vec();
+        all.retain(|scenario| self.locks.iter().any(|lock| lock.row(scenario).is_some()));
+        all.sort_by_key(|it| {
+            let group = (!it.group.is_throughput(), it.group.is_race(), it.group as u8);
+            (group, it.busy, it.workers, it.permits, it.writers, it.section, it.think, it.threads)
+        });
+        all
     }
 
     pub(crate) fn lock(&self, primitive: Primitive, name: &str) -> Option<&LockReport> {
@@ -91,6 +121,12 @@ pub struct LockReport {
     pub fault: Option<Fault>,
     /// The figures, with one row for each scenario in which the lock was measured.
     pub rows: Vec<Row>,
+    /// Whether the lock was declared to serve its waiters in order.
+    #[serde(default)]
+    pub is_ordered: bool,
+    /// Whether the lock is made for tasks, although threads can block on it.
+    #[serde(default)]
+    pub(crate) is_for_tasks: bool,
 }
 
 impl LockReport {
@@ -102,6 +138,8 @@ impl LockReport {
             server: entry.server.as_ref().map(|server| server.name.clone()),
             fault: None,
             rows: Vec::new(),
+            is_ordered: entry.is_ordered,
+            is_for_tasks: entry.is_for_tasks,
         }
     }
 
@@ -109,11 +147,30 @@ impl LockReport {
         format!("{}/{}", self.primitive, self.name)
     }
 
-    /// Returns whether this is one of the locks that Lockset recommends, if it is Lockset's at all.
-    /// The other policies of a lock are not.
-    pub(crate) fn is_recommended(&self) -> bool {
-        self.primitive == Primitive::Lease
-            || ["Mutex", "RwLock", "AsyncMutex", "Semaphore", "FileLock"].contains(&&*self.name)
+    /// See [`Entry::blocks_in`].
+    pub(crate) fn blocks_in(&self, scenario: &Scenario) -> bool {
+        self.is_for_tasks && !scenario.group.is_async()
+    }
+
+    /// Returns the lock's name without that of its server, and says if threads block on it.
+    pub(crate) fn label(&self, scenario: &Scenario) -> String {
+        let server = format!(", {}", self.server.as_deref().unwrap_or("sqlite"));
+        let name = self.name.strip_suffix(&server).unwrap_or(&self.name);
+        format!("{name}{}", if self.blocks_in(scenario) { " (blocking)" } else { "" })
+    }
+
+    /// Returns what users call the lock: for Lockset's locks, the name of their type.
+    pub(crate) fn title(&self) -> String {
+        match (self.origin, self.primitive, self.name.as_str()) {
+            (Origin::Ours, Primitive::Mutex, "Fifo") => "FairMutex".into(),
+            (Origin::Ours, Primitive::Mutex, "Barging") => "MutexWith<Barging, _>".into(),
+            (Origin::Ours, Primitive::Mutex, "Asymmetric") => {
+                "MutexWith<Asymmetric<Bounded>, _>".into()
+            }
+            (Origin::Ours, Primitive::Semaphore, "Barging") => "UnfairSemaphore".into(),
+            (Origin::Ours, Primitive::Lease, name) => format!("lease: {name}"),
+            (.., name) => name.into(),
+        }
     }
 
     /// Adds an outcome, unless the lock has a fault.
@@ -165,13 +222,25 @@ pub struct Row {
     pub longest_ns: Vec<u64>,
     /// The waits of all rounds, in nanoseconds.
     pub waits: Histogram,
+    /// In how many rounds the end of the race cut the longest wait short.
+    #[serde(default)]
+    cut_waits: usize,
 }
 
 impl Row {
     fn new(scenario: &str) -> Self {
         let (rate, cpu_ns, jain) = (Vec::new(), Vec::new(), Vec::new());
         let (p99_ns, longest_ns, waits) = (Vec::new(), Vec::new(), Histogram::new());
-        Self { scenario: scenario.to_owned(), rate, cpu_ns, jain, p99_ns, longest_ns, waits }
+        Self {
+            scenario: scenario.to_owned(),
+            rate,
+            cpu_ns,
+            jain,
+            p99_ns,
+            longest_ns,
+            waits,
+            cut_waits: 0,
+        }
     }
 
     fn add(&mut self, sample: &Sample) {
@@ -181,18 +250,35 @@ impl Row {
         self.p99_ns.push(sample.waits.quantile(0.99));
         self.longest_ns.push(sample.waits.longest());
         self.waits.merge(&sample.waits);
+        self.cut_waits += usize::from(sample.is_wait_cut);
     }
 
     /// Returns the time per operation in the median round, in nanoseconds.
     #[must_use]
     pub fn time_ns(&self) -> f64 {
-        1e9 / median(self.rate.iter().copied())
+        1e9 / self.median_rate()
     }
 
-    /// Takes the longest wait of each round, and returns the median of these waits. The maximum of
-    /// these waits would show only one unlucky moment.
-    pub(crate) fn longest(&self) -> f64 {
-        median(self.longest_ns.iter().map(|ns| *ns as f64))
+    pub(crate) fn median_rate(&self) -> f64 {
+        median(self.rate.iter().copied())
+    }
+
+    pub(crate) fn cpu(&self) -> f64 {
+        median(self.cpu_ns.iter().copied())
+    }
+
+    pub(crate) fn fairness(&self) -> f64 {
+        median(self.jain.iter().copied())
+    }
+
+    /// Formats the median of the rounds' longest waits. Their maximum would show only one unlucky
+    /// moment. The text is empty if no wait was timed.
+    pub(crate) fn longest(&self) -> String {
+        match median(self.longest_ns.iter().map(|ns| *ns as f64)) {
+            0.0 => String::new(),
+            ns if 2 * self.cut_waits >= self.longest_ns.len() => format!("≥ {}", time(ns)),
+            ns => time(ns),
+        }
     }
 }
 
@@ -224,6 +310,9 @@ pub struct Sample {
     /// How long operations had to wait, in nanoseconds: for the lock, for the hand-over, or beyond
     /// their deadline. Empty if waits are not timed.
     pub waits: Histogram,
+    /// Whether the longest wait outlasted the count, so that the end of the race may have ended it.
+    #[serde(default)]
+    pub(crate) is_wait_cut: bool,
 }
 
 impl Sample {
@@ -235,7 +324,14 @@ impl Sample {
             cpu_seconds: cpu.as_secs_f64(),
             jain: 1.0,
             waits: Histogram::new(),
+            is_wait_cut: false,
         }
+    }
+
+    /// Takes the waits from a race that has timed them.
+    pub(crate) fn with_waits_of(self, timed: Self) -> Self {
+        let is_wait_cut = timed.waits.longest() as f64 / 1e9 > timed.seconds;
+        Self { waits: timed.waits, is_wait_cut, ..self }
     }
 
     /// Returns the operations per second.
@@ -302,8 +398,16 @@ pub struct Machine {
     pub versions: Vec<String>,
 }
 
+impl fmt::Display for Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} processors ({}, {})", self.processors, self.processor, self.kernel)
+    }
+}
+
 impl Machine {
-    pub(crate) fn this() -> Self {
+    /// Describes the machine that runs this program.
+    #[must_use]
+    pub fn this() -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let cpu = read("/proc/cpuinfo");
         let model = cpu.lines().find_map(|line| line.strip_prefix("model name"));

@@ -16,6 +16,8 @@ use tokio::runtime::{Builder, Runtime};
 ///
 /// # Examples
 ///
+/// [`main`](crate::main) has a whole program.
+///
 /// ```
 /// use std::sync::{Arc, Mutex};
 ///
@@ -75,6 +77,15 @@ pub trait Tasks: Rival {
     fn for_task(&self, nth: usize) -> Self;
     /// Like [`Rival::section`], on the caller's runtime.
     fn section_async(&self, inside: impl Future<Output = ()> + Send) -> impl Future<Output = ()>;
+}
+
+/// A lock for the tasks of a multi-thread runtime.
+pub trait Spawned: Tasks + Sync {
+    /// Like [`Tasks::section_async`], but the future can move to another thread.
+    fn section_spawned(
+        &self,
+        inside: impl Future<Output = ()> + Send,
+    ) -> impl Future<Output = ()> + Send;
 }
 
 /// Where a lock is. Each lock uses the fields that it needs.

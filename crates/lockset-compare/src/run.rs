@@ -5,7 +5,8 @@
 //! processor on which its first thread starts. If one process ran all rounds, the rounds would
 //! agree with each other, but not with the rounds of the next run.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -13,9 +14,11 @@ use std::{env, panic, process};
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::Options;
-use crate::entry::{Entry, Primitive};
-use crate::measure::Waiter;
+use crate::baseline::control_scenario;
+use crate::entry::Entry;
+use crate::measure::{Figures, Peer, SHORTEST_RACE, Task};
+use crate::mutexes::control;
+use crate::options::{FEWEST_ROUNDS, Options};
 use crate::report::{Outcome, Report};
 use crate::scenario::Scenario;
 use crate::stats::Random;
@@ -44,9 +47,9 @@ pub struct Progress<'a> {
 ///
 /// # Errors
 ///
-/// If the options select no lock or name an unknown rival, or if the process of a round cannot be
-/// started or fails. If a lock fails during a measurement, that is not an error: the report shows
-/// the fault as that lock's result.
+/// If the options select no lock, name an unknown rival or exceed a limit, or if the process of a
+/// round cannot be started or fails. If a lock fails during a measurement, that is not an error: the
+/// report shows the fault as that lock's result.
 pub fn run(
     options: &Options,
     entries: Entries,
@@ -55,43 +58,61 @@ pub fn run(
     mut progress: impl FnMut(Progress<'_>),
 ) -> Result<Report> {
     let started = Instant::now();
-    let chosen = options.chosen(entries(servers))?;
-    let (rounds, seed) = (options.rounds(), options.seed());
-    let a_round: usize = chosen.iter().map(|entry| options.scenarios(entry).count()).sum();
-    let all = a_round * rounds as usize;
-    let mut report = Report::new(!options.full, seed, rounds, &chosen);
+    let workloads = options.workload.scenarios()?;
+    let chosen = options.chosen(entries(servers), &workloads)?;
+    let mut report = Report::new(&chosen, workloads);
+    report.quick = !options.full;
+    report.seed = options.seed();
+    let steps = |round| order(options, &chosen, &report, round);
+    let mut rounds: VecDeque<_> = (0..options.rounds()).map(steps).collect();
+    let has_budget = !report.workloads.is_empty() && !options.full && options.duration.is_none();
+    let budget = BUDGET * report.workloads.len() as u32;
     let mut done = 0;
-    for round in 0..rounds {
-        let faulty = report.locks.iter().filter(|lock| lock.fault.is_some());
+    while let Some(mut steps) = rounds.pop_front() {
+        for faulty in report.locks.iter().filter(|lock| lock.fault.is_some()) {
+            steps.retain(|(lock, _)| *lock != Some(faulty.id()));
+        }
+        // The number of rounds that follow this one.
+        let mut left = rounds.len();
+        if has_budget && report.rounds > 0 {
+            let fit = budget.div_duration_f64(started.elapsed() / report.rounds) as u32;
+            left = left.min(fit.max(FEWEST_ROUNDS).saturating_sub(report.rounds + 1) as usize);
+        }
+        let all = done + steps.len() + rounds.iter().take(left).map(Vec::len).sum::<usize>();
         let plan = Plan {
-            only: options.only.clone(),
-            against: options.against.clone(),
-            scenario: options.scenario.clone(),
-            full: options.full,
-            is_for_goals: options.is_for_goals,
-            seed,
-            round,
+            steps,
+            span: options.duration.map(|duration| SHORTEST_RACE.max(duration / options.rounds())),
+            seed: report.seed,
+            round: report.rounds,
             servers: servers.to_vec(),
-            without: faulty.map(|lock| lock.id()).collect(),
         };
-        let mut answered = 0;
         run_round(command()?, &plan, |answer| {
-            answered += 1;
-            let last = (answer.lock.as_str(), answer.scenario.as_str());
-            progress(Progress { last, done: (done + answered, all), elapsed: started.elapsed() });
-            if let Some(lock) = report.locks.iter_mut().find(|lock| lock.id() == answer.lock) {
+            done += 1;
+            let lock = match answer.lock {
+                Some(id) => report.locks.iter_mut().find(|lock| lock.id() == id),
+                None => report.control.as_mut(),
+            };
+            if let Some(lock) = lock {
+                let last = (&*lock.id(), answer.scenario.as_str());
+                progress(Progress { last, done: (done, all), elapsed: started.elapsed() });
                 lock.add(&answer.scenario, answer.outcome);
             }
         })?;
-        done += a_round;
+        report.rounds += 1;
+        if left == 0 {
+            break;
+        }
     }
     report.seconds = started.elapsed().as_secs_f64();
     Ok(report)
 }
 
+/// The time for each workload, unless the user asks for more. A slow workload gets fewer rounds.
+const BUDGET: Duration = Duration::from_secs(24);
+
 /// Runs one round: reads the instructions from `plan`, and writes the measurements to `answers`.
-/// The instructions may instead tell this process to wait for a lock that another process holds.
-/// That is how hand-overs between processes are measured.
+/// The instructions may instead tell this process to compete for a lock with other processes.
+/// That is how locks between processes are measured.
 ///
 /// # Errors
 ///
@@ -101,68 +122,63 @@ pub fn round(mut plan: impl Read, mut answers: impl Write, entries: Entries) -> 
     let role = serde_json::Deserializer::from_reader(&mut plan).into_iter().next();
     let plan = match role.ok_or("no instructions arrived")?? {
         Role::Round(plan) => plan,
-        Role::Waiter(Waiter { lock, place }) => {
-            let entry = entries(&[]).into_iter().find(|entry| entry.id() == lock);
-            return entry.ok_or("there is no such lock")?.wait(&place, plan, answers);
-        }
+        Role::Peer(peer) => return peer.run(find(&entries(&[]), &peer.lock)?.open, plan, answers),
     };
     // If a lock panics, the result tables show the message. So the panic hook need not print it.
     panic::set_hook(Box::new(|_| {}));
-    let (only, against) = (plan.only.clone(), plan.against.clone());
-    let options = Options {
-        only,
-        against,
-        scenario: plan.scenario.clone(),
-        full: plan.full,
-        is_for_goals: plan.is_for_goals,
-        seed: Some(plan.seed),
-        ..Options::default()
-    };
-    let mut chosen = options.chosen(entries(&plan.servers))?;
-    chosen.retain(|entry| !plan.without.contains(&entry.id()));
+    let entries = entries(&plan.servers);
+    let control = control();
     let dir = tempfile::Builder::new().prefix("lockset-compare").tempdir_in(directory_on_disk())?;
     let mut random = Random::new(plan.seed + u64::from(plan.round));
     let mut faulty = Vec::new();
-    for (nth, (at, scenario)) in order(&options, &chosen, &mut random).into_iter().enumerate() {
-        let entry = &chosen[at];
-        if faulty.contains(&at) {
+    for (nth, (lock, scenario)) in plan.steps.into_iter().enumerate() {
+        if faulty.contains(&lock) {
             continue;
         }
+        let entry = lock.as_ref().map_or(Ok(&control), |id| find(&entries, id))?;
         let name = format!("lockset-compare-{}-{}-{nth}", process::id(), plan.seed);
-        let seed = random.below(1 << 32);
-        let Some(outcome) = entry.run_in_round(scenario, dir.path(), name, 1, seed) else {
-            continue;
+        let task = Task {
+            span: plan.span.unwrap_or(entry.span(&scenario)),
+            figures: if plan.round == 0 { Figures::AllAfterTryOut } else { Figures::All },
+            seed: random.below(1 << 32),
+            ..entry.task(&scenario, dir.path(), name)
         };
+        let Some(outcome) = entry.run_task(task) else { continue };
         if outcome.is_err() {
-            faulty.push(at);
+            faulty.push(lock.clone());
         }
-        let answer = Answer { lock: entry.id(), scenario: scenario.to_string(), outcome };
-        writeln!(answers, "{}", serde_json::to_string(&answer)?)?;
+        let answer = Answer { lock, scenario: scenario.to_string(), outcome };
+        // The user's lock may have printed the beginning of a line.
+        writeln!(answers, "\n{}", serde_json::to_string(&answer)?)?;
         answers.flush()?;
     }
     Ok(())
 }
 
+fn find<'e>(entries: &'e [Entry], id: &str) -> Result<&'e Entry> {
+    let entry = entries.iter().find(|entry| entry.id() == id);
+    Ok(entry
+        .ok_or_else(|| format!("the round has no lock {id:?}; give it the entries of the run"))?)
+}
+
+/// One measurement: the id of a lock, or `None` for the [`control`], and the scenario.
+type Step = (Option<String>, Scenario);
+
 /// The instructions for a round's process.
 #[derive(Debug, Serialize, Deserialize)]
 struct Plan {
-    only: Vec<Primitive>,
-    against: Option<String>,
-    scenario: Option<String>,
-    full: bool,
-    #[serde(default)]
-    is_for_goals: bool,
+    steps: Vec<Step>,
+    /// The time for each step, if the user has chosen it.
+    span: Option<Duration>,
     seed: u64,
     round: u32,
     servers: Vec<Server>,
-    /// The locks to leave out, because they had a fault in an earlier round.
-    without: Vec<String>,
 }
 
 /// One measurement, which the round's process reports in a line of its own.
 #[derive(Debug, Serialize, Deserialize)]
 struct Answer {
-    lock: String,
+    lock: Option<String>,
     scenario: String,
     outcome: Outcome,
 }
@@ -171,7 +187,7 @@ struct Answer {
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 enum Role {
-    Waiter(Waiter),
+    Peer(Peer),
     Round(Plan),
 }
 
@@ -181,15 +197,13 @@ fn run_round(mut command: Command, plan: &Plan, mut receive: impl FnMut(Answer))
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(serde_json::to_string(plan)?.as_bytes())?;
     }
-    let mut received = Ok(());
+    let mut answers = 0;
     if let Some(stdout) = child.stdout.take() {
-        for line in BufReader::new(stdout).lines() {
-            match line.map_err(Into::into).and_then(|line| Ok(serde_json::from_str(&line)?)) {
-                Ok(answer) => receive(answer),
-                Err(error) => {
-                    received = Err(error);
-                    break;
-                }
+        // Other lines are skipped, since the user's lock may print some.
+        for line in BufReader::new(stdout).split(b'\n').map_while(io::Result::ok) {
+            if let Ok(answer) = serde_json::from_slice(&line) {
+                answers += 1;
+                receive(answer);
             }
         }
     }
@@ -197,30 +211,40 @@ fn run_round(mut command: Command, plan: &Plan, mut receive: impl FnMut(Answer))
     if !status.success() {
         return Err(format!("the process of round {} ended with {status}", plan.round + 1).into());
     }
-    received
+    if answers == 0 && !plan.steps.is_empty() {
+        return Err("the process of a round has measured nothing; it has to call `round`".into());
+    }
+    Ok(())
 }
 
-/// Returns all measurements in random order. Measurements of the same kind of lock in the same
-/// scenario run one after another, since they are compared with each other. Every round has a
-/// different order, since each measurement affects the next.
-fn order(
-    options: &Options,
-    entries: &[Entry],
-    random: &mut Random,
-) -> Vec<(usize, &'static Scenario)> {
-    let mut cells: Vec<(Primitive, &'static Scenario, Vec<usize>)> = Vec::new();
-    for (at, entry) in entries.iter().enumerate() {
-        for scenario in options.scenarios(entry) {
-            let found = cells.iter_mut().find(|c| c.0 == entry.primitive && c.1 == scenario);
-            match found {
-                Some(cell) => cell.2.push(at),
-                None => cells.push((entry.primitive, scenario, vec![at])),
+/// Returns the measurements of a round in random order. Measurements that are compared with each
+/// other run one after another. Every round has a different order, since each measurement affects
+/// the next.
+fn order(options: &Options, entries: &[Entry], report: &Report, round: u32) -> Vec<Step> {
+    let is_table = report.workloads.is_empty();
+    let mut cells: BTreeMap<_, Vec<Step>> = BTreeMap::new();
+    for entry in entries {
+        // A measurement on a server takes ten times as long as another.
+        if is_table && entry.server.is_some() && round % 2 == 1 {
+            continue;
+        }
+        let server = entry.server.as_ref().map(|server| &server.name);
+        let kind = is_table.then_some((entry.primitive, server));
+        for scenario in options.scenarios(entry, &report.workloads) {
+            let cell = cells.entry((kind, scenario.to_string())).or_default();
+            cell.push((Some(entry.id()), scenario));
+            let control = control_scenario(&scenario);
+            let cell = cells.entry((None, control.to_string())).or_default();
+            if cell.iter().all(|(lock, _)| lock.is_some()) {
+                cell.push((None, control));
             }
         }
     }
+    let mut cells: Vec<_> = cells.into_values().collect();
+    let mut random = Random::new(report.seed + u64::from(round));
     random.shuffle(&mut cells);
-    cells.iter_mut().for_each(|cell| random.shuffle(&mut cell.2));
-    cells.into_iter().flat_map(|cell| cell.2.into_iter().map(move |at| (at, cell.1))).collect()
+    cells.iter_mut().for_each(|cell| random.shuffle(cell));
+    cells.concat()
 }
 
 /// Returns `/var/tmp` if it exists, since it is usually on a disk. The default directory for

@@ -19,7 +19,7 @@ pub fn rwlocks() -> Vec<Entry> {
         entry::<Raw<parking_lot::RawRwLock>>("parking_lot", Origin::Rival),
         entry::<Raw<ReadersFirst>>("readers_first", Origin::Stage),
         entry::<Raw<WritersFirst>>("writers_first", Origin::Stage),
-        entry::<Raw<InTurn>>("in_turn", Origin::Stage),
+        entry::<Raw<InTurn>>("in_turn", Origin::Stage).ordered(),
     ]
 }
 

@@ -2,9 +2,13 @@
 //! the same meaning for a mutex and for a quorum of servers.
 
 use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
 
 /// What a scenario measures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Group {
     /// Only one contender uses the lock.
@@ -21,7 +25,7 @@ pub enum Group {
     Real,
     /// The time from a release until a waiter in another process has the lock.
     Processes,
-    /// Async tasks that run on one thread and all use the same lock.
+    /// Async tasks that all use the same lock. Each yields once while it holds the lock.
     Tasks,
     /// Async tasks that run on one thread and share one client of the lock server. Each task has
     /// its own lock.
@@ -32,15 +36,19 @@ pub enum Group {
     Reading,
     /// Several contenders lock repeatedly, now and then as a writer and otherwise as a reader.
     Mixed,
+    /// Only one contender uses a semaphore, through its future.
+    Awaited,
+    /// Several processes lock repeatedly.
+    ContendedProcesses,
 }
 
 /// One row of the table. Times are in nanoseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Scenario {
     /// What is measured.
     pub group: Group,
-    /// The number of threads or tasks that lock, not counting the `waiters`.
+    /// The number of threads, tasks or processes that lock, not counting the `waiters`.
     pub threads: u32,
     /// How many contenders may hold the lock at a time. Only a semaphore allows more than one
     /// holder.
@@ -55,13 +63,19 @@ pub struct Scenario {
     pub hung: u32,
     /// How many of a hundred sections need the lock alone. The other sections only read.
     pub writers: u32,
+    /// The threads of the multi-thread runtime that runs the tasks; 0 for a runtime of one thread.
+    pub workers: u32,
+    /// The number of busy neighbours: threads that compute and take no lock.
+    pub busy: u32,
+    #[serde(skip)]
     pub(crate) extent: Extent,
 }
 
 /// In which runs a scenario is measured.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Extent {
     /// In all runs.
+    #[default]
     Always,
     /// Only in full runs.
     Full,
@@ -70,6 +84,8 @@ pub(crate) enum Extent {
     Near,
     /// Only in full runs, and not for locks on a server.
     NearInFull,
+    /// Only in full runs, and only for mutexes and semaphores, which have maps.
+    Map,
 }
 
 /// The table of scenarios.
@@ -104,6 +120,25 @@ pub const TABLE: &[Scenario] = &[
     mixed(32, 0),
     mixed(32, 10),
     mixed(32, 50),
+    row(Group::Awaited, 1, 0, Extent::Always),
+    spawned(100, 1_000, Extent::Always),
+    Scenario { permits: 10, ..spawned(100, 1_000, Extent::Full) },
+    row(Group::ContendedProcesses, 4, 20_000, Extent::Always),
+    row(Group::ContendedProcesses, 2, 1_000, Extent::Full),
+    // Light contention, and a machine that has other work.
+    Scenario { think: 20_000, ..row(Group::Contended, 4, 1_000, Extent::NearInFull) },
+    Scenario { busy: 2, ..row(Group::Contended, 8, 1_000, Extent::NearInFull) },
+    row(Group::Contended, 2, 1_000, Extent::Map),
+    row(Group::Contended, 4, 1_000, Extent::Map),
+    row(Group::Contended, 32, 1_000, Extent::Map),
+    row(Group::Contended, 2, 20_000, Extent::Near),
+    row(Group::Contended, 4, 20_000, Extent::Map),
+    row(Group::Contended, 32, 20_000, Extent::Map),
+    spawned(4, 50, Extent::Map),
+    spawned(4, 1_000, Extent::Map),
+    spawned(4, 20_000, Extent::Map),
+    spawned(100, 50, Extent::Map),
+    spawned(100, 20_000, Extent::Map),
 ];
 
 /// One thread alone, which shows the cost of the lock itself.
@@ -115,53 +150,31 @@ pub const CROWD: Scenario = row(Group::Contended, 8, 50, Extent::Always);
 pub const HANDED_OVER: Scenario =
     Scenario { waiters: 1, ..row(Group::Handover, 1, 0, Extent::Always) };
 /// Critical sections so long that waiters should sleep.
-pub(crate) const LONG: Scenario = row(Group::Contended, 8, 20_000, Extent::Near);
-pub(crate) const REAL: Scenario = row(Group::Real, 8, 0, Extent::Near);
+const LONG: Scenario = row(Group::Contended, 8, 20_000, Extent::Near);
+const REAL: Scenario = row(Group::Real, 8, 0, Extent::Near);
 /// A hand-over to a waiter in another process.
-pub(crate) const ELSEWHERE: Scenario =
-    Scenario { waiters: 1, ..row(Group::Processes, 1, 0, Extent::Always) };
+const ELSEWHERE: Scenario = Scenario { waiters: 1, ..row(Group::Processes, 1, 0, Extent::Always) };
 /// Several permits, and more threads than permits.
-pub(crate) const SEVERAL: Scenario =
-    Scenario { permits: 4, ..row(Group::Contended, 8, 50, Extent::Near) };
-pub(crate) const TASKS: Scenario = row(Group::Tasks, 100, 0, Extent::Always);
+const SEVERAL: Scenario = Scenario { permits: 4, ..row(Group::Contended, 8, 50, Extent::Near) };
+const TASKS: Scenario = row(Group::Tasks, 100, 0, Extent::Always);
 /// Half of the tasks can hold a permit at the same time.
-pub(crate) const FIFTY: Scenario = Scenario { permits: 50, ..TASKS };
-pub(crate) const MANY: Scenario = row(Group::Many, 64, 0, Extent::Always);
+const FIFTY: Scenario = Scenario { permits: 50, ..TASKS };
+const MANY: Scenario = row(Group::Many, 64, 0, Extent::Always);
 /// Two of five servers hang, which leaves the smallest majority.
 pub(crate) const HUNG: Scenario = Scenario { hung: 2, ..row(Group::Hung, 1, 0, Extent::Full) };
-pub(crate) const TWO_TASKS: Scenario = row(Group::Tasks, 2, 0, Extent::Full);
-pub(crate) const MOST_TASKS: Scenario = row(Group::Tasks, 10_000, 0, Extent::Full);
-pub(crate) const READING: Scenario =
-    Scenario { writers: 0, ..row(Group::Reading, 1, 0, Extent::Always) };
+const TWO_TASKS: Scenario = row(Group::Tasks, 2, 0, Extent::Full);
+const MOST_TASKS: Scenario = row(Group::Tasks, 10_000, 0, Extent::Full);
+const READING: Scenario = Scenario { writers: 0, ..row(Group::Reading, 1, 0, Extent::Always) };
 /// The most telling row about readers and writers.
 pub(crate) const MOSTLY_READ: Scenario = mixed(8, 10);
 
-/// The times for a section and for thinking in [`CELLS`].
-pub(crate) const LOADS: [(u32, u32); 9] = [
-    (0, 0),
-    (50, 0),
-    (50, 50),
-    (50, 500),
-    (1_000, 0),
-    (1_000, 1_000),
-    (1_000, 10_000),
-    (20_000, 0),
-    (20_000, 20_000),
-];
-
-/// Each of the [`LOADS`] with 2, 4, 8 and 32 threads. Only the goals are measured in these rows.
-pub(crate) const CELLS: [Scenario; 36] = {
-    let (mut cells, mut at) = ([CROWD; 36], 0);
-    while at < cells.len() {
-        cells[at].threads = [2, 4, 8, 32][at / LOADS.len()];
-        (cells[at].section, cells[at].think) = LOADS[at % LOADS.len()];
-        at += 1;
-    }
-    cells
-};
+/// Creates a row with tasks on a runtime of four threads.
+const fn spawned(tasks: u32, section: u32, extent: Extent) -> Scenario {
+    Scenario { workers: 4, ..row(Group::Tasks, tasks, section, extent) }
+}
 
 /// Creates a row in which `writers` of a hundred sections write.
-pub(crate) const fn mixed(threads: u32, writers: u32) -> Scenario {
+const fn mixed(threads: u32, writers: u32) -> Scenario {
     let extent = if threads == 8 && writers == 10 { Extent::Always } else { Extent::Full };
     Scenario { writers, ..row(Group::Mixed, threads, 50, extent) }
 }
@@ -179,6 +192,8 @@ const fn row(group: Group, threads: u32, section: u32, extent: Extent) -> Scenar
         waiters: 0,
         hung: 0,
         writers: 100,
+        workers: 0,
+        busy: 0,
         extent,
     }
 }
@@ -200,49 +215,92 @@ impl Group {
             Self::Real => "real",
             Self::Reading => "uncontended, reading",
             Self::Mixed => "readers and writers",
+            Self::Awaited => "uncontended, awaited",
+            Self::ContendedProcesses => "contended between processes",
         }
+    }
+
+    /// Returns whether several contenders lock repeatedly.
+    pub(crate) fn is_race(self) -> bool {
+        use Group::{Contended, ContendedProcesses, Many, Mixed, Real, Tasks};
+        matches!(self, Contended | Mixed | Real | Tasks | Many | ContendedProcesses)
+    }
+
+    /// Returns whether the figure is the number of sections in a second, with or without contention.
+    pub(crate) fn is_throughput(self) -> bool {
+        self.is_race() || matches!(self, Self::Uncontended | Self::Reading | Self::Awaited)
+    }
+
+    /// Returns whether the contenders wait through futures.
+    pub(crate) fn is_async(self) -> bool {
+        matches!(self, Self::Awaited | Self::Tasks | Self::Many | Self::Cancelled)
     }
 }
 
 impl Scenario {
-    /// Returns the number of threads, and the times for a section and for thinking.
-    pub(crate) fn load(&self) -> String {
-        format!("{}, {}, {}", self.threads, Short(self.section), Short(self.think))
+    /// Returns how long one processor needs to give each contender a turn.
+    pub(crate) fn cycle(&self) -> Duration {
+        Duration::from_nanos(u64::from(self.section) + u64::from(self.think)) * self.threads
     }
-}
 
-impl fmt::Display for Scenario {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.group.name())?;
+    /// Returns the contenders in words, such as `8 threads`.
+    pub(crate) fn contenders(&self) -> String {
         match self.group {
-            Group::Contended => {
-                write!(f, ", {} threads", self.threads)?;
-                if self.permits > 1 {
-                    write!(f, ", {} permits", self.permits)?;
-                }
-                write!(f, ", section {}, think {}", Short(self.section), Short(self.think))
-            }
-            Group::Handover if self.waiters == 1 => f.write_str(", 1 waiter"),
-            Group::Handover => write!(f, ", {} waiters", self.waiters),
-            Group::Real => write!(f, ", {} threads", self.threads),
-            Group::Tasks => write!(f, ", {} tasks, permits: {}", self.threads, self.permits),
-            Group::Many => write!(f, ", {} tasks", self.threads),
-            Group::Hung => write!(f, ", {} of them", self.hung),
-            Group::Mixed => write!(f, ", {} threads, {} % writers", self.threads, self.writers),
-            _ => Ok(()),
+            Group::Tasks | Group::Many => counted(self.threads, "task"),
+            Group::ContendedProcesses => format!("{} processes", self.threads),
+            _ => counted(self.threads, "thread"),
         }
     }
 }
 
-/// Formats a time: in nanoseconds if it is below 1,000 ns, and otherwise in whole microseconds.
-struct Short(u32);
+/// Stored figures are found by this name, so the name of a scenario never changes.
+impl fmt::Display for Scenario {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.group.name())?;
+        if self.group.is_race() {
+            write!(f, ", {}", self.contenders())?;
+        }
+        if self.workers > 0 {
+            write!(f, " on {}", counted(self.workers, "thread"))?;
+        }
+        match self.group {
+            Group::Contended if self.permits > 1 => write!(f, ", {} permits", self.permits)?,
+            Group::Handover => write!(f, ", {}", counted(self.waiters, "waiter"))?,
+            Group::Tasks => write!(f, ", permits: {}", self.permits)?,
+            Group::Hung => write!(f, ", {} of them", self.hung)?,
+            Group::Mixed => write!(f, ", {} % writers", self.writers)?,
+            _ => {}
+        }
+        let names_times = match self.group {
+            Group::Contended | Group::ContendedProcesses => true,
+            Group::Mixed => (self.section, self.think) != (50, 50),
+            Group::Tasks => (self.section, self.think) != (0, 0),
+            _ => false,
+        };
+        if names_times {
+            write!(f, ", section {}, think {}", Short(self.section), Short(self.think))?;
+        }
+        if self.busy > 0 {
+            write!(f, ", {} busy", self.busy)?;
+        }
+        Ok(())
+    }
+}
+
+fn counted(count: u32, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Formats nanoseconds exactly, in the greatest unit that fits.
+pub(crate) struct Short(pub(crate) u32);
 
 impl fmt::Display for Short {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => f.write_str("0"),
-            short if short < 1_000 => write!(f, "{short} ns"),
-            long => write!(f, "{} us", long / 1_000),
+            1..1_000 => write!(f, "{} ns", self.0),
+            1_000..1_000_000 => write!(f, "{} us", f64::from(self.0) / 1e3),
+            _ => write!(f, "{} ms", f64::from(self.0) / 1e6),
         }
     }
 }

@@ -16,17 +16,21 @@ use lockset_semaphore::{Barging, Fifo, Policy, SemaphoreWith};
 use tokio::runtime::Runtime;
 
 use crate::entry::{Entry, Origin, Primitive};
-use crate::rival::{Cancelled, Place, Rival, Tasks, Timed, runtime};
+use crate::rival::{Cancelled, Place, Rival, Spawned, Tasks, Timed, runtime};
 
 /// Returns the built-in semaphores.
 #[must_use]
 pub fn semaphores() -> Vec<Entry> {
     type AsyncLock = Shared<async_lock::Semaphore>;
     let mut all = vec![
-        ours::<Fifo>("Semaphore", Origin::Ours),
-        ours::<Fifo>("Semaphore (again)", Origin::Twin),
+        ours::<Fifo>("Semaphore", Origin::Ours).ordered(),
+        ours::<Fifo>("Semaphore (again)", Origin::Twin).ordered(),
         ours::<Barging>("Barging", Origin::Ours),
-        for_tasks::<Shared<tokio::sync::Semaphore>>("tokio", Origin::Rival).timed::<Tokio>(),
+        for_tasks::<Shared<tokio::sync::Semaphore>>("tokio", Origin::Rival)
+            .timed::<Tokio>()
+            .ordered()
+            .made_for_tasks(),
+        // Its blocking method is among the fastest for threads, so it counts as a rival there, too.
         for_tasks::<AsyncLock>("async-lock", Origin::Rival),
         timed::<Channel>("crossbeam channel", Origin::Rival),
         timed::<Shared<ParkingLotPair>>("parking_lot pair", Origin::Rival),
@@ -38,6 +42,9 @@ pub fn semaphores() -> Vec<Entry> {
         };
     }
     lockset_semaphore::for_each_stage!(stages);
+    for entry in &mut all {
+        entry.is_ordered |= ["fifo_queue", "giving_up", "wakers"].contains(&entry.name.as_str());
+    }
     all
 }
 
@@ -70,8 +77,8 @@ fn timed<R: Timed>(name: &str, origin: Origin) -> Entry {
     entry::<R>(name, origin).timed::<R>()
 }
 
-fn for_tasks<R: Cancelled + Tasks>(name: &str, origin: Origin) -> Entry {
-    entry::<R>(name, origin).cancelled::<R>().tasks::<R>()
+fn for_tasks<R: Cancelled + Spawned>(name: &str, origin: Origin) -> Entry {
+    entry::<R>(name, origin).cancelled::<R>().spawned::<R>()
 }
 
 fn ours<P: Policy>(name: &str, origin: Origin) -> Entry {
@@ -80,7 +87,7 @@ fn ours<P: Policy>(name: &str, origin: Origin) -> Entry {
 }
 
 /// A semaphore to which each contender has a reference.
-struct Shared<S>(Arc<S>);
+pub(crate) struct Shared<S>(Arc<S>);
 
 impl<S: Semaphore> Rival for Shared<S> {
     fn open(place: &Place) -> Self {
@@ -107,6 +114,15 @@ impl<S: ForTasks> Tasks for Shared<S> {
     }
     async fn section_async(&self, inside: impl Future<Output = ()> + Send) {
         self.0.section_async(inside).await;
+    }
+}
+
+impl<S: ForTasks> Spawned for Shared<S> {
+    fn section_spawned(
+        &self,
+        inside: impl Future<Output = ()> + Send,
+    ) -> impl Future<Output = ()> + Send {
+        self.0.section_async(inside)
     }
 }
 

@@ -1,8 +1,9 @@
-//! Medians, means, Jain's index, a histogram of waits, rank tests, and random numbers.
-//!
-//! The rank tests use the order of the measured values instead of their size, so these tests do not
-//! assume a normal distribution. Their p-values are exact if no two values are equal.
+//! Medians, means, Jain's index, a histogram of waits, ratios with their intervals, and random
+//! numbers.
 
+mod ratio;
+
+pub use ratio::Ratio;
 use serde::{Deserialize, Serialize};
 
 /// Returns the median; 0 for an empty list.
@@ -139,60 +140,6 @@ impl From<Sparse> for Histogram {
     }
 }
 
-/// Runs the two-sided signed-rank test (Wilcoxon, 1945). Returns the p-value: the probability that
-/// random signs would give a result at least as extreme as the signs in `differences`.
-#[must_use]
-pub(crate) fn signed_rank(differences: &[f64]) -> f64 {
-    let mut sizes: Vec<f64> = differences.iter().copied().filter(|d| *d != 0.0).collect();
-    sizes.sort_by(|one, other| one.abs().total_cmp(&other.abs()));
-    let n = sizes.len();
-    let positive: usize =
-        sizes.iter().enumerate().filter(|(_, d)| **d > 0.0).map(|(rank, _)| rank + 1).sum();
-    let all = n * (n + 1) / 2;
-    // There are 2^n ways to choose the signs. In ways[s] of them, the ranks of the positive
-    // differences add up to s.
-    let mut ways = vec![0.0; all + 1];
-    ways[0] = 1.0;
-    for rank in 1..=n {
-        for sum in (rank..=all).rev() {
-            ways[sum] += ways[sum - rank];
-        }
-    }
-    let extreme = positive.min(all - positive);
-    let tail: f64 = ways[..=extreme].iter().sum();
-    (2.0 * tail / 2_f64.powi(n as i32)).min(1.0)
-}
-
-/// Runs the two-sided rank-sum test (Mann and Whitney, 1947). Returns the p-value: the probability
-/// that two samples from the same distribution differ at least as much as `one` and `other`.
-#[must_use]
-pub(crate) fn rank_sum(one: &[f64], other: &[f64]) -> f64 {
-    let (n, m) = (one.len(), other.len());
-    let is_before = |a: &f64| other.iter().filter(|b| a < b).count();
-    let before: usize = one.iter().map(is_before).sum();
-    // Consider all pairs of a value from `one` and a value from `other`. The statistic u counts the
-    // pairs in which the value from `one` is smaller. ways[i][u] is the number of ways to get u by
-    // interleaving i values from `one` with the values from `other`. Each iteration of the outer
-    // loop adds one more value from `other`.
-    let most = n * m;
-    let mut ways = vec![vec![0.0; most + 1]; n + 1];
-    ways.iter_mut().for_each(|row| row[0] = 1.0);
-    for _ in 0..m {
-        for i in 1..=n {
-            // If the greatest value is from `other`, it adds i to u, because all i values from
-            // `one` are smaller. If the greatest value is from `one`, it adds nothing.
-            for u in (0..=most).rev() {
-                let of_other = if u >= i { ways[i][u - i] } else { 0.0 };
-                ways[i][u] = of_other + ways[i - 1][u];
-            }
-        }
-    }
-    let all: f64 = ways[n].iter().sum();
-    let extreme = before.min(most - before);
-    let tail: f64 = ways[n][..=extreme].iter().sum();
-    (2.0 * tail / all).min(1.0)
-}
-
 /// Pseudo-random numbers, the same for the same seed: Marsaglia's xorshift.
 #[derive(Debug)]
 pub(crate) struct Random(u64);
@@ -222,33 +169,5 @@ impl Random {
         for last in (1..list.len()).rev() {
             list.swap(last, self.below(last as u64 + 1) as usize);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{rank_sum, signed_rank};
-
-    fn is_about(found: f64, exact: f64) {
-        assert!((found - exact).abs() < 1e-9, "found {found}, expected {exact}");
-    }
-
-    #[test]
-    fn probabilities_match_the_published_tables() {
-        is_about(signed_rank(&[1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 7.0]), 2.0 / 128.0);
-        is_about(signed_rank(&[-1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 7.0]), 4.0 / 128.0);
-        is_about(signed_rank(&[-1.0, 1.1, -1.2, 1.3]), 1.0_f64.min(2.0 * 7.0 / 16.0));
-        let (low, high) = ([1.0, 2.0, 3.0], [4.0, 5.0, 6.0]);
-        is_about(rank_sum(&low, &high), 2.0 / 20.0);
-        is_about(rank_sum(&high, &low), 2.0 / 20.0);
-        is_about(rank_sum(&[1.0, 2.0, 4.0], &[3.0, 5.0, 6.0]), 4.0 / 20.0);
-        is_about(rank_sum(&[1.0; 7].map(|_| 1.0), &[2.0; 7]), 2.0 / 3432.0);
-    }
-
-    #[test]
-    fn without_differences_the_probability_is_one() {
-        is_about(signed_rank(&[]), 1.0);
-        is_about(signed_rank(&[0.0, 0.0]), 1.0);
-        is_about(rank_sum(&[], &[]), 1.0);
     }
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use crate::report::Fault;
+use crate::scenario::Scenario;
 use crate::stats::Random;
 
 /// Does `turns` multiplications, each of which needs the previous result.
@@ -33,7 +34,7 @@ pub fn turns(nanoseconds: u32) -> u32 {
     let rate = RATE.get_or_init(|| {
         let once = || {
             let start = Instant::now();
-            black_box(work(1, TURNS));
+            black_box(work(black_box(1), TURNS));
             start.elapsed().as_nanos() as f64
         };
         f64::from(TURNS) / (0..30).map(|_| once()).fold(f64::MAX, f64::min)
@@ -54,6 +55,10 @@ pub(crate) trait Job: Sync {
     /// What a contender does without the lock, before each critical section. `turn` is the number
     /// of that section, counted from 0.
     fn outside(&self, contender: usize, turn: u64) -> Self::Item;
+    /// Returns whether the section for this item may share the lock with other readers.
+    fn only_reads(_: &Self::Item) -> bool {
+        false
+    }
     /// What a contender does while it holds the lock.
     fn inside(&self, contender: usize, item: Self::Item);
     /// Checks the result of the whole job, given how many turns each contender has had.
@@ -64,35 +69,66 @@ pub(crate) trait Job: Sync {
 pub(crate) struct Work {
     section: u32,
     think: u32,
+    /// What the sections do. Each contender repeats this list, from a place of its own.
+    modes: [Mode; MODES],
     witness: Witness,
 }
 
+const MODES: usize = 1024;
+
+/// What a section does with the shared data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Read,
+    Write,
+}
+
 impl Work {
-    /// Creates the job for a lock with this number of permits. `section` is the time spent inside
-    /// the lock, and `think` is the time spent outside it. Both are in nanoseconds.
-    pub(crate) fn new(section: u32, think: u32, permits: u32) -> Self {
-        Self { section: turns(section), think: turns(think), witness: Witness::of(permits) }
+    pub(crate) fn new(scenario: &Scenario) -> Self {
+        let mut modes = [Mode::Read; MODES];
+        modes[..MODES * scenario.writers.min(100) as usize / 100].fill(Mode::Write);
+        Random::new(0).shuffle(&mut modes);
+        let witness = Witness::of(scenario.permits);
+        Self { section: turns(scenario.section), think: turns(scenario.think), modes, witness }
     }
 
-    /// What a reader does while it shares the lock.
-    pub(crate) fn read(&self) {
-        self.witness.read_section(|value| work(value, self.section));
+    fn mode(&self, contender: usize, turn: u64) -> Mode {
+        self.modes[(contender * 131 + turn as usize) % MODES]
     }
 }
 
+// The steps are never inlined, so that they cost a lock of another crate the same as a built-in one.
 impl Job for Work {
-    type Item = ();
+    type Item = Mode;
 
-    fn outside(&self, _: usize, turn: u64) {
+    #[inline(never)]
+    fn outside(&self, contender: usize, turn: u64) -> Mode {
         black_box(work(turn, self.think));
+        self.mode(contender, turn)
     }
 
-    fn inside(&self, contender: usize, (): ()) {
-        self.witness.section(contender, |value| work(value, self.section));
+    #[inline]
+    fn only_reads(mode: &Mode) -> bool {
+        *mode == Mode::Read
+    }
+
+    #[inline(never)]
+    fn inside(&self, contender: usize, mode: Mode) {
+        let work = |value| work(value, self.section);
+        match mode {
+            Mode::Read => self.witness.read_section(work),
+            Mode::Write => self.witness.section(contender, work),
+        }
     }
 
     fn verdict(&self, turns: &[u64]) -> Result<(), Fault> {
-        self.witness.verdict(turns.iter().sum())
+        let length = MODES as u64;
+        let writes = turns.iter().enumerate().map(|(contender, turns)| {
+            let is_write = |turn: &u64| self.mode(contender, *turn) == Mode::Write;
+            let in_first = |turns: u64| (0..turns).filter(is_write).count() as u64;
+            turns / length * in_first(length) + in_first(turns % length)
+        });
+        self.witness.verdict(writes.sum())
     }
 }
 
@@ -144,10 +180,12 @@ impl Ledger {
 impl Job for Ledger {
     type Item = Payment;
 
+    #[inline(never)]
     fn outside(&self, contender: usize, turn: u64) -> Payment {
         self.payment(contender, turn)
     }
 
+    #[inline(never)]
     fn inside(&self, _: usize, payment: Payment) {
         let (from, to) = (&self.accounts[payment.from], &self.accounts[payment.to]);
         let (paying, paid) = (from.load(Relaxed), to.load(Relaxed));
@@ -198,6 +236,7 @@ impl Witness {
     }
 
     /// Counts a section. If two sections run at once, the final count can be too low.
+    #[inline]
     pub(crate) fn add_one(&self) {
         self.sections.store(self.sections.load(Relaxed) + 1, Relaxed);
     }

@@ -25,17 +25,18 @@ use crate::report::Tally;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// All six kinds of lock.
+    /// All kinds of lock.
     Locks,
     Mutex,
     Rwlock,
+    Condvar,
     AsyncMutex,
     Semaphore,
     File,
     Lease,
     /// Many leases, many tasks, hot locks, and small threaded programs.
     Load,
-    /// Deprecated: the goals for speed.
+    /// Deprecated: the same as `locks`.
     #[value(hide = true)]
     Goals,
     /// The instructions of uncontended locks, counted by callgrind and compared with
@@ -45,13 +46,20 @@ enum Part {
     BuildCost,
 }
 
-const KINDS: [Part; 6] =
-    [Part::Mutex, Part::Rwlock, Part::AsyncMutex, Part::Semaphore, Part::File, Part::Lease];
+const KINDS: [Part; 7] = [
+    Part::Mutex,
+    Part::Rwlock,
+    Part::Condvar,
+    Part::AsyncMutex,
+    Part::Semaphore,
+    Part::File,
+    Part::Lease,
+];
 
 /// Compares every lock with its rivals.
 #[derive(Args)]
 pub(crate) struct Bench {
-    /// Compares the locks within five minutes: in fewer rounds and scenarios, with Redis as the
+    /// Compares the locks in about five minutes: in fewer rounds and scenarios, with Redis as the
     /// only server.
     #[arg(long)]
     quick: bool,
@@ -71,8 +79,9 @@ pub(crate) struct Bench {
     /// ahead in one run may be behind in the other.
     #[arg(long, num_args = 2, value_name = "FILE")]
     agree: Vec<PathBuf>,
-    /// Checks that `--baseline` detects a regression, which is planted in a copy of the tree. With
-    /// `--only instructions`, checks that the counts of instructions show regressions.
+    /// Checks that `--baseline` detects a regression, which is planted in a copy of the tree, and
+    /// that a run tells a slower lock from a twin. With `--only instructions`, checks that the counts
+    /// of instructions show regressions.
     #[arg(long)]
     planted: bool,
     /// Determines all random choices, such as the order of the measurements.
@@ -99,6 +108,11 @@ const FIGURES: &str = "docs/comparison/figures.json";
 
 /// Begins a block of figures on the page. The block's name follows.
 const BLOCK: &str = "<!-- figures: ";
+/// Begins the one block that belongs into [`README`].
+const HEADLINES: &str = "<!-- figures: headlines";
+const README: &str = "README.md";
+/// Begins the last block, which is too long for the book.
+const RANKINGS: &str = "<!-- figures: rankings";
 /// Ends a block of figures.
 const END: &str = "<!-- end of figures -->\n";
 
@@ -108,7 +122,7 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
     if args.planted {
         tally = match args.only[..] {
             [Part::Instructions] => instructions::planted()?,
-            _ => detect_a_regression()?,
+            _ => [calibrate(), detect_a_regression()].into_iter().sum::<Result<_>>()?,
         };
         println!("\n{tally}");
         return Ok(if tally.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
@@ -121,7 +135,8 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
         && args.against.is_none()
         && args.agree.is_empty();
     let kinds: Vec<Part> = KINDS.into_iter().filter(is_asked).collect();
-    let is_all = args.only.is_empty() || is_asked(&Part::Locks) || kinds == KINDS;
+    let is_all =
+        args.only.is_empty() || is_asked(&Part::Locks) || is_asked(&Part::Goals) || kinds == KINDS;
     if is_all {
         compare(args, &[])?;
     } else if !kinds.is_empty() {
@@ -131,9 +146,6 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
             return Err(why.into());
         }
         compare(args, &kinds)?;
-    }
-    if is_asked(&Part::Goals) {
-        goals(args)?;
     }
     if is_whole || is_asked(&Part::Load) {
         load(args)?;
@@ -195,21 +207,26 @@ fn compare(args: &Bench, only: &[Part]) -> Result<()> {
             let plot = plot?;
             fs::copy(out.join(plot.file_name()), plot.path())?;
         }
-        write(PAGE, &fs::read_to_string(out.join("results.md"))?)?;
+        let blocks = fs::read_to_string(out.join("results.md"))?;
+        let (blocks, _) = blocks.split_once(RANKINGS).ok_or("the results have no rankings")?;
+        let (headlines, others): (Vec<_>, Vec<_>) =
+            blocks.split_inclusive(END).partition(|block| block.starts_with(HEADLINES));
+        write(PAGE, &others.concat())?;
+        fs::write(README, with_blocks(&fs::read_to_string(README)?, &headlines.concat(), "")?)?;
     }
     Ok(())
 }
 
-/// Runs the scenarios of `benches/load`, three times each.
+/// Runs the scenarios of `benches/load`.
 fn load(args: &Bench) -> Result<()> {
     ensure(packages::SERVERS)?;
     let mut program =
         cargo(&["run", "--release", "--package=lockset-bench-load", "--all-features"]);
-    program.arg("--").args(&args.scenario);
-    let table = output_of(&mut program)?;
-    print!("\n{table}");
+    let out = out_dir(args)?;
+    run_command(program.arg("--").arg(&out).args(&args.scenario))?;
     if args.write {
-        write(PAGE, &block("load", &format!("Each run has processes of its own.\n\n{table}")))?;
+        fs::copy(out.join("load.json"), Path::new(FIGURES).with_file_name("load.json"))?;
+        write(PAGE, &fs::read_to_string(out.join("load.md"))?)?;
     }
     Ok(())
 }
@@ -220,14 +237,6 @@ fn write(page: &str, blocks: &str) -> Result<()> {
     fs::write(page, text.map_err(|error| format!("{page}: {error}"))?)?;
     println!("\nThe page: {page}");
     Ok(())
-}
-
-fn goals(args: &Bench) -> Result<()> {
-    eprintln!("xtask: `--only goals` is deprecated and writes no page; use `--only locks`");
-    ensure(packages::REDIS)?;
-    let mut program = cargo(&["run", "--release", "--package", PACKAGE, "--features=redis", "--"]);
-    program.args(args.seed.map(|seed| format!("--seed={seed}")));
-    run_command(program.args(["--goals", "--out"]).arg(out_dir(args)?.join("goals")))
 }
 
 fn out_dir(args: &Bench) -> Result<PathBuf> {
@@ -277,14 +286,14 @@ fn rivals() -> Result<PathBuf> {
 fn how() -> Result<String> {
     let words: Vec<String> = env::args().skip(1).collect();
     let date = output_of(Command::new("date").arg("+%F"))?;
-    Ok(format!("Measured by `cargo xtask {}` on {}.", words.join(" "), date.trim()))
+    Ok(format!("Measured by `cargo xtask {}` on {}. ", words.join(" "), date.trim()))
 }
 
 /// Returns the page with each of `blocks` replacing the old block of the same name. The first new
 /// block begins with the sentence `how`.
 fn with_blocks(page: &str, blocks: &str, how: &str) -> Result<String> {
     let mut page = page.to_owned();
-    for block in blocks.replacen('\n', &format!("\n{how} "), 1).split_inclusive(END) {
+    for block in blocks.replacen('\n', &format!("\n{how}"), 1).split_inclusive(END) {
         let head = block.lines().next().unwrap_or_default();
         let begin = page.find(head).ok_or_else(|| format!("it has no place for {head}"))?;
         let length = page[begin..].find(END).ok_or_else(|| format!("{head} has no end"))?;
@@ -305,6 +314,12 @@ fn build(tree: &Path, target_dir: &Path, package: &str, program: &str) -> Result
     Ok(target_dir.join("release").join(program))
 }
 
+/// Checks the verdicts within one run.
+fn calibrate() -> Result<Tally> {
+    let run = ["run", "--release", "--package=lockset-compare", "--example=calibration"];
+    Tally::of_command(&mut cargo(&run))
+}
+
 /// Checks that `--baseline` detects a regression, for `cargo xtask bench --planted`.
 ///
 /// In a copy of the tree, the unlock of `Mutex` gets an unnecessary memory fence. Three short runs
@@ -316,10 +331,12 @@ fn detect_a_regression() -> Result<Tally> {
     let copy = Copy::new(0)?;
     let home = copy.target_dir.join("bench");
     fs::create_dir_all(&home)?;
-    // The command `lockset` compares locks, too, and takes less time to build than `PACKAGE`.
     let program = |name| -> Result<_> {
         let kept = home.join(name);
-        fs::copy(build(&copy.tree, &copy.target_dir, "lockset-cli", "lockset")?, &kept)?;
+        fs::copy(
+            build(&copy.tree, &copy.target_dir, "lockset-compare", "lockset-compare")?,
+            &kept,
+        )?;
         Ok(kept)
     };
     let healthy = program("healthy")?;
@@ -360,7 +377,7 @@ const FENCE: &str = "benches/instructions/regressions/unlock-with-fence.patch";
 /// The arguments for a short run, which measures only our mutexes and one rival. With so few locks,
 /// a round is short, and a disturbance of the machine slows all locks equally.
 const WORDS: &[&str] =
-    &["compare", "--full", "--only=mutex", "--against=parking_lot", "--scenario=uncontended"];
+    &["--full", "--only=mutex", "--against=parking_lot", "--scenario=uncontended"];
 
 /// The figure that must be reported as worse.
 const FIGURE: &str = "mutex/Mutex, uncontended: rate";
@@ -435,7 +452,7 @@ mod tests {
     #[test]
     fn a_block_replaces_only_the_block_of_the_same_name() {
         let page = format!("# Page\n{}prose\n{}end\n", block("a", "old\n"), block("b", "kept\n"));
-        let written = with_blocks(&page, &block("a", "new\n"), "By hand.").unwrap();
+        let written = with_blocks(&page, &block("a", "new\n"), "By hand. ").unwrap();
         let right =
             format!("# Page\n{}prose\n{}end\n", block("a", "By hand. new\n"), block("b", "kept\n"));
         assert_eq!(written, right);

@@ -246,6 +246,23 @@ fn bad_options_of_the_comparison_are_refused() {
     compare_refuses(&["--only", "spinlock"], &["spinlock", "mutex, semaphore, file, lease"]);
     compare_refuses(&["--against", "unheard-of"], &["unheard-of", "parking_lot", "std pair"]);
     compare_refuses(&["--baseline", "/nonexistent.json"], &["/nonexistent.json", "No such file"]);
+    for (words, told) in [
+        ("--threads 0", "from 1 to 1024"),
+        ("--threads -3", "from 1 to 1024"),
+        ("--threads 8..2", "such as 2..16"),
+        ("--section 2", "with its unit"),
+        ("--think -1us", "with its unit"),
+        ("--busy 100000", "from 0 to"),
+        ("--writers 101", "from 0 to 100"),
+        ("--duration 1h", "to 600s"),
+        ("--threads 1000 --section 50ms", "100 s of work"),
+        ("--threads 1..64 --permits 1..64 --tasks 1..64", "200 workloads"),
+        ("--writers 10 --tasks 4", "leave out"),
+        ("--permits 1,4 --only mutex", "--permits is for semaphore"),
+        ("--threads 4 --scenario real", "--scenario"),
+    ] {
+        compare_refuses(&words.split(' ').collect::<Vec<_>>(), &[told]);
+    }
     compare_refuses(&["--baseline", "/dev/null"], &["/dev/null", "no figures"]);
     let (_port, address) = closed_port();
     compare_refuses(&["--server", "ftp://127.0.0.1/x"], &["not the URL of a lock", "redis://"]);

@@ -34,7 +34,7 @@ fn a_comparison_can_be_the_baseline_of_the_next() {
     let out = tempfile::tempdir().unwrap();
     let (first, second) = (out.path().join("first"), out.path().join("second"));
     let (table, figures) = compare(&first, &[]);
-    assert!(table.contains("File locks (x: throughput as a multiple of std's"), "{table}");
+    assert!(table.contains("File locks: uncontended"), "{table}");
     for name in ["FileLock", "FileLock (again)", "std"] {
         let mut locks = figures["locks"].as_array().unwrap().iter();
         assert!(locks.any(|lock| lock["name"] == name), "no {name}: {figures:#}");

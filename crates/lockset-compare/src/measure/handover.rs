@@ -9,43 +9,29 @@
 //! incremented it. No increment can race with the reset, because a waiter increments the counter
 //! again only after the holder has told it, through a channel, to lock again.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
-
-use super::{Contender, Pace, Task, panic_message, process_time, since};
+use super::processes::{Process, as_fault};
+use super::{Contender, Pace, Task, failed, process_time, since};
 use crate::Result;
 use crate::report::{Fault, Outcome, Sample};
-use crate::rival::Place;
 use crate::stats::{Histogram, Random};
 use crate::system::monotonic as now;
 use crate::work::{Hold, without_overlap};
 
 /// Hands the lock over repeatedly to another process, which is a second instance of this program.
-pub(crate) fn processes(task: &Task) -> Outcome {
-    to_process(task).map_err(|error| match error.downcast::<Fault>() {
-        Ok(fault) => *fault,
-        Err(error) => Fault::Failed(error.to_string()),
-    })
-}
-
-/// The first message to the other process. After this message, each byte tells that process to lock
-/// once.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Waiter {
-    pub(crate) lock: String,
-    pub(crate) place: Place,
+pub(crate) fn to_process(task: &Task) -> Outcome {
+    hand_to_process(task).map_err(as_fault)
 }
 
 /// Runs in the other process: locks once for each byte that arrives, and reports the time at which
 /// it got the lock. An additional report at the start says that the process is ready.
-pub(crate) fn wait(
+pub(super) fn wait(
     mut rival: Contender,
     mut orders: impl Read,
     mut answers: impl Write,
@@ -114,7 +100,7 @@ pub(crate) fn handover(task: &Task) -> Outcome {
                     let report = |hold| _ = answer.send(Ok(hold));
                     let wait = || wait_in_thread(waiter, &orders, asking, *epoch, report);
                     if let Err(panic) = catch_unwind(AssertUnwindSafe(wait)) {
-                        let _ = answer.send(Err(Fault::Failed(panic_message(&*panic))));
+                        let _ = answer.send(Err(failed(panic)));
                     }
                 });
                 order
@@ -189,11 +175,11 @@ fn sample(waits: Histogram, cpu: Duration) -> Sample {
     Sample { seconds, waits, ..Sample::plain(operations, Duration::ZERO, cpu) }
 }
 
-fn to_process(task: &Task) -> Result<Sample> {
+fn hand_to_process(task: &Task) -> Result<Sample> {
     let mut holder = (task.open)(&task.place);
     holder.section(|| ());
-    let mut other =
-        WaitingProcess::start(&Waiter { lock: task.lock.clone(), place: task.place.clone() })?;
+    let mut other = Process::start(task)?;
+    other.answer::<u64>()?;
     let (mut pause, mut waits, before) = (random_pauses(task), Histogram::new(), process_time());
     for _ in 0..repetitions(task) {
         let pause = pause();
@@ -202,53 +188,10 @@ fn to_process(task: &Task) -> Result<Sample> {
             thread::sleep(pause);
             Result::Ok(now())
         })?;
-        let Some(waited) = other.answer()?.checked_sub(released) else {
+        let Some(waited) = other.answer::<u64>()?.checked_sub(released) else {
             return Err(Fault::Broken("the lock was granted while it was held".to_owned()).into());
         };
         waits.add(waited);
     }
     Ok(sample(waits, process_time() - before))
-}
-
-/// The other process. Dropping this value kills the process.
-struct WaitingProcess {
-    process: Child,
-    answers: Box<dyn BufRead>,
-}
-
-impl WaitingProcess {
-    /// Runs this program again with the same arguments. The first message tells the new process to
-    /// wait for the lock instead of running a round of measurements.
-    fn start(waiter: &Waiter) -> Result<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(std::env::args_os().skip(1)).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = command.spawn()?;
-        let answers = process.stdout.take().ok_or("the waiter has no stdout")?;
-        let mut other = Self { process, answers: Box::new(BufReader::new(answers)) };
-        other.write(&serde_json::to_vec(waiter)?)?;
-        other.answer()?;
-        Ok(other)
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> Result<()> {
-        Ok(self.process.stdin.as_mut().ok_or("the waiter has no stdin")?.write_all(bytes)?)
-    }
-
-    fn order(&mut self) -> Result<()> {
-        self.write(b"\n")
-    }
-
-    fn answer(&mut self) -> Result<u64> {
-        let mut line = String::new();
-        self.answers.read_line(&mut line)?;
-        Ok(line.trim().parse().map_err(|_| "the waiter ended early")?)
-    }
-}
-
-impl Drop for WaitingProcess {
-    fn drop(&mut self) {
-        // Errors are ignored: the process may have ended already. It has no state to lose.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }

@@ -20,7 +20,8 @@ use std::time::Duration;
 use files::{AtPath, ExistsIsLocked, OneDescriptor, Unlinks};
 use lockset_api::{Deadline, Lock, Permits};
 use lockset_compare::{
-    CROWD, Entry, Fault, Group, Origin, Outcome, Place, Primitive, Rival, TABLE, Timed, mutexes,
+    CROWD, Entry, Fault, Group, Origin, Outcome, Place, Primitive, Rival, Spawned, TABLE, Tasks,
+    Timed, mutexes,
 };
 use threads::Spin;
 
@@ -131,6 +132,36 @@ impl Rival for Panics {
     }
 }
 
+/// Admits every contender at once.
+pub(crate) struct NoLock;
+
+impl Rival for NoLock {
+    fn open(_: &Place) -> Self {
+        Self
+    }
+    fn another(&self) -> Self {
+        Self
+    }
+    fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+        inside()
+    }
+}
+
+impl Tasks for NoLock {
+    fn for_task(&self, _: usize) -> Self {
+        Self
+    }
+    async fn section_async(&self, inside: impl Future<Output = ()> + Send) {
+        inside.await;
+    }
+}
+
+impl Spawned for NoLock {
+    async fn section_spawned(&self, inside: impl Future<Output = ()> + Send) {
+        inside.await;
+    }
+}
+
 fn entry<R: Rival>(primitive: Primitive) -> Entry {
     Entry::new::<R>(primitive, Origin::Rival, "broken on purpose")
 }
@@ -163,6 +194,14 @@ fn a_mutex_that_checks_and_then_sets_is_broken() {
 #[test]
 fn a_semaphore_that_admits_one_too_many_is_broken() {
     is_broken(crowded(&entry::<TooMany>(Primitive::Semaphore)), "increments");
+}
+
+#[test]
+fn a_lock_that_admits_all_tasks_is_broken_on_each_runtime() {
+    let broken = entry::<NoLock>(Primitive::Semaphore).spawned::<NoLock>();
+    for tasks in TABLE.iter().filter(|scenario| scenario.group == Group::Tasks) {
+        is_broken(broken.run(tasks, Path::new(""), String::new(), 1, 1).unwrap(), "at once");
+    }
 }
 
 // Not on Windows: these flaws are those of `flock`.

@@ -1,8 +1,8 @@
 //! Tests the statistics, the tables of a run, and the comparison of two runs. The figures in these
 //! tests are invented, so the right answer is known.
 
-use lockset_compare::stats::{Histogram, geometric_mean, jain, mean, median};
-use lockset_compare::{ALONE, Agreement, CROWD, Changes, Report, Scenario, results, table};
+use lockset_compare::stats::{Histogram, Ratio, geometric_mean, jain, mean, median};
+use lockset_compare::{ALONE, Agreement, CROWD, Changes, Report, Scenario, plots, results, table};
 use serde_json::{Value, json};
 
 #[test]
@@ -47,17 +47,18 @@ fn a_histogram_accepts_every_value() {
     assert_eq!(waits.longest(), u64::MAX);
 }
 
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 15;
 
-/// Returns an invented run with these locks.
+/// Returns an invented run with these locks. A lock called `control` becomes its control.
 fn report(seed: u64, locks: &[Value]) -> Report {
+    let (control, locks): (Vec<_>, Vec<_>) = locks.iter().partition(|it| it["name"] == "control");
     let machine = json!({
         "processor": "", "processors": 2, "kernel": "", "load": 0.0, "rustc": "",
         "is_optimised": true, "versions": [],
     });
     serde_json::from_value(json!({
         "format": 1, "quick": true, "seed": seed, "rounds": ROUNDS, "seconds": 1.0,
-        "machine": machine, "locks": locks,
+        "machine": machine, "locks": locks, "control": control.first(),
     }))
     .unwrap()
 }
@@ -74,7 +75,7 @@ fn lock(
         "primitive": primitive, "name": name, "origin": origin, "server": server, "fault": null,
         "rows": [{
             "scenario": scenario.to_string(), "rate": rate, "cpu_ns": cpu,
-            "jain": vec![1.0; ROUNDS], "p99_ns": vec![1; ROUNDS], "longest_ns": vec![1; ROUNDS],
+            "jain": vec![1.0; ROUNDS], "p99_ns": vec![1; ROUNDS], "longest_ns": vec![0; ROUNDS],
             "waits": { "counts": [], "longest": 0 },
         }],
     })
@@ -100,58 +101,135 @@ fn leases() -> Report {
     report(1, &locks)
 }
 
-/// Finds the last line that contains `name`, and returns the words that follow `name` there.
-fn words<'t>(table: &'t str, name: &str) -> Vec<&'t str> {
-    let line = table.lines().rfind(|line| line.contains(name)).unwrap();
-    line.split_once(name).unwrap().1.split_whitespace().collect()
+/// Finds the first line that begins with `name`, and returns the words that follow it.
+fn words(table: &str, name: &str) -> String {
+    let line = table.lines().find_map(|line| line.strip_prefix(name));
+    line.unwrap_or_else(|| panic!("no {name}: {table}"))
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[test]
 fn leases_are_compared_with_the_rival_on_their_server() {
     let text = table(&leases(), None);
-    let leases = text.split("\nThe progression").next().unwrap();
-    // Three words follow the name: the time of a lock-unlock pair, its unit, and the throughput as
-    // a multiple of the rival's.
-    let ratio = |name: &str| words(leases, name)[2].trim_end_matches(['+', '-']).to_owned();
-    assert_eq!(ratio("* etcd, 1 ms away"), "2.00", "{leases}");
-    assert_eq!(ratio("lock RPC, etcd, 1 ms away"), "1.00");
-    assert_eq!(ratio("* mariadb, 1 ms away"), "1.00");
-    assert_eq!(ratio("bare round trip, mariadb, 1 ms away"), "2.00");
-    assert_eq!(ratio("* sqlite"), "1.00", "with no rival, the ratio must be 1: {leases}");
+    assert_eq!(words(&text, "* etcd, 1 ms away"), "4.20 ms 2.00 (2.00-2.00)");
+    assert_eq!(words(&text, "  lock RPC"), "8.40 ms 1 (base)");
+    assert_eq!(words(&text, "* mariadb, 1 ms away"), "4.80 ms 1.00 (1.00-1.00) undecided");
+    assert_eq!(words(&text, "* sqlite"), "400 µs 1 (base)");
 }
 
 #[test]
-fn the_progression_shows_round_trips_to_the_same_server() {
-    let text = table(&leases(), None);
-    let progression = text.split("\nThe progression").nth(1).unwrap();
-    let row = |id: &str| words(progression, id).join(" ");
-    assert_eq!(row("lease/etcd, 1 ms away"), "4.20 ms 840,000 mutexes 2.10 round trips");
-    assert_eq!(row("lease/mariadb, 1 ms away"), "4.80 ms 960,000 mutexes 2.00 round trips");
-    assert_eq!(row("lease/sqlite"), "400 µs 80,000 mutexes");
+fn the_book_shows_remote_leases_in_round_trips_to_their_own_server() {
+    let far =
+        "| server | pair |\n|---|---|\n| etcd | **2.10**, 4.20 |\n| mariadb | **2.00**, 2.00 |\n";
+    assert_eq!(results(&leases())[0], ("leases-far", far.to_owned()));
+}
+
+fn mutex(name: &str, origin: &str, rate: f64, flags: &[&str]) -> Value {
+    let mut lock = lock(["mutex", name, origin], None, &CROWD, &[rate; ROUNDS]);
+    flags.iter().for_each(|flag| lock[flag] = true.into());
+    lock
 }
 
 #[test]
-fn the_book_shows_remote_leases_in_round_trips_and_lists_losses() {
-    let blocks = results(&leases());
-    let (_, far) = blocks.iter().find(|(name, _)| *name == "leases-far").unwrap();
-    assert!(
-        far.starts_with("| | pair, RTT |\n|---|---|\n| **etcd, 1 ms away** | 2.10 |\n"),
-        "{far}"
+fn a_summary_compares_the_default_lock_with_the_best_rival_of_its_order() {
+    let summary = |rival: Value| {
+        let locks = [
+            mutex("Mutex", "ours", 100.0, &[]),
+            mutex("Barging", "ours", 900.0, &[]),
+            mutex("Fifo", "ours", 10.0, &["is_ordered"]),
+            mutex("spin", "rival", 50.0, &[]),
+            mutex("std", "rival", 200.0, &[]),
+            rival,
+        ];
+        table(&report(1, &locks), None)
+    };
+    let text = summary(mutex("fair", "rival", 5.0, &["is_ordered"]));
+    assert!(words(&text, "Mutex ").starts_with("0.50 (0.50-0.50) of std"), "{text}");
+    assert!(words(&text, "FairMutex").starts_with("2.00 (2.00-2.00) of fair"), "{text}");
+    assert!(!text.contains("MutexWith"), "{text}");
+
+    let text = summary(mutex("tokio", "rival", 5.0, &["is_ordered", "is_for_tasks"]));
+    assert!(text.contains("tokio (blocking)"), "{text}");
+    assert!(!text.contains("FairMutex"), "a blocked lock for tasks counts in a headline: {text}");
+}
+
+#[test]
+fn the_last_sentence_names_a_rival_if_it_is_best() {
+    let sentence = |ours| {
+        let locks = [mutex("Mutex", "ours", ours, &[]), mutex("std", "rival", 200.0, &[])];
+        let mut run = serde_json::to_value(report(1, &locks)).unwrap();
+        run["workloads"] = json!([CROWD]);
+        words(&table(&serde_json::from_value(run).unwrap(), None), "The best throughput here is")
+    };
+    assert_eq!(sentence(100.0), "that of std, 2.00 (2.00-2.00) times that of Lockset's Mutex.");
+    assert_eq!(
+        sentence(199.0),
+        "undecided: std has the highest median, but no clear lead over Lockset's Mutex."
     );
-    assert!(!far.contains("sqlite"), "{far}");
+}
 
-    let mutex = |name, origin, rate| lock(["mutex", name, origin], None, &ALONE, &[rate; ROUNDS]);
-    let mut locks =
-        vec![mutex("Mutex", "ours", 1e6), mutex("std", "rival", 2e6), mutex("spin", "rival", 5e5)];
-    // The documentation (the book) lists the scenarios in which a rival is faster, but only for a
-    // run with all kinds of locks. So this run needs the other three kinds as well.
-    for kind in ["semaphore", "file", "lease"] {
-        locks.push(lock([kind, "none", "ours"], None, &ALONE, &[1.0; ROUNDS]));
+#[test]
+fn a_baseline_from_another_machine_needs_a_control() {
+    let mut old = report(1, &[mutex("std", "rival", 1.0, &[])]);
+    let new = report(1, &[mutex("std", "rival", 4.0, &[])]);
+    assert_eq!(Changes::between(&old, &new).significant().count(), 2);
+    old.machine.processors = 64;
+    assert_eq!(Changes::between(&old, &new).significant().count(), 0);
+}
+
+#[test]
+fn names_stay_text() {
+    let name = "<b>\x1b[2J";
+    let run = report(1, &[mutex(name, "yours", 1.0, &[]), mutex("std", "rival", 2.0, &[])]);
+    assert!(!table(&run, None).contains('\x1b'));
+    let page = lockset_compare::page(&run, None);
+    assert!(page.contains("&lt;b&gt;"));
+    for text in plots(&run).into_iter().map(|(_, svg)| svg).chain([page]) {
+        assert!(!text.contains("<b>"), "{text}");
     }
-    let (name, losses) = &results(&report(1, &locks))[0];
-    assert_eq!(*name, "losses");
-    assert!(losses.contains("ahead in 1 and behind in 1"), "{losses}");
-    assert!(losses.ends_with("| mutex/Mutex | uncontended | std 2.00 |\n"), "{losses}");
+}
+
+#[test]
+fn one_contrary_round_does_not_hide_a_loss() {
+    let mut rounds = [0.7; ROUNDS];
+    rounds[3] = 3.0;
+    assert_eq!(Ratio::of_rounds(rounds).to_string(), "0.70 (0.70-0.70)");
+}
+
+#[test]
+fn intervals_have_the_true_ratio_in_99_of_100_runs() {
+    let mut noise = Noise(1);
+    let runs = (0..5_000).map(|_| Ratio::of_rounds((0..ROUNDS).map(|_| 0.8 * noise.next().exp())));
+    let misses = runs.filter(|ratio| !(ratio.low..=ratio.high).contains(&0.8)).count();
+    assert!((20..=65).contains(&misses), "{misses} of 5000");
+}
+
+#[test]
+fn verdicts_do_not_depend_on_the_other_locks() {
+    for seed in 0..20 {
+        let before = noisy(2 * seed, 1.3, 1.0, 0.2);
+        let all = noisy(2 * seed + 1, 0.9, 1.0, 0.2);
+        let mut few = all.clone();
+        few.locks.retain(|lock| ["Mutex", "usync"].contains(&lock.name.as_str()));
+        let verdicts = |run: &Report| {
+            let change = Changes::between(&before, run).all.remove(0);
+            (change.interval, change.is_significant, words(&table(run, Some("usync")), "* Mutex  "))
+        };
+        assert_eq!(verdicts(&all), verdicts(&few));
+    }
+}
+
+#[test]
+fn a_baseline_watches_every_lock_even_without_rivals() {
+    for origin in ["yours", "rival"] {
+        let run = |rate| {
+            report(1, &[mutex("mine", origin, rate, &[]), mutex("control", "bare", 1.0, &[])])
+        };
+        let text = Changes::between(&run(100.0), &run(80.0)).in_words();
+        assert!(text.contains("WORSE  0.80 (0.80-0.80)  mutex/mine"), "{text}");
+    }
 }
 
 /// Pseudorandom numbers between -1 and 1.
@@ -184,6 +262,7 @@ fn noisy(seed: u64, ours: f64, machine: f64, noise: f64) -> Report {
         mutex("std", "rival", 0.8),
         mutex("parking_lot", "rival", 1.0),
         mutex("usync", "rival", 0.7),
+        mutex("control", "bare", 0.8),
     ];
     report(seed, &locks)
 }
@@ -210,7 +289,7 @@ fn a_regression_is_reported_even_if_the_machine_is_slower() {
 #[test]
 fn unchanged_locks_are_rarely_reported_as_changed() {
     let mut called = 0;
-    for seed in 0..500 {
+    for seed in 0..100 {
         let (before, after) =
             (noisy(2 * seed, 1.3, 1.0, 0.05), noisy(2 * seed + 1, 1.3, 0.6, 0.05));
         let changes = Changes::between(&before, &after);
@@ -219,10 +298,8 @@ fn unchanged_locks_are_rarely_reported_as_changed() {
         assert!(agreement.holds(), "another lock is ahead: {}", agreement.in_words());
         assert!(!agreement.called.is_empty(), "1.3 times parking_lot's rate was taken for noise");
     }
-    // Each of the 500 comparisons has four figures, which makes 2000 figures. A change is reported
-    // only if it passes a rank test and is greater than the noise. The rank test alone would report
-    // about one unchanged figure in a hundred.
-    assert!(called <= 10, "{called} of 2000 were reported as changed");
+    // Each of the 100 comparisons has ten figures.
+    assert!(called <= 2, "{called} of 1000 were reported as changed");
 }
 
 #[test]

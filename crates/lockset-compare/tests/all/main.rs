@@ -4,3 +4,5 @@
 mod broken;
 mod figures;
 mod page;
+mod race;
+mod runs;

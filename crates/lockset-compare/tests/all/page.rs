@@ -4,7 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use lockset_compare::{CROWD, Group, Origin, Primitive, Report, TABLE, page, plots, results};
+use lockset_compare::stats::Ratio;
+use lockset_compare::{Primitive, Report, page, plots, results, table};
 use testbed::Chromium;
 
 /// The stored figures of a run with all locks and servers.
@@ -16,16 +17,20 @@ const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compariso
 fn the_book_shows_the_stored_figures() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
     let book = Path::new(FIGURES).with_file_name("../src");
-    let page = book.join("results.md");
-    let mut text = fs::read_to_string(&page).unwrap();
-    for (name, table) in results(&report) {
+    let mut pages = ["results.md", "../../README.md"]
+        .map(|name| (book.join(name), fs::read_to_string(book.join(name)).unwrap()));
+    for (name, table) in results(&report).into_iter().filter(|(name, _)| *name != "rankings") {
         let head = format!("<!-- figures: {name} -->\n");
-        let begin = text.find(&head).unwrap_or_else(|| panic!("no place for {head}")) + head.len();
+        let page = pages.iter_mut().find(|(_, text)| text.contains(&head));
+        let (_, text) = page.unwrap_or_else(|| panic!("no place for {head}"));
+        let begin = text.find(&head).unwrap() + head.len();
         let length = text[begin..].find("<!-- end of figures -->").unwrap();
         text.replace_range(begin..begin + length, &table);
     }
     let plots = plots(&report).into_iter().map(|(name, svg)| (book.join("plots").join(name), svg));
-    for (path, made) in plots.chain([(page, text)]) {
+    let plots: Vec<_> = plots.filter(|(path, _)| path.exists()).collect();
+    assert_eq!(plots.len(), fs::read_dir(book.join("plots")).unwrap().count());
+    for (path, made) in plots.into_iter().chain(pages) {
         if std::env::var_os("LOCKSET_REDRAW").is_some() {
             fs::write(&path, &made).unwrap();
         }
@@ -69,34 +74,36 @@ document.body.dataset.ground = ground < 0.2 ? 'dark' : 'light';
 </script></body>";
 
 #[test]
-#[ignore = "slow: cargo xtask prove"]
-fn every_plot_has_its_labels() {
+fn in_the_stored_figures_at_most_one_twin_in_twenty_differs() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
-    let dom = dom_of(&page(&report, None), "light");
-    let plots = |id: &str| dom.matches(&format!("data-plot=\"{id}\"")).count();
-    assert_eq!(plots("progression"), 1);
-    for primitive in Primitive::ALL {
-        assert!(dom.contains(&format!("<section id=\"{primitive}\">")), "{primitive}");
+    let mut ratios = Vec::new();
+    for twin in &report.locks {
+        let Some(name) = twin.name.strip_suffix(" (again)") else { continue };
+        let lock = report.of(twin.primitive).find(|lock| lock.name == name).unwrap();
+        ratios.extend(report.scenarios().iter().filter_map(|scenario| {
+            Some(Ratio::between(&twin.row(scenario)?.rate, &lock.row(scenario)?.rate))
+        }));
     }
-    for id in ["threads", "waits", "fairness", "cpu", "timed", "cancelled"] {
-        assert_eq!(plots(id), Primitive::ALL.len(), "{id}: wrong number of plots");
-    }
-    assert!(plots("handover") >= Primitive::ALL.len() && plots("real") >= 3);
-    let label = |name: &str| dom.matches(&format!(">{name}</text>")).count();
-    for lock in &report.locks {
-        assert!(lock.fault.is_none(), "{}: {:?}", lock.name, lock.fault);
-        let rows = TABLE.iter().filter(|scenario| lock.row(scenario).is_some());
-        // A scenario has one plot, unless its group is `Contended` or `Uncontended`. Of the
-        // scenarios in those two groups, only `CROWD` is counted here. `CROWD` has three plots:
-        // waits, fairness and processor time.
-        let shown =
-            rows.filter(|row| row.group != Group::Contended && row.group != Group::Uncontended);
-        let in_crowd = if lock.row(&CROWD).is_some() { 3 } else { 0 };
-        assert!(label(&lock.name) >= shown.count() + in_crowd, "{} is missing", lock.name);
-        if ![Origin::Stage, Origin::Twin].contains(&lock.origin) {
-            let id = format!("{}/{}", lock.primitive, lock.name);
-            assert_eq!(label(&id), 1, "{id} in the progression");
-        }
+    let different = ratios.iter().filter(|ratio| ratio.is_decided()).count();
+    println!("{different} of {} differ", ratios.len());
+    assert!(ratios.len() > 100);
+    assert!(20 * different <= ratios.len());
+}
+
+#[test]
+fn the_terminal_and_the_page_show_every_measured_row() {
+    let report = Report::load(Path::new(FIGURES)).unwrap();
+    assert!(report.locks.iter().all(|lock| lock.fault.is_none()));
+    assert_eq!(report.scenarios().len(), lockset_compare::TABLE.len());
+    let rows: usize = report.locks.iter().map(|lock| lock.rows.len()).sum();
+    let text = table(&report, None);
+    let (_, rankings) = text.split_once("\n\n").unwrap();
+    let is_row = |line: &&str| line.starts_with([' ', '*']) && !line.starts_with("   ");
+    assert_eq!(rankings.lines().filter(is_row).filter(|row| row.contains("s  ")).count(), rows);
+    let page = page(&report, None);
+    assert_eq!(page.matches("<tr><td>").count() - page.matches("<td>in order:").count(), rows);
+    for kind in Primitive::ALL {
+        assert!(page.contains(&format!("data-plot=\"{kind}-ratios\"")), "{kind}");
     }
 }
 
@@ -105,7 +112,7 @@ fn every_plot_has_its_labels() {
 fn every_label_can_be_read_in_light_and_dark() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
     let page = page(&report, None);
-    assert!(!page.contains("<script") && !page.contains("http://"), "the page must load nothing");
+    assert!(!page.contains("<script") && !page.contains("src="), "the page must load nothing");
     for scheme in ["light", "dark"] {
         let dom = dom_of(&page.replace("</body>", SURVEY), scheme);
         let noted = |name: &str| {

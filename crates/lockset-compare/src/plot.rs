@@ -1,0 +1,183 @@
+//! Draws a run as SVG. The same pictures serve as files, in the HTML page and in the book.
+
+mod lines;
+mod map;
+mod rows;
+
+use std::fmt::Write;
+
+use crate::entry::{Origin, Primitive};
+use crate::report::Report;
+use crate::stats::Ratio;
+use crate::sweep::Scaling;
+use crate::text::escaped;
+
+/// Returns the plots for which the run has figures, each with the name of its file: Lockset against
+/// its best rivals, the time that each kind of lock takes, maps of who wins where, and scaling.
+#[must_use]
+pub fn plots(report: &Report) -> Vec<(&'static str, String)> {
+    let mut all = overview(report);
+    all.extend(report.primitives().flat_map(|kind| of_kind(report, kind)));
+    // Programs rely on these two files, even if they show nothing.
+    all.retain(|(name, svg)| !svg.is_empty() || ["rivals.svg", "progression.svg"].contains(name));
+    all.into_iter().map(|(name, svg)| (name, svg.finish(name))).collect()
+}
+
+/// Returns the plots that have all kinds of lock. Some may be empty.
+pub(crate) fn overview(report: &Report) -> Vec<(&'static str, Svg)> {
+    let workloads = Scaling::all(report, |_| !report.workloads.is_empty());
+    vec![
+        ("scaling.svg", lines::draw(&workloads)),
+        ("rivals.svg", rows::ranges(report)),
+        ("progression.svg", rows::progression(report)),
+    ]
+}
+
+/// Returns the plots of one kind of lock. Some may be empty.
+pub(crate) fn of_kind(report: &Report, kind: Primitive) -> Vec<(&'static str, Svg)> {
+    // `plots` promises static names.
+    macro_rules! names {
+        ($kind:literal) => {
+            [
+                concat!($kind, "-map.svg"),
+                concat!($kind, "-ratios.svg"),
+                concat!($kind, "-crowd.svg"),
+                concat!($kind, "-scaling.svg"),
+            ]
+        };
+    }
+    let names = match kind {
+        Primitive::Mutex => names!("mutex"),
+        Primitive::RwLock => names!("rwlock"),
+        Primitive::Condvar => names!("condvar"),
+        Primitive::AsyncMutex => names!("async-mutex"),
+        Primitive::Semaphore => names!("semaphore"),
+        Primitive::File => names!("file"),
+        Primitive::Lease => names!("lease"),
+    };
+    let scaling = Scaling::all(report, |it| it.primitive == kind && report.workloads.is_empty());
+    let plots = [
+        map::draw(report, kind),
+        rows::ratios(report, kind),
+        rows::crowd(report, kind),
+        lines::draw(&scaling),
+    ];
+    names.into_iter().zip(plots).collect()
+}
+
+/// The width of each plot: that of the book's text.
+const WIDTH: f64 = 760.0;
+const MARGIN: f64 = 12.0;
+
+/// A picture that grows downwards.
+#[derive(Default)]
+pub(crate) struct Svg {
+    body: String,
+    /// The bottom of what has been drawn.
+    y: f64,
+}
+
+impl Svg {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.body.is_empty()
+    }
+
+    pub(crate) fn finish(&self, file: &str) -> String {
+        format!(
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" data-plot=\"{}\" width=\"{WIDTH}\" \
+             height=\"{height}\" viewBox=\"0 0 {WIDTH} {height}\">\n<style>\n{}</style>\n\
+             <rect class=\"ground\" width=\"100%\" height=\"100%\" rx=\"6\"/>\n{}</svg>\n",
+            file.trim_end_matches(".svg"),
+            include_str!("../assets/plot.css"),
+            self.body,
+            height = self.y + MARGIN,
+        )
+    }
+
+    fn heading(&mut self, title: &str, note: &str) {
+        self.text(MARGIN, self.y + 22.0, "title", title);
+        self.text(MARGIN, self.y + 40.0, "dim", note);
+        self.y += 52.0;
+    }
+
+    /// Writes a text whose middle is at the height `y`.
+    fn text(&mut self, x: f64, y: f64, class: &str, text: &str) {
+        if text.is_empty() {
+            return;
+        }
+        let text = escaped(text);
+        let _ = writeln!(
+            self.body,
+            r#"<text class="{class}" x="{x:.1}" y="{y:.1}" dy="4">{text}</text>"#
+        );
+    }
+
+    fn line(&mut self, class: &str, points: &[(f64, f64)]) {
+        let points: Vec<_> = points.iter().map(|(x, y)| format!("{x:.1} {y:.1}")).collect();
+        let _ = writeln!(self.body, r#"<path class="{class}" d="M{}"/>"#, points.join("L"));
+    }
+
+    fn dot(&mut self, x: f64, y: f64, class: &str) {
+        let _ = writeln!(self.body, r#"<circle class="{class}" cx="{x:.1}" cy="{y:.1}" r="3.5"/>"#);
+    }
+}
+
+/// A logarithmic axis.
+struct Axis {
+    /// The least and the greatest value.
+    values: [f64; 2],
+    /// Their coordinates.
+    places: [f64; 2],
+}
+
+impl Axis {
+    /// Returns an axis with round ends that has all of `values`.
+    fn around(values: impl Iterator<Item = f64> + Clone, places: [f64; 2]) -> Self {
+        let least = values.clone().fold(f64::MAX, f64::min);
+        let most = values.fold(0.0, f64::max);
+        let first = round_values(&[1.0, 2.0, 5.0]).take_while(|it| *it <= least).last();
+        let last = round_values(&[1.0, 2.0, 5.0]).find(|it| *it > most);
+        Self { values: [first.unwrap_or(1e-4), last.unwrap_or(1e12)], places }
+    }
+
+    /// Returns the coordinate of a value. A value beyond the axis is drawn at its end.
+    fn at(&self, value: f64) -> f64 {
+        let [least, most] = self.values;
+        let share = (value.max(least).min(most) / least).ln() / (most / least).ln();
+        self.places[0] + share * (self.places[1] - self.places[0])
+    }
+
+    /// Returns round values that are at least `distance` apart, or else the powers of ten.
+    fn ticks(&self, distance: f64) -> Vec<f64> {
+        let [least, most] = self.values;
+        let has_room = (self.at(2.0 * least) - self.at(least)).abs() >= distance;
+        let all = round_values(if has_room { &[1.0, 2.0, 5.0] } else { &[1.0] });
+        all.filter(|it| (least..=most).contains(it)).collect()
+    }
+}
+
+fn round_values(factors: &[f64]) -> impl Iterator<Item = f64> {
+    // Whole numbers are exact, so the values are the same on every system.
+    (0..15).flat_map(move |power| factors.iter().map(move |it| it * 10_u64.pow(power) as f64 / 1e3))
+}
+
+/// Removes the decimal zeros from a round figure: `1.00 ms` becomes `1 ms`.
+fn without_decimals(figure: &str) -> String {
+    figure.replace(".00 ", " ").replace(".0 ", " ")
+}
+
+fn class_of_ratio(ratio: &Ratio) -> &'static str {
+    match ratio.is_decided() {
+        true if ratio.value > 1.0 => "ours",
+        true => "rival",
+        false => "undecided",
+    }
+}
+
+fn class_of_origin(origin: Origin) -> &'static str {
+    match origin {
+        Origin::Ours | Origin::Twin => "ours",
+        Origin::Stage | Origin::Yours => "other",
+        Origin::Rival | Origin::Bare => "rival",
+    }
+}

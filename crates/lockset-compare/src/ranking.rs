@@ -1,0 +1,156 @@
+//! Ranks the locks that ran one scenario, and names the best of them.
+
+use crate::entry::{Origin, Primitive, is_called};
+use crate::report::{LockReport, Report, Row};
+use crate::scenario::{Group, Scenario};
+use crate::stats::{Ratio, geometric_mean, median};
+use crate::text::{Table, digits, one_line, rate, time};
+
+/// The locks of one table, fastest first.
+pub(crate) struct Ranking<'r> {
+    pub(crate) scenario: Scenario,
+    /// The kind of all locks; `None` for a workload, where all kinds stand in one table.
+    pub(crate) kind: Option<Primitive>,
+    pub(crate) locks: Vec<(&'r LockReport, &'r Row)>,
+}
+
+impl<'r> Ranking<'r> {
+    /// Returns rankings that have each measured row once.
+    pub(crate) fn all(report: &'r Report) -> Vec<Self> {
+        let key = |lock: &'r LockReport| {
+            report.workloads.is_empty().then_some((lock.primitive, &lock.server))
+        };
+        let mut keys = Vec::new();
+        for key in report.locks.iter().map(key) {
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+        }
+        let mut all = Vec::new();
+        for wanted in keys {
+            for scenario in report.scenarios() {
+                let locks = report.locks.iter().filter(|lock| key(lock) == wanted);
+                let mut locks: Vec<_> =
+                    locks.filter_map(|it| Some((it, it.row(&scenario)?))).collect();
+                locks.sort_by(|one, other| other.1.median_rate().total_cmp(&one.1.median_rate()));
+                if !locks.is_empty() {
+                    all.push(Self { scenario, kind: wanted.map(|(kind, _)| kind), locks });
+                }
+            }
+        }
+        all
+    }
+
+    pub(crate) fn title(&self) -> String {
+        let locks = match (self.kind, &self.locks[0].0.server) {
+            (None, _) => "Workload".to_owned(),
+            (Some(kind), None) => kind.plural().to_owned(),
+            (Some(kind), Some(server)) => format!("{} on {}", kind.plural(), one_line(server)),
+        };
+        format!("{locks}: {}", self.scenario)
+    }
+
+    /// Returns the table. The locks that serve in order come last, and have a base of their own.
+    pub(crate) fn table(&self, against: Option<&str>) -> Table {
+        let group = self.scenario.group;
+        let figure = match group {
+            _ if group.is_race() => "throughput",
+            Group::Timed => "late by",
+            _ => "time",
+        };
+        let mut table =
+            Table::new(&["", figure, "speed (99 % interval)", "longest wait", "CPU time", "Jain"]);
+        let everyone: Vec<_> = self.locks.iter().map(|(lock, _)| *lock).collect();
+        for is_ordered in [false, true] {
+            let locks = || self.locks.iter().filter(|(lock, _)| lock.is_ordered == is_ordered);
+            let base = locks().min_by_key(|(lock, _)| match (against, lock.origin) {
+                (Some(name), _) if lock.name == name => 0,
+                (Some(name), _) if is_called(&lock.name, name) => 1,
+                (_, Origin::Rival) => 2,
+                (_, Origin::Ours | Origin::Yours) => 3,
+                _ => 4,
+            });
+            let Some((base, base_row)) = base else { continue };
+            if is_ordered {
+                table.push(["in order:".to_owned()]);
+            }
+            for (lock, row) in locks() {
+                let is_own = matches!(lock.origin, Origin::Ours | Origin::Twin);
+                let name = label(lock, &everyone, &self.scenario);
+                let mut cells = vec![
+                    format!("{} {name}", if is_own { '*' } else { ' ' }),
+                    if group.is_race() { rate(row.median_rate()) } else { time(row.time_ns()) },
+                    if lock.id() == base.id() {
+                        "1 (base)".to_owned()
+                    } else {
+                        Ratio::between(&row.rate, &base_row.rate).to_string()
+                    },
+                    row.longest(),
+                ];
+                if group.is_race() {
+                    cells.extend([time(row.cpu()), digits(row.fairness())]);
+                }
+                table.push(cells);
+            }
+        }
+        table
+    }
+}
+
+/// Returns the name of a lock. It includes the kind if `all` has several kinds.
+pub(crate) fn label(lock: &LockReport, all: &[&LockReport], scenario: &Scenario) -> String {
+    if all.iter().all(|other| other.primitive == lock.primitive) {
+        return lock.label(scenario);
+    }
+    format!("{} ({})", lock.label(scenario), lock.primitive)
+}
+
+/// Returns whether a program would use this lock.
+pub(crate) fn is_candidate(lock: &LockReport) -> bool {
+    matches!(lock.origin, Origin::Ours | Origin::Rival | Origin::Yours)
+}
+
+/// Returns one sentence that names the lock with the highest throughput, and the locks that may be as
+/// fast. Several scenarios count by the geometric mean of each round.
+pub(crate) fn best(report: &Report, scenarios: &[Scenario]) -> Option<String> {
+    let rates = |lock: &LockReport| -> Option<Vec<f64>> {
+        let rows: Vec<&Row> = scenarios.iter().map(|it| lock.row(it)).collect::<Option<_>>()?;
+        let rounds = rows.iter().map(|row| row.rate.len()).min()?;
+        let of_round = |nth| rows.iter().map(|row| row.rate[nth]).collect::<Vec<f64>>();
+        Some((0..rounds).map(|nth: usize| geometric_mean(&of_round(nth))).collect())
+    };
+    let everyone: Vec<_> = report.locks.iter().filter(|lock| is_candidate(lock)).collect();
+    let mut locks: Vec<_> =
+        everyone.iter().filter_map(|lock| Some((*lock, rates(lock)?))).collect();
+    locks.sort_by(|one, other| median(other.1.clone()).total_cmp(&median(one.1.clone())));
+    let name = |lock: &LockReport| match lock.origin {
+        Origin::Ours => format!("Lockset's {}", label(lock, &everyone, &scenarios[0])),
+        _ => label(lock, &everyone, &scenarios[0]),
+    };
+    let ((first, fastest), others) = locks.split_first()?;
+    let lead = |rates: &[f64]| Ratio::between(fastest, rates);
+    let is_behind = |rates: &[f64]| lead(rates).is_decided() && lead(rates).value > 1.0;
+    let close: Vec<_> = others.iter().filter(|it| !is_behind(&it.1)).map(|it| name(it.0)).collect();
+    let place = match scenarios.len() {
+        1 => "here".to_owned(),
+        count => format!("over all {count} workloads"),
+    };
+    let mut best = name(first);
+    if first.primitive != Primitive::Lease && first.title() != first.name {
+        best += &format!(" (the type {})", first.title());
+    }
+    let sentence = match (&close[..], others.first()) {
+        (_, None) => format!("Only {best} has figures {place}."),
+        ([], Some((next, rates))) => format!(
+            "The best throughput {place} is that of {best}, {} times that of {}.",
+            lead(rates),
+            name(next)
+        ),
+        (_, Some(_)) => format!(
+            "The best throughput {place} is undecided: {best} has the highest median, but no clear \
+             lead over {}.",
+            close.join("; ")
+        ),
+    };
+    Some(one_line(&sentence))
+}
