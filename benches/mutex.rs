@@ -1,23 +1,33 @@
 //! `cargo bench --bench mutex`: the mutexes and reader-writer locks of threads and tasks, with the
-//! stages of their ladders, and the cost of deadlock detection.
+//! stages of their ladders. Also condition variables, a lock of your own, and the cost of deadlock
+//! detection.
 
 mod harness;
+#[expect(dead_code, reason = "its `main` runs the comparison")]
+#[path = "../crates/lockset-compare/examples/own_lock.rs"]
+mod own_lock;
 
 use std::sync::Arc;
 
 use criterion::AxisScale;
-use harness::{Bench, Load};
+use harness::{Bench, Load, THREADS};
 use lockset::{Checked, Mutex};
-use lockset_compare::{Entry, Origin, Place, Primitive, Rival, async_mutexes, mutexes, rwlocks};
+use lockset_compare::{
+    Entry, Origin, Place, Primitive, Rival, async_mutexes, condvars, mutexes, rwlocks,
+};
 use tracing_mutex::stdsync::tracing::Mutex as TracingMutex;
 
 fn main() {
     let mut bench = Bench::new();
     let beside = ["mutex/Mutex", "mutex/std", "mutex/parking_lot"];
     bench.compare_with_ladder("mutex", &mutexes(), &beside);
+    let mut own = own_lock::locks(&[]);
+    own.retain(|lock| lock.origin() == Origin::Yours || beside[1..].contains(&lock.id().as_str()));
+    bench.compare("own-lock", &own, THREADS, AxisScale::Linear);
+    bench.compare("condvar", &condvars(), &[Load::Threads(8)], AxisScale::Linear);
     let shared = [Load::Uncontended, Load::Reading, Load::MostlyRead(2), Load::MostlyRead(8)];
     bench.compare("rwlock", &rwlocks(), &shared, AxisScale::Logarithmic);
-    let tasks = [Load::Uncontended, Load::Tasks(2), Load::Tasks(8)];
+    let tasks = [Load::Uncontended, Load::Tasks(2), Load::Tasks(8), Load::Spawned(100)];
     bench.compare("async-mutex", &async_mutexes(), &tasks, AxisScale::Linear);
     bench.compare("checked", &checked(), &[Load::Uncontended], AxisScale::Linear);
     bench.finish();

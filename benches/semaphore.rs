@@ -11,10 +11,11 @@ fn main() {
     let mut bench = Bench::new();
     let mut all = semaphores();
     // With one permit, a semaphore can be compared with a mutex.
-    bench.compare_with_ladder("semaphore", &all, &["semaphore/Semaphore", "semaphore/tokio"]);
+    bench.compare_with_ladder("semaphore", &all, &["semaphore/Semaphore", "semaphore/Barging"]);
     // The stages are only built with one permit.
     all.retain(|lock| lock.origin() != Origin::Stage);
-    let loads = [Load::Permits(4), Load::Tasks(2), Load::Tasks(8)];
+    let loads =
+        [Load::Permits(4), Load::Awaited, Load::Tasks(2), Load::Tasks(8), Load::Spawned(100)];
     bench.compare("semaphore", &all, &loads, AxisScale::Linear);
     bench.finish();
 }

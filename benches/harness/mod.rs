@@ -1,7 +1,8 @@
 //! Hands the locks of `lockset-compare` to criterion. All bench targets share this module.
 //!
 //! A benchmark's name is `KIND/LOAD/LOCK`, such as `mutex/8 threads/parking_lot`. The locks of one
-//! kind under one load are a group, which criterion draws as one plot.
+//! kind under one load are a group, which criterion draws as one plot. A lock that is made for tasks
+//! is measured only through its future.
 //!
 //! The reported time is that of one section: a lock and an unlock.
 //!
@@ -45,7 +46,8 @@ impl Bench {
         let report = Report::new();
         let criterion = Criterion::default()
             .sample_size(samples as usize)
-            .warm_up_time(span * 7)
+            // Each sample warms its own lock up.
+            .warm_up_time(span * 4)
             .measurement_time(span * samples)
             // With the default of 100,000, the statistics take longer than the measurements.
             .nresamples(2_000)
@@ -73,7 +75,7 @@ impl Bench {
             let mut group = self.criterion.benchmark_group(format!("{kind}/{load}"));
             group.plot_config(PlotConfiguration::default().summary_scale(axis));
             group.sampling_mode(SamplingMode::Flat);
-            for (name, lock) in named(locks).filter(|(_, lock)| lock.supports(&load.scenario())) {
+            for (name, lock) in named(locks, &load.scenario()) {
                 group.bench_function(name, |bencher| {
                     if let Some(check) = self.requirement.take() {
                         check().unwrap_or_else(|error| fail(&error));
@@ -117,6 +119,8 @@ pub(crate) enum Load {
     Uncontended,
     /// One thread locks and unlocks as a reader.
     Reading,
+    /// One task acquires and releases a permit.
+    Awaited,
     /// This many threads compete.
     Threads(u32),
     /// This many threads compete, and one section in ten writes.
@@ -125,6 +129,8 @@ pub(crate) enum Load {
     Permits(u32),
     /// This many tasks of one thread compete. Each task yields once while it holds the lock.
     Tasks(u32),
+    /// The same on a runtime with four threads.
+    Spawned(u32),
 }
 
 impl Load {
@@ -134,11 +140,16 @@ impl Load {
             Self::Reading => (ALONE, Group::Reading),
             Self::Threads(_) | Self::Permits(_) => (CROWD, Group::Contended),
             Self::MostlyRead(_) => (CROWD, Group::Mixed),
-            Self::Tasks(_) => (ALONE, Group::Tasks),
+            Self::Awaited => (ALONE, Group::Awaited),
+            Self::Tasks(_) | Self::Spawned(_) => (ALONE, Group::Tasks),
         };
         scenario.group = group;
         match self {
-            Self::Uncontended | Self::Reading => {}
+            Self::Uncontended | Self::Reading | Self::Awaited => {}
+            Self::Spawned(count) => {
+                scenario.threads = count;
+                scenario.workers = 4;
+            }
             Self::Threads(count) | Self::Tasks(count) => scenario.threads = count,
             Self::Permits(count) => scenario.permits = count,
             Self::MostlyRead(count) => {
@@ -159,13 +170,16 @@ impl fmt::Display for Load {
             Self::MostlyRead(count) => write!(f, "{count} threads, 1 write in 10"),
             Self::Permits(count) => write!(f, "8 threads, {count} permits"),
             Self::Tasks(count) => write!(f, "{count} tasks"),
+            Self::Spawned(count) => write!(f, "{count} tasks on 4 threads"),
+            Self::Awaited => f.write_str("uncontended, awaited"),
         }
     }
 }
 
-/// Returns the locks with their names in the report. Criterion sorts a plot by name, so the names
-/// keep Lockset's locks together, and the stages of a ladder in their order.
-fn named(locks: &[Entry]) -> impl Iterator<Item = (String, &Entry)> {
+/// Returns the locks that are made for a scenario, with their names in the report. Criterion sorts a
+/// plot by name, so the names keep Lockset's locks together, and the stages of a ladder in their
+/// order.
+fn named<'e>(locks: &'e [Entry], scenario: &Scenario) -> impl Iterator<Item = (String, &'e Entry)> {
     let mut stage = 0;
     locks.iter().filter_map(move |lock| {
         let id = lock.id();
@@ -180,7 +194,7 @@ fn named(locks: &[Entry]) -> impl Iterator<Item = (String, &Entry)> {
             }
             _ => name.to_owned(),
         };
-        Some((name, lock))
+        (lock.supports(scenario) && !lock.blocks_in(scenario)).then_some((name, lock))
     })
 }
 
@@ -194,10 +208,6 @@ fn seconds_per_section(lock: &Entry, load: Load, dir: &Path, span: Duration) -> 
     let name = format!("lockset-bench-{:016x}", fastrand::u64(..));
     let outcome = lock.run_for(&load.scenario(), dir, name, span).expect("a supported load");
     let sample = outcome.unwrap_or_else(|fault| fail(&format!("{}, {load}: {fault}", lock.id())));
-    if sample.operations == 0 {
-        // On a busy machine, the time may be over before any contender has run.
-        return seconds_per_section(lock, load, dir, 2 * span);
-    }
     1.0 / sample.rate()
 }
 

@@ -13,7 +13,9 @@ const HOME: &str = "CRITERION_HOME";
 const LIST: &str = "See individual benchmark pages";
 const INTRODUCTION: &str = "<p>Each plot shows the time to lock and unlock once, and each label \
     has the mean. With several threads or tasks, the time is that of the whole run, divided by \
-    their sections. Criterion smooths the samples into a shape, which reaches beyond them: on a \
+    their sections. Locks that serve in order (Fifo, Semaphore, AsyncMutex, tokio, and the fair \
+    mutex of parking_lot) pay for that with throughput, so compare them with each other. \
+    Criterion smooths the samples into a shape, which reaches beyond them: on a \
     logarithmic axis, a long tail to the left means only that the samples vary widely. A lock that \
     the latest run left out shows its earlier samples.</p>";
 
