@@ -289,7 +289,7 @@ impl Entry {
             Extent::Always => true,
             Extent::Full => !is_quick,
             Extent::Near => self.pace != Pace::Server,
-            Extent::NearInFull => !is_quick && self.pace != Pace::Server,
+            Extent::NearInFull | Extent::Variant => !is_quick && self.pace != Pace::Server,
             Extent::Map => {
                 !is_quick && [Primitive::Mutex, Primitive::Semaphore].contains(&self.primitive)
             }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::Result;
 use crate::entry::{Entry, Origin, Primitive, is_called};
 use crate::measure::SHORTEST_RACE;
-use crate::scenario::{Scenario, TABLE};
+use crate::scenario::{Extent, Scenario, TABLE};
 use crate::workload::{self, Workload};
 
 /// The arguments on the command line.
@@ -32,7 +32,8 @@ pub struct Options {
     pub baseline: Option<PathBuf>,
     /// Only the built-in scenarios with these words
     ///
-    /// Such as "uncontended" or "8 threads"
+    /// Such as "uncontended" or "8 threads". Variants of a scenario, such as the further cells of
+    /// a map, are measured only if the words match nothing else
     #[arg(long, value_name = "WORDS")]
     pub scenario: Option<String>,
     /// Measure nothing, but check that two earlier runs agree: no lock that is significantly ahead
@@ -133,8 +134,14 @@ impl Options {
             return workloads.iter().copied().filter(fits).collect();
         }
         let words = self.scenario.as_deref().unwrap_or_default();
-        let is_meant = |it: &Scenario| it.to_string().contains(words) && entry.has(it, !self.full);
-        TABLE.iter().copied().filter(is_meant).collect()
+        let mut all = TABLE.to_vec();
+        all.retain(|it| it.to_string().contains(words));
+        let is_main = |it: &Scenario| ![Extent::Variant, Extent::Map].contains(&it.extent);
+        if self.scenario.is_some() && all.iter().any(is_main) {
+            all.retain(is_main);
+        }
+        all.retain(|it| entry.has(it, !self.full));
+        all
     }
 
     fn kinds(&self) -> Vec<Primitive> {
@@ -167,5 +174,25 @@ impl Options {
              describe your own; there are {}",
             names.join("; ")
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Options, TABLE};
+
+    fn selected(words: &str) -> Vec<String> {
+        let options = Options { scenario: Some(words.into()), full: true, ..Options::default() };
+        let all = crate::everything(&[]).into_iter().flat_map(|lock| options.scenarios(&lock, &[]));
+        all.map(|scenario| scenario.to_string()).collect()
+    }
+
+    #[test]
+    fn each_scenario_is_selected_by_its_name_and_a_variant_only_by_its_own_words() {
+        for name in TABLE.iter().filter(|it| it.hung == 0).map(ToString::to_string) {
+            assert!(selected(&name).contains(&name), "{name}");
+        }
+        assert!(!selected("busy").is_empty());
+        assert!(!selected("8 threads").concat().contains("busy"));
     }
 }

@@ -84,7 +84,10 @@ pub(crate) enum Extent {
     Near,
     /// Only in full runs, and not for locks on a server.
     NearInFull,
-    /// Only in full runs, and only for mutexes and semaphores, which have maps.
+    /// Like `NearInFull`, for a row that varies another. `--scenario` selects it only if its words
+    /// match nothing but variants, so that a few words do not select minutes of work.
+    Variant,
+    /// Like `Variant`, but only for mutexes and semaphores, whose maps it fills.
     Map,
 }
 
@@ -126,8 +129,8 @@ pub const TABLE: &[Scenario] = &[
     row(Group::ContendedProcesses, 4, 20_000, Extent::Always),
     row(Group::ContendedProcesses, 2, 1_000, Extent::Full),
     // Light contention, and a machine that has other work.
-    Scenario { think: 20_000, ..row(Group::Contended, 4, 1_000, Extent::NearInFull) },
-    Scenario { busy: 2, ..row(Group::Contended, 8, 1_000, Extent::NearInFull) },
+    Scenario { think: 20_000, ..row(Group::Contended, 4, 1_000, Extent::Variant) },
+    Scenario { busy: 2, ..row(Group::Contended, 8, 1_000, Extent::Variant) },
     row(Group::Contended, 2, 1_000, Extent::Map),
     row(Group::Contended, 4, 1_000, Extent::Map),
     row(Group::Contended, 32, 1_000, Extent::Map),
