@@ -51,9 +51,10 @@ impl Agreement {
     /// the runs disagree.
     #[must_use]
     pub fn summary(&self) -> String {
-        let (all, compared) = (self.called.len(), self.compared);
+        let compared = self.compared;
         let both = self.called.iter().filter(|called| called.is_by_both()).count();
-        let (one, reversed) = (all - both, self.reversed().count());
+        let one = self.called.len() - both;
+        let reversed = self.reversed().count();
         format!(
             "Of {compared} comparisons with rivals, {both} are significant in both runs and {one} \
              in one only; in {reversed} of these, the runs disagree about which lock is faster."
@@ -109,7 +110,8 @@ fn list<'c>(text: &mut String, title: &str, called: impl Iterator<Item = &'c Cal
     }
     let _ = writeln!(text, "{title} (ours as a multiple of the rival's; *: significant)");
     for Called { what, ratios: [one, other], by: [in_one, in_other] } in called {
-        let (in_one, in_other) = (mark(*in_one), mark(*in_other));
+        let in_one = mark(*in_one);
+        let in_other = mark(*in_other);
         let _ = writeln!(text, "  {one:>8.2}{in_one} {other:>8.2}{in_other}  {what}");
     }
     text.push('\n');
