@@ -9,68 +9,80 @@
 mod introduction {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/01-a-counter-that-forgets.md")]
-mod learn_01_a_counter_that_forgets {}
+#[doc = include_str!("src/course/01-a-counter-that-forgets.md")]
+mod course_01_a_counter_that_forgets {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/02-a-flag-is-not-a-lock.md")]
-mod learn_02_a_flag_is_not_a_lock {}
+#[doc = include_str!("src/course/02-a-flag-is-not-a-lock.md")]
+mod course_02_a_flag_is_not_a_lock {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/03-orderings.md")]
-mod learn_03_orderings {}
+#[doc = include_str!("src/course/03-orderings.md")]
+mod course_03_orderings {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/04-spinning.md")]
-mod learn_04_spinning {}
+#[doc = include_str!("src/course/04-spinning.md")]
+mod course_04_spinning {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/05-sleeping.md")]
-mod learn_05_sleeping {}
+#[doc = include_str!("src/course/05-sleeping.md")]
+mod course_05_sleeping {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/06-condition-variables.md")]
-mod learn_06_condition_variables {}
+#[doc = include_str!("src/course/06-condition-variables.md")]
+mod course_06_condition_variables {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/07-semaphores.md")]
-mod learn_07_semaphores {}
+#[doc = include_str!("src/course/07-deadlock.md")]
+mod course_07_deadlock {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/08-deadlock.md")]
-mod learn_08_deadlock {}
+#[doc = include_str!("src/course/08-build-a-mutex.md")]
+mod course_08_build_a_mutex {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/09-file-locks.md")]
-mod learn_09_file_locks {}
+#[doc = include_str!("src/course/10-readers-and-writers.md")]
+mod course_10_readers_and_writers {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/10-leases.md")]
-mod learn_10_leases {}
+#[doc = include_str!("src/course/11-using-a-semaphore.md")]
+mod course_11_using_a_semaphore {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/11-fencing.md")]
-mod learn_11_fencing {}
+#[doc = include_str!("src/course/12-build-a-semaphore.md")]
+mod course_12_build_a_semaphore {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/12-quorums.md")]
-mod learn_12_quorums {}
+#[doc = include_str!("src/course/13-deadlines-and-tasks.md")]
+mod course_13_deadlines_and_tasks {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/13-choosing.md")]
-mod learn_13_choosing {}
+#[doc = include_str!("src/course/14-file-locks.md")]
+mod course_14_file_locks {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/14-build-a-mutex.md")]
-mod learn_14_build_a_mutex {}
+#[doc = include_str!("src/course/16-leases.md")]
+mod course_16_leases {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/15-a-lock-on-redis.md")]
-mod learn_15_a_lock_on_redis {}
+#[doc = include_str!("src/course/17-a-lock-on-redis.md")]
+mod course_17_a_lock_on_redis {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/learn/16-pauses-and-majorities.md")]
-mod learn_16_pauses_and_majorities {}
+#[doc = include_str!("src/course/18-fencing.md")]
+mod course_18_fencing {}
+
+#[cfg(doctest)]
+#[doc = include_str!("src/course/19-quorums.md")]
+mod course_19_quorums {}
+
+#[cfg(doctest)]
+#[doc = include_str!("src/course/20-pauses-and-majorities.md")]
+mod course_20_pauses_and_majorities {}
+
+#[cfg(doctest)]
+#[doc = include_str!("src/course/21-choosing.md")]
+mod course_21_choosing {}
 
 #[cfg(doctest)]
 #[doc = include_str!("src/the-ladder.md")]
@@ -83,10 +95,6 @@ mod the_trait_family {}
 #[cfg(doctest)]
 #[doc = include_str!("src/the-mutex-to-use.md")]
 mod the_mutex_to_use {}
-
-#[cfg(doctest)]
-#[doc = include_str!("src/readers-and-writers.md")]
-mod readers_and_writers {}
 
 #[cfg(doctest)]
 #[doc = include_str!("src/coming-from.md")]

@@ -13,6 +13,9 @@ use lockset_trace::{History, Recorder, Stamp, SvgOptions};
 /// Marks a block that quotes a file of the workspace. The file's path follows this marker.
 const QUOTED: &str = "<!-- quoted from ";
 
+/// Begins a page that only keeps the address of a released page working.
+const MOVED: &str = "This page is now ";
+
 /// Quotes of Rust code are marked `rs`, because rustdoc would compile a block marked `rust`.
 fn is_quote(language: &str) -> bool {
     ["rs", "lua"].contains(&language)
@@ -42,7 +45,10 @@ fn pages_in(base: &Path, folder: &str) -> Vec<(String, String)> {
 }
 
 /// The folder of the chapters of *Learn*.
-const CHAPTERS: &str = "learn/";
+const CHAPTERS: &str = "course/";
+
+/// The chapter whose blocks are the files of a new crate. The tests of `learn` build that crate.
+const OWN_CRATE: &str = "course/09-test-and-measure.md";
 
 fn docs() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -84,7 +90,7 @@ fn no_snippet_is_ignored() {
 #[test]
 fn every_quote_is_in_the_code() {
     let mut quotes = 0;
-    for (name, page) in pages() {
+    for (name, page) in pages().into_iter().filter(|(name, _)| name != OWN_CRATE) {
         for quoted in page.split(QUOTED).skip(1) {
             let (file, rest) = quoted.split_once(" -->\n```").expect("a block follows");
             let (_, rest) = rest
@@ -161,8 +167,21 @@ fn rust_below(folder: &Path) -> String {
 #[test]
 fn the_summary_lists_every_page() {
     let summary = read(&docs().join("src/SUMMARY.md"));
-    for (name, _) in pages() {
+    for (name, _) in pages().into_iter().filter(|(_, page)| !page.starts_with(MOVED)) {
         assert!(name == "SUMMARY.md" || summary.contains(&format!("]({name})")), "add {name}");
+    }
+}
+
+#[test]
+fn every_page_that_has_moved_has_a_redirect_to_the_same_place() {
+    let config = read(&docs().join("book.toml"));
+    let mut moved = [pages(), pages_in(&docs().join("src"), "learn/")].concat();
+    moved.retain(|(_, page)| page.starts_with(MOVED));
+    assert_eq!(moved.len(), 17);
+    for (name, page) in moved {
+        let target = page.split(['(', ')']).nth(1).expect("a link");
+        let redirect = format!("\"/{name}\" = \"{target}\"").replace(".md", ".html");
+        assert!(config.contains(&redirect), "book.toml lacks {redirect}");
     }
 }
 

@@ -40,6 +40,10 @@ fn candidate(dir: &Path, number: u32) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+fn name(leader: &Leader) -> &str {
+    leader.note.as_deref().unwrap_or_default()
+}
+
 pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     if let Some((dir, number)) = workers::this() {
         return candidate(&dir, number);
@@ -59,20 +63,20 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
         }
     };
     let mut take = |leader: &Leader| -> Result<Worker, Box<dyn Error>> {
-        let number: usize = leader.note.as_deref().unwrap_or_default().parse()?;
+        let number: usize = name(leader).parse()?;
         Ok(candidates[number].take().ok_or("this candidate has led before")?)
     };
 
     let first = next()?;
-    println!("candidate {:?} leads in term {}, and is killed", first.note, first.term);
+    println!("candidate {} leads in term {}, and is killed", name(&first), first.term);
     take(&first)?.kill()?;
 
     let second = next()?;
-    println!("candidate {:?} leads in term {}, and resigns", second.note, second.term);
+    println!("candidate {} leads in term {}, and resigns", name(&second), second.term);
     take(&second)?.join()?;
 
     let third = next()?;
-    println!("candidate {:?} leads in term {}", third.note, third.term);
+    println!("candidate {} leads in term {}", name(&third), third.term);
     take(&third)?.join()?;
     assert!(first.term < second.term && second.term < third.term, "terms only rise");
     Ok(())

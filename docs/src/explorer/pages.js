@@ -56,7 +56,7 @@
       rank: 2,
       linkTo: (address, ...children) => el('a', { href: `#${address}` }, ...children),
       aside: ({ level }) => (
-        el('a', { href: new URL(`learn/${level.chapter}.html`, book) }, `Chapter ${chapterOf(level)}`)
+        el('a', { href: new URL(`course/${level.chapter}.html`, book) }, `Chapter ${chapterOf(level)}`)
       ),
       onward(level) {
         const next = levels[levels.indexOf(level) + 1];

@@ -1,4 +1,4 @@
-//! Tests the form of the chapters in `docs/src/learn`.
+//! Tests the form of the chapters in `docs/src/course`.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use crate::root;
 /// Returns the name, without `.md`, and the text of each chapter, in their order.
 pub(crate) fn chapters() -> Vec<(String, String)> {
     let mut chapters = Vec::new();
-    for entry in fs::read_dir(root().join("docs/src/learn")).unwrap() {
+    for entry in fs::read_dir(root().join("docs/src/course")).unwrap() {
         let entry = entry.unwrap();
         if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".md") {
             let page = fs::read_to_string(entry.path()).unwrap();
@@ -17,12 +17,9 @@ pub(crate) fn chapters() -> Vec<(String, String)> {
         }
     }
     chapters.sort();
-    assert!(chapters.len() >= LESSONS, "some chapters are missing");
+    assert!(!chapters.is_empty(), "found no chapters");
     chapters
 }
-
-/// The number of chapters that teach one idea each. The builds follow them.
-const LESSONS: usize = 13;
 
 /// Returns the title and the text of each section.
 fn sections(page: &str) -> Vec<(&str, &str)> {
@@ -72,27 +69,40 @@ fn every_level_of_the_explorer_is_in_its_chapter() {
 }
 
 #[test]
-fn every_lesson_has_the_same_form() {
-    const FORM: [&str; 7] = [
-        "It fails",
-        "Fix it",
-        "Build it",
-        "Check it",
-        "Measure it",
-        "Your turn",
-        "Further reading",
-    ];
-    for (name, page) in &chapters()[..LESSONS] {
-        let sections = sections(page);
-        assert_eq!(sections.iter().map(|(title, _)| *title).collect::<Vec<_>>(), FORM, "{name}");
-        for (title, text) in sections {
-            let needed = match title {
-                "It fails" | "Measure it" => "$ cargo learn --lab ",
-                "Build it" => "```rust",
-                "Your turn" => "`cargo learn ",
-                _ => " ",
-            };
-            assert!(text.contains(needed), "{name} lacks {needed:?} under {title:?}");
-        }
+fn every_chapter_has_its_number_and_a_link_to_the_next() {
+    let summary = fs::read_to_string(root().join("docs/src/SUMMARY.md")).unwrap();
+    let mut entries = summary.lines().filter(|line| line.contains("(course/"));
+    let mut previous: Option<String> = None;
+    for (number, (name, page)) in (1..).zip(chapters()) {
+        assert!(name.starts_with(&format!("{number:02}-")), "{name}");
+        let title = page.lines().next().unwrap().strip_prefix(&format!("# {number}. "));
+        let title = title.unwrap_or_else(|| panic!("the title of {name} lacks its number"));
+        assert_eq!(entries.next().unwrap(), format!("{number}. [{title}](course/{name}.md)"));
+        let link = format!("Next: [{number}. {title}]({name}.md)\n");
+        assert!(previous.is_none_or(|page| page.ends_with(&link)), "no chapter ends with {link}");
+        previous = Some(page);
+    }
+}
+
+/// mdBook would hide such a line, but a code host shows it.
+#[test]
+fn no_snippet_has_a_hidden_line() {
+    for (name, page) in chapters() {
+        assert!(!page.contains("\n# "), "{name}");
+    }
+}
+
+#[test]
+fn every_term_of_the_glossary_is_in_the_chapter_that_it_links_to() {
+    let glossary = fs::read_to_string(root().join("docs/src/glossary.md")).unwrap();
+    let rows: Vec<_> = glossary.lines().filter_map(|line| line.strip_prefix("| [")).collect();
+    assert!(!rows.is_empty(), "found no terms");
+    let chapters = chapters();
+    for row in rows {
+        let (term, link) = row.split_once("](course/").unwrap();
+        let (name, page) = chapters.iter().find(|(name, _)| link.starts_with(name)).unwrap();
+        let bold = format!("**{}", term.to_lowercase());
+        let is_defined = page.replace('\n', " ").to_lowercase().contains(&bold);
+        assert!(is_defined, "{name} does not have {term:?} in bold");
     }
 }

@@ -18,7 +18,29 @@ pub(crate) fn spinning(page: &str) -> Result<Chart> {
     Ok(Chart { title: "What a ticket gains, and what it costs".to_owned(), groups })
 }
 
-/// Returns the chart of chapter 13.
+/// Returns the chart of chapter 9, from rows like `locks/std/4  time:  [64 ns 66 ns 67 ns]`.
+pub(crate) fn criterion(page: &str) -> Result<Chart> {
+    let mut groups = vec![group("1 thread", "ns", &[]), group("4 threads", "ns", &[])];
+    for row in page.lines().filter_map(|line| line.strip_prefix("locks/")) {
+        let words: Vec<_> = row.split([' ', '/']).filter(|word| !word.is_empty()).collect();
+        let [name, threads @ ("1" | "4"), "time:", _, _, time, "ns", ..] = words[..] else {
+            return Err(format!("{row:?} is not a time in ns for 1 or 4 threads").into());
+        };
+        let bar = Bar { is_highlighted: name == "mine", ..Bar::new(name, time.parse()?) };
+        groups[usize::from(threads == "4")].bars.push(bar);
+    }
+    Ok(Chart { title: "Time for one turn; less is better".to_owned(), groups })
+}
+
+/// Returns the chart of chapter 10.
+pub(crate) fn readers(page: &str) -> Result<Chart> {
+    let (_, measured) = page.split_once("## Measure it").ok_or("the page measures nothing")?;
+    let times: [Bar; 4] = bars(measured, " ns")?;
+    let groups = vec![group("Long", "ns", &times[..2]), group("Short", "ns", &times[2..])];
+    Ok(Chart { title: "Time per read, with two readers".to_owned(), groups })
+}
+
+/// Returns the chart of chapter 21.
 pub(crate) fn costs(page: &str) -> Result<Chart> {
     let mut times: [Bar; 4] = bars(page, " ns")?;
     times[0].is_highlighted = true;

@@ -1,4 +1,4 @@
-//! The lost grant of chapter 8, which has no level in the explorer: a model of a semaphore whose
+//! The lost grant of chapter 13, which has no level in the explorer: a model of a semaphore whose
 //! waiter only returns after a timeout, and a search for the shortest run that loses the permit.
 
 use std::collections::VecDeque;

@@ -9,6 +9,7 @@ mod links;
 mod lost_grant;
 mod pictures;
 mod replay;
+mod transcript;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use explorer::picture::Chart;
 
 use crate::replay::{Holder, Replay};
-use crate::{Result, figures, lost_grant, root};
+use crate::{Result, figures, lost_grant, root, transcript};
 
 /// Writes each picture that is missing or out of date.
 pub(crate) fn write() -> Result<()> {
@@ -23,10 +23,12 @@ enum Source {
     Replay(Replay),
     /// The chapter's name, and the function that reads the chart from its text.
     Figures(&'static str, fn(&str) -> Result<Chart>),
+    /// The chapter's name.
+    Transcript(&'static str),
     LostGrant,
 }
 
-/// The name of each file in `docs/src/learn/pictures`, without `.svg`, and its source.
+/// The name of each file in `docs/src/course/pictures`, without `.svg`, and its source.
 const PICTURES: &[(&str, Source)] = &[
     (
         "01-lost-update",
@@ -87,21 +89,7 @@ const PICTURES: &[(&str, Source)] = &[
         }),
     ),
     (
-        "07-starvation",
-        Source::Replay(Replay {
-            title: "A large request starves",
-            program: "semaphore",
-            schedule: "1 3 2! 1 1! 2 2!",
-            claim: "have passed Thread 3",
-            columns: &["1", "2", "3"],
-            holder: Holder::Before("release"),
-            holding: "has a permit",
-            sleeping: "waits for both permits",
-            ..Replay::PLAIN
-        }),
-    ),
-    (
-        "08-deadlock",
+        "07-deadlock",
         Source::Replay(Replay {
             title: "Transfers from a to b, b to c, and c to a",
             program: "deadlock",
@@ -115,9 +103,26 @@ const PICTURES: &[(&str, Source)] = &[
             ..Replay::PLAIN
         }),
     ),
-    ("08-lost-grant", Source::LostGrant),
+    ("09-criterion", Source::Figures("09-test-and-measure", figures::criterion)),
+    ("10-readers", Source::Figures("10-readers-and-writers", figures::readers)),
     (
-        "09-removed-file",
+        "12-starvation",
+        Source::Replay(Replay {
+            title: "A large request starves",
+            program: "semaphore",
+            schedule: "1 3 2! 1 1! 2 2!",
+            claim: "have passed Thread 3",
+            columns: &["1", "2", "3"],
+            rewordings: &[("joins the queue", "finds too few, and falls asleep")],
+            holder: Holder::Before("release"),
+            holding: "has a permit",
+            sleeping: "waits for both permits",
+            ..Replay::PLAIN
+        }),
+    ),
+    ("13-lost-grant", Source::LostGrant),
+    (
+        "14-removed-file",
         Source::Replay(Replay {
             title: "Two files with one name",
             program: "removed-file",
@@ -131,8 +136,9 @@ const PICTURES: &[(&str, Source)] = &[
             ..Replay::PLAIN
         }),
     ),
+    ("15-lost-update", Source::Transcript("15-locks-in-a-database")),
     (
-        "10-dead-holder",
+        "16-dead-holder",
         Source::Replay(Replay {
             title: "A dead holder",
             program: "lease",
@@ -151,7 +157,7 @@ const PICTURES: &[(&str, Source)] = &[
         }),
     ),
     (
-        "11-stale-write",
+        "18-stale-write",
         Source::Replay(Replay {
             title: "A stale write",
             program: "fencing:check",
@@ -171,7 +177,7 @@ const PICTURES: &[(&str, Source)] = &[
         }),
     ),
     (
-        "12-failover",
+        "19-failover",
         Source::Replay(Replay {
             title: "A replica takes over",
             program: "failover",
@@ -184,7 +190,7 @@ const PICTURES: &[(&str, Source)] = &[
         }),
     ),
     (
-        "12-majority",
+        "19-majority",
         Source::Replay(Replay {
             title: "Two clients ask the servers a, b and c",
             program: "failover:majority",
@@ -193,17 +199,16 @@ const PICTURES: &[(&str, Source)] = &[
             ..Replay::PLAIN
         }),
     ),
-    ("13-costs", Source::Figures("13-choosing", figures::costs)),
+    ("21-costs", Source::Figures("21-choosing", figures::costs)),
 ];
 
 impl Source {
     fn draw(&self) -> Result<String> {
+        let page = |name| fs::read_to_string(root().join(format!("docs/src/course/{name}.md")));
         Ok(match self {
             Self::Replay(replay) => replay.timeline()?.to_svg(),
-            Self::Figures(chapter, chart) => {
-                let page = root().join(format!("docs/src/learn/{chapter}.md"));
-                chart(&fs::read_to_string(page)?)?.to_svg()
-            }
+            Self::Figures(chapter, chart) => chart(&page(chapter)?)?.to_svg(),
+            Self::Transcript(chapter) => transcript::lost_update(&page(chapter)?)?.to_svg(),
             Self::LostGrant => lost_grant::timeline()?.to_svg(),
         })
     }
@@ -214,7 +219,7 @@ fn out_of_date() -> Result<Vec<(PathBuf, String)>> {
     let mut pictures = Vec::new();
     for (name, source) in PICTURES {
         let svg = source.draw().map_err(|error| format!("cannot draw {name}.svg: {error}"))?;
-        let path = root().join(format!("docs/src/learn/pictures/{name}.svg"));
+        let path = root().join(format!("docs/src/course/pictures/{name}.svg"));
         // Git may have changed the line endings.
         if !fs::read_to_string(&path).is_ok_and(|kept| kept.lines().eq(svg.lines())) {
             pictures.push((path, svg));

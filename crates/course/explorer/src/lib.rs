@@ -55,7 +55,7 @@ pub struct Level {
     pub name: &'static str,
     /// The level's name for readers.
     pub title: &'static str,
-    /// The level's chapter: the name of its file in `docs/src/learn`, without `.md`.
+    /// The level's chapter: the name of its file in `docs/src/course`, without `.md`.
     pub chapter: &'static str,
     /// What the program is meant to do.
     pub story: &'static str,

@@ -1,6 +1,6 @@
 //! Build: an account that loses no update and never pays more than it has.
 //!
-//! Every access below is locked, and the account is still wrong. Mend `deposit` and `withdraw`.
+//! Every access below is locked, and the account is still wrong. Fix `deposit` and `withdraw`.
 //! This `lock` returns the guard itself, so it needs no `unwrap`.
 //!
 //! Any amount may come, from 0 up, but no balance grows beyond `u32::MAX`. Threads may share only

@@ -1,6 +1,6 @@
 //! Build: a lock that never has two threads inside.
 //!
-//! This one checks the flag and sets it in two steps. Mend `lock`. Pass `SeqCst` to each atomic
+//! This one checks the flag and sets it in two steps. Fix `lock`. Pass `SeqCst` to each atomic
 //! operation; the next chapter says what that means.
 //!
 //! Threads may share only the types of `learn::sync`, without `unsafe`. The judge runs up to five

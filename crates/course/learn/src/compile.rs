@@ -241,7 +241,7 @@ fn source(answers: &[(&Exercise, &Path)], stage: Stage) -> String {
     };
     let mut arms = String::new();
     for (index, (exercise, path)) in answers.iter().enumerate() {
-        let file = exercise.file;
+        let file = path.file_name().unwrap_or_default();
         let call = match (&exercise.judge, stage) {
             (Judge::Mutex(_), Stage::Race) => {
                 modules += &BORROWING.replace("ANSWER", &format!("answer{index}"));

@@ -26,7 +26,7 @@ learn = "run --manifest-path ../Cargo.toml --package learn --"
 /// Fails if a file cannot be written.
 pub fn prepare(folder: &Path) -> io::Result<()> {
     let path = folder.join("Cargo.toml");
-    let manifest = manifest();
+    let manifest = manifest(folder);
     if fs::read(&path)
         .is_ok_and(|old| old == manifest.as_bytes() || !old.starts_with(MARK.as_bytes()))
     {
@@ -41,7 +41,7 @@ pub fn prepare(folder: &Path) -> io::Result<()> {
     fs::write(path, manifest)
 }
 
-fn manifest() -> String {
+fn manifest(folder: &Path) -> String {
     // A string of JSON is one of TOML too.
     let learn = serde_json::Value::from(env!("CARGO_MANIFEST_DIR"));
     let mut manifest = format!(
@@ -54,7 +54,7 @@ fn manifest() -> String {
             manifest,
             "\n[[example]]\nname = \"exercise-{}\"\npath = \"{}\"\ncrate-type = [\"lib\"]\n",
             exercise.name(),
-            exercise.file
+            exercise.path_in(folder).file_name().unwrap_or_default().display()
         );
     }
     manifest

@@ -4,6 +4,7 @@
 //! story of a failure. It tries the smallest tests first, because they give the shortest stories.
 
 mod account;
+mod barrier;
 mod files;
 mod history;
 mod leases;
@@ -23,20 +24,21 @@ mod transfer;
 use std::process::ExitCode;
 
 pub use account::account;
+pub use barrier::{barrier, rendezvous};
 pub use files::file_lock;
 #[cfg(target_os = "linux")]
 pub use files::flock;
 pub use leases::{Leases, leases};
 pub use locks::{RawLock, orderings, sleeping, swap, ticket};
 pub use mutex::{Content, Impl, StaysHere, mutex};
-pub use queue::queue;
+pub use queue::{buffer, queue};
 pub use quorum::quorum;
 pub use semaphore::{semaphore, timeout};
 pub use store::store;
 pub use test::test;
 pub use transfer::transfer;
 
-use crate::model::{MOST_RUNS, Rules, Wakes, explore};
+use crate::model::{MOST_RUNS, Rules, Scope, Wakes, explore, waits_for_permit};
 use crate::story::{self, Story, fail};
 
 /// How often a test of one thread uses what it tests: more often than 16 bits can count.
@@ -88,6 +90,14 @@ fn retell(failure: Story, remark: &str) -> ! {
     let sentence = format!("{}. {remark}", failure.sentence.trim_end().trim_end_matches('.'));
     story::with(|story| *story = failure);
     fail(sentence.trim_end())
+}
+
+/// Lets Thread 1 run until it has to wait, and fails unless it waits for a semaphore.
+fn expect_wait_for_permit(scope: &Scope) {
+    scope.settle();
+    if !waits_for_permit(1) {
+        fail("In this exercise, Thread 1 has to wait in the `acquire` of a `Semaphore`.");
+    }
 }
 
 /// Returns all lists of this length whose items are from `choices`.

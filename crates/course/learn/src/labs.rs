@@ -12,7 +12,7 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::atomic::Ordering::{self, Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Barrier, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Barrier, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 use std::{env, process, thread};
 
@@ -30,23 +30,29 @@ use crate::planted::{Bug, Lock};
 mod solutions {
     #[path = "01-account.rs"]
     mod account;
-    #[path = "09-flock.rs"]
+    #[path = "11-barrier.rs"]
+    mod barrier;
+    #[path = "11-buffer.rs"]
+    mod buffer;
+    #[path = "14-flock.rs"]
     mod flock;
-    #[path = "10-lease.rs"]
+    #[path = "16-lease.rs"]
     pub(super) mod lease;
-    #[path = "12-majority.rs"]
+    #[path = "19-majority.rs"]
     pub(super) mod majority;
-    #[path = "14-mutex.rs"]
+    #[path = "08-mutex.rs"]
     mod mutex;
-    #[path = "08-order.rs"]
+    #[path = "07-order.rs"]
     mod order;
     #[path = "03-orderings.rs"]
     mod orderings;
     #[path = "06-queue.rs"]
     mod queue;
-    #[path = "07-semaphore.rs"]
+    #[path = "11-rendezvous.rs"]
+    mod rendezvous;
+    #[path = "12-semaphore.rs"]
     mod semaphore;
-    #[path = "11-store.rs"]
+    #[path = "18-store.rs"]
     mod store;
     #[path = "02-swap.rs"]
     mod swap;
@@ -56,17 +62,29 @@ mod solutions {
     mod three_states;
     #[path = "04-ticket.rs"]
     mod ticket;
-    #[path = "08-timeout.rs"]
+    #[path = "13-timeout.rs"]
     mod timeout;
 }
 
 /// Returns the experiment of a chapter, which returns its report.
 pub fn lab(chapter: usize) -> Option<fn() -> io::Result<String>> {
-    let labs: [fn() -> io::Result<String>; 13] = [
-        counter, flag, orderings, spinning, sleeping, condvar, semaphore, deadlock, files, leases,
-        fencing, quorums, costs,
-    ];
-    labs.get(chapter.checked_sub(1)?).copied()
+    Some(match chapter {
+        1 => counter,
+        2 => flag,
+        3 => orderings,
+        4 => spinning,
+        5 => sleeping,
+        6 => condvar,
+        7 => deadlock,
+        10 => readers,
+        12 => semaphore,
+        14 => files,
+        16 => leases,
+        18 => fencing,
+        19 => quorums,
+        21 => costs,
+        _ => return None,
+    })
 }
 
 /// Lays out rows of a label and a figure.
@@ -307,6 +325,50 @@ fn condvar() -> io::Result<String> {
     ])
 }
 
+fn readers() -> io::Result<String> {
+    use lockset_mutex::ladder::{InTurn, ReadersFirst, WritersFirst};
+
+    /// Lets each reader enter before the last one leaves, while a writer waits.
+    fn overlap<R: lock_api::RawRwLock + Sync>() -> String {
+        let lock = lock_api::RwLock::<R, _>::new(());
+        let start = Barrier::new(2);
+        thread::scope(|scope| {
+            let mut reader = lock.read();
+            scope.spawn(|| {
+                start.wait();
+                drop(lock.write());
+            });
+            start.wait();
+            let end = Instant::now() + Duration::from_secs(1);
+            while Instant::now() < end {
+                let Some(next) = lock.try_read() else { return "the writer gets in".to_owned() };
+                drop(std::mem::replace(&mut reader, next));
+            }
+            "the writer still waits after 1 s".to_owned()
+        })
+    }
+
+    /// Returns the time per read, while two threads read this often each.
+    fn two_readers(reads: u32, read: impl Fn() -> u64 + Sync) -> String {
+        let start = Instant::now();
+        together(2, |_| (0..reads).for_each(|_| _ = black_box(read())));
+        format!("{:.1} ns", start.elapsed().as_secs_f64() * 1e9 / f64::from(2 * reads))
+    }
+
+    let mutex = Mutex::new(vec![1_u64; 100_000]);
+    let rwlock = RwLock::new(vec![1_u64; 100_000]);
+    let read = || rwlock.read().unwrap_or_else(PoisonError::into_inner);
+    report(&[
+        ("readers first", overlap::<ReadersFirst>()),
+        ("writers first", overlap::<WritersFirst>()),
+        ("in turn", overlap::<InTurn>()),
+        ("Mutex, long reads", two_readers(5000, || lock(&mutex).iter().sum())),
+        ("RwLock, long reads", two_readers(5000, || read().iter().sum())),
+        ("Mutex, short reads", two_readers(3 * MILLION, || lock(&mutex)[0])),
+        ("RwLock, short reads", two_readers(3 * MILLION, || read()[0])),
+    ])
+}
+
 fn semaphore() -> io::Result<String> {
     use lockset_semaphore::ladder::{Calls, FifoQueue, MutexCondvar, RawSemaphore};
 
@@ -395,7 +457,7 @@ fn files() -> io::Result<String> {
         with_file(|path| {
             fs::write(path, [0; 8])?;
             let mut command = process::Command::new(env::current_exe()?);
-            command.args(["--lab", "9"]).env(COUNTER, path).stdin(process::Stdio::piped());
+            command.args(["--lab", "14"]).env(COUNTER, path).stdin(process::Stdio::piped());
             let mut children = [command.spawn()?, command.spawn()?];
             for mut input in children.iter_mut().filter_map(|child| child.stdin.take()) {
                 input.write_all(how.as_bytes())?;

@@ -65,7 +65,11 @@ fn run() -> Result<ExitCode> {
     }
     if action.as_deref() == Some("--lab") {
         let lab = name.and_then(|name| name.parse().ok()).and_then(learn::labs::lab);
-        let lab = lab.ok_or("--lab needs the number of a chapter, from 1 to 13")?;
+        let lab = lab.ok_or_else(|| {
+            let chapters = (1..=CHAPTERS.len()).filter(|it| learn::labs::lab(*it).is_some());
+            let chapters: Vec<_> = chapters.map(|number| number.to_string()).collect();
+            format!("--lab needs a chapter that has an experiment: {}", chapters.join(", "))
+        })?;
         return Ok(say(&lab().map_err(|error| format!("the experiment failed: {error}"))?));
     }
     let mut desk = Desk { folder, library: None };
@@ -139,7 +143,7 @@ impl Desk {
     }
 
     fn path(&self, exercise: &Exercise) -> PathBuf {
-        self.folder.join(exercise.file)
+        exercise.path_in(&self.folder)
     }
 
     fn solved(&self) -> Vec<String> {
@@ -148,7 +152,7 @@ impl Desk {
     }
 
     fn is_solved(&self, exercise: &Exercise) -> bool {
-        self.solved().iter().any(|name| name == exercise.name())
+        self.solved().iter().any(|name| exercise.is_named(name))
     }
 
     #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
@@ -157,7 +161,7 @@ impl Desk {
             return Ok(());
         }
         let mut solved = self.solved();
-        solved.retain(|name| name != exercise.name());
+        solved.retain(|name| !exercise.is_named(name));
         solved.extend(is_right.then(|| exercise.name().to_owned()));
         let path = self.folder.join(PROGRESS);
         fs::write(&path, solved.join("\n") + "\n").map_err(|error| cannot("write", &path, &error))
@@ -186,7 +190,8 @@ impl Desk {
     fn choose(&self, name: &str) -> Result<&'static Exercise> {
         let stem = Path::new(name).file_stem().and_then(|stem| stem.to_str()).unwrap_or(name);
         let fits = |exercise: &&Exercise| {
-            [exercise.name(), &exercise.name()[3..]].contains(&stem)
+            exercise.is_named(stem)
+                || stem == &exercise.name()[3..]
                 || name.parse() == Ok(exercise.chapter())
         };
         let chosen = EXERCISES.iter().filter(fits).min_by_key(|exercise| self.is_solved(exercise));
@@ -208,11 +213,14 @@ impl Desk {
     fn heading(&self, exercise: &Exercise) -> String {
         let path = self.path(exercise);
         let here = env::current_dir().unwrap_or_default();
+        let pages = exercise.reading().map(|chapter| {
+            format!("  read  docs/src/course/{}.md, or `cargo book`\n", CHAPTERS[chapter - 1])
+        });
         format!(
-            "{}\n{}\n\n  read  docs/src/learn/{}.md, or `cargo book`\n  edit  {}\n\n",
+            "{}\n{}\n\n{}  edit  {}\n\n",
             exercise.name(),
             exercise.task(),
-            CHAPTERS[exercise.chapter() - 1],
+            pages.collect::<String>(),
             path.strip_prefix(here).unwrap_or(&path).display()
         )
     }

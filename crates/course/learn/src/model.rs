@@ -307,6 +307,11 @@ enum State {
         word: usize,
         holder: usize,
     },
+    /// The thread waits for a permit of the semaphore with this name.
+    Acquiring {
+        word: usize,
+        name: &'static str,
+    },
     Settling,
     Joining,
     Done,
@@ -496,6 +501,11 @@ fn fail_if_stuck() {
     if let Some(sentence) = sentence {
         fail(sentence);
     }
+}
+
+/// Returns whether a thread waits for a permit of a semaphore.
+pub(crate) fn waits_for_permit(thread: usize) -> bool {
+    world(|world| matches!(world.threads[thread].state, State::Acquiring { .. }))
 }
 
 /// Returns how often this run has called the kernel, to wait on a futex or to wake a thread.

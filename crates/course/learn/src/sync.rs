@@ -1,4 +1,4 @@
-//! Atomics, a futex, a mutex and a condition variable whose steps the judge controls.
+//! Atomics, a futex, a mutex, a condition variable and a semaphore whose steps the judge controls.
 //!
 //! The atomics have the methods of std's. [`Mutex`] and [`Condvar`] have those of Lockset's, so
 //! `lock` returns the guard without a `Result`. No constructor is `const`.
@@ -464,6 +464,38 @@ impl Default for Condvar {
 impl Debug for Condvar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Condvar")
+    }
+}
+
+/// A number of permits. Its waiters are served in no order, and a newcomer may pass them.
+pub struct Semaphore {
+    word: Word,
+    name: &'static str,
+}
+
+impl Semaphore {
+    /// Creates a semaphore with this many free permits.
+    #[track_caller]
+    pub fn new(permits: usize) -> Self {
+        Self { word: Word::new(permits as u64), name: name_or("semaphore") }
+    }
+
+    /// Waits until a permit is free, and takes it.
+    #[track_caller]
+    pub fn acquire(&self) {
+        self.word.acquire(self.name, Location::caller());
+    }
+
+    /// Adds a permit. The caller need not have acquired one.
+    #[track_caller]
+    pub fn release(&self) {
+        self.word.release(self.name, Location::caller());
+    }
+}
+
+impl Debug for Semaphore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Semaphore")
     }
 }
 

@@ -21,6 +21,9 @@ pub(crate) const FOR_BUILDS: &[Requirement] = &[
 pub(crate) const REDIS: &[Requirement] =
     &[Requirement("redis-server", Needed::Program("redis-server"))];
 
+/// The server of the book's transcripts.
+pub(crate) const POSTGRES: &[Requirement] = &[Requirement("postgresql", Needed::Postgres)];
+
 /// What the check of an installed command needs: etcd, and certificates for it.
 pub(crate) const FOR_INSTALLS: &[Requirement] = &[
     Requirement("etcd-server", Needed::Program("etcd")),

@@ -115,7 +115,8 @@ enum Part {
     Protocols,
     /// Hundreds of random runs of the remote locks in a simulated network.
     Seeds,
-    /// The exercises of the book: each judge's verdict on right and wrong answers.
+    /// The exercises of the book: each judge's verdict on right and wrong answers. Also the printed
+    /// steps that test and measure the reader's mutex in a new crate.
     Learn,
     /// Known bugs, planted one at a time: a model must refute each.
     Mutants,
@@ -147,7 +148,7 @@ enum Part {
     /// Windows under Wine, and the types for other targets: `cargo xtask platforms`. Only with
     /// `--deep` does it include sqlx and etcd-client, and TLS under Wine.
     Platforms,
-    /// The built book: its links, and the explorer in a browser.
+    /// The built book: its links, the explorer in a browser, and its transcripts on PostgreSQL.
     Book,
     /// Every memory ordering, weakened: a model must fail, or a review explain why none does.
     /// (deep)
@@ -191,7 +192,7 @@ impl Part {
             Self::Asan => Inputs::new(asan::PACKAGES, &[asan::MUTANT]),
             Self::Protocols | Self::DeeperProtocols => Inputs::new(&["protocols"], &[]),
             Self::Seeds | Self::DeeperSeeds => Inputs::new(&["simulation"], &[]),
-            Self::Learn => Inputs::new(&["learn"], &["docs/src/learn"]),
+            Self::Learn => Inputs::new(&["learn"], &["docs/src/course"]),
             Self::Mutants => mutants::inputs(),
             Self::Promises | Self::Upgrade | Self::Scripts => {
                 Inputs::new(&["compat", "lockset-cli"], &[])
@@ -220,8 +221,8 @@ impl Part {
     /// Returns the Debian packages that the part needs.
     fn requirements(self) -> &'static [&'static [Requirement]] {
         use packages::{
-            BROWSER, FOR_BUILDS, FOR_INSTALLS, FOR_INSTRUCTIONS, FOR_PROMISES, FOR_TESTS, REDIS,
-            SERVERS,
+            BROWSER, FOR_BUILDS, FOR_INSTALLS, FOR_INSTRUCTIONS, FOR_PROMISES, FOR_TESTS, POSTGRES,
+            REDIS, SERVERS,
         };
         match self {
             Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER, FOR_INSTRUCTIONS],
@@ -231,7 +232,7 @@ impl Part {
             Self::Semver | Self::Features | Self::Lowest => &[FOR_BUILDS],
             Self::Packages => &[FOR_INSTALLS],
             Self::Learn | Self::Benches => &[REDIS],
-            Self::Book => &[BROWSER],
+            Self::Book => &[BROWSER, POSTGRES],
             _ => &[],
         }
     }
@@ -266,7 +267,9 @@ impl Part {
             Self::Benches => bench::prove_criterion(),
             Self::Platforms if args.deep => platforms::prove(platforms::ALL),
             Self::Platforms => platforms::prove(platforms::CHEAP),
-            Self::Book => count(&["--package", "book", "--test", "built"], &[]),
+            Self::Book => {
+                count(&["--package", "book", "--test", "built", "--test", "database"], &[])
+            }
             Self::Orderings if args.write => orderings::run(&args.file, Table::Write),
             Self::Orderings => orderings::run(&args.file, Table::Compare),
             Self::Survivors => survivors::run(&args.file),
@@ -337,7 +340,7 @@ mod tests {
                 "slow seeds mutants promises upgrade scripts semver packages features lowest benches \
                  platforms",
             ),
-            ("docs/src/learn/01-a-counter-that-forgets.md", "learn platforms book"),
+            ("docs/src/course/01-a-counter-that-forgets.md", "learn platforms book"),
             ("docs/src/run.md", "slow platforms book"),
             ("crates/dev/protocols/src/lib.rs", "protocols platforms"),
             ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches platforms"),

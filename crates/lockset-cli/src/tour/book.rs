@@ -7,7 +7,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 /// A file that marks the root of Lockset's sources.
-const MARK: &str = "docs/src/learn/01-a-counter-that-forgets.md";
+const MARK: &str = "docs/src/course/01-a-counter-that-forgets.md";
 /// The folder into which `cargo book` builds, relative to that root.
 const BUILT: &str = "target/book";
 
@@ -32,7 +32,7 @@ impl Book {
         self.sources.as_deref()
     }
 
-    /// Returns the URL of a page such as `learn/11-fencing`, or `None` if that page is not built.
+    /// Returns the URL of a page such as `course/18-fencing`, or `None` if that page is not built.
     ///
     /// Inside the sources, the URL is relative. So it also works if the browser reaches the folder
     /// by another path, such as through a web server or from outside of a container.
@@ -74,8 +74,8 @@ mod tests {
         let summary = std::fs::read_to_string(root.join("docs/src/SUMMARY.md")).unwrap();
         for step in Step::value_variants() {
             let (title, name) = step.chapter();
-            let (_, title) = title.split_once(". ").unwrap();
-            let entry = format!("[{title}](learn/{name}.md)");
+            let (number, title) = title.split_once(". ").unwrap();
+            let entry = format!("\n{number}. [{title}](course/{name}.md)");
             assert!(summary.contains(&entry), "the book has no chapter {entry}");
         }
     }

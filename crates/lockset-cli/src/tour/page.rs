@@ -106,7 +106,7 @@ fn section(f: &mut Formatter<'_>, parts: &[Record], book: &Book) -> fmt::Result 
 /// the section that says how to build it.
 fn chapter(step: Step, book: &Book) -> String {
     let (title, name) = step.chapter();
-    match book.url(&format!("learn/{name}")) {
+    match book.url(&format!("course/{name}")) {
         Some(url) => format!("<a href=\"{url}\">{title}</a>"),
         None => format!("{title} (<a href=\"#book\">how to open the book</a>)"),
     }

@@ -59,14 +59,14 @@ impl Step {
         }
     }
 
-    /// Returns the title of the book's chapter on this step, and its file in `docs/src/learn`.
+    /// Returns the title of the book's chapter on this step, and its file in `docs/src/course`.
     pub(crate) fn chapter(self) -> (&'static str, &'static str) {
         match self {
             Self::None | Self::Mutex => ("1. A counter that forgets", "01-a-counter-that-forgets"),
-            Self::Semaphore => ("7. Semaphores", "07-semaphores"),
-            Self::File => ("9. File locks", "09-file-locks"),
-            Self::Remote => ("10. Leases", "10-leases"),
-            Self::Lease => ("11. Fencing", "11-fencing"),
+            Self::Semaphore => ("11. Using a semaphore", "11-using-a-semaphore"),
+            Self::File => ("14. File locks", "14-file-locks"),
+            Self::Remote => ("16. Leases", "16-leases"),
+            Self::Lease => ("18. Fencing", "18-fencing"),
         }
     }
 

@@ -136,11 +136,11 @@ fn the_page_links_only_to_built_pages_of_the_book() {
         fs::write(path, "").unwrap();
     };
     let out = Path::new("out");
-    let chapter = "target/book/learn/01-a-counter-that-forgets.html";
+    let chapter = "target/book/course/01-a-counter-that-forgets.html";
     let index = "target/book/index.html";
     assert_eq!(links(parent.path(), out), [""; 0], "outside of a clone");
 
-    create("docs/src/learn/01-a-counter-that-forgets.md");
+    create("docs/src/course/01-a-counter-that-forgets.md");
     assert_eq!(links(&clone, out), [""; 0], "the book is not built");
 
     create(index);

@@ -14,8 +14,8 @@ const OVERFLOW: &str = include_str!("overflow.js");
 /// Only source code may scroll sideways, inside its box.
 #[test]
 fn nothing_in_a_chapter_overflows_sideways() {
-    let files = fs::read_dir(book().join("learn")).unwrap();
-    let files = files.map(|file| format!("learn/{}", file.unwrap().file_name().display()));
+    let files = fs::read_dir(book().join("course")).unwrap();
+    let files = files.map(|file| format!("course/{}", file.unwrap().file_name().display()));
     let mut pages: Vec<_> = files.filter(|file| file.ends_with(".html")).collect();
     assert!(!pages.is_empty(), "found no chapters");
     pages.sort();

@@ -47,5 +47,5 @@ fn file_url(page: &str) -> String {
 
 /// Returns the page that shows a level.
 fn chapter(level: &Level) -> String {
-    format!("learn/{}.html", level.chapter)
+    format!("course/{}.html", level.chapter)
 }

@@ -19,7 +19,7 @@ fn each_level_can_be_broken_and_repaired_with_the_mouse() {
         );
         let chapter = browser.eval("document.querySelector('#explorer .heading a').pathname");
         assert!(
-            chapter.as_str().unwrap().ends_with(&format!("/book/learn/{}.html", level.chapter))
+            chapter.as_str().unwrap().ends_with(&format!("/book/course/{}.html", level.chapter))
         );
         break_by_mouse(&mut browser, &level.broken.graph);
         for (nth, repair) in level.repairs.iter().enumerate() {

@@ -8,7 +8,7 @@ pub(super) fn level() -> Level {
     Level {
         name: "deadlock",
         title: "A circle of waiters",
-        chapter: "08-deadlock",
+        chapter: "07-deadlock",
         story: "Three threads move money between the accounts a, b and c. Each account has a \
                 mutex. A thread locks the account that pays, and then the account that is paid.",
         goal: "Make every thread wait for another.",

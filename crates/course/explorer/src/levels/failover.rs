@@ -12,7 +12,7 @@ pub(super) fn level() -> Level {
     Level {
         name: "failover",
         title: "A replica takes over",
-        chapter: "12-quorums",
+        chapter: "19-quorums",
         story: "Two clients ask a server for a lease. The server answers at once, and copies its \
                 state to a replica later. If the server crashes, the replica takes over.",
         goal: "Get both clients inside at the same time.",

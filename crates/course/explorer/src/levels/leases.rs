@@ -20,7 +20,7 @@ pub(super) fn lease() -> Level {
     Level {
         name: "lease",
         title: "A dead holder",
-        chapter: "10-leases",
+        chapter: "16-leases",
         story: "Two clients on different machines ask a server for a lock, with a new id for each \
                 request. You also play the server, its clock, and a pause that stops Client 1 for \
                 good, as a crash does.",
@@ -70,7 +70,7 @@ pub(super) fn fencing() -> Level {
     Level {
         name: "fencing",
         title: "A stale write",
-        chapter: "11-fencing",
+        chapter: "18-fencing",
         story: "Two clients take a lease and write a report to a store. The lease lasts two ticks, \
                 and a running holder renews it. This time, Client 1 goes on after its pause.",
         goal: "Let an earlier holder overwrite the report of a later holder.",

@@ -8,7 +8,7 @@ pub(super) fn level() -> Level {
     Level {
         name: "removed-file",
         title: "A lock file is removed",
-        chapter: "09-file-locks",
+        chapter: "14-file-locks",
         story: "Three processes lock the file at one path, and create it if it is missing. Each \
                 tidies up: it removes the file before it closes it, which releases the lock.",
         goal: "Get two processes inside at the same time.",

@@ -10,7 +10,7 @@ pub(super) fn level() -> Level {
     Level {
         name: "semaphore",
         title: "A request that starves",
-        chapter: "07-semaphores",
+        chapter: "12-build-a-semaphore",
         story: "A semaphore has two permits. Threads 1 and 2 need one permit, again and again. \
                 Thread 3 needs both. A request is granted as soon as enough permits are free.",
         goal: "Keep Thread 3 waiting while three later requests pass it.",

@@ -1,10 +1,10 @@
-//! The judge of a bounded queue.
+//! The judge of a bounded queue, whose threads wait on condition variables or on semaphores.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use super::history::History;
-use super::{ALL_WAKES, MANY_TURNS, Runs, SAMPLES, explore_or_advise};
+use super::{ALL_WAKES, MANY_TURNS, Runs, SAMPLES, expect_wait_for_permit, explore_or_advise};
 use crate::model::{self, Rules, Wakes, explore, scope, threads};
 use crate::story::{self, fail};
 
@@ -21,6 +21,44 @@ pub fn queue<Q: Sync + 'static>(
     push: fn(&Q, u32),
     pop: fn(&Q) -> u32,
 ) -> String {
+    let if_empty = "If it has found the queue empty: `pop` has to wait for an item, and look again \
+                    after each wake-up.";
+    judge((new, push, pop), &ALL_WAKES, if_empty)
+}
+
+/// Judges a bounded queue whose threads have to wait on semaphores.
+pub fn buffer<Q: Sync + 'static>(
+    new: fn(usize) -> Q,
+    push: fn(&Q, u32),
+    pop: fn(&Q) -> u32,
+) -> String {
+    let if_empty = "If it has found the buffer empty: `pop` has to acquire a permit that stands \
+                    for an item, and `push` may release one only when the item is there.";
+    // All waiters of a semaphore compete for a permit, so the kind of wake-up does not matter.
+    let praise = judge((new, push, pop), &[Wakes::Oldest], if_empty);
+    explore("one thread pops from an empty buffer", FEW.by_chance(1), move || {
+        let buffer = new(1);
+        scope(|scope| {
+            scope.spawn(|| _ = pop(&buffer));
+            expect_wait_for_permit(scope);
+            push(&buffer, 1);
+        });
+    });
+    explore("one thread pushes into a full buffer", FEW.by_chance(1), move || {
+        let buffer = new(1);
+        push(&buffer, 1);
+        scope(|scope| {
+            scope.spawn(|| push(&buffer, 2));
+            expect_wait_for_permit(scope);
+            pop(&buffer);
+        });
+    });
+    praise
+}
+
+/// `if_empty` is the advice for an answer that panics.
+fn judge<Q: 'static>(functions: Functions<Q>, all_wakes: &[Wakes], if_empty: &str) -> String {
+    let (new, push, pop) = functions;
     // The capacity, the items that are there at first, and how many each thread pushes. A negative
     // number pops.
     let tests: [(&str, usize, u32, &[i32]); 8] = [
@@ -33,13 +71,9 @@ pub fn queue<Q: Sync + 'static>(
         ("two threads push an item each into room for one, and one pops both", 1, 0, &[1, 1, -2]),
         ("two threads push an item each into a full queue, and one pops two", 2, 2, &[1, 1, -2]),
     ];
-    let advice = (
-        "panics in line",
-        "If it has found the queue empty: `pop` has to wait for an item, and look again after each \
-         wake-up.",
-    );
+    let advice = ("panics in line", if_empty);
     let mut runs = Runs::default();
-    for wakes in ALL_WAKES {
+    for &wakes in all_wakes {
         for (what, capacity, stock, work) in tests {
             // A choice of sleepers takes three threads, and a spurious wake-up only two.
             if matches!((wakes, work.len()), (Wakes::Newest, ..3) | (Wakes::Spuriously, 3..)) {
@@ -85,7 +119,6 @@ pub fn queue<Q: Sync + 'static>(
             }));
         }
     }
-    let functions = (new, push, pop);
     let what = "one thread pushes and pops items in no order of size, in room for four";
     runs.add(explore(what, FEW, move || {
         let mut queue = Watched::new(functions, 4);
@@ -95,7 +128,7 @@ pub fn queue<Q: Sync + 'static>(
         (0..4).for_each(|_| queue.pop());
     }));
     for capacity in [1, 2, 3, 5, 200] {
-        for wakes in ALL_WAKES {
+        for &wakes in all_wakes {
             for burst in 1..=capacity.min(3) {
                 let rules = Rules { wakes, ..FEW }.by_chance(4);
                 let what = format!(
@@ -109,7 +142,7 @@ pub fn queue<Q: Sync + 'static>(
             }
         }
     }
-    for wakes in ALL_WAKES {
+    for &wakes in all_wakes {
         let what = "two threads push six items each, and two threads pop them";
         let rules = Rules { wakes, ..FEW }.by_chance(SAMPLES);
         runs.add(explore_or_advise(what, rules, advice, move || busy(functions)));

@@ -122,7 +122,7 @@ fn blame_refused_command(story: &mut Story) {
     let rejected = story.steps.iter().rposition(|step| step.text.contains("→ error: ERR"));
     if let Some(index) = rejected.filter(|_| !story.sentence.contains("although Redis is up")) {
         story.sentence = format!(
-            "Redis rejects the command of step {}, and your code hides that error. Mend that \
+            "Redis rejects the command of step {}, and your code hides that error. Fix that \
              first. What follows from it: {}",
             index + 1,
             story.sentence

@@ -89,6 +89,18 @@ fn why_stuck(world: &World, id: usize) -> Option<String> {
             "{who} waits for a mutex from step {since} on, and {} will never unlock it.",
             name(holder)
         ),
+        State::Acquiring { name: semaphore, .. } => {
+            let is_blocked = |state| matches!(state, State::Locking { holder, .. } if holder == id);
+            let blocked = world.threads.iter().position(|other| is_blocked(other.state));
+            let cause = blocked.map(|other| {
+                format!(" It holds a mutex that {} needs. `acquire` unlocks nothing.", name(other))
+            });
+            format!(
+                "{who} waits for a permit of `{semaphore}` from step {since} on, and no thread \
+                 will release one.{}",
+                cause.unwrap_or_default()
+            )
+        }
         State::Asleep { word, value, .. } => {
             let cause = erased_mark(world, id, word, value)
                 .or_else(|| stale_load(&world.log, id))

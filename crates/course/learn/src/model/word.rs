@@ -1,5 +1,5 @@
-//! The words of shared memory, on which atomics, futexes, mutexes and condition variables are
-//! built.
+//! The words of shared memory, on which atomics, futexes, mutexes, condition variables and
+//! semaphores are built.
 //!
 //! # Notes about memory ordering
 //!
@@ -336,5 +336,38 @@ impl Word {
                 }
             }
         });
+    }
+
+    /// Uses the word as a semaphore. Its value is the number of free permits.
+    pub(crate) fn acquire(&self, name: &'static str, at: At) {
+        let me = me();
+        self.touch();
+        while self.value() == 0 {
+            story::with(|story| story.set_phase(me, Phase::Asleep));
+            story::step(format!("{name}.acquire() waits for a permit"), Some(at));
+            block(State::Acquiring { word: self.id, name });
+            self.touch();
+        }
+        fence(SeqCst);
+        world(|world| {
+            world.values[self.id] -= 1;
+            world.threads[me].forget_reads();
+        });
+        story::step(format!("{name}.acquire() takes a permit: {} free", self.value()), Some(at));
+    }
+
+    /// Adds a permit. All waiters compete for it, so each of them gets it in some interleaving.
+    pub(crate) fn release(&self, name: &str, at: At) {
+        self.touch();
+        fence(SeqCst);
+        world(|world| {
+            world.values[self.id] = world.values[self.id].saturating_add(1);
+            for (id, thread) in world.threads.iter_mut().enumerate() {
+                if matches!(thread.state, State::Acquiring { word, .. } if word == self.id) {
+                    thread.resume(id);
+                }
+            }
+        });
+        story::step(format!("{name}.release() adds a permit: {} free", self.value()), Some(at));
     }
 }

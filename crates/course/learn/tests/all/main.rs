@@ -6,7 +6,11 @@ mod answers;
 mod ladder;
 mod mutants;
 #[cfg(unix)]
+mod own_crate;
+mod pictures;
+#[cfg(unix)]
 mod redis;
+mod saved_work;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -34,7 +38,7 @@ fn scratch(name: &str) -> PathBuf {
 #[test]
 fn each_exercise_is_in_its_chapter() {
     for exercise in EXERCISES {
-        let page = format!("docs/src/learn/{}.md", CHAPTERS[exercise.chapter() - 1]);
+        let page = format!("docs/src/course/{}.md", CHAPTERS[exercise.chapter() - 1]);
         let text = fs::read_to_string(compile::root().join(&page)).unwrap();
         assert!(text.contains(&format!("cargo learn {}", exercise.name())), "{page}");
         let lab = format!("cargo learn --lab {}\n", exercise.chapter());
@@ -50,12 +54,20 @@ fn command(folder: &Path, args: &[&str]) -> Command {
     command
 }
 
+/// Runs a command, checks its exit code, and returns what it prints.
+#[track_caller]
+fn output_of(command: &mut Command, code: i32) -> String {
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
 /// Runs `cargo learn`, and checks its exit code and a part of what it prints.
 #[track_caller]
 fn learn(folder: &Path, args: &[&str], code: i32, part: &str) {
-    let output = command(folder, args).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(output.status.code() == Some(code) && text.contains(part), "{}\n{text}", output.status);
+    let text = output_of(&mut command(folder, args), code);
+    assert!(text.contains(part), "{text}");
 }
 
 #[test]
@@ -78,10 +90,17 @@ fn progress_is_kept_and_a_deleted_file_comes_back() {
 }
 
 #[test]
+fn the_reader_is_sent_to_each_chapter_in_order() {
+    let mut chapters: Vec<_> = EXERCISES.iter().flat_map(Exercise::reading).collect();
+    chapters.dedup();
+    assert_eq!(chapters, Vec::from_iter(1..=CHAPTERS.len()));
+}
+
+#[test]
 fn bad_arguments_are_refused() {
     let folder = &scratch("arguments");
-    learn(folder, &["17"], 2, "there is no exercise \"17\"");
-    learn(folder, &["--lab", "0"], 2, "from 1 to 13");
+    learn(folder, &["22"], 2, "there is no exercise \"22\"");
+    learn(folder, &["--lab", "0"], 2, "has an experiment: 1, 2, ");
     learn(folder, &["--hnit"], 2, "there is no option");
     learn(folder, &["--hint", "--watch"], 2, "not both");
     learn(&folder.join("01-lose.txt"), &[], 2, "cannot create");
@@ -104,15 +123,19 @@ fn watching_judges_a_saved_file_and_goes_on() {
     assert!(after.contains("Right.") && after.contains("01-smallest"), "{after}");
 }
 
+fn exercise(name: &str) -> &'static Exercise {
+    EXERCISES.iter().find(|exercise| exercise.name() == name).unwrap()
+}
+
 fn solution(name: &str) -> String {
-    EXERCISES.iter().find(|exercise| exercise.name() == name).unwrap().solution()
+    exercise(name).solution()
 }
 
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn a_mutex_that_loom_accepts_meets_real_threads() {
     let folder = &scratch("race");
-    let file = folder.join("14-mutex.rs");
+    let file = folder.join("08-mutex.rs");
     // The model has no panic, and only one type of value.
     let unlock = "if self.mutex.state";
     let try_lock = "let is_taken = ";
@@ -122,12 +145,12 @@ fn a_mutex_that_loom_accepts_meets_real_threads() {
         (try_lock, "let is_taken = size_of::<T>() == 0 || ", "around `()`"),
         ("<T: Send>", "<T: Send + 'static>", "remove that bound"),
     ] {
-        fs::write(&file, solution("14-mutex").replace(old, new)).unwrap();
-        learn(folder, &["14"], 1, verdict);
+        fs::write(&file, solution("08-mutex").replace(old, new)).unwrap();
+        learn(folder, &["8"], 1, verdict);
     }
-    fs::write(&file, solution("14-mutex")).unwrap();
-    learn(folder, &["14"], 0, "parking_lot");
-    let picture = fs::read_to_string(folder.join("14-mutex.svg")).unwrap();
+    fs::write(&file, solution("08-mutex")).unwrap();
+    learn(folder, &["8"], 0, "parking_lot");
+    let picture = fs::read_to_string(folder.join("08-mutex.svg")).unwrap();
     for name in ["yours", "std", "parking_lot", "Lockset"] {
         assert_eq!(picture.matches(&format!(">{name}<")).count(), 3, "{name}");
     }
@@ -182,7 +205,7 @@ fn the_compiler_speaks_about_the_readers_file() {
 #[ignore = "slow: cargo xtask prove"]
 fn each_chapter_shows_what_its_experiment_prints() {
     for (number, chapter) in (1..).zip(CHAPTERS).filter(|(n, _)| learn::labs::lab(*n).is_some()) {
-        let page = compile::root().join(format!("docs/src/learn/{chapter}.md"));
+        let page = compile::root().join(format!("docs/src/course/{chapter}.md"));
         let page = fs::read_to_string(page).unwrap();
         let call = format!("$ cargo learn --lab {number}\n");
         let blocks = page.split(&call).skip(1).flat_map(|block| block.split("```").next());

@@ -6,11 +6,11 @@
 #[path = "../../exercises"]
 #[allow(dead_code, unreachable_pub, unused_imports, reason = "only a judge uses them")]
 mod solutions {
-    #[path = "16-fence.rs"]
+    #[path = "20-fence.rs"]
     mod fence;
-    #[path = "15-redis.rs"]
+    #[path = "17-redis.rs"]
     mod lock;
-    #[path = "16-redlock.rs"]
+    #[path = "20-redlock.rs"]
     mod redlock;
 }
 
@@ -23,29 +23,15 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use learn::compile;
 use learn::course::{EXERCISES, Exercise};
 
-use crate::{command, scratch};
-
-fn exercise(name: &str) -> &'static Exercise {
-    EXERCISES.iter().find(|exercise| exercise.name() == name).unwrap()
-}
+use crate::{command, exercise, output_of, pictures, scratch};
 
 /// Returns `text` with a replacement, which has to fit.
 #[track_caller]
 fn patched(text: &str, old: &str, new: &str) -> String {
     assert!(text.contains(old), "the exercise has no {old:?}");
     text.replace(old, new)
-}
-
-/// Runs a command, checks its exit code, and returns what it prints.
-#[track_caller]
-fn output_of(command: &mut Command, code: i32) -> String {
-    let output = command.output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{text}");
-    text
 }
 
 /// Returns a folder in which all exercises are solved, except for those on Redis and `unsolved`.
@@ -61,22 +47,22 @@ fn nearly_finished(name: &str, unsolved: &str) -> PathBuf {
 #[test]
 fn without_a_server_the_exercise_says_how_to_get_one() {
     let folder = &scratch("redis-missing");
-    fs::write(folder.join("15-redis.rs"), exercise("15-redis").solution()).unwrap();
-    let text = output_of(command(folder, &["15-redis"]).env("PATH", folder), 2);
+    fs::write(folder.join("17-redis.rs"), exercise("17-redis").solution()).unwrap();
+    let text = output_of(command(folder, &["17-redis"]).env("PATH", folder), 2);
     assert!(text.contains("apt install redis-server"), "{text}");
     let list = output_of(&mut command(folder, &["--list"]), 0);
-    assert!(list.contains("[ ] 15-redis"), "{list}");
-    output_of(command(folder, &["15-redis", "--hint"]).env("PATH", folder), 0);
+    assert!(list.contains("[ ] 17-redis"), "{list}");
+    output_of(command(folder, &["17-redis", "--hint"]).env("PATH", folder), 0);
 }
 
 #[test]
 fn without_a_server_the_course_goes_on() {
-    for args in [&[][..], &["--watch"], &["15-redis", "--watch"]] {
-        let folder = &nearly_finished("redis-left-out", "13-choose");
-        fs::write(folder.join("13-choose.txt"), exercise("13-choose").solution()).unwrap();
+    for args in [&[][..], &["--watch"], &["17-redis", "--watch"]] {
+        let folder = &nearly_finished("redis-left-out", "21-choose");
+        fs::write(folder.join("21-choose.txt"), exercise("21-choose").solution()).unwrap();
         let text = output_of(command(folder, args).env("PATH", folder), 0);
         assert!(text.contains("Right."), "{text}");
-        assert!(text.contains("Left out: 15-redis, 16-fence, 16-redlock."), "{text}");
+        assert!(text.contains("Left out: 17-redis, 20-fence, 20-redlock."), "{text}");
         assert!(text.contains("apt install redis-server"), "{text}");
     }
 }
@@ -84,7 +70,7 @@ fn without_a_server_the_course_goes_on() {
 #[test]
 fn with_a_server_the_course_leads_to_redis() {
     let text = output_of(&mut command(&nearly_finished("redis-next", ""), &["--hint"]), 0);
-    assert!(text.starts_with("15-redis: "), "is `redis-server` installed?\n{text}");
+    assert!(text.starts_with("17-redis: "), "is `redis-server` installed?\n{text}");
 }
 
 /// Returns a folder with a link to each program in `PATH`, except for the Redis servers.
@@ -113,17 +99,17 @@ fn installed(name: &str) -> PathBuf {
 #[ignore = "slow: cargo xtask prove"]
 fn a_server_may_be_named_valkey_and_a_broken_one_is_no_verdict() {
     let folder = &scratch("redis-valkey");
-    fs::write(folder.join("15-redis.rs"), exercise("15-redis").solution()).unwrap();
+    fs::write(folder.join("17-redis.rs"), exercise("17-redis").solution()).unwrap();
     let programs = &programs_without_redis(folder);
     symlink(installed("redis-server"), programs.join("valkey-server")).unwrap();
-    output_of(command(folder, &["15-redis"]).env("PATH", programs), 0);
+    output_of(command(folder, &["17-redis"]).env("PATH", programs), 0);
 
     symlink(installed("false"), programs.join("redis-server")).unwrap();
-    let text = output_of(command(folder, &["15-redis"]).env("PATH", programs), 2);
+    let text = output_of(command(folder, &["17-redis"]).env("PATH", programs), 2);
     assert!(text.contains("redis-server does not start"), "{text}");
 }
 
-/// A run of `cargo learn 15-redis` in a process group of its own, as in a terminal.
+/// A run of `cargo learn 17-redis` in a process group of its own, as in a terminal.
 struct Watched {
     learn: Child,
     /// The lines that its processes write to descriptor 9. Each of them inherits that pipe, so it
@@ -137,11 +123,11 @@ impl Watched {
         let folder = scratch(name);
         let temporary = folder.join("tmp");
         fs::create_dir(&temporary).unwrap();
-        fs::write(folder.join("15-redis.rs"), answer).unwrap();
+        fs::write(folder.join("17-redis.rs"), answer).unwrap();
         let (reader, writer) = io::pipe().unwrap();
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", r#"exec "$@" 9>&2 2>&1"#, "sh", env!("CARGO_BIN_EXE_learn")]);
-        shell.arg("--folder").arg(&folder).arg("15-redis");
+        shell.arg("--folder").arg(&folder).arg("17-redis");
         shell.env("TMPDIR", &temporary).env("LOCKSET_PATIENCE", patience);
         let learn = shell.stdout(Stdio::piped()).stderr(writer).process_group(0).spawn().unwrap();
         let (sender, lines) = mpsc::channel();
@@ -166,7 +152,7 @@ fn while_ada_is_stopped(code: &str) -> String {
     let is_ben = r#"std::env::var("LOCKSET_LEARN_REDIS_SOCKETS").unwrap().contains("/Ben-")"#;
     let set = r#"redis::cmd("SET")"#;
     let new = format!(r#"if key == "report" && {is_ben} {{ {code} }} {set}"#);
-    patched(&exercise("15-redis").unsolved(), set, &new)
+    patched(&exercise("17-redis").unsolved(), set, &new)
 }
 
 #[test]
@@ -174,7 +160,7 @@ fn while_ada_is_stopped(code: &str) -> String {
 fn no_process_outlives_a_verdict() {
     let child = r#"std::process::Command::new("sleep").arg("100").spawn(); panic!()"#;
     for (answer, patience, verdict) in [
-        (exercise("15-redis").solution(), "120", "Right."),
+        (exercise("17-redis").solution(), "120", "Right."),
         (while_ada_is_stopped(child), "120", "Ben panics"),
         (while_ada_is_stopped("loop {}"), "3", "Ben's `acquire` does not return"),
     ] {
@@ -197,34 +183,28 @@ fn no_process_outlives_a_judge_that_is_killed() {
     assert!(!text.contains("Not yet."), "{text}");
 }
 
-/// Set `LOCKSET_REDRAW` to draw the pictures again.
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn each_picture_shows_a_real_run() {
     let plain_del = patched(
-        &exercise("15-redis").solution(),
+        &exercise("17-redis").solution(),
         "script.key(&lease.key).arg(&lease.id).invoke(redis)",
         r#"redis::cmd("DEL").arg(&lease.key).query(redis)"#,
     );
-    let redlock = exercise("16-redlock").solution();
+    let redlock = exercise("20-redlock").solution();
     let redlock =
         patched(&redlock, "let mut votes = 0;", "let (mut votes, mut yes) = (0, vec![]);");
     let redlock = patched(&redlock, "votes += 1;", "votes += 1; yes.push(server.clone());");
     let only_voters = patched(&redlock, "release(servers, &lease", "release(&yes, &lease");
     for (picture, name, answer) in [
-        ("15-late-release", "15-redis", plain_del),
-        ("16-stale-write", "16-fence", exercise("16-fence").unsolved()),
-        ("16-lost-vote", "16-redlock", only_voters),
+        ("17-late-release", "17-redis", plain_del),
+        ("20-stale-write", "20-fence", exercise("20-fence").unsolved()),
+        ("20-lost-vote", "20-redlock", only_voters),
     ] {
         let folder = &scratch("redis-pictures");
         let drawn = folder.join("drawn.svg");
         fs::write(folder.join(exercise(name).file), answer).unwrap();
         output_of(command(folder, &[name]).env("LOCKSET_LEARN_PICTURE", &drawn), 1);
-        let kept = compile::root().join(format!("docs/src/learn/pictures/{picture}.svg"));
-        if env::var_os("LOCKSET_REDRAW").is_some() {
-            fs::copy(&drawn, &kept).unwrap();
-        }
-        let is_same = fs::read(drawn).unwrap() == fs::read(&kept).unwrap();
-        assert!(is_same, "set LOCKSET_REDRAW to draw {} again", kept.display());
+        pictures::assert_kept(picture, &fs::read_to_string(drawn).unwrap());
     }
 }

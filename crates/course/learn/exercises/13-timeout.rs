@@ -1,6 +1,6 @@
 //! Build: a waiter that gives up at its deadline, and leaves nothing behind.
 //!
-//! This is the semaphore of chapter 7, with a deadline. Mend what happens after the timeout. A
+//! This is the semaphore of chapter 12, with a deadline. Fix what happens after the timeout. A
 //! request may give up only after its deadline, and the others keep their order.
 //!
 //! There are up to a million permits. A request wants from 1 to all of them, and any thread may

@@ -1,7 +1,7 @@
 //! Build: a lock on a majority of five Redis servers.
 //!
 //! This one wants every vote, waits forever for a server, and never gives a vote back. Bring the
-//! script of your `release` from chapter 15.
+//! script of your `release` from chapter 17.
 //!
 //! The judge passes one to five servers. It kills them, stops them, lets them answer with errors,
 //! and breaks a connection after the server has voted. Wait at most `timeout` for a connection or

@@ -17,7 +17,7 @@ use learn::redis::{self, Connection, RedisResult, Script};
 /// One grant of a lock.
 #[must_use = "the lock stays taken until the lease expires"]
 pub struct Lease {
-    /// The value of the lock's `key`, so that `release` and `renew` of chapter 15 fit.
+    /// The value of the lock's `key`, so that `release` and `renew` of chapter 17 fit.
     pub id: String,
     /// Higher than the fence of each earlier grant of this lock.
     pub fence: u64,

@@ -1,0 +1,78 @@
+//! Follows the chapter "Test and measure your own lock" as it is printed.
+//!
+//! | block | what the test does |
+//! |---|---|
+//! | `console` | runs each command, and looks for the lines below it in its output |
+//! | `rs` | saves the block as the file that its first line names |
+//! | `diff` | changes the mutex |
+//! | `toml` | appends the block to the manifest |
+
+use std::path::{Path, PathBuf};
+use std::process::{self, Command};
+use std::{env, fs};
+
+use learn::compile;
+
+use crate::solution;
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn the_printed_steps_test_and_measure_the_solution() {
+    let page = compile::root().join("docs/src/course/09-test-and-measure.md");
+    let page = fs::read_to_string(page).unwrap();
+    // Below `target/`, the new crate would join the workspace.
+    let home = env::temp_dir().join(format!("lockset-own-crate-{}", process::id()));
+    let mut folder = home.join("lockset");
+    fs::create_dir_all(folder.join("exercises")).unwrap();
+    fs::write(folder.join("exercises/08-mutex.rs"), solution("08-mutex")).unwrap();
+
+    for block in page.split("```").skip(1).step_by(2) {
+        match block.split_once('\n').unwrap() {
+            ("console", text) => text.split("$ ").skip(1).for_each(|step| run(step, &mut folder)),
+            ("rs", text) => {
+                let file = text.lines().next().unwrap().strip_prefix("// ").unwrap();
+                fs::write(folder.join(file), text).unwrap();
+            }
+            ("diff", text) => edit(&folder.join("src/mutex.rs"), |code| {
+                let (old, new) = text[1..].trim_end().split_once("\n+").unwrap();
+                assert_eq!(code.matches(old).count(), 1, "{old}");
+                code.replace(old, new)
+            }),
+            ("toml", text) => edit(&folder.join("Cargo.toml"), |manifest| manifest + text),
+            (language, _) => panic!("cannot follow a block of {language:?}"),
+        }
+    }
+
+    let report = folder.join(page.split('`').find(|span| span.ends_with("index.html")).unwrap());
+    assert!(report.is_file(), "{}", report.display());
+    let plot = fs::read_to_string(report.with_file_name("lines.svg")).unwrap();
+    for name in ["mine", "std", "parking_lot"] {
+        assert!(plot.contains(name), "the plot lacks {name}");
+    }
+    fs::remove_dir_all(home).unwrap();
+}
+
+fn edit(path: &Path, change: impl FnOnce(String) -> String) {
+    fs::write(path, change(fs::read_to_string(path).unwrap())).unwrap();
+}
+
+/// Runs the first line of `step`. The other lines are a part of its output.
+fn run(step: &str, folder: &mut PathBuf) {
+    let (line, shown) = step.split_once('\n').unwrap();
+    if let Some(path) = line.strip_prefix("cd ") {
+        return folder.push(path);
+    }
+    let mut shell = Command::new("sh");
+    shell.args(["-c", line]).current_dir(folder).env_remove("CARGO_TARGET_DIR");
+    // The next run reuses the builds of the dependencies.
+    shell.env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("own-crate"));
+    let output = shell.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    println!("$ {line}\n{text}");
+    assert_eq!(output.status.success(), !shown.contains("FAILED"), "{line}");
+    for line in shown.lines().filter(|line| *line != "...") {
+        // Times stand in brackets, and differ from run to run.
+        let fixed = line.split('[').next().unwrap();
+        assert!(text.contains(fixed), "the output lacks {fixed:?}");
+    }
+}
