@@ -33,7 +33,7 @@ pub(crate) fn lost_update(page: &str) -> Result<Timeline> {
     }
     let last_write = timeline.events.iter_mut().rfind(|event| event.text.starts_with("writes"));
     last_write.ok_or("the transcript has no write")?.is_bad = true;
-    timeline.holding = "has changed the row, and not yet committed".to_owned();
+    timeline.holding = "has an uncommitted write".to_owned();
     timeline.fault = "Ada's payment is lost.".to_owned();
     Ok(timeline)
 }

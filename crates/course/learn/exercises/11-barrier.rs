@@ -4,7 +4,8 @@
 //! in that round. This barrier works for the first round only.
 //!
 //! There are from 1 to 4 threads. A semaphore does not serve its waiters in order. Wait for the
-//! others only in `acquire`, and share only the types of `learn::sync`, without `unsafe`.
+//! others only in `acquire`, and share only the types of `learn::sync`, without `unsafe`. The judge
+//! lets several threads meet for up to ten rounds.
 
 use learn::sync::{Mutex, Semaphore};
 

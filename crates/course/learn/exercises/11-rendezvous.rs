@@ -1,7 +1,7 @@
 //! Build: a rendezvous. Neither of two threads goes on before the other has arrived.
 //!
 //! One thread calls `left`, and another calls `right`. Either may come first, and they may meet any
-//! number of times.
+//! number of times. The judge tries up to ten.
 //!
 //! Add the semaphores that you need. They have `Semaphore::new(permits)`, `acquire()` and
 //! `release()`. Wait only in `acquire`, and share only the types of `learn::sync`, without `unsafe`.

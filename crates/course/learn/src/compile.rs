@@ -107,7 +107,7 @@ fn the_mutex_has_to_work_for_a_value_that_borrows<'short>() {
 
 const FOR_REDIS: &str = "extern crate course as learn;\n";
 
-const BUILDING: &str = "This judge has to be built first, which takes a minute.\n\n";
+const BUILDING: &str = "This judge has to be built first, which can take minutes.\n\n";
 
 impl Library {
     /// Asks cargo to build the library, and where it is.

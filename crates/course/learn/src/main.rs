@@ -195,7 +195,14 @@ impl Desk {
                 || name.parse() == Ok(exercise.chapter())
         };
         let chosen = EXERCISES.iter().filter(fits).min_by_key(|exercise| self.is_solved(exercise));
-        chosen.ok_or_else(|| format!("there is no exercise {name:?}: see `cargo learn --list`"))
+        let chapter = (1..).zip(CHAPTERS).find(|(number, _)| name.parse() == Ok(*number));
+        chosen.ok_or_else(|| match chapter {
+            Some((number, page)) => format!(
+                "chapter {number} has no file to judge: see \"Your turn\" in \
+                 docs/src/course/{page}.md, or `cargo learn --list`"
+            ),
+            None => format!("there is no exercise {name:?}: see `cargo learn --list`"),
+        })
     }
 
     fn list(&self) -> String {

@@ -477,7 +477,10 @@ impl Semaphore {
     /// Creates a semaphore with this many free permits.
     #[track_caller]
     pub fn new(permits: usize) -> Self {
-        Self { word: Word::new(permits as u64), name: name_or("semaphore") }
+        let word = Word::new(permits as u64);
+        // The semaphores of an array have no names, and a verdict has to tell them apart.
+        let name = story::name_at(Location::caller());
+        Self { name: name.unwrap_or_else(|| format!("semaphore{}", word.id).leak()), word }
     }
 
     /// Waits until a permit is free, and takes it.

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
+use self::Call::{Pop, Push};
 use super::history::History;
 use super::{ALL_WAKES, MANY_TURNS, Runs, SAMPLES, expect_wait_for_permit, explore_or_advise};
 use crate::model::{self, Rules, Wakes, explore, scope, threads};
@@ -21,9 +22,7 @@ pub fn queue<Q: Sync + 'static>(
     push: fn(&Q, u32),
     pop: fn(&Q) -> u32,
 ) -> String {
-    let if_empty = "If it has found the queue empty: `pop` has to wait for an item, and look again \
-                    after each wake-up.";
-    judge((new, push, pop), &ALL_WAKES, if_empty)
+    judge((new, push, pop), &CONDVARS)
 }
 
 /// Judges a bounded queue whose threads have to wait on semaphores.
@@ -32,10 +31,7 @@ pub fn buffer<Q: Sync + 'static>(
     push: fn(&Q, u32),
     pop: fn(&Q) -> u32,
 ) -> String {
-    let if_empty = "If it has found the buffer empty: `pop` has to acquire a permit that stands \
-                    for an item, and `push` may release one only when the item is there.";
-    // All waiters of a semaphore compete for a permit, so the kind of wake-up does not matter.
-    let praise = judge((new, push, pop), &[Wakes::Oldest], if_empty);
+    let praise = judge((new, push, pop), &SEMAPHORES);
     explore("one thread pops from an empty buffer", FEW.by_chance(1), move || {
         let buffer = new(1);
         scope(|scope| {
@@ -56,8 +52,40 @@ pub fn buffer<Q: Sync + 'static>(
     praise
 }
 
-/// `if_empty` is the advice for an answer that panics.
-fn judge<Q: 'static>(functions: Functions<Q>, all_wakes: &[Wakes], if_empty: &str) -> String {
+/// What depends on the way in which the queue's threads wait.
+struct Waiting {
+    wakes: &'static [Wakes],
+    /// More tests in room for one: what each is, and the calls of each thread.
+    scripts: &'static [(&'static str, &'static [&'static [Call]])],
+    /// The advice for an answer that panics.
+    if_empty: &'static str,
+    /// The advice for an answer whose results no queue gives.
+    if_impossible: &'static str,
+}
+
+const CONDVARS: Waiting = Waiting {
+    wakes: &ALL_WAKES,
+    scripts: &[],
+    if_empty: "If it has found the queue empty: `pop` has to wait for an item, and look again \
+               after each wake-up.",
+    if_impossible: "Look again after each wake-up, and change the queue under the same guard.",
+};
+
+const SEMAPHORES: Waiting = Waiting {
+    // All waiters of a semaphore compete for a permit, so the kind of wake-up does not matter.
+    wakes: &[Wakes::Oldest],
+    // These find a permit that is released too early or acquired too late, in few steps.
+    scripts: &[
+        ("one thread pops, and one pushes twice and then pops", &[&[Pop], &[Push, Push, Pop]]),
+        ("one thread pushes, one pushes and pops, and one pops", &[&[Push], &[Push, Pop], &[Pop]]),
+    ],
+    if_empty: "If it has found the buffer empty: `pop` has to acquire a permit that stands for an \
+               item, and `push` may release one only when the item is there.",
+    if_impossible: "Each method has to acquire first, then make its whole change under one guard, \
+                    and release last.",
+};
+
+fn judge<Q: 'static>(functions: Functions<Q>, waiting: &'static Waiting) -> String {
     let (new, push, pop) = functions;
     // The capacity, the items that are there at first, and how many each thread pushes. A negative
     // number pops.
@@ -71,9 +99,9 @@ fn judge<Q: 'static>(functions: Functions<Q>, all_wakes: &[Wakes], if_empty: &st
         ("two threads push an item each into room for one, and one pops both", 1, 0, &[1, 1, -2]),
         ("two threads push an item each into a full queue, and one pops two", 2, 2, &[1, 1, -2]),
     ];
-    let advice = ("panics in line", if_empty);
+    let advice = ("panics in line", waiting.if_empty);
     let mut runs = Runs::default();
-    for &wakes in all_wakes {
+    for &wakes in waiting.wakes {
         for (what, capacity, stock, work) in tests {
             // A choice of sleepers takes three threads, and a spurious wake-up only two.
             if matches!((wakes, work.len()), (Wakes::Newest, ..3) | (Wakes::Spuriously, 3..)) {
@@ -119,6 +147,9 @@ fn judge<Q: 'static>(functions: Functions<Q>, all_wakes: &[Wakes], if_empty: &st
             }));
         }
     }
+    for &(what, calls) in waiting.scripts {
+        runs.add(explore_or_advise(what, FEW, advice, move || play(functions, 1, calls, waiting)));
+    }
     let what = "one thread pushes and pops items in no order of size, in room for four";
     runs.add(explore(what, FEW, move || {
         let mut queue = Watched::new(functions, 4);
@@ -128,7 +159,7 @@ fn judge<Q: 'static>(functions: Functions<Q>, all_wakes: &[Wakes], if_empty: &st
         (0..4).for_each(|_| queue.pop());
     }));
     for capacity in [1, 2, 3, 5, 200] {
-        for &wakes in all_wakes {
+        for &wakes in waiting.wakes {
             for burst in 1..=capacity.min(3) {
                 let rules = Rules { wakes, ..FEW }.by_chance(4);
                 let what = format!(
@@ -142,10 +173,10 @@ fn judge<Q: 'static>(functions: Functions<Q>, all_wakes: &[Wakes], if_empty: &st
             }
         }
     }
-    for &wakes in all_wakes {
+    for &wakes in waiting.wakes {
         let what = "two threads push six items each, and two threads pop them";
         let rules = Rules { wakes, ..FEW }.by_chance(SAMPLES);
-        runs.add(explore_or_advise(what, rules, advice, move || busy(functions)));
+        runs.add(explore_or_advise(what, rules, advice, move || busy(functions, waiting)));
     }
     for capacity in [3, 300, 100_000] {
         model::alone(Rules::PLAIN, move || for_long(functions, capacity));
@@ -259,6 +290,12 @@ fn empty<Q>((new, push, pop): Functions<Q>, capacity: usize, burst: usize) {
     });
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Call {
+    Push,
+    Pop,
+}
+
 /// A call that has returned.
 #[derive(Clone, Copy)]
 enum Outcome {
@@ -266,16 +303,21 @@ enum Outcome {
     Popped(u32),
 }
 
-fn busy<Q>((new, push, pop): Functions<Q>) {
+fn busy<Q>(functions: Functions<Q>, waiting: &Waiting) {
     let capacity = model::pick(&[1, 2, 3]);
+    // The unlucky thread is one that pushes, or one that pops.
+    let [first, second] = &model::pick(&[[Push, Pop], [Pop, Push]]).map(|call| [call; 6]);
+    play(functions, capacity, &[first, first, second, second], waiting);
+}
+
+/// Lets each thread make its calls, and fails unless a queue can give their results.
+fn play<Q>((new, push, pop): Functions<Q>, capacity: usize, calls: &[&[Call]], waiting: &Waiting) {
     let queue = new(capacity);
     let history = History::new();
-    // The unlucky thread is one that pushes, or one that pops.
-    let pushers = model::pick(&[[1, 2], [3, 4]]);
-    threads(4, &|number| {
-        for item in (1..=6).map(|item| 10 * number as u32 + item) {
+    threads(calls.len(), &|number| {
+        for (item, call) in (10 * number as u32 + 1..).zip(calls[number - 1]) {
             history.record(|| {
-                if pushers.contains(&number) {
+                if *call == Push {
                     push(&queue, item);
                     story::step(format!("has pushed {item}"), None);
                     return Outcome::Pushed(item);
@@ -293,8 +335,8 @@ fn busy<Q>((new, push, pop): Functions<Q>) {
     if !history.is_possible(Vec::new(), replay) {
         fail(format!(
             "No queue with room for {capacity} gives these results: it had too many items, or an \
-             item came twice or out of order. Look again after each wake-up, and change the queue \
-             under the same guard."
+             item came twice or out of order. {}",
+            waiting.if_impossible
         ));
     }
 }

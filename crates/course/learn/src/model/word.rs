@@ -103,9 +103,9 @@ impl Operation {
     }
 }
 
-/// A place in shared memory: an atomic, or what a mutex or a condition variable waits on.
+/// A place in shared memory: an atomic, or what another type of `sync` waits on.
 pub(crate) struct Word {
-    id: usize,
+    pub(crate) id: usize,
     atomic: AtomicU64,
 }
 

@@ -100,6 +100,7 @@ fn the_reader_is_sent_to_each_chapter_in_order() {
 fn bad_arguments_are_refused() {
     let folder = &scratch("arguments");
     learn(folder, &["22"], 2, "there is no exercise \"22\"");
+    learn(folder, &["9"], 2, "09-test-and-measure.md");
     learn(folder, &["--lab", "0"], 2, "has an experiment: 1, 2, ");
     learn(folder, &["--hnit"], 2, "there is no option");
     learn(folder, &["--hint", "--watch"], 2, "not both");

@@ -70,9 +70,9 @@ fn run(step: &str, folder: &mut PathBuf) {
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     println!("$ {line}\n{text}");
     assert_eq!(output.status.success(), !shown.contains("FAILED"), "{line}");
-    for line in shown.lines().filter(|line| *line != "...") {
+    for expected in shown.lines().filter(|line| *line != "...") {
         // Times stand in brackets, and differ from run to run.
-        let fixed = line.split('[').next().unwrap();
+        let fixed = expected.split('[').next().unwrap();
         assert!(text.contains(fixed), "the output lacks {fixed:?}");
     }
 }
