@@ -186,7 +186,7 @@ impl Peer {
     pub(crate) fn start<S: ProcessSubject>(subject: &S) -> Result<Self, String> {
         let program = env::current_exe().map_err(|error| error.to_string())?;
         let mut child = Command::new(program)
-            .args(["--exact", S::PEER, "--nocapture", "--test-threads=1"])
+            .args(["--exact", S::PEER, "--include-ignored", "--nocapture", "--test-threads=1"])
             .env(ADDRESS, subject.address())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

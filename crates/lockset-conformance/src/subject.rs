@@ -26,7 +26,8 @@ pub trait Subject: Send + Sync + 'static {
 /// A check starts the running test program again, as a peer. The peer runs only the test
 /// [`PEER`](Self::PEER), which must call `process::serve::<Self>()` and do nothing else. For the
 /// group `process_shared`, the test must call `process_shared::serve::<Self>()` instead. That
-/// function also works for the group `process`.
+/// function also works for the group `process`. Mark the test `#[ignore]`, so that it does not count
+/// as a passed test.
 pub trait ProcessSubject: Subject {
     /// The name of the peer's test, as the test runner prints it.
     const PEER: &'static str;

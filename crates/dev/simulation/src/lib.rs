@@ -20,7 +20,7 @@
 //! order:
 //!
 //! ```console
-//! LOCKSET_SEED=17 cargo test -p simulation --test seeds one_seed -- --nocapture
+//! LOCKSET_SEED=17 cargo test -p simulation --test seeds one_seed -- --ignored --nocapture
 //! ```
 //!
 //! # What is left out
@@ -140,7 +140,7 @@ impl Run {
         let violation = self.violation.as_ref()?;
         Some(format!(
             "{}\nseed {seed}: {violation}\nto reproduce it: LOCKSET_SEED={seed} cargo test \
-             --package simulation --test seeds one_seed -- --nocapture",
+             --package simulation --test seeds one_seed -- --ignored --nocapture",
             self.history
         ))
     }

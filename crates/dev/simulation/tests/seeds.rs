@@ -95,6 +95,7 @@ fn seeds_of_rare_bugs_keep_the_rules() {
 }
 
 #[test]
+#[ignore = "repeats the run of LOCKSET_SEED"]
 fn one_seed() {
     let Some(seed) = number("LOCKSET_SEED") else { return };
     let run = run(seed);

@@ -13,6 +13,10 @@ use crate::process::{Ending, output_of, run_bounded, say, target_dir};
 use crate::report::Tally;
 use crate::{Result, stalls};
 
+/// Is in the name of each ignored function that tests run as a child process. By itself, such a
+/// function checks nothing.
+const ENTRY_POINT: &str = "entry_point";
+
 /// Which tests of a program run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Selection {
@@ -139,7 +143,8 @@ impl Program {
         fs::create_dir_all(&logs)?;
         let log = logs.join(format!("{package}-{target}"));
         let mut run = self.command();
-        run.args(args).env("RUST_TEST_THREADS", threads.to_string()).env("TMPDIR", scratch);
+        run.args(args).args(["--skip", ENTRY_POINT]);
+        run.env("RUST_TEST_THREADS", threads.to_string()).env("TMPDIR", scratch);
         let start = Instant::now();
         let (ending, stall) = stalls::watch(|| run_bounded(&mut run, limit, &log));
         let ending = ending?;

@@ -46,7 +46,8 @@ fn count_by(url: fn(&str) -> String) {
 
 /// This is not a real test, but the main function of the three processes.
 #[test]
-fn counter() {
+#[ignore = "the entry point of a child process"]
+fn counter_entry_point() {
     let (Ok(url), Ok(file)) = (env::var(URL), env::var(FILE)) else { return };
     match lockset::open(&url).unwrap() {
         Opened::File(lock) => obey(&lock, &file),
@@ -88,7 +89,7 @@ impl Counter {
     fn start(url: &str, file: &str) -> Self {
         let mut command = Command::new(env::current_exe().unwrap());
         command
-            .args(["--exact", "counter::counter", "--nocapture"])
+            .args(["--exact", "counter::counter_entry_point", "--ignored", "--nocapture"])
             .envs([(URL, url), (FILE, file)]);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let answers = BufReader::new(child.stdout.take().unwrap());

@@ -120,7 +120,8 @@ fn ctrl_c_ends_a_wait() {
 /// and ends with the code that it reads. If [`ROLE`] is the id of a process, it presses Ctrl-C in
 /// that process's console.
 #[test]
-fn program() {
+#[ignore = "the entry point of a child process"]
+fn program_entry_point() {
     extern "system" fn report(_: u32) -> i32 {
         println!("\n{SAYS}interrupted");
         1
@@ -142,7 +143,7 @@ fn program() {
 }
 
 const ROLE: &str = "LOCKSET_WINDOWS_ROLE";
-const PROGRAM: [&str; 3] = ["--exact", "windows::program", "--nocapture"];
+const PROGRAM: [&str; 4] = ["--exact", "windows::program_entry_point", "--ignored", "--nocapture"];
 const SAYS: &str = "the program says ";
 
 /// Returns a new folder, the path of a lock file in it, and the URL of a lease in it.
@@ -162,7 +163,7 @@ fn press_ctrl_c(target: &Child) {
     assert!(done.status.success(), "{done:?}");
 }
 
-/// Returns a `lockset run` of [`program`] with a console of its own.
+/// Returns a `lockset run` of [`program_entry_point`] with a console of its own.
 fn wrapper(args: &[&str]) -> Command {
     // SAFETY: the call takes no pointer. A child would inherit it if this process ignored Ctrl-C.
     unsafe { SetConsoleCtrlHandler(None, 0) };

@@ -21,7 +21,8 @@ const ROLE: &str = "TESTBED_PARENT";
 static SERVER: OnceLock<Redis> = OnceLock::new();
 
 #[test]
-fn parent() {
+#[ignore = "the entry point of a child process"]
+fn parent_entry_point() {
     let Ok(role) = env::var(ROLE) else { return };
     let server = SERVER.get_or_init(|| Redis::start().expect("the server should start"));
     if role == "pauses" {
@@ -64,7 +65,7 @@ struct Parent {
 impl Parent {
     fn start(role: &str) -> Self {
         let mut process = Command::new(env::current_exe().expect("this binary has a path"))
-            .args(["parent_death::parent", "--exact", "--nocapture"])
+            .args(["parent_death::parent_entry_point", "--exact", "--nocapture"])
             .env(ROLE, role)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
