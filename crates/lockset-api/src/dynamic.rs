@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::{Deadline, Error, Fence, Lease, LeaseLock, Lock, Lost, Released};
 
-/// Any [`Lock`], as `&dyn DynLock` or in a `Box` or an `Arc`; implemented for every lock that
+/// Any [`Lock`], as `&dyn DynLock` or in a `Box` or an `Arc`; implemented for every `Lock` that
 /// threads can share.
 ///
 /// The trait implies `Send` and `Sync`. Do not add them: `dyn DynLock + Send` is another type,

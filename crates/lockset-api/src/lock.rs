@@ -19,7 +19,8 @@ use crate::{Admission, Released};
 /// each promise:
 ///
 /// - at most one guard exists at a time, among all locks that exclude each other (such as two file
-///   locks on one file). The exception is a semaphore, whose `lock` takes one of its permits;
+///   locks on one file). The exceptions are a semaphore, whose `lock` takes one of its permits, a
+///   lease that has been lost, and a lock file that has been deleted;
 /// - dropping the guard, even during a panic, releases the lock and lets a waiter have it;
 /// - the next holder sees what the holder did before the drop (Release and Acquire ordering);
 /// - a waiter that gives up leaves no trace: it takes no wake-up meant for another waiter, and does

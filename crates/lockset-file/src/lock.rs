@@ -21,7 +21,7 @@ use crate::waiter::WaitKind;
 
 /// A lock on a file, which excludes threads, tasks and processes alike.
 ///
-/// Within a process, all `FileLock`s for the same file share a descriptor and a queue, even if they
+/// Within a process, all `FileLock`s for the same file share descriptors and a queue, even if they
 /// were opened by different paths. The queue serves threads and tasks in the order of their
 /// arrival. But running threads may overtake a sleeping waiter, up to 256 times. Only the first
 /// waiter asks the kernel for the lock, either directly or through a helper thread.
@@ -375,7 +375,8 @@ impl FileLock {
     }
 
     /// Returns who holds the lock, and who waits for it, without locking anything. If the file was
-    /// removed or replaced, the status describes the old file until the lock is taken again.
+    /// removed or replaced, the status describes the old file until this `FileLock` is taken again.
+    /// So a program that only watches has to open the lock for each status.
     ///
     /// # Errors
     ///
@@ -549,13 +550,19 @@ impl fmt::Debug for FileLock {
 }
 
 /// Why [`FileLock::lock_within`] or [`FileLock::read_within`] did not get the lock.
-#[derive(Debug)]
 #[non_exhaustive]
 pub enum WaitError {
     /// The lock was not granted before the timeout.
     TimedOut(TimedOut),
     /// Locking failed for another reason.
     Failed(Error),
+}
+
+/// Shows the message, because `main` and `unwrap` print an error in this way.
+impl fmt::Debug for WaitError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl fmt::Display for WaitError {

@@ -53,8 +53,7 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER};
 ///    to take it. A newcomer that takes a reserved lock unlocks it again, without a section.
 /// 8. A contender that gives up passes its role on to the next sleeper. A sleeper that was woken
 ///    for the role picks up the token first, even if its deadline has passed or its wait is
-///    cancelled. The reservation is not passed on, because it was made for the old contender, which
-///    had waited for a long time.
+///    cancelled. The reservation is not passed on, because it was made for the old contender.
 /// 9. `waiters` names the *generation* of the process whose threads it describes. A forked child
 ///    has another generation, and treats an inherited value like 0. So a child never waits for a
 ///    thread that exists only in its parent. Generations repeat after 128 nested forks, and a child

@@ -19,8 +19,8 @@ pub(crate) const CONTENDER: u32 = 1;
 pub(crate) const TOKEN: u32 = 1 << 1;
 /// The contender sleeps as well, or is about to, and the next unlock has to wake it.
 pub(crate) const NAPPING: u32 = 1 << 2;
-/// Only the contender may take the lock. Either the contender has been overtaken for long enough,
-/// or the last owner has handed the lock over to it.
+/// Only the contender may take the lock. Either the contender has reserved it, or the last owner has
+/// handed the lock over to it.
 pub(crate) const RESERVED: u32 = 1 << 3;
 /// The call that was meant to wake a sleeper for the token reported that it woke no thread. Perhaps
 /// no sleeper has actually fallen asleep yet. So the next sleeper that reads the word may pick up

@@ -27,6 +27,24 @@
 //! place in the queue, and nothing else. Threads can wait in the same queue, by the methods whose
 //! names begin with `blocking_`.
 //!
+//! # Differences from tokio
+//!
+//! `docs/src/coming-from.md` in the sources has those that a port usually meets. These are rare:
+//!
+//! - A waiting request for several permits sets none aside, so `available_permits` still counts
+//!   them, and `forget_permits` may remove them.
+//! - A waiter that was granted its permits just before `close` keeps them, where tokio's gets an
+//!   error.
+//! - Held permits count towards `MAX_PERMITS` in `add_permits`. `with_max_readers` has no upper
+//!   limit.
+//! - Only a release and `close` publish what a thread did before. tokio also orders failed attempts
+//!   and reads of the count.
+//! - The part of an owned read guard has to be `'static`, and so does that of an owned guard which
+//!   is narrowed again. Otherwise a guard could outlive its part.
+//! - The errors have other texts, every guard is `#[must_use]`, and write guards are not
+//!   `RefUnwindSafe`.
+//! - `Mutex` and `Semaphore` take 88 bytes and `RwLock` 184, where tokio's take 40 and 48.
+//!
 //! # How it works
 //!
 //! Each lock is a [semaphore](crate::Semaphore), and each guard holds permits of it. A mutex has

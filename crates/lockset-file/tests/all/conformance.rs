@@ -51,7 +51,7 @@ impl<K: AtPath> ProcessSubject for File<K> {
 
 impl AtPath for FileLock {
     type Lock = Self;
-    const PEER: &'static str = "conformance::peer";
+    const PEER: &'static str = "conformance::peer_entry_point";
 
     fn at(path: &Path) -> Self {
         Self::open(path).expect("the lock file can be opened")
@@ -60,7 +60,7 @@ impl AtPath for FileLock {
 
 impl AtPath for Blocking<FileLock> {
     type Lock = Self;
-    const PEER: &'static str = "conformance::peer_async";
+    const PEER: &'static str = "conformance::peer_async_entry_point";
 
     fn at(path: &Path) -> Self {
         // With `hand_overs(0)`, each writer gets the lock from the kernel, and never directly from
@@ -72,7 +72,7 @@ impl AtPath for Blocking<FileLock> {
 #[cfg(target_os = "linux")]
 impl AtPath for Region {
     type Lock = Self;
-    const PEER: &'static str = "conformance::ranges::peer_range";
+    const PEER: &'static str = "conformance::ranges::peer_range_entry_point";
 
     fn at(path: &Path) -> Self {
         let file = RangeLock::open(path).expect("the lock file can be opened");
@@ -83,7 +83,7 @@ impl AtPath for Region {
 #[cfg(target_os = "linux")]
 impl AtPath for Blocking<Region> {
     type Lock = Self;
-    const PEER: &'static str = "conformance::ranges::peer_range_async";
+    const PEER: &'static str = "conformance::ranges::peer_range_async_entry_point";
 
     fn at(path: &Path) -> Self {
         Self::new(Region::at(path))
@@ -95,7 +95,7 @@ enum Removing {}
 
 impl AtPath for Removing {
     type Lock = FileLock;
-    const PEER: &'static str = "conformance::peer_removing";
+    const PEER: &'static str = "conformance::peer_removing_entry_point";
 
     fn at(path: &Path) -> FileLock {
         Options::new().remove_on_release().open(path).expect("the lock file can be opened")
@@ -103,17 +103,20 @@ impl AtPath for Removing {
 }
 
 #[test]
-fn peer() {
+#[ignore = "the entry point of a child process"]
+fn peer_entry_point() {
     process_shared::serve::<File<FileLock>>();
 }
 
 #[test]
-fn peer_async() {
+#[ignore = "the entry point of a child process"]
+fn peer_async_entry_point() {
     process_shared::serve::<File<Blocking<FileLock>>>();
 }
 
 #[test]
-fn peer_removing() {
+#[ignore = "the entry point of a child process"]
+fn peer_removing_entry_point() {
     process_shared::serve::<File<Removing>>();
 }
 
@@ -123,12 +126,14 @@ mod ranges {
     use super::*;
 
     #[test]
-    fn peer_range() {
+    #[ignore = "the entry point of a child process"]
+    fn peer_range_entry_point() {
         process_shared::serve::<File<Region>>();
     }
 
     #[test]
-    fn peer_range_async() {
+    #[ignore = "the entry point of a child process"]
+    fn peer_range_async_entry_point() {
         process_shared::serve::<File<Blocking<Region>>>();
     }
 

@@ -200,8 +200,7 @@ fn a_lock_follows_its_path_after_the_file_was_removed() {
     }
 }
 
-/// However soon the holder locks again, it has to lock the new file. Only a lock's first
-/// replacement tells, since the lock then knows that its file has changed.
+/// However soon the holder locks again, it has to lock the new file.
 // Not on Windows: an open lock file cannot be replaced.
 #[cfg(unix)]
 #[test]

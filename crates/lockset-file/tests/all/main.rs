@@ -71,7 +71,7 @@ struct Peer {
 impl Peer {
     fn start(path: &Path, options: &str) -> Self {
         let mut child = Command::new(env::current_exe().expect("the test has a program"))
-            .args(["--exact", "peer", "--nocapture", "--test-threads=1"])
+            .args(["--exact", "peer_entry_point", "--ignored", "--nocapture", "--test-threads=1"])
             .env(ADDRESS, path)
             .env(OPTIONS, options)
             .stdin(Stdio::piped())
@@ -131,7 +131,8 @@ impl Drop for Peer {
 
 /// The code that a peer runs. In any other process, this test does nothing.
 #[test]
-fn peer() {
+#[ignore = "the entry point of a child process"]
+fn peer_entry_point() {
     let Ok(path) = env::var(ADDRESS) else { return };
     let lock = options(&env::var(OPTIONS).unwrap_or_default()).open(&path).expect("opens");
     let mut guard = None;

@@ -191,16 +191,49 @@ fn a_lock_keeps_its_file_in_another_root_directory() {
         assert!(in_a_child(|| {
             let lock = options.open(&path).expect("opens");
             let other = File::open(&path).expect("opens");
-            if chroot(dir.path()).is_err() {
-                // SAFETY: the call takes no pointer. In its own namespace, any user may `chroot`.
-                unsafe { libc::unshare(libc::CLONE_NEWUSER) };
-                chroot(dir.path()).expect("this user may create namespaces");
-            }
+            change_root(dir.path());
             other.lock().expect("it is free");
             waiting_works(&lock, &other);
             lock.lock().is_ok_and(|_held| other.try_lock().is_err())
         }));
         assert!(namesake.exists());
+    }
+}
+
+#[test]
+fn a_reader_after_a_departed_writer_survives_a_missing_file() {
+    let (_dir, path) = lock_file();
+    assert!(in_a_child(|| reader_follows_a_removed_file(&path)));
+}
+
+#[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+fn a_missing_file_is_no_error_without_proc() {
+    let (dir, _) = lock_file();
+    assert!(in_a_child(|| {
+        change_root(dir.path());
+        reader_follows_a_removed_file(Path::new("/lock"))
+    }));
+}
+
+/// The helper goes on asking for a writer, so a reader needs a second helper. By then the holder has
+/// removed the file. Returns whether the reader gets the lock of a new file.
+fn reader_follows_a_removed_file(path: &Path) -> bool {
+    let (lock, other) = held(path);
+    assert!(lock.lock_until(soon()).expect("no error").is_none());
+    fs::remove_file(path).expect("removes");
+    assert!(lock.read_until(soon()).expect("no error").is_none());
+    let reader = queued(lock.read_async());
+    other.lock_shared().expect("locks");
+    let _guard = block_on(reader).expect("locks");
+    !is_free(path)
+}
+
+fn change_root(dir: &Path) {
+    if chroot(dir).is_err() {
+        // SAFETY: the call takes no pointer. In its own namespace, any user may `chroot`.
+        unsafe { libc::unshare(libc::CLONE_NEWUSER) };
+        chroot(dir).expect("this user may create namespaces");
     }
 }
 

@@ -15,6 +15,14 @@ use lockset_file::{FileLock, Mode, Options, Scope, WaitError};
 use crate::{Peer, late, lock_file, meanwhile, new_lock, spin_at_random, until, waiting};
 
 #[test]
+fn a_timeout_that_main_returns_reads_as_its_message() {
+    let (_dir, _, lock) = new_lock();
+    let _held = lock.lock().expect("locks");
+    let error = lock.lock_within(Duration::ZERO).expect_err("it is held");
+    assert_eq!(format!("{error:?}"), error.to_string());
+}
+
+#[test]
 fn the_status_lists_holders_and_waiters() {
     let (_dir, path, lock) = new_lock();
     let status = lock.status().expect("a readable status");

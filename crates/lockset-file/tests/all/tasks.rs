@@ -4,6 +4,7 @@
 //! The wakers of tasks are foreign code: they may panic, or use the lock whenever they are called
 //! or dropped. No waiter gets stuck because of that.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
@@ -80,21 +81,40 @@ fn a_panicking_waker_does_not_keep_other_tasks_asleep() {
     assert!(lock.try_lock().expect("no error").is_some());
 }
 
-/// The helper calls wakers, too. It must survive their panics, to serve later waiters.
-#[test]
-fn a_waker_that_panics_when_dropped_does_not_keep_the_lock() {
-    fn raw(_: *const ()) -> RawWaker {
-        static CALLS: RawWakerVTable = RawWakerVTable::new(raw, |_| {}, |_| {}, |_| panic!("drop"));
-        RawWaker::new(std::ptr::null(), &CALLS)
-    }
+thread_local! {
+    /// The guard that the waker of [`poll_and_panic`] releases when it is cloned.
+    static RELEASED_IN_POLL: Cell<Option<FileGuard>> = const { Cell::new(None) };
+}
 
-    let (_dir, _, lock) = new_lock();
-    // SAFETY: none of the waker's functions uses its data.
-    let waker = std::mem::ManuallyDrop::new(unsafe { Waker::from_raw(raw(std::ptr::null())) });
+/// Polls a request with a waker whose clones panic when they are dropped.
+fn poll_and_panic(request: impl Future) {
+    fn raw(data: *const ()) -> RawWaker {
+        drop(RELEASED_IN_POLL.take());
+        RawWaker::new(data, &CALLS)
+    }
+    static CALLS: RawWakerVTable = RawWakerVTable::new(raw, |_| {}, |_| {}, |_| panic!("drop"));
+
+    // SAFETY: none of the waker's functions reads its data.
+    let waker = std::mem::ManuallyDrop::new(unsafe { Waker::new(std::ptr::null(), &CALLS) });
     let polled = catch_unwind(AssertUnwindSafe(|| {
-        drop(pin!(lock.lock_async()).poll(&mut Context::from_waker(&waker)));
+        drop(pin!(request).poll(&mut Context::from_waker(&waker)));
     }));
     assert!(polled.is_err(), "the request dropped no waker");
+}
+
+#[test]
+fn a_waker_that_panics_when_dropped_does_not_keep_the_lock() {
+    let (_dir, _, lock) = new_lock();
+    poll_and_panic(lock.lock_async());
+    assert!(lock.try_lock().expect("no error").is_some());
+}
+
+/// The grant wakes the earlier waker, so the waiter still has the new one when it takes the lock.
+#[test]
+fn a_waker_that_outlasts_the_grant_does_not_keep_the_lock() {
+    let (_dir, _, lock) = new_lock();
+    RELEASED_IN_POLL.set(Some(lock.lock().expect("locks")));
+    poll_and_panic(queued(lock.lock_async()));
     assert!(lock.try_lock().expect("no error").is_some());
 }
 
@@ -118,6 +138,7 @@ fn a_reader_after_a_departed_writer_is_woken_by_a_downgrade() {
     assert!(poll_once(reader).is_ready());
 }
 
+/// The helper calls wakers, too. It must survive their panics, to serve later waiters.
 #[test]
 fn a_panicking_waker_does_not_end_the_helper() {
     let check = Check::new("a_panicking_waker_does_not_end_the_helper", |()| {

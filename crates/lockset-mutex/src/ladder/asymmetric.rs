@@ -30,10 +30,12 @@
 //! If the kernel refuses the first call of membarrier(2), both the owner and the waiter execute
 //! ordinary fences from then on. These fences cost more than stage 9's exchange.
 //!
-//! An uncontended lock and unlock take about half as long as in stage 9. In return, the system call
-//! of each waiter takes as long as several empty system calls, and even longer while other threads
-//! of the program run. The first use of such a lock registers the process with the kernel, which
-//! takes some milliseconds if the process has several threads.
+//! An uncontended lock and unlock need one atomic operation less than in stage 9. What that saves
+//! depends on the processor. In return, the system call of each waiter takes as long as several
+//! empty system calls, and even longer while other threads of the program run. The first use of
+//! such a lock registers the process with the kernel, which takes some milliseconds if the process
+//! has
+//! several threads.
 //!
 //! The tests under a model checker do not check the code as it ships, because neither programming
 //! languages nor model checkers have a fence that acts on other threads. In those tests, both the

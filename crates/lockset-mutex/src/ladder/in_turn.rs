@@ -91,9 +91,12 @@ impl InTurn {
     /// Draws a number only if that number is called already.
     fn draw_if_called(&self, called: &Word) -> Option<GuardNoSend> {
         // Relaxed: the load in `wait_until_called` follows.
-        let number = called.load(Relaxed);
+        self.draw_if_next(called, called.load(Relaxed))
+    }
+
+    fn draw_if_next(&self, called: &Word, number: u32) -> Option<GuardNoSend> {
         let drawn = self.next.compare_exchange(number, number.wrapping_add(1), Relaxed, Relaxed);
-        // This waits only if both numbers have wrapped all the way around since the load.
+        // This waits only if both numbers have wrapped all the way around since `number` was read.
         wait_until_called(called, drawn.ok()?);
         Some(GuardNoSend::new())
     }
@@ -121,4 +124,32 @@ fn wait_until_called(called: &Word, mine: u32) {
 fn call_next(called: &Word) {
     called.fetch_add(1, Release);
     called.wake(u32::MAX);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    /// The try has read 0. After 2³² turns, 0 is the next number again, but the lock is held.
+    #[test]
+    fn a_try_that_misses_a_wrap_around_waits_for_the_holder() {
+        for _ in 0..100 {
+            let last = || Word::new(u32::MAX);
+            let lock = InTurn { next: last(), may_read: last(), may_write: last() };
+            let guard = lock.lock_exclusive();
+            thread::scope(|scope| {
+                let late = scope.spawn(|| {
+                    lock.draw_if_next(&lock.may_write, 0).map(|_| lock.may_write.load(Relaxed))
+                });
+                while lock.next.load(Relaxed) == 0 {
+                    thread::yield_now();
+                }
+                // SAFETY: the guard belongs to this lock.
+                unsafe { lock.unlock_exclusive(guard) };
+                assert_eq!(late.join().unwrap(), Some(0), "the try entered before its turn");
+            });
+        }
+    }
 }

@@ -74,11 +74,7 @@ unsafe impl RawMutex for Ticket {
     #[inline]
     fn try_lock(&self) -> Option<GuardNoSend> {
         // A number is drawn only if it is served at once, because a number cannot be handed back.
-        let serving = self.serving.load(Relaxed);
-        let next = serving.wrapping_add(1);
-        let mine = self.next.compare_exchange(serving, next, Relaxed, Relaxed).ok()?;
-        // This waits only if both numbers have wrapped all the way around since the load.
-        Some(self.wait_for_turn(mine))
+        self.draw_if_next(self.serving.load(Relaxed))
     }
 
     // SAFETY: the caller holds the lock, so no other thread writes `serving`.
@@ -95,6 +91,14 @@ unsafe impl RawMutex for Ticket {
 
 impl Ticket {
     #[inline]
+    fn draw_if_next(&self, serving: u32) -> Option<GuardNoSend> {
+        let next = serving.wrapping_add(1);
+        let mine = self.next.compare_exchange(serving, next, Relaxed, Relaxed).ok()?;
+        // This waits only if both numbers have wrapped all the way around since `serving` was read.
+        Some(self.wait_for_turn(mine))
+    }
+
+    #[inline]
     fn wait_for_turn(&self, mine: u32) -> GuardNoSend {
         loop {
             let serving = self.serving.load(Acquire);
@@ -103,6 +107,32 @@ impl Ticket {
             }
             let ahead = mine.wrapping_sub(serving);
             self.serving.pause(serving, MOST_TURNS.min(ahead.saturating_mul(TURNS_EACH)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    /// The try has read 0. After 2³² turns, 0 is the next number again, but the lock is held.
+    #[test]
+    fn a_try_that_misses_a_wrap_around_waits_for_the_holder() {
+        for _ in 0..100 {
+            let last = || Word::new(u32::MAX);
+            let lock = Ticket { next: last(), serving: last() };
+            let guard = lock.lock();
+            thread::scope(|scope| {
+                let late = scope.spawn(|| lock.draw_if_next(0).map(|_| lock.serving.load(Relaxed)));
+                while lock.next.load(Relaxed) == 0 {
+                    thread::yield_now();
+                }
+                // SAFETY: the guard belongs to this lock.
+                unsafe { lock.unlock(guard) };
+                assert_eq!(late.join().unwrap(), Some(0), "the try entered before its turn");
+            });
         }
     }
 }

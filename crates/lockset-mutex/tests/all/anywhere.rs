@@ -141,6 +141,32 @@ mod fork {
     }
 
     #[test]
+    #[cfg(not(lockset_tsan))]
+    fn a_child_can_use_the_other_locks_if_no_thread_was_waiting() {
+        fn check<G>(try_lock: impl Fn() -> Option<G>) {
+            let held = try_lock().expect("it is free");
+            assert!(in_a_child(|| {
+                let was_held = try_lock().is_none();
+                drop(held);
+                was_held && try_lock().is_some()
+            }));
+        }
+        let lock = RwLock::new(());
+        check(|| lock.try_write_for(Duration::from_millis(1)));
+        let lock = lockset::Semaphore::new(1);
+        check(|| lock.acquire_until(1, Duration::from_millis(1).into()).unwrap());
+        let lock = lockset::AsyncMutex::new(());
+        check(|| lock.try_lock().ok());
+        let lock = lockset::AsyncRwLock::new(());
+        check(|| lock.try_write().ok());
+
+        let mutex = Mutex::new(());
+        let changed = Condvar::new();
+        let mut held = mutex.lock();
+        assert!(in_a_child(|| changed.wait_for(&mut held, Duration::from_millis(1)).timed_out()));
+    }
+
+    #[test]
     fn a_child_can_lock_a_mutex_that_was_held_across_the_fork() {
         a_child_forgets_its_parents_waiters::<Bounded>();
         a_child_forgets_its_parents_waiters::<Barging>();

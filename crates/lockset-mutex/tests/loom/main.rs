@@ -17,8 +17,8 @@
 //!
 //! Small models are explored exhaustively. The other models limit the number of preemptions:
 //! `Some(3)` allows three preemptions. Some models have three threads, because a classic bug needs
-//! three threads to appear: an unlock wakes one waiter, and forgets that another one sleeps. Each
-//! model is explored twice: without spinning, and then with spinning and a lower limit.
+//! three threads to appear: an unlock wakes one waiter, and forgets that another one sleeps. If a
+//! waiter would spin, the model is explored twice: without spinning, and then with a lower limit.
 //!
 //! Of the threads that wait for the shipped mutex, the first is the *contender*, and the others are
 //! *sleepers*. The contender *reserves* the lock, so that no other thread can take it.

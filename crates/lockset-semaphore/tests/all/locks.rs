@@ -58,6 +58,20 @@ fn a_mutex_serves_tasks_in_order_and_skips_a_cancelled_task() {
 }
 
 #[test]
+fn the_waiters_of_a_key_are_served_in_order() {
+    let keys = Keyed::new();
+    let held = keys.lock("ada");
+    let [mut first, mut second] = [(); 2].map(|()| Box::pin(keys.lock_async("ada")));
+    assert!(poll(first.as_mut()).is_none());
+    assert!(poll(second.as_mut()).is_none());
+    drop(held);
+    assert!(keys.try_lock("ada").is_none(), "a newcomer overtook the queue");
+    assert!(poll(second.as_mut()).is_none());
+    drop(poll(first.as_mut()).expect("it came first"));
+    assert!(poll(second.as_mut()).is_some());
+}
+
+#[test]
 fn readers_and_writers_are_served_in_order() {
     let lock = RwLock::new(());
     let held = lock.blocking_read();

@@ -63,6 +63,8 @@ fn watched(permits: usize) -> Blocking<Checked<Semaphore>> {
 
 suite!(threads_one_permit: One(Arc::new(Semaphore::new(1))) => lock);
 suite!(threads: Any(Semaphore::new) => permits);
+suite!(unfair_one_permit: One(Arc::new(SemaphoreWith::<Barging>::new(1))) => lock);
+suite!(unfair: Any(SemaphoreWith::<Barging>::new) => permits);
 suite!(tasks_one_permit: One(Arc::new(blocking(1))) => lock);
 suite!(tasks: Any(blocking) => permits);
 
@@ -373,6 +375,25 @@ fn a_task_that_waits_allocates_nothing() {
         };
         drop(permit);
         assert!(second.poll(&mut context).is_ready());
+    });
+    assert_eq!(count, 0);
+}
+
+#[test]
+fn the_locks_of_tasks_allocate_nothing() {
+    fn wait<G>(held: G, waiter: impl Future) {
+        let mut context = Context::from_waker(Waker::noop());
+        let mut waiter = pin!(waiter);
+        assert!(waiter.as_mut().poll(&mut context).is_pending());
+        drop(held);
+        assert!(waiter.poll(&mut context).is_ready());
+    }
+    let mutex = lockset_semaphore::tasks::Mutex::new(());
+    let lock = lockset_semaphore::tasks::RwLock::new(());
+    let count = allocations_in(|| {
+        wait(mutex.blocking_lock(), mutex.lock());
+        wait(lock.blocking_write(), lock.read());
+        wait(lock.blocking_read(), lock.write());
     });
     assert_eq!(count, 0);
 }
