@@ -39,6 +39,60 @@ use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 /// - Its parent had the SQLite database open during the fork.
 /// - Its parent had used ZooKeeper before the fork.
 /// - The locks use a [runtime of the caller](Self::on). The child has to create its own runtime.
+///
+/// Do not fork while another thread makes the process's first connection. The client libraries
+/// initialize themselves then, and the child would wait for that thread.
+///
+/// # Bursts
+///
+/// Any number of tasks can ask at once. For each server, a `Locks` has only so many new requests
+/// under way, and the others wait in the process:
+///
+/// | server | new requests under way |
+/// |---|---|
+/// | Redis | 256 |
+/// | each master of a Redis cluster | 64 |
+/// | PostgreSQL with `leases=rows` | one or two fewer than `connection_limit`; by default, 7 |
+/// | all others; a quorum as a whole | 128 |
+///
+/// The same number applies to releases, and to the further attempts of waiters. Renewals never wait
+/// for these limits, and releases go before new requests. A lease is renewed until its release is
+/// sent. A renewal may wait for the calls under way, so the server has to answer those in a small
+/// part of the TTL. Requests that are made before a cluster has first listed its slots share one
+/// limit.
+///
+/// A call that is held back, even a try, waits for as long as the server answers other calls. It
+/// fails with `Unavailable` at its deadline, or if the server answers nothing for 5 s or one TTL,
+/// whichever is shorter.
+///
+/// # The order of calls
+///
+/// If you drop a lease or give up a wait, your next request for that lock is sent after the release
+/// is answered. That also holds for another `Locks` of the process with the same URL, except under
+/// `Locks::on`. If the server is silent for the time above, a try fails, and a waiter goes ahead.
+///
+/// The waiters of one `Locks` join a lock's queue in the order of their calls, one round trip
+/// apart. A waiter of another process can join between them. Readers, and requests for permits that
+/// fit together, are sent together and may swap places. So may tries that are under way at once.
+///
+/// # One lock, many threads
+///
+/// On Redis and SQLite, a busy exclusive lock with one name passes from one waiter of a `Locks` to
+/// the next without a round trip, as long as no other process waits. Each holder has a fence of its
+/// own. You can notice it in these ways:
+///
+/// - A waiter has its place only when it reaches the server. While the lock changes hands at least
+///   every 2 ms, that may take until the waiters ahead of it in its process have had their turns.
+///   Meanwhile, `inspect` does not list it, and a later waiter of another process can get ahead of
+///   it.
+/// - `inspect` shows the id of the first of these holders, and a fence that is reserved for the
+///   last.
+/// - `revoke` ends the lease for all of them. The waiters that have a reserved fence still get
+///   their turns, as if the revocation had come during their sections. Their fences are below the
+///   next grant's.
+///
+/// Only requests with the same TTL, note and holder text succeed each other. A quorum and plain
+/// keys pass no lease on.
 #[derive(Clone)]
 pub struct Locks {
     pub(crate) engine: Engine,
@@ -190,8 +244,8 @@ impl Locks {
     ///
     /// Nor does it deadlock with a caller that takes the same names one by one. While the request
     /// waits, it keeps its place in the queue of each name, so a free name stays free for it. But
-    /// after 20 ms, it lets the waiters of its free names pass. Now and then it keeps these names
-    /// for longer than before, so it does not starve.
+    /// after 20 ms, or 0.1 ms for each name if that is longer, it lets the waiters of its free names
+    /// pass. Now and then it keeps these names for longer than before, so it does not starve.
     ///
     /// # Errors
     ///

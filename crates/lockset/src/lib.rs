@@ -97,6 +97,15 @@
 //! | `serde` | `Serialize` and `Deserialize` for fences, names, tickets, slots, statuses, and the locks of threads |
 //! | `tracing`, `metrics` | spans, events and durations of leases, which [`remote`] lists |
 //!
+//! With `serde`, values have these forms:
+//!
+//! | types | form |
+//! |---|---|
+//! | `Fence`, `Slot` | a number |
+//! | `Name`, `Ticket`, `RequestId` | a string, which is checked when it is read |
+//! | the `Status` of a lease or a file and its parts, `Listed`, `Leader`, `StaleFence` | a struct with the same fields |
+//! | `Loss`, `End`, `Released`, `ErrorKind`, `Renewal`, `Mode` and other enums | variants in `snake_case` |
+//!
 //! # Limits
 //!
 //! - A lock between machines is a lease, which can be lost: it expires if its holder is paused for

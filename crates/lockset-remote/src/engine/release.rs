@@ -54,14 +54,22 @@ pub(crate) fn start(
 
 impl Engine {
     /// Releases `request`. If that fails, tries again until twice the TTL has passed. By then, any
-    /// lease that the server granted to the request has expired.
+    /// lease that the server granted to the request has expired. The store is called at least once,
+    /// however long that takes, because it frees what it keeps for the request only then.
     ///
     /// `entry` holds later requests back. It is dropped after the first try.
     pub(super) async fn withdraw(&self, request: &Request, config: LeaseConfig, entry: impl Send) {
         let until = now() + config.ttl * 2;
         let mut entry = Some(entry);
-        while now() < until {
-            match self.withdraw_once(request, config).await {
+        let mut was_sent = false;
+        while now() < until || !was_sent {
+            let permit = self.admit(Kind::Release, request, now(), config.time_limit()).await;
+            was_sent |= permit.is_ok();
+            let withdrawn = match permit {
+                Ok(permit) => self.withdraw_with(permit, request, config).await,
+                Err(error) => Err(error),
+            };
+            match withdrawn {
                 Ok(_) => return,
                 // The server would only refuse again.
                 Err(error) if error.is_refusal() => return,
@@ -77,6 +85,15 @@ impl Engine {
         config: LeaseConfig,
     ) -> Result<Withdrawn, StoreError> {
         let permit = self.admit(Kind::Release, request, now(), config.time_limit()).await?;
+        self.withdraw_with(permit, request, config).await
+    }
+
+    async fn withdraw_with(
+        &self,
+        permit: Permit,
+        request: &Request,
+        config: LeaseConfig,
+    ) -> Result<Withdrawn, StoreError> {
         let withdrawn = limited(now() + config.time_limit(), self.store.release(request)).await;
         permit.finish(&withdrawn);
         withdrawn
@@ -104,7 +121,11 @@ impl Release {
         let lost_before = term.ended();
         let freed = match permit {
             Ok(permit) => send(held, self.runner, self.handoff, permit).await,
-            Err(error) => Err(error),
+            Err(error) => {
+                // The local waiters must not wait for the retries below.
+                drop(self.handoff);
+                Err(error)
+            }
         };
         let entry = self.entry.filter(|_| freed.is_err());
         let retry = freed.is_err().then(|| entry.unwrap_or_else(|| engine.order.release(request)));

@@ -171,7 +171,6 @@ pub(crate) struct Silence(Mutex<Unanswered>);
 
 impl Silence {
     pub(crate) fn new() -> Self {
-        // This runs on the caller's thread, so it must not read the clock of the caller's runtime.
         Self(Mutex::new(Unanswered { answered: None, until: None, lasted: Duration::ZERO }))
     }
 

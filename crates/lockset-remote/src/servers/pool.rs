@@ -37,7 +37,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::mutex::Mutex;
@@ -133,34 +132,21 @@ impl<C: Pooled> Pool<C> {
     ///
     /// `first` opens a session with [`get`](Self::get), [keeps](Self::keep) it, and returns how many
     /// connections the server allows this user. Until then, the pool has two permits and no seats.
-    ///
-    /// `first` runs in a task of its own, so that a caller whose future is not polled blocks no
-    /// other caller. Dropping the returned future ends that task.
-    pub(crate) async fn start<F>(
-        self: &Arc<Self>,
-        first: impl FnOnce() -> F,
-    ) -> Result<(), StoreError>
+    pub(crate) async fn start<F>(&self, first: impl FnOnce() -> F) -> Result<(), StoreError>
     where
-        F: Future<Output = Result<usize, StoreError>> + Send + 'static,
-        C: Send + 'static,
+        F: Future<Output = Result<usize, StoreError>>,
     {
         if self.has_started() {
             return Ok(());
         }
-        let pool = Arc::clone(self);
-        let first = Box::pin(first());
-        let mut task = JoinSet::new();
-        task.spawn(async move {
-            let start = || async {
-                let allowed = first.await?;
-                let limit = pool.limit_if_allowed(allowed);
-                pool.permits.add_permits(limit - LEAST);
-                pool.seats.add_permits(seats(limit));
-                Ok(limit)
-            };
-            pool.limit.get_or_try_init(start).await.map(drop)
-        });
-        task.join_next().await.expect("there is a task").map_err(StoreError::unreachable)?
+        let start = || async {
+            let limit = self.limit_if_allowed(first().await?);
+            self.permits.add_permits(limit - LEAST);
+            self.seats.add_permits(seats(limit));
+            Ok(limit)
+        };
+        // Boxed, so that it does not enlarge the future of every attempt.
+        Box::pin(self.limit.get_or_try_init(start)).await.map(drop)
     }
 
     /// Returns the number of seats if the server allows this many connections.
@@ -218,6 +204,11 @@ impl<C: Pooled> Pool<C> {
             }
         }
         Ok(Wake::Retry)
+    }
+
+    /// Returns whether all seats are taken.
+    pub(crate) fn is_full(&self) -> bool {
+        self.has_started() && self.seats.available_permits() == 0
     }
 
     /// Returns whether the request's latest attempt has found no seat.
@@ -406,7 +397,7 @@ mod tests {
     fn with_limit(limit: usize, test: impl AsyncFnOnce(&Pool<Session>)) {
         let mut runtime = Builder::new_current_thread();
         runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
-            let pool = Arc::new(Pool::new(Some(limit)));
+            let pool = Pool::new(Some(limit));
             pool.start(|| ready(Ok(100))).await.unwrap();
             test(&pool).await;
         });

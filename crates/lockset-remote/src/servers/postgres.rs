@@ -306,6 +306,10 @@
 //! | `PGREQUIREAUTH` | refused, unless it allows SCRAM and `channel_binding` is `require` |
 //! | `PGGSSENCMODE=require`, `PGSSLCERTMODE=require`; on a socket, `PGREQUIREPEER` | refused |
 //!
+//! If these settings only prefer TLS, and the URL names neither a mode nor a certificate, the store
+//! falls back to plain text after a refusal of TLS, as `psql` does. A missing file in
+//! `PGSSLROOTCERT` is an error only with `verify-ca` and `verify-full`.
+//!
 //! A client certificate has to be named: `~/.postgresql/postgresql.crt` is no default. Other settings,
 //! such as `PGHOST`, `PGDATABASE` and a service's `host`, are not read, because they could change
 //! which lock a URL means.

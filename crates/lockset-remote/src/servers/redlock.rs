@@ -151,6 +151,12 @@ use quorum::{Quorum, Verdict};
 ///   as one node that remembers it answers within 4 s. If all those nodes are down or have
 ///   forgotten the slot, the job may run again. Hold the job's lock while you record its slot, as
 ///   `OncePerSlot` does. Otherwise simultaneous calls may split the nodes, so that none gets it.
+/// - *A node restarts empty*, and the lease had a bare majority: the status shows no holder, and
+///   tries fail, until the holder's next renewal.
+/// - *A revocation* can miss a lease whose holder is just winning back votes, or reaches other
+///   nodes than the caller does. The status then still shows the holder: revoke it again.
+/// - *A holder of Lockset 0.1.2 or earlier* wins back no votes. The status in those versions shows
+///   too high a fence for a lease that has won some back.
 /// - *Shared locks and permits* are refused. The errors give the reasons.
 ///
 /// # Examples

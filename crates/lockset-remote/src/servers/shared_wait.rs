@@ -169,7 +169,9 @@ impl SharedWaits {
         pool: &Pool<impl Pooled>,
         request: &Request,
     ) -> Option<StoreError> {
-        let line_lacks_seat = self.with_line(request, |line| line.lacks_seat) == Some(true);
+        // Without a line, the request may still wait for an earlier call, which waits for a seat.
+        let line_lacks_seat =
+            self.with_line(request, |line| line.lacks_seat).unwrap_or_else(|| pool.is_full());
         if line_lacks_seat || pool.lacks_seat(request.id) {
             return pool.obstacle(request);
         }
@@ -249,7 +251,7 @@ impl SharedWaits {
     }
 
     fn with_waiter<T>(&self, request: &Request, act: impl FnOnce(&mut Waiter) -> T) -> Option<T> {
-        self.0.lock().get_mut(&request.names[0])?.waiter(request.id).map(act)
+        self.with_line(request, |line| line.waiter(request.id).map(act))?
     }
 
     /// Removes a request that was granted the lock. If that request is a reader, the readers right
@@ -491,8 +493,6 @@ mod tests {
         assert_eq!(lines.with_waiter(&last, |waiter| waiter.may_try), Some(true));
     }
 
-    /// Bug to avoid: if a program kept the first waiter's future without polling it, all other
-    /// waiters would wait forever.
     #[test]
     fn refusal_behind_a_silent_waiter_is_remembered() {
         let lines = SharedWaits::default();

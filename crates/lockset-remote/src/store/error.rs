@@ -87,6 +87,12 @@ impl StoreError {
         Self { fault: self.fault, source: with_causes(String::new(), Some(&*self.source)).into() }
     }
 
+    /// Returns an error of the same kind, whose text names the one of several servers that failed.
+    #[cfg(feature = "redlock")]
+    pub(crate) fn at(self, server: &dyn LeaseStore) -> Self {
+        Self { source: with_causes(server.label().to_owned(), Some(&*self.source)).into(), ..self }
+    }
+
     /// Combines the errors of several servers. If any of the errors is
     /// [`interrupted`](Self::interrupted), so is the result.
     #[cfg(feature = "redlock")]

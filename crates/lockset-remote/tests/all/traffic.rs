@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "time is simulated")]
 
+use std::collections::HashSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -207,6 +208,25 @@ fn refusal_after_a_lost_answer_is_undone() {
     });
 }
 
+/// A store frees what it keeps for a request only in `release`.
+#[test]
+fn silent_store_gets_each_release() {
+    const LEASES: usize = 1000;
+    simulate(async |_| {
+        let server = Server::default();
+        let names = Arc::clone(&server.released_names);
+        let locks = Locks::on(&Handle::current(), server);
+        let mut leases = Vec::new();
+        for number in 0..LEASES {
+            let lock = locks.mutex(&format!("sticks/{number}")).unwrap().with_ttl(TTL).unwrap();
+            leases.push(lock.lock_async().await.unwrap());
+        }
+        drop(leases);
+        pass(TTL * 18).await;
+        assert_eq!(names.lock().await.len(), LEASES);
+    });
+}
+
 /// How long one exchange keeps the server busy.
 const COST: Duration = Duration::from_millis(1);
 
@@ -237,6 +257,7 @@ async fn abandon(locks: &Locks, kind: &str) {
 struct Server {
     busy: Mutex<()>,
     released: Arc<Notify>,
+    released_names: Arc<Mutex<HashSet<Name>>>,
 }
 
 impl Server {
@@ -278,6 +299,7 @@ impl LeaseStore for Server {
 
     fn release<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn> {
         self.released.notify_one();
+        self.released_names.try_lock().unwrap().insert(request.names[0].clone());
         match kind(request) {
             "lingers" => Box::pin(async {
                 pass(LINGERING).await;

@@ -24,7 +24,7 @@ const ORDER: &str = "LOCKSET_PROGRAM";
 /// Starts a program that runs only the test named `test`, and waits until the program ends.
 pub(crate) fn run(test: &str, order: &str, address: &str, name: &str) {
     let Output { status, stderr, .. } = Command::new(env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture", "--test-threads=1"])
+        .args(["--exact", test, "--ignored", "--nocapture", "--test-threads=1"])
         .env(ORDER, format!("{order} {address}#{name}"))
         .output()
         .unwrap();

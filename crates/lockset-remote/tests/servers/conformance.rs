@@ -134,7 +134,8 @@ mod also {
 /// Runs as the second process in the tests of locks between processes. It connects to any kind of
 /// server: the lock's address specifies the kind.
 #[test]
-fn peer() {
+#[ignore = "the entry point of a child process"]
+fn peer_entry_point() {
     process::serve::<Kept<Key>>();
 }
 
@@ -157,7 +158,7 @@ fn quorum() -> Kept<Key> {
 }
 
 impl Store for Key {
-    const PEER: &'static str = "conformance::peer";
+    const PEER: &'static str = "conformance::peer_entry_point";
 
     fn address(&self) -> String {
         format!("{}#{}", self.url, self.name)

@@ -109,7 +109,8 @@ fn functions_of_earlier_release_work_until_their_owner_updates_them() {
 
 /// The child process. It queues its waiters, and ends when its input is closed.
 #[test]
-fn instance() {
+#[ignore = "the entry point of a child process"]
+fn instance_entry_point() {
     let Ok(order) = env::var(ORDER) else { return };
     let [kind, name, url] = order.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{order}") };
     let locks = open(url);
@@ -189,7 +190,7 @@ impl Instance {
     /// Returns when all waiters are queued.
     fn start(url: &str, kind: &str, name: &str) -> Self {
         let child = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "dead_waiters::instance", "--nocapture"])
+            .args(["--exact", "dead_waiters::instance_entry_point", "--ignored", "--nocapture"])
             .env(ORDER, format!("{kind} {name} {url}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -23,7 +23,9 @@ macro_rules! stopped {
             #[test]
             $(#[$attribute])*
             fn stopped_holder_cannot_write() {
-                super::stopped_holder_cannot_write::<crate::server::kinds::$server>();
+                use crate::server::{Server, kinds};
+
+                super::stopped_holder_cannot_write(&<kinds::$server as Server>::shared_url());
             }
         }
     )+ };
@@ -40,6 +42,18 @@ stopped! {
     etcd_cluster: EtcdCluster;
     #[ignore = "slow: cargo xtask prove"]
     zookeeper_cluster: ZooKeeperCluster;
+    #[ignore = "slow: cargo xtask prove"]
+    plain: Plain;
+    #[ignore = "slow: cargo xtask prove"]
+    quorum: PlainQuorum;
+    #[ignore = "slow: cargo xtask prove"]
+    redis_cluster: RedisCluster;
+}
+
+#[test]
+fn stopped_holder_in_sqlite_cannot_write() {
+    let folder = tempfile::tempdir().unwrap();
+    stopped_holder_cannot_write(&format!("sqlite:{}", folder.path().join("locks.db").display()));
 }
 
 #[test]
@@ -58,14 +72,14 @@ fn zookeeper_grants_nothing_without_majority() {
 /// program between its check of the lock and its write. Another client takes the lock and writes
 /// with its own fence. A fence is a number that rises with each grant. So the first holder's late
 /// write is refused, and that holder is told of its loss.
-fn stopped_holder_cannot_write<S: Server>() {
-    let (url, name) = (S::shared_url(), unique());
+fn stopped_holder_cannot_write(url: &str) {
+    let name = unique();
     let data = format!("{}#{name}", testbed::Redis::shared_url());
     let mut holder = Holder::start(&format!("{url}#{name}"), &data);
     let stopped: u64 = holder.answer().parse().unwrap();
     assert_eq!(holder.ask("write"), "written");
     testbed::stop(Pid::from_child(&holder.process)).unwrap();
-    let next = named(&url, &name, LONG).lock_until(soon()).unwrap();
+    let next = named(url, &name, LONG).lock_until(soon()).unwrap();
     let next = next.expect("the stopped holder's lease should have expired");
     assert!(next.fence().value() > stopped, "{} after {stopped}", next.fence());
     write(&data, next.fence()).unwrap();
@@ -75,7 +89,7 @@ fn stopped_holder_cannot_write<S: Server>() {
     assert!(told.starts_with("Some(Lost("), "{told}");
     // The death of the stale holder's process must not end the new lease.
     drop(holder);
-    assert!(named(&url, &name, LONG).try_lock().unwrap().is_none());
+    assert!(named(url, &name, LONG).try_lock().unwrap().is_none());
     release(next);
 }
 
@@ -88,7 +102,8 @@ const HOLDER: &str = "LOCKSET_STOPPED_HOLDER";
 /// lease's fence. Then it does what each line of its input asks, without checking whether it still
 /// holds the lock. In a normal test run, the variable is not set, and the function does nothing.
 #[test]
-fn holder() {
+#[ignore = "the entry point of a child process"]
+fn holder_entry_point() {
     let Ok(order) = env::var(HOLDER) else { return };
     let (lock, data) = order.split_once(' ').unwrap();
     let (url, name) = lock.rsplit_once('#').unwrap();
@@ -125,7 +140,7 @@ struct Holder {
 impl Holder {
     fn start(lock: &str, data: &str) -> Self {
         let mut process = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "faults::holder", "--nocapture"])
+            .args(["--exact", "faults::holder_entry_point", "--ignored", "--nocapture"])
             .env(HOLDER, format!("{lock} {data}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

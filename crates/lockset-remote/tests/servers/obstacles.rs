@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use lockset_api::ErrorKind::Unavailable;
 use lockset_api::{Deadline, block_on};
+use lockset_remote::mysql::Mysql;
+use lockset_remote::postgres::Postgres as PostgresStore;
 use lockset_remote::zookeeper::ZooKeeper as ZooKeeperStore;
-use lockset_remote::{Attempt, LeaseStore, Mode, etcd::Etcd as EtcdStore};
+use lockset_remote::{Attempt, LeaseStore, Mode, Request, etcd::Etcd as EtcdStore};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable as _;
 use testbed::{Direction, Etcd, EtcdCluster, MariaDb, Postgres, ZooKeeper, eventually};
@@ -26,6 +28,26 @@ fn postgres_names_its_limit() {
 fn mysql_names_its_limit() {
     let error = limit_is_named(&MariaDb::shared_url());
     assert!(!error.contains("leases"), "{error}");
+}
+
+/// A request can reach its deadline while it waits for an earlier call about its lock.
+#[test]
+fn limit_is_named_before_the_first_attempt() {
+    let limited = |url: String| format!("{url}?connection_limit=2");
+    let postgres = PostgresStore::new(&limited(Postgres::shared_url())).unwrap();
+    let mysql = Mysql::new(&limited(MariaDb::shared_url())).unwrap();
+    for store in [&postgres as &dyn LeaseStore, &mysql] {
+        run(async {
+            let [holder, late] = [unique(), unique()].map(|name| {
+                Request::of([name.parse().unwrap()].into(), Mode::Exclusive, LONG).unwrap()
+            });
+            assert!(store.obstacle(&late).is_none());
+            assert!(matches!(store.attempt(&holder, Duration::ZERO).await?, Attempt::Granted(_)));
+            assert!(store.obstacle(&late).is_some(), "{}", store.label());
+            store.release(&holder).await?;
+            Ok(())
+        });
+    }
 }
 
 #[test]

@@ -219,6 +219,19 @@ fn forgotten_lock_keeps_its_fence_rising() {
 }
 
 #[test]
+fn error_names_the_servers_that_failed() {
+    let mut servers = [(); 3].map(|()| testbed::Redis::start().unwrap());
+    let locks = crate::server::locks(&servers.each_ref().map(testbed::Redis::url).join(","));
+    servers[1..].iter_mut().for_each(|server| server.kill().unwrap());
+    let tried = locks.mutex("job").unwrap().try_lock().unwrap_err();
+    for error in [tried, locks.inspect("job").unwrap_err()].map(|error| error.to_string()) {
+        let (_, causes) = error.split_once("servers failed").expect(&error);
+        let named = servers.each_ref().map(|server| causes.contains(&server.addr().to_string()));
+        assert_eq!(named, [false, true, true], "{error}");
+    }
+}
+
+#[test]
 fn impossible_quorums_are_refused() {
     let store = |port: usize| -> Arc<dyn LeaseStore> {
         Arc::new(Redis::new(&format!("redis://127.0.0.1:{port}")).unwrap())

@@ -1,5 +1,5 @@
 //! Rules that lock libraries have broken, tested on every kind of server. The comment of each test
-//! describes the bug to avoid. For most of these bugs, the book's page "The bug museum" names the
+//! describes the bug to avoid. For most of these bugs, `evidence/bugs-of-others.md` names the
 //! affected libraries. The last tests check what happens to the locks when a process ends or forks.
 
 use std::net::TcpListener;
@@ -60,6 +60,32 @@ rules! { as_mysql: AsMysql;
     cancelled_request_holds_nothing
     ended_program_holds_nothing
 }
+rules! { plain: Plain; forked_child_leaves_parents_lease }
+rules! { quorum: PlainQuorum; forked_child_leaves_parents_lease }
+rules! { cluster: RedisCluster; forked_child_leaves_parents_lease }
+
+/// The other stores with readers run all tests of `queue`.
+#[test]
+fn waiting_writer_blocks_later_readers() {
+    use crate::server::kinds::{Etcd, Postgres, RedisCluster, ZooKeeper};
+
+    for url in [
+        Etcd::shared_url(),
+        Postgres::shared_url(),
+        RedisCluster::shared_url(),
+        ZooKeeper::shared_url(),
+    ] {
+        let name = unique();
+        let [early, writer, late] = [(); 3].map(|()| locks(&url).rw_lock(&name).unwrap());
+        let reader = early.read().unwrap();
+        release(late.try_read().unwrap().expect("readers share"));
+        let waiting = writer.request(Deadline::NEVER);
+        until_waiting(&locks(&url), &name, 1);
+        assert!(late.try_read().unwrap().is_none(), "{url}");
+        release(reader);
+        release(block_on(waiting).unwrap().unwrap());
+    }
+}
 
 /// Bug to avoid: `lockset unlock` would take a resumed lease for that of the process which put it
 /// into a ticket, and free it once that process has ended.
@@ -79,6 +105,8 @@ fn resumed_lease_is_not_tied_to_its_first_process() {
         kinds::MariaDb::shared_url(),
         kinds::Rows::shared_url(),
         kinds::Etcd::shared_url(),
+        kinds::PlainQuorum::shared_url(),
+        kinds::RedisCluster::shared_url(),
     ];
     let pairs = urls.iter().map(|url| (locks(url), locks(url)));
     let sqlite = Locks::new(sqlite);
@@ -288,7 +316,8 @@ fn slots_are_recorded_once<S: Server>() {
 
 /// This function is not a real test. Other tests run this function as a child process.
 #[test]
-fn started() {
+#[ignore = "the entry point of a child process"]
+fn entry_point() {
     program(locks, |order, url, name| match order {
         "fork-opened" => fork_opened(url, name),
         "fork-used" => fork_used(url, name),
@@ -298,7 +327,7 @@ fn started() {
     });
 }
 
-const STARTED: &str = "rules::started";
+const STARTED: &str = "rules::entry_point";
 
 /// The network is slow, so the program has to wait for its releases.
 fn ended_program_holds_nothing<S: Server>() {

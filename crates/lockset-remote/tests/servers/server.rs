@@ -9,6 +9,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, Error, ErrorKind, Name};
+use lockset_remote::sqlite::Sqlite;
 use lockset_remote::{
     Acquire, LeaseStore, Locks, Mode, RemoteLease, RemoteLock, Request, StoreError, etcd::Etcd,
     mysql::Mysql, postgres::Postgres, redis::Redis, redlock::Redlock, zookeeper::ZooKeeper,
@@ -25,6 +26,9 @@ pub(crate) mod kinds {
 
     pub(crate) use crate::mysql::whole_seconds::AsMysql;
     pub(crate) use crate::postgres::rows::{PooledRows, Rows};
+    pub(crate) use crate::redis::plain::Plain;
+
+    pub(crate) type PlainQuorum = Plain<3>;
 }
 
 /// A TTL that is short enough for a test to wait until a lease expires, and long enough for the
@@ -157,6 +161,7 @@ clusters! {
 pub(crate) fn locks(url: &str) -> Locks {
     match url.split(':').next() {
         Some("etcd" | "etcds") => Locks::new(Etcd::new(url).unwrap()),
+        Some("sqlite") => Locks::new(Sqlite::open(url.trim_start_matches("sqlite:")).unwrap()),
         Some("mysql") => Locks::new(Mysql::new(url).unwrap()),
         Some("postgres") => Locks::new(Postgres::new(url).unwrap()),
         Some("zk" | "zks") => Locks::new(ZooKeeper::new(url).unwrap()),

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset::{
-    AsyncLock, AsyncMutex, Condvar, Deadline, FileLock, Keyed, Locks, Mutex, OnThread, RwLock,
-    Semaphore, block_on,
+    AsyncLock, AsyncMutex, AsyncRwLock, Condvar, Deadline, FileLock, Keyed, Locks, Mutex, OnThread,
+    RwLock, Semaphore, block_on,
 };
 
 const LONG: Duration = Duration::from_secs(60);
@@ -52,6 +52,10 @@ fn waits_of_threads_and_tasks_keep_the_token() {
     let mutex = AsyncMutex::new(());
     let _held = mutex.blocking_lock();
     keeps_the_token(|| assert!(block_on(mutex.lock_until(soon())).is_none()));
+
+    let lock = AsyncRwLock::new(());
+    let _held = lock.blocking_write();
+    keeps_the_token(|| assert!(block_on(lock.read_until(soon())).is_none()));
 
     let on_thread = OnThread::new(Mutex::new(()));
     keeps_the_token(|| drop(block_on(on_thread.lock_async())));

@@ -266,6 +266,7 @@ fn printed_url_opens_the_same_locks() {
         #[cfg(unix)]
         ("postgres:///db?host=/run/pg&user=app", "postgres://app@%2Frun%2Fpg:5432/db"),
         ("postgres://app@h?sslmode=disable", "postgres://app@h:5432/app?sslmode=disable"),
+        ("postgres://h/db?leases=rows", "postgres://h:5432/db?leases=rows"),
         ("postgres://h/db?hostaddr=::1", "postgres://h:5432/db?hostaddr=::1"),
         #[cfg(unix)]
         ("mariadb://app:word@h/a%3Fb?socket=/s", "mysql://app@h:3306/a%3Fb?socket=/s"),
@@ -344,6 +345,39 @@ fn quorum_refuses_file_that_it_has_twice() {
     let dir = dir.path().display();
     let url = format!("redlock:sqlite:{dir}/a,sqlite:{dir}/b/../a,sqlite:{dir}/c#job");
     assert!(open(&url).unwrap_err().to_string().contains("twice"));
+}
+
+#[test]
+fn each_server_has_the_locks_that_the_book_lists() {
+    let page = include_str!("../../../../docs/src/guarantees.md");
+    let dir = tempfile::tempdir().unwrap();
+    let sqlite = format!("sqlite:{}", dir.path().join("locks.db").display());
+    for (server, url) in [
+        ("`sqlite`", &*sqlite),
+        ("`redis`", "redis://h"),
+        ("`redis`", "redis+cluster://h"),
+        ("`redis`", "redis+sentinel://h/main"),
+        ("`redis` with `keys=plain`", "redis://h?keys=plain"),
+        ("`redlock`", "redlock:redis://a,redis://b,redis://c"),
+        ("`etcd`", "etcd://h"),
+        ("`zookeeper`", "zk://h"),
+        ("`postgres`", "postgres://h/db"),
+        ("`postgres` with `leases=rows`", "postgres://h/db?leases=rows"),
+        ("`mysql`", "mysql://h/db"),
+    ] {
+        let row = page.lines().find_map(|line| line.strip_prefix(&format!("| {server} |")));
+        let refusal = |cell| (cell == " no ").then_some(ErrorKind::Unsupported);
+        let listed: Vec<_> = row.expect(server).split('|').take(3).map(refusal).collect();
+        let real = lockset::open_server(url).unwrap();
+        for locks in [lockset::Locks::in_memory_like(&real), real] {
+            let errors = [
+                locks.rw_lock("a").err(),
+                locks.semaphore("a", 2).err(),
+                locks.mutex_of_all(&["{a}1", "{a}2"]).err(),
+            ];
+            assert_eq!(listed, errors.map(|error| Some(error?.kind())), "{url}");
+        }
+    }
 }
 
 #[test]

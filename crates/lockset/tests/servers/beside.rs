@@ -1,4 +1,4 @@
-//! The examples of the book's page "Beside other programs", which quotes them. Each test plays the
+//! The examples of the book's page "Beside other programs", which quotes most. Each test plays the
 //! other program, and checks what the page says.
 
 use lockset::remote::postgres::key;

@@ -31,7 +31,7 @@ const RUNS: u32 = 4;
 
 pub(super) struct Server {
     pub(super) hosts: Hosts,
-    pub(super) pool: Arc<Pool<Session>>,
+    pub(super) pool: Pool<Session>,
     /// Whether the user may insert rows, as far as the latest attempt has shown.
     may_insert: AtomicBool,
 }
@@ -49,7 +49,7 @@ pub(super) struct Answer {
 impl Server {
     pub(super) fn new(config: Config) -> Self {
         Self {
-            pool: Arc::new(Pool::new(config.connection_limit)),
+            pool: Pool::new(config.connection_limit),
             hosts: Hosts::new(config),
             may_insert: AtomicBool::new(true),
         }
@@ -61,15 +61,12 @@ impl Server {
 
     /// Opens the store's first session, unless that has been done.
     pub(super) async fn start(self: &Arc<Self>, time_limit: Duration) -> Result<(), StoreError> {
-        let first = || {
-            let server = Arc::clone(self);
-            async move {
-                let permit = server.pool.room(Need::Urgent).await;
-                let session = server.connect(permit, time_limit).await?;
-                let allowed = session.allowed;
-                server.pool.keep(session);
-                Ok(allowed)
-            }
+        let first = || async {
+            let permit = self.pool.room(Need::Urgent).await;
+            let session = self.connect(permit, time_limit).await?;
+            let allowed = session.allowed;
+            self.pool.keep(session);
+            Ok(allowed)
         };
         self.pool.start(first).await
     }

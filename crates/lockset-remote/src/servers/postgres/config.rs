@@ -10,8 +10,8 @@ use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use super::environment::Environment;
 use super::password::Passwords;
 use super::tables::{Keys, Tables};
-use super::transport::Transport;
-use crate::servers::credentials::{self, Certificates, Identity};
+use super::transport::{Fallback, Transport};
+use crate::servers::credentials::{self, CERTIFICATE, Certificates, Identity, ROOTS};
 use crate::servers::pool::limit_of;
 use crate::url::{Url, built_without, encode, is_in, part};
 
@@ -120,7 +120,7 @@ impl Settings {
     #[cfg(feature = "postgres-tls")]
     pub(super) fn with_tls(self, tls: TlsSettings) -> Result<Self, Error> {
         let tls = tls.checked()?;
-        Ok(Self { transport: Transport::new(&tls)?, tls, ..self })
+        Ok(Self { transport: Transport::new(&tls, Fallback::None)?, tls, ..self })
     }
 }
 
@@ -137,12 +137,14 @@ pub(super) fn parse(url: &str) -> Result<Settings, Error> {
             url.parameters.push(("sslmode".to_owned(), "verify-full".to_owned()));
         }
     }
+    let names_tls = [&["sslmode"], ROOTS, CERTIFICATE].iter().any(|it| url.parameter(it).is_some());
+    let fallback = if names_tls { Fallback::None } else { Fallback::Plain };
     let mut environment = Environment::read()?;
     environment.complete(&mut url)?;
-    settings(&url).map_err(|error| environment.explain(error))
+    settings(&url, fallback).map_err(|error| environment.explain(error))
 }
 
-fn settings(url: &Url) -> Result<Settings, Error> {
+fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
     let mut mode = None;
     let mut connection_limit = None;
     let mut query = String::new();
@@ -242,7 +244,7 @@ fn settings(url: &Url) -> Result<Settings, Error> {
     let settings = Settings {
         config,
         passwords,
-        transport: Transport::new(&tls)?,
+        transport: Transport::new(&tls, fallback)?,
         #[cfg(feature = "postgres-tls")]
         tls,
         connection_limit,

@@ -37,7 +37,7 @@ pub(super) struct Hosts {
     /// The primary that was reached last. Each session watches this, and ends if it is deposed.
     latest: watch::Sender<Option<Latest>>,
     /// The task that asks the other hosts. The sessions own it, so it ends with the last one.
-    group_poller: Mutex<Weak<Task>>,
+    promotion_watch: Mutex<Weak<Task>>,
 }
 
 /// A new connection to a server that accepts writes.
@@ -72,7 +72,7 @@ impl Hosts {
             configs,
             transport,
             latest: watch::Sender::new(None),
-            group_poller: Mutex::default(),
+            promotion_watch: Mutex::default(),
         }
     }
 
@@ -133,19 +133,19 @@ impl Hosts {
     /// Returns a future that resolves once a successor of this primary is known. While the future
     /// exists, the other hosts are watched.
     pub(super) fn deposed(self: &Arc<Self>, lineage: Lineage) -> impl Future<Output = ()> + use<> {
-        let group_poller = (self.configs.len() > 1).then(|| self.group_poller());
+        let promotion_watch = (self.configs.len() > 1).then(|| self.promotion_watch());
         let mut latest = self.latest.subscribe();
         async move {
             let is_deposed =
                 |latest: &Option<Latest>| latest.is_some_and(|it| it.lineage.succeeds(lineage));
             drop(latest.wait_for(is_deposed).await);
-            drop(group_poller);
+            drop(promotion_watch);
         }
     }
 
     /// Returns the host that worked last, if a promotion of another host would have been noticed.
     fn watched_host(&self) -> Option<usize> {
-        let is_watched = self.group_poller.lock().strong_count() > 0;
+        let is_watched = self.promotion_watch.lock().strong_count() > 0;
         self.latest.borrow().filter(|_| is_watched).map(|latest| latest.host)
     }
 
@@ -233,15 +233,15 @@ impl Hosts {
         Ok(())
     }
 
-    fn group_poller(self: &Arc<Self>) -> Arc<Task> {
-        let mut group_poller = self.group_poller.lock();
-        group_poller.upgrade().unwrap_or_else(|| {
+    fn promotion_watch(self: &Arc<Self>) -> Arc<Task> {
+        let mut promotion_watch = self.promotion_watch.lock();
+        promotion_watch.upgrade().unwrap_or_else(|| {
             let mut watchers = JoinSet::new();
             for host in 0..self.configs.len() {
                 watchers.spawn(Arc::clone(self).watch(host));
             }
             let task = Arc::new(Task::spawn(async move { drop(watchers.join_all().await) }));
-            *group_poller = Arc::downgrade(&task);
+            *promotion_watch = Arc::downgrade(&task);
             task
         })
     }

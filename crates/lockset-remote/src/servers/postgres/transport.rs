@@ -20,16 +20,24 @@ use crate::store::StoreError;
 pub(super) enum Transport {
     Plain,
     #[cfg(feature = "postgres-tls")]
-    Tls(tokio_postgres_rustls::MakeRustlsConnect),
+    Tls(tokio_postgres_rustls::MakeRustlsConnect, Fallback),
     /// TLS was requested, but cannot be used, for example because the system has no root
     /// certificates. Each attempt to connect fails with this reason.
     #[cfg(feature = "postgres-tls")]
     NoRoots(String),
 }
 
+/// What follows if a connection with `sslmode=prefer` fails.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fallback {
+    None,
+    /// A connection without TLS, as in `libpq`. This is for a URL that says nothing about TLS.
+    Plain,
+}
+
 impl Transport {
     #[cfg(feature = "postgres-tls")]
-    pub(super) fn new(tls: &TlsSettings) -> Result<Self, Error> {
+    pub(super) fn new(tls: &TlsSettings, fallback: Fallback) -> Result<Self, Error> {
         use super::config::{Roots, TlsMode};
 
         if tls.mode == TlsMode::Disable {
@@ -37,7 +45,7 @@ impl Transport {
         }
         tls.identity.as_ref().map(crate::servers::tls::identity).transpose()?;
         match (super::tls::connector(tls), &tls.roots) {
-            (Ok(connector), _) => Ok(Self::Tls(connector)),
+            (Ok(connector), _) => Ok(Self::Tls(connector, fallback)),
             (Err(error), Roots::Given(_)) => Err(error),
             (Err(error), Roots::Unspecified | Roots::System) => {
                 Ok(Self::NoRoots(format!("{error:?}")))
@@ -47,7 +55,7 @@ impl Transport {
 
     /// Returns a transport without TLS. A URL that needs TLS has been refused before this call.
     #[cfg(not(feature = "postgres-tls"))]
-    pub(super) fn new(_: &TlsSettings) -> Result<Self, Error> {
+    pub(super) fn new(_: &TlsSettings, _: Fallback) -> Result<Self, Error> {
         Ok(Self::Plain)
     }
 
@@ -55,7 +63,12 @@ impl Transport {
         let connected = match self {
             Self::Plain => connect_by(NoTls, config).await,
             #[cfg(feature = "postgres-tls")]
-            Self::Tls(tls) => connect_by(tls.clone(), config).await,
+            Self::Tls(tls, fallback) => match connect_by(tls.clone(), config).await {
+                Err(error) if *fallback == Fallback::Plain => {
+                    Box::pin(fall_back(config, error)).await
+                }
+                connected => connected,
+            },
             #[cfg(feature = "postgres-tls")]
             Self::NoRoots(why) => return Err(StoreError::refused(why.clone())),
         };
@@ -67,7 +80,7 @@ impl Transport {
         match self {
             Self::Plain => drop(token.cancel_query(NoTls).await),
             #[cfg(feature = "postgres-tls")]
-            Self::Tls(tls) => drop(token.cancel_query(tls.clone()).await),
+            Self::Tls(tls, _) => drop(token.cancel_query(tls.clone()).await),
             #[cfg(feature = "postgres-tls")]
             Self::NoRoots(_) => {}
         }
@@ -134,6 +147,30 @@ pub(super) async fn number(client: &Client, query: &str) -> Result<Option<i64>, 
         Err(error) if error.is_refusal() => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Connects without TLS, if TLS is only preferred and either side has refused it with `error`.
+#[cfg(feature = "postgres-tls")]
+async fn fall_back(
+    config: &Config,
+    error: tokio_postgres::Error,
+) -> Result<Link, tokio_postgres::Error> {
+    use tokio_postgres::config::SslMode;
+    use tokio_postgres::error::SqlState;
+
+    use crate::servers::credentials::rejected_certificate;
+
+    let is_refused = error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+        || rejected_certificate(&error, "").is_some();
+    if !is_refused || config.get_ssl_mode() != SslMode::Prefer {
+        return Err(error);
+    }
+    let plain = connect_by(NoTls, config.clone().ssl_mode(SslMode::Disable)).await;
+    // If the server needs TLS, the first error says what to change.
+    plain.map_err(|second| match second.code() {
+        None | Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) => error,
+        Some(_) => second,
+    })
 }
 
 async fn connect_by<T>(tls: T, config: &Config) -> Result<Link, tokio_postgres::Error>

@@ -297,7 +297,7 @@ impl Ballot {
             News::Raised(Ok(Raised::No)) => self.states[node] = NodeState::Failed,
             News::Raised(Err(error)) => {
                 self.states[node] = NodeState::Failed;
-                self.faults.push(error);
+                self.faults.push(error.at(&*self.quorum.nodes[node].store));
             }
             News::Answer(_, Err(error)) | News::Wake(Err(error)) => self.fail(node, error),
         }
@@ -306,7 +306,7 @@ impl Ballot {
     fn fail(&mut self, node: usize, error: StoreError) {
         self.states[node] = NodeState::Failed;
         if self.stage == Stage::Asking {
-            self.faults.push(error);
+            self.faults.push(error.at(&*self.quorum.nodes[node].store));
         }
         self.retry(node);
     }

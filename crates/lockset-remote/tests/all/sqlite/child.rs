@@ -32,7 +32,13 @@ impl Child {
     pub(crate) fn start_by(by: &[&str], database: &Path) -> Self {
         let child = env::current_exe().unwrap();
         let child = child.to_str().unwrap();
-        let rest = ["--exact", "sqlite::child::child", "--nocapture", "--test-threads=1"];
+        let rest = [
+            "--exact",
+            "sqlite::child::child_entry_point",
+            "--ignored",
+            "--nocapture",
+            "--test-threads=1",
+        ];
         let mut words = by.iter().copied().chain([child]).chain(rest);
         let mut process = Command::new(words.next().unwrap())
             .args(words)
@@ -113,7 +119,8 @@ fn say(answer: &str) {
 /// This is not a real test, but the main function of a child process. In any other process, it does
 /// nothing.
 #[test]
-fn child() {
+#[ignore = "the entry point of a child process"]
+fn child_entry_point() {
     let Ok(database) = env::var(DATABASE) else { return };
     let (mut opened, mut held) = (None, Vec::new());
     say("ready");

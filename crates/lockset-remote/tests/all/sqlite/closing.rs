@@ -64,7 +64,7 @@ mod forks {
     use crate::common::Store;
     use crate::common::process::{in_a_child, program, run};
 
-    const STARTED: &str = "sqlite::closing::forks::started";
+    const STARTED: &str = "sqlite::closing::forks::entry_point";
 
     #[test]
     fn child_opens_a_database_that_was_dropped() {
@@ -78,7 +78,8 @@ mod forks {
 
     /// This is not a real test, but the program that the other tests start.
     #[test]
-    fn started() {
+    #[ignore = "the entry point of a child process"]
+    fn entry_point() {
         program(open, |order, path, _| match order {
             "dropped" => dropped(path),
             "busy" => busy(path),

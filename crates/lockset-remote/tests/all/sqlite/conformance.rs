@@ -24,7 +24,7 @@ slow!(sqlite_watched: Watched::new(file()) => lock, process, lease);
 slow!(sqlite_watched_async: WatchedTasks(file()) => lock);
 
 impl Store for File {
-    const PEER: &'static str = "sqlite::conformance::peer";
+    const PEER: &'static str = "sqlite::conformance::peer_entry_point";
 
     fn address(&self) -> String {
         format!("{}#job", self.path().display())
@@ -42,13 +42,15 @@ fn file() -> Kept<File> {
 /// This is not a real test. Tests that share a lock between processes run it as their second
 /// process.
 #[test]
-fn peer() {
+#[ignore = "the entry point of a child process"]
+fn peer_entry_point() {
     process::serve::<Kept<File>>();
 }
 
 /// Like [`peer`], for the read-write lock.
 #[test]
-fn shared_peer() {
+#[ignore = "the entry point of a child process"]
+fn shared_peer_entry_point() {
     process_shared::serve::<Book>();
 }
 
@@ -71,7 +73,7 @@ impl Subject for Book {
 }
 
 impl ProcessSubject for Book {
-    const PEER: &'static str = "sqlite::conformance::shared_peer";
+    const PEER: &'static str = "sqlite::conformance::shared_peer_entry_point";
 
     fn address(&self) -> String {
         self.0.address()
@@ -205,7 +207,7 @@ mod quorum {
     struct Files(File);
 
     impl Store for Files {
-        const PEER: &'static str = "sqlite::conformance::quorum::peer";
+        const PEER: &'static str = "sqlite::conformance::quorum::peer_entry_point";
 
         fn address(&self) -> String {
             let path = self.0.path().display().to_string();
@@ -220,9 +222,10 @@ mod quorum {
         }
     }
 
-    /// Like the `peer` above, for the lock in three files.
+    /// Like the entry point above, for the lock in three files.
     #[test]
-    fn peer() {
+    #[ignore = "the entry point of a child process"]
+    fn peer_entry_point() {
         process::serve::<Kept<Files>>();
     }
 }

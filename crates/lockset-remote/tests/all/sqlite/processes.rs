@@ -216,7 +216,8 @@ fn shifted(file: &File, seconds: &str) -> Child {
 
 /// This is not a real test, but the program that other tests start as a child process.
 #[test]
-fn started() {
+#[ignore = "the entry point of a child process"]
+fn entry_point() {
     program(<File as Store>::locks, |order, path, name| match order {
         "drop-blocked" => drop_blocked(path, name),
         #[cfg(unix)]
@@ -225,7 +226,7 @@ fn started() {
     });
 }
 
-const STARTED: &str = "sqlite::processes::started";
+const STARTED: &str = "sqlite::processes::entry_point";
 
 #[test]
 fn ended_program_holds_nothing() {

@@ -62,9 +62,10 @@ fn certificates_are_found_where_psql_looks() {
     let home = server.dir();
     server.query(&format!("CREATE ROLE app LOGIN SUPERUSER PASSWORD '{HASH}'")).unwrap();
     server.query("CREATE ROLE client LOGIN SUPERUSER").unwrap();
+    server.query("CREATE ROLE plain LOGIN SUPERUSER").unwrap();
     server.query("ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'").unwrap();
     let rules = "host all postgres all trust\nhostssl all app all scram-sha-256\n\
-        hostssl all client all cert\n";
+        hostssl all client all cert\nhostnossl all plain all trust\n";
     fs::write(home.join("data/pg_hba.conf"), rules).unwrap();
     server.query("SELECT pg_reload_conf()").unwrap();
     let url = server.url().replace("postgres@", "app@");
@@ -92,6 +93,17 @@ fn certificates_are_found_where_psql_looks() {
     fs::copy(tls.client_certificate(), folder.join("root.crt")).unwrap();
     check(home, &url, "PGSSLMODE=require", "UnknownIssuer");
     check(home, &url, "PGSSLMODE=require", "root.crt");
+    // As in psql, a preference for TLS is no demand.
+    let foreign = "PGSSLROOTCERT=~/client.crt";
+    check(home, &server.url(), foreign, "granted");
+    check(home, &server.url(), &format!("{foreign} PGSSLMODE=prefer"), "granted");
+    check(home, &server.url(), &format!("{foreign} PGSSLMODE=require"), "UnknownIssuer");
+    check(home, &server.url(), &format!("{foreign} PGCHANNELBINDING=require"), "UnknownIssuer");
+    check(home, &url, foreign, "UnknownIssuer");
+    check(home, &format!("{url}?user=plain"), "PGSSLMODE=prefer", "granted");
+    for query in ["sslmode=prefer", "cacert=~/client.crt"] {
+        check(home, &format!("{}?{query}", server.url()), foreign, "UnknownIssuer");
+    }
     check(home, &server.url(), "PGSSLMODE=allow PGSSLROOTCERT=~/client.crt", "granted");
     fs::copy(tls.client_key(), folder.join("postgresql.key")).unwrap();
     check(home, &format!("{url}?user=client"), "PGSSLCERT=~/client.crt", "granted");

@@ -82,7 +82,7 @@ fn password_is_found_outside_url() {
 /// Returns what a process with these variables of `libpq` says: "granted", or its error.
 pub(super) fn outcome(home: &Path, url: &str, variables: &[(&str, &str)]) -> String {
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "postgres::passwords::client", "--nocapture"])
+        .args(["--exact", "postgres::passwords::client_entry_point", "--ignored", "--nocapture"])
         .env_clear()
         .envs(std::env::vars_os().filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"PG")))
         .env("HOME", home)
@@ -99,7 +99,8 @@ const CLIENT: &str = "LOCKSET_PASSWORD_CLIENT";
 
 /// Not a test. [`outcome`] runs this in processes with other environments.
 #[test]
-fn client() {
+#[ignore = "the entry point of a child process"]
+fn client_entry_point() {
     let Ok(url) = std::env::var(CLIENT) else { return };
     let lock = || Locks::new(Postgres::new(&url)?).mutex("job")?.with_ttl(LONG)?.lock();
     // On a busy machine, a login may time out. That says nothing about the settings.

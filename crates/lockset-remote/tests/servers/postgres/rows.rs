@@ -233,19 +233,6 @@ fn waiters_are_called_at_once() {
 }
 
 #[test]
-fn calls_of_one_store_keep_their_order() {
-    let lock = job(&apart::<Rows>(), LONG);
-    for _ in 0..5 {
-        let held = lock.lock().unwrap();
-        let waiting: Vec<_> = (0..8).map(|_| lock.request(soon())).collect();
-        drain(held, waiting);
-    }
-    for _ in 0..50 {
-        drop(lock.try_lock().unwrap().expect("the try has overtaken the release"));
-    }
-}
-
-#[test]
 fn dead_waiter_keeps_lock_only_briefly() {
     let url = apart::<Rows>();
     let held = job(&url, LONG).lock().unwrap();

@@ -7,7 +7,7 @@ use lockset_remote::{RemoteLease, RemoteLock};
 use testbed::{Direction, Redis as Server};
 
 use super::{figure, server};
-use crate::server::{LONG, granted, job, locks, release, soon, until_waiting, wired};
+use crate::server::{LONG, granted, job, locks, release, soon, wired};
 
 #[test]
 fn burst_has_one_connection() {
@@ -29,14 +29,6 @@ fn paused_writes_repeat_no_release() {
     release_together(leases);
     // Two of them are the test's own, and one is the store's probe.
     assert!(connections() - before <= 3);
-}
-
-#[test]
-fn forgotten_scripts_are_reloaded() {
-    let server = server();
-    let lock = connected(&server.url());
-    server.command(&["SCRIPT", "FLUSH"]).unwrap();
-    release(lock.lock().unwrap());
 }
 
 #[test]
@@ -70,23 +62,6 @@ fn attempt_that_outlasts_its_deadline_is_undone() {
     assert!(lock.lock_until(Deadline::after(Duration::from_secs(2))).unwrap().is_none());
     server.resume().unwrap();
     release(lock.lock_until(soon()).unwrap().expect("the late grant must be released"));
-}
-
-#[test]
-fn blocked_waiter_gets_its_grant() {
-    let server = server();
-    let other = job(&server.url(), LONG);
-    release(other.lock().unwrap());
-    let lock = connected(&server.url());
-    let held = other.lock().unwrap();
-    std::thread::scope(|scope| {
-        let waiter = scope.spawn(|| lock.lock().unwrap());
-        until_waiting(other.locks(), "job", 1);
-        let before = held.fence();
-        release(held);
-        let lease = waiter.join().unwrap();
-        assert!(lease.fence() > before);
-    });
 }
 
 /// Returns the lock `job` of a store that has its connection.

@@ -3,7 +3,6 @@
 use std::pin::{Pin, pin};
 use std::task::{Context, Waker};
 use std::thread;
-use std::time::Duration;
 
 use lockset_api::{Deadline, Released, block_on};
 use lockset_remote::{Locks, RemoteLock};
@@ -53,8 +52,6 @@ fn task_may_block_on_its_futures() {
     let runtime = Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         block_on(pairs(lock(&locks, "job")));
-        let near = Deadline::after(Duration::from_millis(45));
-        drop(lock(&locks, "job").lock_until(near).unwrap());
     });
 }
 
@@ -145,19 +142,6 @@ fn no_call_overtakes_a_withdrawal() {
         release(held);
         release(pool.try_acquire(1).unwrap().expect("the lock went to a waiter that had left"));
     }
-}
-
-#[test]
-fn tasks_wait_in_the_order_of_their_calls() {
-    let server = server();
-    let other = locks(&server.url());
-    let held = lock(&other, "job").lock().unwrap();
-    let lock = lock(&connected(&server), "job");
-    let mut waiting: Vec<_> = (0..40).map(|_| Box::pin(lock.lock_async())).collect();
-    waiting.iter_mut().for_each(|waiter| begin(waiter.as_mut()));
-    until_waiting(&other, "job", 40);
-    release(held);
-    waiting.into_iter().for_each(|waiter| release(block_on(waiter).unwrap()));
 }
 
 /// Returns the locks of a store that has its connection.

@@ -26,7 +26,12 @@ fn leader_outlives_three_rolling_restarts() {
         let lease = job(&url, TTL).lock().unwrap();
         let contenders = [0, 100, 600_000, 600_000].map(|millis| {
             Command::new(env::current_exe().unwrap())
-                .args(["--exact", "redlock::leader::contender", "--nocapture"])
+                .args([
+                    "--exact",
+                    "redlock::leader::contender_entry_point",
+                    "--ignored",
+                    "--nocapture",
+                ])
                 .env(ORDER, format!("{millis} {url}"))
                 .stdin(Stdio::piped())
                 .stdout(Stdio::null())
@@ -51,7 +56,8 @@ fn leader_outlives_three_rolling_restarts() {
 
 /// The child process. It asks for the lock again and again, and ends when its input is closed.
 #[test]
-fn contender() {
+#[ignore = "the entry point of a child process"]
+fn contender_entry_point() {
     let Ok(order) = env::var(ORDER) else { return };
     let (millis, url) = order.split_once(' ').unwrap();
     let patience = Duration::from_millis(millis.parse().unwrap());

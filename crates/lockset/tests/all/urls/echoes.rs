@@ -19,13 +19,14 @@ const SIGNS: &[&str] = &["", "@", "\"", "'", "\\", " ", "%", "ß", "/"];
 /// Refuses a client with this text.
 type Refuse = fn(&mut TcpStream, &str) -> io::Result<()>;
 
-const SERVERS: [(&str, Refuse); 8] = [
+const SERVERS: [(&str, Refuse); 9] = [
     ("redis://app:SECRET@HOST", redis),
     ("redis+cluster://:SECRET@HOST", redis),
     ("redis+sentinel://HOST/main?sentinel_password=SECRET", redis),
     ("redlock:redis://:SECRET@HOST,redis://:SECRET@HOST,redis://:SECRET@HOST", redis),
     ("postgres://app:SECRET@HOST/db", postgres),
     ("postgres://HOST/db?user=app&password=SECRET", postgres),
+    ("postgres://app:SECRET@HOST/db?leases=rows", postgres),
     ("mysql://app:SECRET@HOST/db", mysql),
     ("etcd://app:SECRET@HOST", etcd),
 ];

@@ -78,14 +78,11 @@ impl Server {
 
     /// Opens the first connection, which tells how many the store may have.
     async fn start(self: &Arc<Self>) -> Result<(), StoreError> {
-        let first = || {
-            let server = Arc::clone(self);
-            async move {
-                let (connection, _) = server.connection(Need::Urgent).await?;
-                let allowed = connection.allowed_connections;
-                server.pool.keep(connection);
-                Ok(allowed.min(ENOUGH))
-            }
+        let first = || async {
+            let (connection, _) = self.connection(Need::Urgent).await?;
+            let allowed = connection.allowed_connections;
+            self.pool.keep(connection);
+            Ok(allowed.min(ENOUGH))
         };
         self.pool.start(first).await
     }

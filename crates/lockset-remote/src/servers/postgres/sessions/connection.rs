@@ -45,14 +45,11 @@ const INDEX_TIME: Duration = Duration::from_secs(30);
 impl SessionLeases {
     /// Opens the store's first session, which tells how many connections the store may have.
     pub(super) async fn start(&self) -> Result<(), StoreError> {
-        let first = || {
-            let server = Arc::clone(&self.server);
-            async move {
-                let (session, _) = server.session(Need::Urgent).await?;
-                let allowed = session.allowed_connections;
-                server.keep(session);
-                Ok(allowed)
-            }
+        let first = || async {
+            let (session, _) = self.server.session(Need::Urgent).await?;
+            let allowed = session.allowed_connections;
+            self.server.keep(session);
+            Ok(allowed)
         };
         self.server.pool.start(first).await
     }
@@ -93,7 +90,7 @@ impl SessionLeases {
 pub(super) struct Server {
     pub(super) tables: Tables,
     pub(super) hosts: Arc<Hosts>,
-    pub(super) pool: Arc<Pool<Arc<Session>>>,
+    pub(super) pool: Pool<Arc<Session>>,
     pub(super) sweeper: Sweeper,
     /// Set once `refuse_poolers` has found that each connection keeps its own session. A connection
     /// pooler may move a connection from one session to another.
@@ -108,7 +105,7 @@ impl Server {
         Arc::new(Self {
             hosts: Arc::new(Hosts::new(settings)),
             tables: settings.tables.clone(),
-            pool: Arc::new(Pool::new(settings.connection_limit)),
+            pool: Pool::new(settings.connection_limit),
             sweeper: Sweeper::default(),
             has_no_pooler: OnceCell::new(),
             index_until: Mutex::default(),
