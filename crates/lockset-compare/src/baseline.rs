@@ -143,6 +143,8 @@ fn change(
     let [old_control, new_control] =
         control.unwrap_or([vec![1.0; old.len()], vec![1.0; new.len()]]);
     let divided = |own: &[f64], control: &[f64]| -> Vec<f64> {
+        // A lock on a server may take part only in every second round.
+        let control = control.iter().step_by(if control.len() > own.len() { 2 } else { 1 });
         own.iter().zip(control).map(|(own, control)| own / control).collect()
     };
     let interval = Ratio::between_runs(&new, &old);

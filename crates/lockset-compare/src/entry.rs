@@ -100,7 +100,7 @@ pub enum Origin {
     /// Not a whole lock, but only the steps that every lock of this kind needs, such as a request
     /// to the server.
     Bare,
-    /// A lock of your own. It is compared with all other locks of its kind, Lockset's included.
+    /// A lock of your own. It is compared with all locks of its kind and order, Lockset's included.
     Yours,
 }
 

@@ -222,10 +222,11 @@ fn run_round(mut command: Command, plan: &Plan, mut receive: impl FnMut(Answer))
 /// the next.
 fn order(options: &Options, entries: &[Entry], report: &Report, round: u32) -> Vec<Step> {
     let is_table = report.workloads.is_empty();
+    let spares_servers = is_table && options.rounds().div_ceil(2) >= FEWEST_ROUNDS;
     let mut cells: BTreeMap<_, Vec<Step>> = BTreeMap::new();
     for entry in entries {
         // A measurement on a server takes ten times as long as another.
-        if is_table && entry.server.is_some() && round % 2 == 1 {
+        if spares_servers && entry.server.is_some() && round % 2 == 1 {
             continue;
         }
         let server = entry.server.as_ref().map(|server| &server.name);
