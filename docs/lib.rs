@@ -137,16 +137,8 @@ mod fencing {}
 mod redlock {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/other-servers.md")]
-mod other_servers {}
-
-#[cfg(doctest)]
 #[doc = include_str!("src/your-own-client.md")]
 mod your_own_client {}
-
-#[cfg(doctest)]
-#[doc = include_str!("src/reading-a-swim-lane.md")]
-mod reading_a_swim_lane {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

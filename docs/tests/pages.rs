@@ -117,6 +117,10 @@ fn every_test_that_a_page_names_exists() {
         for (package, test) in page.split('`').filter_map(|span| span.split_once("::")) {
             let folder = match package {
                 "protocols" | "simulation" => workspace().join("crates/dev").join(package),
+                // In the book, `lockset::` begins the path of an item.
+                "lockset" if name.contains("evidence/guarantees") => {
+                    workspace().join("crates/lockset")
+                }
                 _ if package.starts_with("lockset-") => workspace().join("crates").join(package),
                 _ => continue,
             };
@@ -177,7 +181,7 @@ fn every_page_that_has_moved_has_a_redirect_to_the_same_place() {
     let config = read(&docs().join("book.toml"));
     let mut moved = [pages(), pages_in(&docs().join("src"), "learn/")].concat();
     moved.retain(|(_, page)| page.starts_with(MOVED));
-    assert_eq!(moved.len(), 17);
+    assert_eq!(moved.len(), 18);
     for (name, page) in moved {
         let target = page.split(['(', ')']).nth(1).expect("a link");
         let redirect = format!("\"/{name}\" = \"{target}\"").replace(".md", ".html");

@@ -14,7 +14,8 @@ from urllib.parse import urlsplit
 from bench import BUSY, KIND, LOCKSET, PATIENCE, SERVER, WORDS
 from bench import case, end, equal, have_ended, main
 
-PAGE = (Path(__file__).parents[4] / "docs/src/run.md").read_text()
+BOOK = Path(__file__).parents[4] / "docs/src"
+PAGE = (BOOK / "run.md").read_text() + (BOOK / "command.md").read_text()
 # The text under each heading.
 SECTIONS = dict(re.findall(r"^#+ (.*)\n((?:(?!#+ ).*\n)*)", PAGE, re.M))
 RECIPES = re.findall(r"^### (.*)", re.search(r"^## Recipes\n(.*?)^## ", PAGE, re.M | re.S)[1], re.M)
