@@ -121,7 +121,7 @@ enum Command {
     #[command(
         after_long_help = "If the lease is lost, `lockset lead` stops the command and waits for the lock \
                             again. If the command ends by itself, `lockset lead` ends the rest of its job, \
-                            and exits with the command's code."
+                            unless -o is given, and exits with the command's code."
     )]
     Lead(run::Lead),
     /// Show who holds a lock, and who waits for it

@@ -92,6 +92,8 @@ script_successor() {
 script_leader_ends() { lockset lead "$LOCK" -c 'exit 4'; echo "exit $?"; }
 script_standby() { start lead "$LOCK" -c "$WORK"; lockset lead "$LOCK" true & stop TERM; finish $!; }
 script_leader_leaves_a_helper() { start lead "$LOCK" -c 'helper 600 & : >began; exit 1'; lockset lead "$LOCK" true & finish $!; }
+script_leader_with_o() { lockset lead -o "$LOCK" -c 'nohup service 600 >log 2>&1 &'; run -n "$LOCK" true; }
+script_leader_starts_a_daemon() { lockset lead "$LOCK" -c "$DAEMON"; run -n "$LOCK" true; }
 script_leader_reloads() {
     start lead "$LOCK" -c 'trap ": >reloaded" HUP; (: >began; exec helper 600) & wait; exec service 600'
     kill -HUP "$wrapper"; until [ -e reloaded ]; do sleep 0.05; done
@@ -105,6 +107,7 @@ script_once_with_delays() { for time in 01:03 01:56 02:03 02:56; do at $time "$L
 script_once_with_a_time_stamp() { for time in 01:00 01:10; do at $time "$LOCK" echo $time; done; }
 script_once_with_two_periods() { at 00:00 "$LOCK" true; every=1d at 00:00 "$LOCK" echo ran; }
 script_once_retries() { at 01:00 "$LOCK" false; for time in 01:10 01:20; do at $time --retry 1 "$LOCK" false; done; }
+script_once_retries_from_cron() { for time in 01:00 01:10 01:20; do at $time --retry 1 -n --skip-ok "$LOCK" false; done; }
 script_once_retries_a_mended_command() { at 01:00 "$LOCK" false; at 01:10 --retry 1 "$LOCK" echo ran; }
 # beside_the_job OPTIONS: calls a job that is at work, and says whether its result is there afterwards.
 beside_the_job() {

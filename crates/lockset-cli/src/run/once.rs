@@ -44,7 +44,8 @@ at which the slot began. `lockset status` shows the latest slots.
 If this job has begun this slot, the call prints nothing and exits with 0. With -w or --retry, it
 first waits for the job's end. If it leaves the job out for another reason, it says why, even with
 --skip-ok. The exit code is as for `lockset run`, or:
-   78  a retry is refused, or it is unknown whether the job has begun";
+   78  a retry is refused, or it is unknown whether the job has begun; but with --skip-ok, a call
+       whose retries are used up exits with 0";
 
 /// The most jobs of one lock. Each call reads the notes of all of them.
 const MOST_JOBS: usize = 100;

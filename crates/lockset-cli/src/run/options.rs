@@ -1,7 +1,7 @@
 //! The options that the subcommands `run`, `once` and `lead` share.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use std::{env, io};
@@ -221,8 +221,19 @@ impl Job {
             return program::script(script);
         }
         let mut command = program::command(&self.command[0]);
-        command.args(&self.command[1..]);
+        command.args(self.is_plain_setsid().then_some("-w")).args(&self.command[1..]);
         command
+    }
+
+    /// Returns whether the command is `setsid JOB`. As the leader of its group, setsid(1) forks, and
+    /// would leave JOB running without the lock. Links to BusyBox are left out, because it lacks `-w`.
+    fn is_plain_setsid(&self) -> bool {
+        let [program, job, ..] = &self.command[..] else { return false };
+        let file = || self.find_program()?.canonicalize();
+        cfg!(target_os = "linux")
+            && Path::new(program).ends_with("setsid")
+            && !job.as_encoded_bytes().starts_with(b"-")
+            && file().is_ok_and(|file| file.ends_with("setsid"))
     }
 }
 

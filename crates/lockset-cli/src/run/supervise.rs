@@ -148,8 +148,14 @@ impl Wrapper<'_> {
             }
         };
         // A lost lease is dropped without waiting for its release, because its server may not
-        // answer.
-        let late_loss = if loss.is_some() { None } else { self.release(held) };
+        // answer. The daemons of a failed or stopped leader must not keep a standby out.
+        let steps_down = self.job.is_leader && (was_asked_to_end || !status.success());
+        let late_loss = if loss.is_some() || (steps_down && lease.is_none()) {
+            drop(held);
+            None
+        } else {
+            self.release(held)
+        };
         // A lease that has ended only after the job has protected all of it.
         let late_loss = late_loss.filter(|loss| *loss != Loss::Expired && !is_confirmed);
         if let Some(loss) = loss.or(late_loss).filter(|_| self.job.timing.on_lost != OnLost::Ignore)
@@ -204,9 +210,8 @@ impl Wrapper<'_> {
             // If a child of the command outlives the command, the child keeps the lock, as with
             // flock(1). Dropping the guard would unlock the file for that child, too. So the
             // wrapper leaks the guard, and the kernel closes the wrapper's descriptor when the
-            // wrapper ends. On Windows, no child has the lock. A leader's job has ended, and its
-            // daemons must not keep a standby out.
-            Held::File(guard) if cfg!(unix) && !self.job.is_leader => std::mem::forget(guard),
+            // wrapper ends. On Windows, no child has the lock.
+            Held::File(guard) if cfg!(unix) => std::mem::forget(guard),
             Held::File(guard) => drop(guard),
             Held::Lease(lease) => match lease.release() {
                 Ok(Released::AlreadyLost(loss)) => return Some(loss),

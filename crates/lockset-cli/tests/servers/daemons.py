@@ -70,6 +70,16 @@ def daemon_that_forks_twice_survives_a_wrapper_in_the_background(b):
     daemon_survives(b, lambda it: it.terminate(), words, starter, signals="--ignore-signal=INT,QUIT")
 
 
+@case()
+def command_under_setsid_is_no_daemon(b):
+    equal(b.run([], ["setsid", "sh", "-c", "exit 3"]).returncode, 3)
+    wrapper = start(b, ["run", b.lock, "setsid"], "echo $$; exec sleep 600 >log 2>&1")
+    equal(b.run(["-n"], ["true"]).returncode, BUSY)
+    wrapper.terminate()
+    wrapper.wait(PATIENCE)
+    assert have_ended(wrapper.pids)
+
+
 @case(HAS_LEASE)
 def orphan_of_a_shutdown_is_no_daemon(b):
     worker = "setsid sh -c 'trap \"\" TERM; echo $$; exec sleep 600 >log 2>&1'; exit"
@@ -96,19 +106,28 @@ def ctrl_c_ends_a_quiet_job_under_su(b):
 
 @case()
 def leader_ends_the_rest_of_its_job(b):
-    for options, before, code in ([], ":", 1), (["-o"], ":", 0), ([], "trap '' TERM", 1):
+    for before, code in (":", 1), (":", 0), ("trap '' TERM", 1):
         text = f"{before}; sleep 600 & echo $!; read line; exit {code}"
-        leader = start(b, ["lead", *options, b.lock], text)
+        leader = start(b, ["lead", b.lock], text)
         standby = b.successor(leader.pids)
         equal((end(leader), end(standby)), (code, 0))
 
 
 @case()
-def leaders_daemon_keeps_no_standby_out(b):
-    leader = start(b, ["lead", b.lock], f"setsid -f {SERVICE} >log 2>&1; cat id")
+def leader_with_o_leaves_its_background_alone(b):
+    leader = start(b, ["lead", "-o", b.lock], f"nohup {SERVICE} >log 2>&1 & cat id")
     equal(end(leader), 0)
     assert b.is_free()
     assert not have_ended(leader.pids)
+
+
+@case()
+def leaders_daemon_keeps_a_lock_file_only_after_a_success(b):
+    for code in 1, 0:
+        leader = start(b, ["lead", b.lock], f"setsid -f {SERVICE} >log 2>&1; cat id; exit {code}")
+        equal(end(leader), code)
+        equal(b.is_free(), HAS_LEASE or code != 0)
+        assert not have_ended(leader.pids)
 
 
 @case()

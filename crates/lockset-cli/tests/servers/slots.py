@@ -332,6 +332,7 @@ def failed_slot_is_repeated_on_request(b):
     equal([attempt(), attempt()], [(3, "ran", ""), SILENT])
     equal(attempt("--retry", "1"), (3, "ran", ""))
     said(attempt("--retry", "1"), LEFT_OUT, "the retries are used up")
+    equal(attempt("--retry", "1", "-n", "--skip-ok"), SILENT)
     equal(slots(b, "result", "code", "attempt"), [("failed", 3, 2)])
     assert b"failed with exit code 3" in b.verb("status").stdout
     (b.dir / "code").write_text("0")

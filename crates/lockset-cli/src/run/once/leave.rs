@@ -30,6 +30,11 @@ impl Call<'_> {
         self.note_skip(history);
         let skipped = |reason| format!("skipped the slot of {start}, because {reason}");
         if let Some(reason) = refusal(why) {
+            // The last attempt has reported the failure, and cron may call many more times.
+            if self.options.run.skip_ok && matches!(why, Settled::Exhausted(_)) {
+                self.wrapper.inform("skipped", &skipped(reason), fields);
+                return 0;
+            }
             self.wrapper.warn("error", &skipped(reason), fields);
             return LEFT_OUT.into();
         }

@@ -224,8 +224,11 @@ impl<'a> Child<'a> {
         let waited = ended_at.elapsed();
         let is_cut_short = self.is_cut_short(status, ended_at);
         let is_leader = self.options.is_leader;
+        if !is_cut_short && self.options.close {
+            return None;
+        }
         if !is_cut_short && !is_leader {
-            if self.options.close || !self.has_lease {
+            if !self.has_lease {
                 return None;
             }
             // A worker may run for days. A look at it is cheaper than a search of all processes.

@@ -146,7 +146,6 @@ impl Tree {
 }
 
 /// A process of a job, with the ids that the system calls take.
-#[derive(Clone)]
 pub(super) struct Process {
     pub(super) pid: Pid,
     pub(super) parent: Pid,
