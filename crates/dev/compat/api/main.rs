@@ -13,6 +13,7 @@ mod clients;
 mod file;
 mod front;
 mod in_memory;
+mod io_errors;
 mod keyed;
 mod listing;
 mod methods;
@@ -54,6 +55,7 @@ fn main() -> Result {
     listing::run()?;
     clients::run()?;
     redis_keys::run()?;
+    io_errors::run()?;
     #[cfg(feature = "sqlx")]
     with_sqlx::run()?;
     println!("ok     programs against the API");

@@ -34,8 +34,7 @@
 //! depends on the processor. In return, the system call of each waiter takes as long as several
 //! empty system calls, and even longer while other threads of the program run. The first use of
 //! such a lock registers the process with the kernel, which takes some milliseconds if the process
-//! has
-//! several threads.
+//! has several threads.
 //!
 //! The tests under a model checker do not check the code as it ships, because neither programming
 //! languages nor model checkers have a fence that acts on other threads. In those tests, both the

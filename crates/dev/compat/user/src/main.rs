@@ -1,9 +1,9 @@
-//! Uses a mutex, a file lock and a lease in SQLite. It is built with Lockset's packages, as a
-//! user's program is.
+//! Uses a mutex, a semaphore, a file lock and a lease in SQLite. It is built with Lockset's packages,
+//! as a user's program is.
 
 #![allow(deprecated, reason = "a later release may deprecate what an earlier one offered")]
 
-use lockset::{Error, FileLock, Mutex, Released, open_server};
+use lockset::{Error, FileLock, Mutex, Released, Semaphore, open_server};
 
 static BALANCE: Mutex<i64> = Mutex::new(100);
 
@@ -15,6 +15,10 @@ fn main() -> Result<(), Error> {
     });
     assert_eq!(*BALANCE.lock(), 140);
 
+    let gateway = Semaphore::new(3);
+    let _two = gateway.acquire(2).expect("it is open");
+    assert_eq!(gateway.available(), 1);
+
     let dir = tempfile::tempdir().expect("a writable folder");
     let file = FileLock::open(dir.path().join("ledger.lock"))?;
     let guard = file.lock()?;
@@ -25,6 +29,6 @@ fn main() -> Result<(), Error> {
     let lease = locks.lock("billing/nightly")?.lock()?;
     assert!(lease.fence().value() > 0);
     assert_eq!(lease.release()?, Released::InTime);
-    println!("a mutex, a file lock and a lease work");
+    println!("a mutex, a semaphore, a file lock and a lease work");
     Ok(())
 }

@@ -67,7 +67,8 @@ pub(in crate::run) fn run(
     let was_asked_to_end = signals.take().is_some() || status.code() == Some(STATUS_CONTROL_C_EXIT);
     // If the command was cut short, its children may still be at work. A leader's would run beside
     // the next leader.
-    if was_asked_to_end || options.is_leader || (is_guarded && loss.is_some()) {
+    let ends_with_command = options.is_leader && !options.close;
+    if was_asked_to_end || ends_with_command || (is_guarded && loss.is_some()) {
         group.kill();
         group.wait_until_empty();
     } else {
