@@ -231,8 +231,8 @@ impl<'w> Call<'w> {
         let answer =
             self.wrapper.signals.run(within(FIRST_LOOK, self.wrapper.ask(leftovers::inspect)))?;
         let (state, is_left_over) = answer.and_then(Result::ok).unwrap_or_default();
-        let held = state.holders.first().and_then(|holder| holder.seconds).unwrap_or_default();
-        let claimed_by = Instant::now() + CLAIMING.saturating_sub(Duration::from_secs_f64(held));
+        // The holder's age cannot shorten this wait: in ZooKeeper, it compares two machines' clocks.
+        let claimed_by = Instant::now() + CLAIMING;
         while let Some(history) = self.look(STARTING)? {
             let until = match self.wish.verdict(&history, Others::MayBeAtWork) {
                 Verdict::Settled(why) => return Ok(self.leave(&history, &why)),

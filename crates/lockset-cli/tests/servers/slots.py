@@ -8,6 +8,7 @@ import threading
 from datetime import datetime, timedelta
 from pathlib import Path
 from subprocess import run
+from time import monotonic
 
 from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, LOST, PATIENCE, SERVER, TTL
 from bench import case, end, equal, eventually, have_ended, main
@@ -306,6 +307,14 @@ def fleet_that_does_not_wait_is_silent(b):
         fleet = [b.start(words(b, [*NIGHTLY, "-n"]), env=clock(f"2027-01-{day} 01:30:00")) for _ in range(3)]
         equal([(end(one), one.stderr.read()) for one in fleet], [(0, b"")] * 3)
         equal(len(b"".join(one.stdout.read() for one in fleet).split()), 1)
+
+
+@case()
+def holder_gets_time_to_claim_whatever_the_clocks_say(b):
+    b.hold(["--note", "slow to claim"])
+    began = monotonic()
+    said(once(b, "2099-01-10 01:30:00", [*NIGHTLY, "-n"]), BUSY, "held by")
+    assert monotonic() - began >= 1.5
 
 
 @case(KIND == "file" and os.geteuid() == 0)
