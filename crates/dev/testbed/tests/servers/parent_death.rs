@@ -65,7 +65,7 @@ struct Parent {
 impl Parent {
     fn start(role: &str) -> Self {
         let mut process = Command::new(env::current_exe().expect("this binary has a path"))
-            .args(["parent_death::parent_entry_point", "--exact", "--nocapture"])
+            .args(["parent_death::parent_entry_point", "--exact", "--ignored", "--nocapture"])
             .env(ROLE, role)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
