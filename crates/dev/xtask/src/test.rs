@@ -22,8 +22,9 @@ const THREADS: usize = 4;
 /// servers that start for some tests would keep the servers of other tests from answering in time.
 const THREADS_THAT_WAIT: usize = 8;
 
-/// The time after which a program counts as hanging.
-pub(crate) const LIMIT: Duration = Duration::from_secs(15 * 60);
+/// The time after which a program counts as hanging: twice what the slow tests of all servers need
+/// on two slow processors.
+pub(crate) const LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// Workspace members that this command does not test: benchmarks, and the members that
 /// [`prove`](crate::prove) runs.
