@@ -29,7 +29,7 @@ const LONGEST_STALL: Duration = Duration::from_secs(7);
 /// Less than the time after which a waiter repeats its attempt unasked.
 const LONGEST_RETURN: Duration = Duration::from_secs(3);
 
-/// The environment variable with the task of an [`instance`]: `KIND NAME URL`.
+/// The environment variable with the task of an [`instance_entry_point`]: `KIND NAME URL`.
 const ORDER: &str = "LOCKSET_WAITERS";
 
 /// Defines the tests of a store. `$place` is its URL, and a value that has to outlive the test.
@@ -183,7 +183,7 @@ fn request(locks: &Locks, kind: &str, name: &str, number: usize) -> Result<Acqui
     })
 }
 
-/// A process that runs [`instance`]. Dropping this value kills it.
+/// A process that runs [`instance_entry_point`]. Dropping this value kills it.
 struct Instance(Child);
 
 impl Instance {

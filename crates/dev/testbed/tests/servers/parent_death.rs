@@ -1,8 +1,7 @@
 //! Tests that a server ends with the process that started it, however that process ends.
 //!
-//! Each test starts such a process: it runs this binary again, and selects only the test named
-//! `parent`. In that process, `parent` starts a server, and then returns or waits to be killed. In
-//! a normal test run, `parent` does nothing.
+//! Each test starts such a process: it runs this binary again, and selects only
+//! [`parent_entry_point`]. That function starts a server, and then returns or waits to be killed.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -12,8 +11,8 @@ use std::{env, io};
 
 use testbed::{Redis, eventually};
 
-/// The environment variable that marks the second run of this binary. Its value says what `parent`
-/// does once the server runs.
+/// The environment variable that marks the second run of this binary. Its value says what the
+/// parent does once the server runs.
 const ROLE: &str = "TESTBED_PARENT";
 
 /// A static is never dropped, so no destructor ends the server. `testbed` runs each server under a

@@ -47,7 +47,7 @@ fn peer_entry_point() {
     process::serve::<Kept<File>>();
 }
 
-/// Like [`peer`], for the read-write lock.
+/// Like [`peer_entry_point`], for the read-write lock.
 #[test]
 #[ignore = "the entry point of a child process"]
 fn shared_peer_entry_point() {

@@ -94,7 +94,7 @@ pub(super) fn outcome(home: &Path, url: &str, variables: &[(&str, &str)]) -> Str
     said
 }
 
-/// The variable with the URL for [`client`].
+/// The variable with the URL for [`client_entry_point`].
 const CLIENT: &str = "LOCKSET_PASSWORD_CLIENT";
 
 /// Not a test. [`outcome`] runs this in processes with other environments.

@@ -13,7 +13,7 @@ use crate::server::{job, locks, release};
 
 const TTL: Duration = Duration::from_secs(4);
 
-/// The environment variable with the task of a [`contender`]: `MILLISECONDS URL`.
+/// The environment variable with the task of a [`contender_entry_point`]: `MILLISECONDS URL`.
 const ORDER: &str = "LOCKSET_CONTENDER";
 
 /// Each master goes down as soon as the previous one is back, and so while that one is rejoining.
