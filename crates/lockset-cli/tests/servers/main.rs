@@ -81,7 +81,8 @@ fn a_thousand_nights_run_once_or_are_reported() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn locks_and_leases_work_under_valgrind() {
-    let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
+    // Beside the scripts, the command would be too slow under valgrind to connect in time.
+    let _alone = PROCESSORS.write().unwrap_or_else(PoisonError::into_inner);
     let redis = Redis::start().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().display();
