@@ -18,6 +18,7 @@ use crate::{Result, test};
 const RELEASES: &[&str] = &[
     "0602151066469e134c6460a395c220fda4549a2f", // 0.1.1
     "ccab69f1f34eac94c437d55e6d742044968a750e", // 0.1.2
+    "a4693cf4e508c046bec46ac643a0a38bca693395", // 0.1.3
 ];
 
 /// The packages that users get: the libraries, and the command.
