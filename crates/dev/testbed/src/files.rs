@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::Error;
-use crate::supervised::{Program, find};
+use crate::supervised::{Program, find, isolated};
 
 /// A server with a TLS port. Its certificate is signed by an authority that is created with the
 /// server.
@@ -60,7 +60,7 @@ impl<S> Tls<S> {
     pub fn reissue(&self, owner: &str, signer: &str, extensions: &str) -> Result<PathBuf, Error> {
         let dir = self.authority.with_file_name("");
         let openssl = |line: &str| {
-            let mut command = Command::new(find(OPENSSL)?);
+            let mut command = isolated(find(OPENSSL)?);
             run(OPENSSL.name, command.current_dir(&dir).args(line.split_whitespace()))
         };
         fs::write(dir.join("extensions"), extensions)?;
@@ -159,7 +159,7 @@ extendedKeyUsage = clientAuth
 ";
 
 fn certificate(dir: &Path, name: &str, signed_by: &[&str]) -> Result<(), Error> {
-    let mut command = Command::new(find(OPENSSL)?);
+    let mut command = isolated(find(OPENSSL)?);
     command
         .current_dir(dir)
         .args(["req", "-x509", "-config", "openssl.cnf", "-extensions", name])

@@ -79,7 +79,8 @@ pub use zookeeper::{ZooKeeper, ZooKeeperCluster, ZooKeeperTls};
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// The server's program is not in `PATH`, or a file is not where its package installs it.
+    /// The server's program, or one of its files, is neither in `PATH` nor where its package
+    /// installs it.
     Missing {
         /// The missing program or file.
         program: &'static str,

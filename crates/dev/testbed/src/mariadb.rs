@@ -5,12 +5,13 @@ use std::fs;
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use crate::files::{fill, make_certificates, run};
 use crate::port::on_free_ports;
-use crate::supervised::{Program, Supervised, faults_of_a_process, find, methods_of_a_server};
+use crate::supervised::{
+    Program, Supervised, faults_of_a_process, find, isolated, methods_of_a_server,
+};
 use crate::{Error, Tls};
 
 /// A MariaDB server on a free loopback port. The server ends when this value is dropped or this
@@ -226,9 +227,9 @@ GRANT ALL ON lockset.* TO 'lockset'@'%';
 fn install(data: &Path) -> Result<(), Error> {
     let mut datadir = OsString::from("--datadir=");
     datadir.push(data);
-    let mut command = Command::new(find(INSTALL)?);
+    let mut command = isolated(find(INSTALL)?);
     command
-        .args(["--no-defaults", "--user=root", "--skip-test-db", "--skip-name-resolve", LOG_SIZE])
+        .args(["--no-defaults", "--skip-test-db", "--skip-name-resolve", LOG_SIZE])
         .arg("--auth-root-authentication-method=normal")
         .arg(datadir)
         // The program starts a server, which needs its own temporary directory: see `--tmpdir`

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use crate::files::{fill, make_certificates, run};
 use crate::port::on_free_ports;
 use crate::supervised::{
-    Program, Supervised, TIME_LIMIT, find, has_ended, methods_of_a_server, poll, state,
+    Program, Supervised, TIME_LIMIT, find, has_ended, isolated, methods_of_a_server, poll, state,
 };
 use crate::{Error, Tls};
 
@@ -428,7 +428,7 @@ fn give(path: &Path) -> Result<(), Error> {
 fn as_servers_user(program: PathBuf, dir: &Path) -> Result<Command, Error> {
     let mut words = prefix(dir)?;
     words.push(program.into());
-    let mut command = Command::new(&words[0]);
+    let mut command = isolated(&words[0]);
     command.args(&words[1..]);
     Ok(command)
 }

@@ -8,7 +8,7 @@
 //! other end. When the pipe is closed, the script ends the server.
 
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
@@ -87,7 +87,7 @@ impl Supervised {
     ) -> Result<Self, Error> {
         let dir = tempfile::Builder::new().prefix("testbed-").tempdir()?;
         let command = command(dir.path())?;
-        let mut supervisor = Command::new("/bin/sh")
+        let mut supervisor = isolated("/bin/sh")
             .args(["-c", SUPERVISOR])
             .arg(dir.path())
             .args(command)
@@ -264,10 +264,25 @@ fn state_in(directory: &Path) -> Option<char> {
     after_name.chars().next()
 }
 
-/// Returns the path of a program in `PATH`.
+/// Returns a command that gets only the variables which say where programs and files are.
+///
+/// Servers and their tools take settings from many other variables, such as `PGSSLMODE`,
+/// `ETCD_NAME`, `JAVA_TOOL_OPTIONS` and `https_proxy`. The caller has set those for other servers.
+pub(crate) fn isolated(program: impl AsRef<OsStr>) -> Command {
+    let kept = ["JAVA_HOME", "LD_LIBRARY_PATH", "PATH", "TMPDIR"];
+    let mut command = Command::new(program);
+    command.env_clear().envs(kept.iter().filter_map(|name| Some((name, env::var_os(name)?))));
+    command
+}
+
+/// Debian installs some servers in these directories, which only root has in `PATH`.
+const SYSTEM_DIRECTORIES: [&str; 2] = ["/usr/local/sbin", "/usr/sbin"];
+
+/// Returns the path of a program in `PATH` or in [`SYSTEM_DIRECTORIES`].
 pub(crate) fn find(program: Program) -> Result<PathBuf, Error> {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path)
+        .chain(SYSTEM_DIRECTORIES.map(PathBuf::from))
         .map(|dir| dir.join(program.name))
         .find(|file| file.is_file())
         .ok_or(Error::Missing { program: program.name, package: program.package })
