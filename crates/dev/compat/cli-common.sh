@@ -1,6 +1,6 @@
 # The setup and the helpers of cli.sh and cli-locks.sh, whose first argument is the command.
 set -u
-export LC_ALL=C
+export LC_ALL=C SHELL=/bin/sh
 bin=$(realpath "$1") here=$(dirname "$(realpath "$0")")
 out=$(mktemp -d) failed=0 calls=0
 trap 'rm -rf "$out"' EXIT

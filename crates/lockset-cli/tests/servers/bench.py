@@ -4,6 +4,8 @@
 
 SERVER is `file`, `sqlite`, or the URL of a server without a lock's name. For `file`, the cases that
 are marked `like_flock` also run with flock(1), and have to pass there, too.
+
+A case that needs root or namespaces is reported as not run if the system lacks them.
 """
 
 import json
@@ -11,6 +13,8 @@ import os
 import pty
 import re
 import select
+import shutil
+import signal
 import socket
 import sqlite3
 import sys
@@ -18,8 +22,10 @@ import tempfile
 import threading
 import time
 import traceback
+from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from signal import SIGKILL
 from subprocess import PIPE, Popen, run
@@ -51,14 +57,48 @@ while left:
     left -= got.si_signo == s.SIGUSR2
 """]
 
+IS_ROOT = os.geteuid() == 0
+UNSHARE = ["unshare"] if IS_ROOT else ["unshare", "--map-root-user"]
+CONTAINER = [*UNSHARE, "--pid", "--fork", "--mount-proc", "--kill-child"]
+# What a case may need of the system.
+ROOT, NAMESPACES = "root", "namespaces"
+
 CASES = []
 
 
-def case(where=True, like_flock=False):
+def forget_the_caller() -> None:
+    """Gives all commands the same signals and variables, whatever has started this script."""
+    # A command inherits an ignored signal, as under nohup(1), but not a handler. So with a handler
+    # that does nothing, this script still survives the signal. Python itself restores the last two.
+    for number in signal.valid_signals() - {signal.SIGPIPE, signal.SIGXFSZ}:
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
+    signal.pthread_sigmask(signal.SIG_SETMASK, [])
+    for name in list(os.environ):
+        if name.startswith(("PG", "MYSQL", "MARIADB", "REDISCLI", "LOCKSET_", "LC_")):
+            del os.environ[name]
+    path = os.environ.get("PATH", os.defpath)
+    # This folder has none of the files that the clients of databases read from a home.
+    home = str(Path(__file__).resolve().parent)
+    os.environ.update(PATH=f"{path}:/usr/sbin", HOME=home, LC_ALL="C.UTF-8")
+    os.environ["SHELL"] = shutil.which("bash") or "/bin/sh"
+
+
+forget_the_caller()
+
+
+def case(where: bool = True, like_flock: bool = False, needs: Collection[str] = ()) -> Callable:
     def add(function):
         tools = [[LOCKSET, "run"]] + [["flock", "-E", str(BUSY)]] * (like_flock and KIND == "file")
-        CASES.extend((function, tool) for tool in tools if where)
+        CASES.extend((function, tool, needs) for tool in tools if where)
     return add
+
+
+@cache
+def system_has(need: str) -> bool:
+    if need == ROOT:
+        return IS_ROOT
+    return bool(shutil.which("unshare")) and not run([*CONTAINER, "true"], stderr=PIPE).returncode
 
 
 def eventually(what, happened):
@@ -227,7 +267,14 @@ def passes(function, tool):
 def main(only=None):
     """Runs the cases that the command line selects, or else the function `only`."""
     chosen = [one for one in CASES if not WORDS or any(word in one[0].__name__ for word in WORDS)]
+    runnable = []
+    for function, tool, needs in [(only, [LOCKSET, "run"], ())] if only else chosen:
+        if lacking := [need for need in needs if not system_has(need)]:
+            # Rust's tests report this in the same words, and `cargo xtask` counts them.
+            print(f"case {function.__name__} on {KIND} ... ignored, needs {lacking[0]}")
+        else:
+            runnable.append((function, tool))
     with ThreadPoolExecutor(6) as pool:
-        results = list(pool.map(lambda one: passes(*one), [(only, [LOCKSET, "run"])] if only else chosen))
+        results = list(pool.map(lambda one: passes(*one), runnable))
     print(f"{KIND}: {results.count(True)} cases hold, {results.count(False)} do not")
     sys.exit(not results or not all(results))

@@ -4,7 +4,7 @@ import os
 import shlex
 from signal import SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR1
 
-from bench import BUSY, HOLD, KIND, LISTEN, LOCKSET, PATIENCE, TTL
+from bench import BUSY, HOLD, KIND, LISTEN, LOCKSET, PATIENCE, ROOT, TTL
 from bench import Terminal, case, end, equal, eventually, have_ended, line, main
 
 HAS_LEASE = KIND != "file"
@@ -93,7 +93,7 @@ def orphan_of_a_shutdown_is_no_daemon(b):
         eventually("the worker has ended", lambda: have_ended(wrapper.pids))
 
 
-@case(HAS_LEASE and os.getuid() == 0)
+@case(HAS_LEASE, needs=[ROOT])
 def ctrl_c_ends_a_quiet_job_under_su(b):
     job = "sh -c 'echo pid-$$.; exec sleep 600 >/dev/null 2>&1' & wait"
     terminal = Terminal(b)

@@ -1,7 +1,4 @@
-"""Cases for `lockset status`, `unlock` and `list`. `bench.py` documents the arguments.
-
-The cases with containers and other users need root, and permission to create namespaces.
-"""
+"""Cases for `lockset status`, `unlock` and `list`. `bench.py` documents the arguments."""
 
 import json
 import os
@@ -12,14 +9,11 @@ import sqlite3
 import sys
 from contextlib import closing
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
-from subprocess import PIPE, run
 
 from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, LOST, PATIENCE, SERVER, STUBBORN, TTL
-from bench import case, end, equal, eventually, have_ended, line, main
+from bench import CONTAINER, NAMESPACES, ROOT, case, end, equal, eventually, have_ended, line, main
 
-CONTAINER = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
 NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
-IS_ROOT = os.geteuid() == 0 and run([*CONTAINER, "true"], stderr=PIPE).returncode == 0
 IS_LEASE = KIND != "file"
 # These servers end a lease together with its wrapper.
 OUTLASTS_WRAPPER = KIND not in ("file", "sqlite", "postgres")
@@ -105,7 +99,7 @@ def paused_wrapper_learns_that_its_job_was_ended_by_force(b):
     equal(end(wrapper), LOST)
 
 
-@case(IS_ROOT and IS_LEASE)
+@case(IS_LEASE, needs=[ROOT, NAMESPACES])
 def holder_out_of_sight_may_be_alive(b):
     (b.dir / "boot").write_text("another machine of the same name\n")
     other_boot = 'mount --bind boot /proc/sys/kernel/random/boot_id && exec "$@"'
@@ -119,7 +113,7 @@ def holder_out_of_sight_may_be_alive(b):
         equal(end(wrapper), 0)
 
 
-@case(IS_ROOT and KIND == "redis")
+@case(KIND == "redis", needs=[ROOT, NAMESPACES])
 def hidden_holder_may_be_alive(b):
     b.hold(LONG_TTL)
     hide = 'mount -t proc -o hidepid=2 proc /proc && exec "$@"'
@@ -128,7 +122,7 @@ def hidden_holder_may_be_alive(b):
     assert b"may be alive" in done.stderr, done
 
 
-@case(IS_ROOT and (KIND == "file" or OUTLASTS_WRAPPER))
+@case(KIND == "file" or OUTLASTS_WRAPPER, needs=[ROOT, NAMESPACES])
 def new_process_with_the_holders_pid_is_left_alone(b):
     if IS_LEASE:
         wrapper = b.hold(LONG_TTL)
@@ -199,7 +193,7 @@ def job_that_ignores_the_loss_is_reported(b):
         equal(end(wrapper), 0)
 
 
-@case(IS_ROOT and IS_LEASE)
+@case(IS_LEASE, needs=[ROOT, NAMESPACES])
 def unseen_job_is_awaited_within_a_bound(b):
     wrapper = b.hold(TTL, STUBBORN)
     done = b.call([*CONTAINER, LOCKSET, "unlock", "--force", b.lock])
@@ -228,7 +222,7 @@ def one_of_several_holders_is_freed(b):
     equal(codes, [LOST if IS_LEASE else 128 + SIGTERM] * 3 + [0])
 
 
-@case(IS_ROOT and KIND == "file")
+@case(KIND == "file", needs=[ROOT, NAMESPACES])
 def container_neither_locks_nor_guesses(b):
     wrapper = b.hold()
     trace = ["strace", "-f", "-o", "trace", "-e", "trace=flock"]
@@ -261,7 +255,7 @@ def first_look_finds_a_free_lock(b):
     equal((done.returncode, done.stdout), (0, b""))
 
 
-@case(IS_ROOT and KIND == "sqlite")
+@case(KIND == "sqlite", needs=[ROOT])
 def reader_of_a_database_sees_its_locks(b):
     status = as_nobody(b, "status", b.lock)
     wrapper = b.hold(umask=0o022)

@@ -14,12 +14,10 @@ from pathlib import Path
 from signal import SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2
 
 from bench import BUSY, HOLD, KIND, LISTEN, LOCKSET, LONG_TTL, LOST, PATIENCE, STUBBORN, TTL
+from bench import CONTAINER, IS_ROOT, NAMESPACES, ROOT, UNSHARE
 from bench import Terminal, case, end, equal, eventually, have_ended, line, main, state
 
-IS_ROOT = os.getuid() == 0
 HAS_LEASE = KIND != "file"
-UNSHARE = ["unshare"] if IS_ROOT else ["unshare", "--map-root-user"]
-CONTAINER = [*UNSHARE, "--pid", "--fork", "--mount-proc", "--kill-child"]
 # A shell gives its background jobs /dev/null as stdin, so they read descriptor 7 instead.
 KEEP_STDIN = "exec 7<&0"
 # Prints its id. After TERM, it says so, and ends when stdin is closed.
@@ -158,7 +156,7 @@ def escaped_processes_end_after_a_loss(b):
     assert have_ended(pids)
 
 
-@case(HAS_LEASE and IS_ROOT)
+@case(HAS_LEASE, needs=[ROOT])
 def process_that_cannot_be_killed_is_named_and_awaited(b):
     other_user = ["setpriv", "--reuid=65534", *HOLD]
     for command in other_user, script(f"{shlex.join(other_user)}; exit"):
@@ -355,13 +353,13 @@ def standby_ends_with_its_terminal(b):
         b.until_waiting(0)
 
 
-@case()
+@case(needs=[NAMESPACES])
 def first_process_reaps_orphans(b):
     text = "id=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$id ]; do sleep 0.02; done"
     equal(b.call([*CONTAINER, *b.words([], ["sh", "-c", text])]).returncode, 0)
 
 
-@case()
+@case(needs=[NAMESPACES])
 def first_process_reaps_and_obeys_term_as_a_standby(b):
     b.hold()
     words = shlex.join([LOCKSET, "lead", "-v", b.lock, "true"])
@@ -375,7 +373,7 @@ def first_process_reaps_and_obeys_term_as_a_standby(b):
 
 
 # Leases in SQLite need /proc for another reason.
-@case(KIND != "sqlite")
+@case(KIND != "sqlite", needs=[NAMESPACES])
 def job_runs_without_proc(b):
     words = shlex.join(b.words([], script(f"trap 'exit 3' TERM; {shlex.join(WORKER)} & wait")))
     hidden = f"mount -t tmpfs none /proc && exec {words}"

@@ -6,6 +6,7 @@ mod common;
 mod page;
 
 use std::env;
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::Command;
 use std::sync::{PoisonError, RwLock};
@@ -113,11 +114,20 @@ fn quorum(servers: &[Redis; 3]) -> String {
 fn script(name: &str, server: &str, more: &[&str]) {
     let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
     let mut python = Command::new("python3");
+    // With this variable, Python would skip the assertions.
+    python.env_remove("PYTHONOPTIMIZE");
     python
         .args(["-B", &format!("tests/servers/{name}"), env!("CARGO_BIN_EXE_lockset"), server])
         .args(more);
     let done = python.output().expect("python3 is in PATH");
-    print!("{}", String::from_utf8_lossy(&done.stdout));
+    for line in String::from_utf8_lossy(&done.stdout).lines() {
+        if line.contains(" ... ignored, ") {
+            // The harness hides what a passed test prints, unless the test writes it itself.
+            io::stdout().write_all(format!("{line}\n").as_bytes()).unwrap();
+        } else {
+            println!("{line}");
+        }
+    }
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 

@@ -11,7 +11,7 @@ from subprocess import run
 from time import monotonic
 
 from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, LOST, PATIENCE, SERVER, TTL
-from bench import case, end, equal, eventually, have_ended, main
+from bench import NAMESPACES, ROOT, UNSHARE, case, end, equal, eventually, have_ended, main
 
 LEFT_OUT = 78
 ECHO = ["sh", "-c", "echo $LOCKSET_SLOT"]
@@ -180,8 +180,7 @@ def call_inside_the_run_of_its_own_slot_is_refused(b):
 
 def on_host(name):
     """Returns the words that start a command on a host of this name."""
-    unshare = ["unshare", "--uts"] + ["--map-root-user"] * (os.geteuid() != 0)
-    return [*unshare, "sh", "-c", f'echo {name} >/proc/sys/kernel/hostname && exec "$@"', "sh"]
+    return [*UNSHARE, "--uts", "sh", "-c", f'hostname {name} && exec "$@"', "sh"]
 
 
 def install(b, folder, script):
@@ -223,7 +222,7 @@ def retry_behind_leftovers_says_so(b):
     eventually("it says so", lambda: "with -o" in retry()[2])
 
 
-@case()
+@case(needs=[NAMESPACES])
 def script_in_another_folder_is_skipped_aloud(b):
     for folder in "shop", "blog":
         install(b, folder, f"echo {folder}")
@@ -232,7 +231,7 @@ def script_in_another_folder_is_skipped_aloud(b):
     equal(once_in(b, "blog", ["-c", "./job"], host=on_host("web-2")), SILENT)
 
 
-@case()
+@case(needs=[NAMESPACES])
 def programs_of_two_hosts_differ_by_path_and_content(b):
     for folder, text in ("shop", "shop"), ("copy", "shop"), ("blog", "blog"):
         install(b, folder, f"echo {text}")
@@ -317,7 +316,7 @@ def holder_gets_time_to_claim_whatever_the_clocks_say(b):
     assert monotonic() - began >= 1.5
 
 
-@case(KIND == "file" and os.geteuid() == 0)
+@case(KIND == "file", needs=[ROOT])
 def skip_leaves_the_files_of_another_user_alone(b):
     equal(once(b, "2027-01-10 01:30:00")[0], 0)
     for file in b.dir.iterdir():
@@ -376,7 +375,7 @@ def status_shows_a_lost_lease_and_a_dead_wrapper(b):
     equal(slots(b, "slot", "result"), [("2027-01-11T01:30:00", "unknown"), ("2027-01-10T01:30:00", "lost")])
 
 
-@case(KIND == "redis")
+@case(KIND == "redis", needs=[NAMESPACES])
 def dead_run_is_not_taken_for_a_holder_with_its_pid(b):
     def in_a_container(host, day, command):
         container = [*on_host(host), "unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
