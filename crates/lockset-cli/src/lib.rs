@@ -24,6 +24,10 @@ use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 use error::{Result, USAGE, complain};
 
+/// The subcommands that only the full command has.
+pub const OTHER_VERBS: &[&str] =
+    &["run", "once", "lead", "status", "unlock", "list", "compare", "completions", "man"];
+
 /// Reads the command line. For `--help`, `--version` or an error, prints the corresponding text and
 /// returns the exit code.
 pub fn parse<P: Parser>() -> std::result::Result<P, ExitCode> {

@@ -19,7 +19,7 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{fs, process};
+use std::{env, fs, process};
 
 use book::Book;
 use encoding_rs::Encoding;
@@ -27,7 +27,7 @@ use ledger::Ledger;
 use lockset::remote::url::encode;
 use lockset::{Deadline, FileGuard, FileLock, Released, RemoteLease, RemoteLock};
 use report::{Record, Report, count};
-use steps::{PARTS, Part, Step};
+use steps::{PARTS, Part, Side, Step};
 
 use crate::error::{Context, Result};
 
@@ -59,6 +59,14 @@ pub struct Options {
 }
 
 const DEFAULT_OUT: &str = "lockset-tour";
+
+impl Options {
+    /// Returns whether the user has chosen a server.
+    #[must_use]
+    pub fn has_url(&self) -> bool {
+        self.url.is_some()
+    }
+}
 
 impl Default for Options {
     fn default() -> Self {
@@ -104,6 +112,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let mut records = Vec::new();
     for part in parts {
+        if !options.json && (part.side == Side::Without || records.is_empty()) {
+            say(&format!("\n{}\n", part.step.heading()))?;
+        }
         tour.progress.begin(part.label(), tour.ledger.payments.len());
         let seen = (part.show)(&tour, part.side);
         tour.progress.end();
@@ -124,8 +135,17 @@ pub fn run(options: &Options) -> Result<()> {
         say(&format!("{}\n", serde_json::to_string_pretty(&report)?))?;
     } else {
         say(&format!("\nThe pictures, and what they show: {}\n", page.display()))?;
+        say(next_command())?;
     }
     report.verdict()
+}
+
+/// Returns the last line of the tour. `cargo run` sets the variable, and installs no `lockset`.
+fn next_command() -> &'static str {
+    match env::var_os("CARGO") {
+        Some(_) => "Next, test all four kinds of lock: cargo xtask test\n",
+        None => "Next, run a command under a lock: lockset run job.lock -c \"echo alone\"\n",
+    }
 }
 
 /// Prepares the tour, and detects errors in the options before the long steps run.
@@ -147,7 +167,8 @@ fn prepare(options: &Options, parts: &[&Part]) -> Result<Tour> {
         try_out(&chosen)?;
         url = Some(chosen);
     }
-    Ok(Tour { ledger, out, url, progress: Arc::new(Progress::new()), _alone: alone })
+    let progress = Arc::new(Progress::new(options));
+    Ok(Tour { ledger, out, url, progress, _alone: alone })
 }
 
 /// Locks the folder for this run. Two tours in one folder would overwrite each other's files. The
@@ -232,29 +253,36 @@ pub(crate) fn give_back(lease: RemoteLease) -> Result<()> {
     }
 }
 
-/// The progress on stderr, shared by all workers: a live counter on a terminal, and otherwise one
-/// line for each part.
+/// The progress on stderr, shared by all workers.
 pub(crate) struct Progress {
-    live: bool,
+    style: Style,
     state: Mutex<State>,
 }
 
 impl Progress {
-    pub(crate) fn new() -> Self {
+    fn new(options: &Options) -> Self {
         let state = State { label: String::new(), done: 0, expected: 0, drawn: Instant::now() };
         // The old console of Windows would print the counter's escape sequences. Windows Terminal
         // sets this variable.
-        let has_escapes = !cfg!(windows) || std::env::var_os("WT_SESSION").is_some();
-        Self { live: io::stderr().is_terminal() && has_escapes, state: Mutex::new(state) }
+        let has_escapes = !cfg!(windows) || env::var_os("WT_SESSION").is_some();
+        let style = if io::stderr().is_terminal() && has_escapes {
+            Style::Counter
+        } else if options.json {
+            Style::Lines
+        } else {
+            Style::Silent
+        };
+        Self { style, state: Mutex::new(state) }
     }
 
     /// Starts a part that has `expected` things to do.
     pub(crate) fn begin(&self, label: String, expected: usize) {
         let mut state = self.state();
         *state = State { label, done: 0, expected, drawn: Instant::now() };
-        match self.live {
-            true => state.draw(),
-            false => tell(&format!("step {} ...\n", state.label)),
+        match self.style {
+            Style::Counter => state.draw(),
+            Style::Lines => tell(&format!("step {} ...\n", state.label)),
+            Style::Silent => {}
         }
     }
 
@@ -267,14 +295,14 @@ impl Progress {
     pub(crate) fn add(&self, more: usize) {
         let mut state = self.state();
         state.done += more;
-        if self.live && state.drawn.elapsed() >= REDRAW_EVERY {
+        if self.style == Style::Counter && state.drawn.elapsed() >= REDRAW_EVERY {
             state.draw();
         }
     }
 
     /// Ends the part, and clears the live counter.
     pub(crate) fn end(&self) {
-        if self.live {
+        if self.style == Style::Counter {
             tell("\r\x1b[K");
         }
     }
@@ -282,6 +310,16 @@ impl Progress {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+#[derive(PartialEq, Eq)]
+enum Style {
+    /// A live counter, for a terminal.
+    Counter,
+    /// A line for each part, because stdout stays empty until the end.
+    Lines,
+    /// Nothing, because a log already gets the result of each part on stdout.
+    Silent,
 }
 
 /// The shortest time between two drawings of the live counter.

@@ -15,6 +15,9 @@ use super::same_balance::SameBalance;
 use super::steps::{Part, Seen, Side, Step};
 use crate::error::{Context, Result};
 
+/// The width of the text on stdout.
+const COLUMNS: usize = 80;
+
 /// The results of one part, in all formats.
 #[derive(Serialize)]
 pub(crate) struct Record {
@@ -85,11 +88,16 @@ impl Record {
         Ok(())
     }
 
-    /// Formats the record as two lines for a terminal.
+    /// Formats the result for a terminal or a log. A summary that is too long for one line takes two.
     pub(crate) fn in_plain_words(&self) -> String {
-        let Self { title, summary, .. } = self;
-        let (step, verdict, times) = (self.step.name(), &self.trace.headline, self.times());
-        format!("{step:<9}  {title}: {summary}\n{:9}  {verdict}; {times}\n", "")
+        let is_wrong = self.figures.any_loss() || !self.trace.held;
+        let start =
+            format!("  {:<7}  {:<5}  ", self.part.name(), if is_wrong { "WRONG" } else { "ok" });
+        let mut summary = self.summary.clone();
+        if start.len() + summary.len() > COLUMNS {
+            summary = summary.replacen("; ", &format!(";\n{}", " ".repeat(start.len())), 1);
+        }
+        format!("{start}{summary}\n")
     }
 
     /// Formats how long the part took, and how long the workers waited.
@@ -252,7 +260,7 @@ impl Figures {
 
 pub(crate) fn introduction(ledger: &Ledger) -> String {
     let (payments, accounts) = (count(ledger.payments.len()), count(ledger.accounts.len()));
-    format!("{payments} payments between {accounts} accounts, by many workers at once\n\n")
+    format!("{payments} payments between {accounts} accounts, by many workers at once\n")
 }
 
 /// How long the workers waited, in microseconds.

@@ -47,6 +47,17 @@ impl Step {
         }
     }
 
+    /// Returns the line above the step's results on stdout: the lock, and the job that needs it.
+    pub(crate) fn heading(self) -> &'static str {
+        match self {
+            Self::None | Self::Mutex => "Mutex: threads book payments on shared accounts",
+            Self::Semaphore => "Semaphore: threads call a gateway that takes a few calls at once",
+            Self::File => "File lock: processes book payments in one file",
+            Self::Remote => "Remote lock: processes claim jobs that must each run once",
+            Self::Lease => "Fence check: process A writes after its lease has passed to process B",
+        }
+    }
+
     /// Returns a heading and a short introduction, for a reader who has seen the previous steps.
     pub(crate) fn story(self) -> (&'static str, &'static str) {
         match self {

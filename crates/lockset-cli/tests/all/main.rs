@@ -74,6 +74,15 @@ fn short_help_fits_on_one_screen() {
     }
 }
 
+#[test]
+fn the_tour_knows_each_other_verb() {
+    let help = printed(&["--help"]);
+    let commands = help.split("\n\n").find(|text| text.starts_with("Commands:")).unwrap();
+    let verbs = commands.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let others: Vec<_> = verbs.filter(|verb| !["", "help", "tour"].contains(verb)).collect();
+    assert_eq!(others, lockset_cli::OTHER_VERBS);
+}
+
 /// With `LOCKSET_WRITE=1`, this test writes the page `docs/src/options.md`.
 // Not on Windows: it compares a page of the book, which Linux writes.
 #[cfg(target_os = "linux")]

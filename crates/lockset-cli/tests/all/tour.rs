@@ -215,11 +215,41 @@ fn a_single_step_prints_its_result_as_text() {
     let done = lockset(&["tour", "mutex", "--out", out.path().to_str().unwrap()]);
     let stdout = String::from_utf8(done.stdout).unwrap();
     assert!(done.status.success(), "{stdout}");
-    assert!(stdout.contains("all 4,000 payments booked; all 12 accounts right"), "{stdout}");
-    let page = stdout.lines().last().unwrap().rsplit(": ").next().unwrap();
+    let result = "accounts\n  with     ok     all 4,000 payments booked; all 12 accounts right\n";
+    assert!(stdout.contains(result), "{stdout}");
+    let page = stdout.lines().find_map(|line| line.split_once("what they show: ")).unwrap().1;
     assert!(fs::read_to_string(page).unwrap().contains("<svg "), "{stdout}");
-    let stderr = String::from_utf8(done.stderr).unwrap();
-    assert!(stderr.contains("mutex"), "the progress does not name the step: {stderr}");
+}
+
+#[test]
+fn a_log_has_both_results_of_each_lock_and_the_next_command() {
+    let out = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_lockset"));
+    let done = command.current_dir(&out).env_remove("CARGO").output().unwrap();
+    assert_eq!(String::from_utf8(done.stderr).unwrap(), "");
+    let stdout = String::from_utf8(done.stdout).unwrap();
+    let paragraphs: Vec<_> = stdout.split("\n\n").collect();
+    let locks = ["Mutex: ", "Semaphore: ", "File lock: ", "Remote lock: ", "Fence check: "];
+    assert_eq!(paragraphs.len(), locks.len() + 2, "{stdout}");
+    for (lock, paragraph) in locks.iter().zip(&paragraphs[1..]) {
+        let places = [lock, "\n  without  WRONG  ", "\n  with     ok     "];
+        assert!(places.map(|text| paragraph.find(text).expect(text)).is_sorted(), "{paragraph}");
+    }
+
+    let (_, next) = stdout.trim_end().rsplit_once(": lockset ").expect("a next command");
+    let words = next.split('"').enumerate().flat_map(|(nth, text)| match nth % 2 {
+        0 => text.split_whitespace().collect(),
+        _ => vec![text],
+    });
+    let mut command = Command::new(env!("CARGO_BIN_EXE_lockset"));
+    let done = command.args(words).current_dir(&out).env_remove("SHELL").output().unwrap();
+    assert_eq!(done.stdout.trim_ascii(), b"alone", "{done:?}");
+}
+
+#[test]
+fn the_progress_names_each_step_while_stdout_waits_for_json() {
+    let out = tempfile::tempdir().unwrap();
+    assert_eq!(String::from_utf8(step("mutex", out.path()).stderr).unwrap(), "step mutex ...\n");
 }
 
 #[test]
