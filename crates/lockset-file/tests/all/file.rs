@@ -428,6 +428,7 @@ mod other_programs {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs flock(1)")]
     fn flock_of_util_linux() {
         excludes_both_ways(|path| {
             let mut flock = Command::new("flock");
@@ -443,7 +444,7 @@ mod other_programs {
     }
 
     #[test]
-    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs Python: cargo xtask test")]
+    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs Python")]
     fn flock_of_python() {
         let script = "
 import fcntl, sys
@@ -463,7 +464,7 @@ sys.stdin.readline()
 
     /// The package `filelock`, which many Python programs use to lock files.
     #[test]
-    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs Python: cargo xtask test")]
+    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs Python")]
     fn filelock_of_python() {
         // Debian's package works only with Debian's Python, `/usr/bin/python3`. The first `python3`
         // in the search path may be another installation.

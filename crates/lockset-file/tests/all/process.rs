@@ -181,7 +181,7 @@ fn a_removed_file_is_not_granted_if_the_path_became_unreadable() {
 
 /// In the new root directory, the lock's path leads to a file that no other process locks.
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn a_lock_keeps_its_file_in_another_root_directory() {
     for options in [Options::new(), Options::new().remove_on_release()] {
         let (dir, path) = lock_file();
@@ -207,7 +207,7 @@ fn a_reader_after_a_departed_writer_survives_a_missing_file() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn a_missing_file_is_no_error_without_proc() {
     let (dir, _) = lock_file();
     assert!(in_a_child(|| {
@@ -454,7 +454,7 @@ fn as_pid_one(inside: impl FnOnce() -> bool) -> bool {
 
 /// A pid does not tell a process from its ancestors.
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn a_child_with_its_ancestors_pid_does_not_wait_for_that_ancestors_threads() {
     let (_dir, _, lock) = new_lock();
     let gives_up =
@@ -495,7 +495,7 @@ fn ghosts(path: &Path, mut relock: impl FnMut()) -> usize {
     let other = File::open(path).expect("opens");
     let children = AtomicUsize::new(0);
     let start_child = || {
-        Command::new("/bin/true").status().expect("starts");
+        Command::new("true").status().expect("starts");
         // Relaxed: the other thread needs only the number, and may see it late.
         children.fetch_add(1, Ordering::Relaxed);
     };

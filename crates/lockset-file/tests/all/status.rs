@@ -77,6 +77,7 @@ fn the_status_lists_holders_and_waiters() {
 /// A process chooses its own command line. Control characters in that command line must not reach a
 /// terminal.
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs flock(1)")]
 fn control_characters_are_not_printed() {
     let (_dir, path) = lock_file();
     let note = "a\u{1b}[2Jnote\rof two lines\nand more";
@@ -119,6 +120,7 @@ fn reading_the_status_disturbs_no_lock() {
 /// has ended. But the lock belongs to the open file, and `cat` has inherited that open file from
 /// the shell. So `cat` is the real holder.
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs flock(1)")]
 fn a_child_that_inherited_the_lock_is_listed_as_its_holder() {
     let (_dir, path, lock) = new_lock();
     let script = "exec 9>\"$0\"; flock 9; cat <&8 >/dev/null & exec 9>&-; echo $!";

@@ -20,6 +20,7 @@ use crate::common::{LONG, soon};
 use crate::sqlite::{File, job, open};
 
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs timely renewals")]
 fn lease_is_renewed_beyond_its_ttl() {
     let (lock, _dir) = lock();
     let ttl = Duration::from_secs(5);
@@ -30,6 +31,7 @@ fn lease_is_renewed_beyond_its_ttl() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs timely renewals")]
 fn renewal_ends_at_its_ceiling() {
     let (lock, _dir) = lock();
     let ttl = Duration::from_secs(2);

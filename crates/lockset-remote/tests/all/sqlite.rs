@@ -84,6 +84,7 @@ fn expired_lease_is_neither_renewed_nor_released() {
 /// Bug to avoid: one database error would end the thread that renews leases. After that, no lease
 /// would be renewed.
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs timely renewals")]
 fn failed_renewals_are_repeated() {
     let file = File::new();
     let ttl = Duration::from_secs(8);

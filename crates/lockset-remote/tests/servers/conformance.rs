@@ -17,46 +17,58 @@ use testbed::{
 };
 
 use crate::common::{Kept, LONG, Store, TTL, Tasks, WatchedTasks, slow};
+#[cfg(feature = "postgres")]
 use crate::postgres::rows::{PooledRows, Rows};
+#[cfg(feature = "redis")]
 use crate::redis::plain::Plain;
 use crate::server::{Server, job, locks, unique};
 
-suite!(etcd: key::<Etcd>() => lock, process, lease, fifo);
-suite!(mysql: key::<MariaDb>() => lock, process, lease, fifo);
-suite!(postgres: key::<Postgres>() => lock, process, lease, fifo);
-suite!(rows: key::<PooledRows>() => lock, process, lease, fifo);
-suite!(redis: key::<Redis>() => lock, process, lease, fifo);
-suite!(zookeeper: key::<ZooKeeper>() => lock, process, lease, fifo);
-suite!(redlock: quorum() => lock, process, lease);
+/// Keeps the suites of a server only in a build with its feature.
+macro_rules! only_with {
+    ($feature:literal: $($suite:item)+) => { $(#[cfg(feature = $feature)] $suite)+ };
+}
 
-suite!(etcd_shared: book::<Etcd>() => shared, shared_lease);
-suite!(postgres_shared: book::<Postgres>() => shared, shared_lease);
-suite!(rows_shared: book::<PooledRows>() => shared, shared_lease);
-suite!(redis_shared: book::<Redis>() => shared, shared_lease);
-suite!(zookeeper_shared: book::<ZooKeeper>() => shared, shared_lease);
+only_with! { "etcd":
+    suite!(etcd: key::<Etcd>() => lock, process, lease, fifo);
+    suite!(etcd_shared: book::<Etcd>() => shared, shared_lease);
+    suite!(etcd_permits: pool::<Etcd>() => permits, permits_lease);
+    suite!(etcd_hurt: Hurt::new(Etcd::own()) => faults);
+}
 
-suite!(etcd_permits: pool::<Etcd>() => permits, permits_lease);
-suite!(rows_permits: pool::<PooledRows>() => permits, permits_lease);
-suite!(redis_permits: pool::<Redis>() => permits, permits_lease);
-suite!(zookeeper_permits: pool::<ZooKeeper>() => permits, permits_lease);
+only_with! { "mysql":
+    suite!(mysql: key::<MariaDb>() => lock, process, lease, fifo);
+    suite!(mysql_hurt: Hurt::new(MariaDb::own()) => faults);
+}
 
-suite!(etcd_hurt: Hurt::new(Etcd::own()) => faults);
-suite!(mysql_hurt: Hurt::new(MariaDb::own()) => faults);
-suite!(postgres_hurt: Hurt::new(Postgres::own()) => faults);
-// This server loses its data when it is killed.
-suite!(redis_hurt: Hurt::new(Redis::own()) => faults);
-suite!(zookeeper_hurt: Hurt::new(ZooKeeper::own()) => faults);
+only_with! { "postgres":
+    suite!(postgres: key::<Postgres>() => lock, process, lease, fifo);
+    suite!(rows: key::<PooledRows>() => lock, process, lease, fifo);
+    suite!(postgres_shared: book::<Postgres>() => shared, shared_lease);
+    suite!(rows_shared: book::<PooledRows>() => shared, shared_lease);
+    suite!(rows_permits: pool::<PooledRows>() => permits, permits_lease);
+    suite!(postgres_hurt: Hurt::new(Postgres::own()) => faults);
+}
+
+only_with! { "redis":
+    suite!(redis: key::<Redis>() => lock, process, lease, fifo);
+    suite!(redlock: quorum() => lock, process, lease);
+    suite!(redis_shared: book::<Redis>() => shared, shared_lease);
+    suite!(redis_permits: pool::<Redis>() => permits, permits_lease);
+    // This server loses its data when it is killed.
+    suite!(redis_hurt: Hurt::new(Redis::own()) => faults);
+}
+
+only_with! { "zookeeper":
+    suite!(zookeeper: key::<ZooKeeper>() => lock, process, lease, fifo);
+    suite!(zookeeper_shared: book::<ZooKeeper>() => shared, shared_lease);
+    suite!(zookeeper_permits: pool::<ZooKeeper>() => permits, permits_lease);
+    suite!(zookeeper_hurt: Hurt::new(ZooKeeper::own()) => faults);
+}
 
 /// Runs more combinations of the locks and suites above, and also tests clusters. All these tests
 /// are slow.
 mod also {
     use super::*;
-
-    slow!(etcd_writer: book::<Etcd>() => lock, lease);
-    slow!(postgres_writer: book::<Postgres>() => lock, lease);
-    slow!(rows_writer: book::<Rows>() => lock, lease);
-    slow!(redis_writer: book::<Redis>() => lock, lease);
-    slow!(zookeeper_writer: book::<ZooKeeper>() => lock, lease);
 
     /// Tests each server's lock in three ways: through its async API, with deadlock detection, and
     /// with both together.
@@ -71,18 +83,6 @@ mod also {
             }
         )+ };
     }
-    fronts!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, redis: Redis, zookeeper: ZooKeeper);
-    fronts!(rows: Rows);
-    slow!(redlock_async: Tasks(quorum()) => lock);
-    slow!(redlock_watched: Watched::new(quorum()) => lock, lease);
-    slow!(redlock_watched_async: WatchedTasks(quorum()) => lock);
-
-    // Without a pooler, waiters are notified.
-    slow!(notified_rows: key::<Rows>() => lock, process, lease, fifo);
-    slow!(notified_rows_shared: book::<Rows>() => shared, shared_lease);
-    slow!(notified_rows_permits: pool::<Rows>() => permits, permits_lease);
-    slow!(notified_rows_hurt: Hurt::new(Rows::own()) => faults);
-    slow!(pooled_rows_hurt: Hurt::new(PooledRows::own()) => faults);
 
     /// Clusters of three servers.
     macro_rules! clusters {
@@ -95,9 +95,6 @@ mod also {
                 slow!(permits: pool::<$server>() => permits, permits_lease);
             }
         )+ };
-    }
-    clusters! {
-        three_etcd: EtcdCluster, three_redis: RedisCluster, three_zookeeper: ZooKeeperCluster
     }
 
     /// Stores that are made from the user's own client or connection manager.
@@ -117,18 +114,53 @@ mod also {
             }
         };
     }
-    own!(redis_client: "client+");
-    #[cfg(feature = "redis-connection-manager")]
-    own!(redis_manager: "manager+");
 
-    slow!(redis_plain: key::<Plain<1>>() => lock, process, lease);
-    slow!(redis_plain_hurt: Hurt::new(Plain::<1>::own()) => faults);
-    slow!(redlock_plain: key::<Plain<3>>() => lock, process, lease);
-    slow!(redlock_plain_hurt: Hurt::new(Plain::<3>::own()) => faults);
+    only_with! { "etcd":
+        slow!(etcd_writer: book::<Etcd>() => lock, lease);
+        fronts!(etcd: Etcd);
+        clusters!(three_etcd: EtcdCluster);
+        slow!(three_etcd_hurt: Hurt::new(EtcdCluster::own()) => faults);
+    }
 
-    slow!(three_etcd_hurt: Hurt::new(EtcdCluster::own()) => faults);
-    // This server keeps acknowledged writes when it is killed.
-    slow!(durable_redis_hurt: Hurt::new(Redis::start_durable().unwrap()) => faults);
+    only_with! { "mysql":
+        fronts!(mysql: MariaDb);
+    }
+
+    only_with! { "postgres":
+        slow!(postgres_writer: book::<Postgres>() => lock, lease);
+        slow!(rows_writer: book::<Rows>() => lock, lease);
+        fronts!(postgres: Postgres, rows: Rows);
+        // Without a pooler, waiters are notified.
+        slow!(notified_rows: key::<Rows>() => lock, process, lease, fifo);
+        slow!(notified_rows_shared: book::<Rows>() => shared, shared_lease);
+        slow!(notified_rows_permits: pool::<Rows>() => permits, permits_lease);
+        slow!(notified_rows_hurt: Hurt::new(Rows::own()) => faults);
+        slow!(pooled_rows_hurt: Hurt::new(PooledRows::own()) => faults);
+    }
+
+    only_with! { "redis":
+        slow!(redis_writer: book::<Redis>() => lock, lease);
+        fronts!(redis: Redis);
+        slow!(redlock_async: Tasks(quorum()) => lock);
+        slow!(redlock_watched: Watched::new(quorum()) => lock, lease);
+        slow!(redlock_watched_async: WatchedTasks(quorum()) => lock);
+        clusters!(three_redis: RedisCluster);
+        own!(redis_client: "client+");
+        #[cfg(feature = "redis-connection-manager")]
+        own!(redis_manager: "manager+");
+        slow!(redis_plain: key::<Plain<1>>() => lock, process, lease);
+        slow!(redis_plain_hurt: Hurt::new(Plain::<1>::own()) => faults);
+        slow!(redlock_plain: key::<Plain<3>>() => lock, process, lease);
+        slow!(redlock_plain_hurt: Hurt::new(Plain::<3>::own()) => faults);
+        // This server keeps acknowledged writes when it is killed.
+        slow!(durable_redis_hurt: Hurt::new(Redis::start_durable().unwrap()) => faults);
+    }
+
+    only_with! { "zookeeper":
+        slow!(zookeeper_writer: book::<ZooKeeper>() => lock, lease);
+        fronts!(zookeeper: ZooKeeper);
+        clusters!(three_zookeeper: ZooKeeperCluster);
+    }
 }
 
 /// Runs as the second process in the tests of locks between processes. It connects to any kind of
@@ -151,6 +183,7 @@ fn key<S: Server>() -> Kept<Key> {
 
 /// Returns a lock that must be granted by a majority of five servers. All tests share these
 /// servers.
+#[cfg(feature = "redis")]
 fn quorum() -> Kept<Key> {
     static MASTERS: LazyLock<[Redis; 5]> = LazyLock::new(|| [(); 5].map(|()| Redis::own()));
     let urls: Vec<_> = MASTERS.iter().map(Redis::url).collect();

@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use crate::server::{LONG, Server, behind, job, locks, release, run, unique};
 
 macro_rules! coordinators {
-    ($($name:ident: $server:ident;)+) => { $(
+    ($($(#[$only:meta])? $name:ident: $server:ident;)+) => { $(
+        $(#[$only])?
         mod $name {
             use lockset_remote::$name::$server as Store;
             use testbed::$server;
@@ -57,11 +58,14 @@ macro_rules! coordinators {
 }
 
 coordinators! {
+    #[cfg(feature = "etcd")]
     etcd: Etcd;
+    #[cfg(feature = "zookeeper")]
     zookeeper: ZooKeeper;
 }
 
 /// A semaphore in ZooKeeper has no such test: its waiters have to list the queue.
+#[cfg(feature = "etcd")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn turn_of_permit_in_etcd_costs_the_same_with_a_thousand_waiters() {

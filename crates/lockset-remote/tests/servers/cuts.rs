@@ -15,8 +15,9 @@ use crate::server::{self, LONG, Server, behind, named, soon, unique};
 /// messages. The steps of the third, quick test are 13 times as long. For `$least`, see
 /// [`cut_every`].
 macro_rules! cut {
-    ($($name:ident: $server:ident, every $requests:literal or $replies:literal of $least:literal
-        bytes;)+) => { $(
+    ($($(#[$only:meta])? $name:ident: $server:ident, every $requests:literal or $replies:literal of
+        $least:literal bytes;)+) => { $(
+        $(#[$only])?
         mod $name {
             use super::*;
 
@@ -42,14 +43,21 @@ macro_rules! cut {
 }
 
 cut! {
+    #[cfg(feature = "etcd")]
     etcd: Etcd, every 7 or 7 of 500 bytes;
+    #[cfg(feature = "mysql")]
     mysql: MariaDb, every 97 or 29 of 500 bytes;
+    #[cfg(feature = "postgres")]
     postgres: Postgres, every 61 or 61 of 200 bytes;
+    #[cfg(feature = "postgres")]
     rows: Rows, every 61 or 61 of 200 bytes;
+    #[cfg(feature = "redis")]
     redis: Redis, every 5 or 5 of 200 bytes;
+    #[cfg(feature = "zookeeper")]
     zookeeper: ZooKeeper, every 5 or 5 of 200 bytes;
 }
 
+#[cfg(feature = "redis")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn cuts_leave_no_plain_key() {

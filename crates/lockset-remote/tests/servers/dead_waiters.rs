@@ -12,9 +12,9 @@ use rusqlite::Connection;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::queue::in_line;
-use crate::server::kinds::{
-    Etcd, MariaDb, PooledRows, Postgres, Redis, RedisCluster, Rows, ZooKeeper,
-};
+use crate::server::kinds::{Etcd, MariaDb, Postgres, Redis, RedisCluster, ZooKeeper};
+#[cfg(feature = "postgres")]
+use crate::server::kinds::{PooledRows, Rows};
 use crate::server::{
     LONG, Server, drain, granted, locks, release, soon, unique, until_waiting, use_every_operation,
     warm,
@@ -45,24 +45,33 @@ macro_rules! stores {
 }
 
 stores! {
+    #[cfg(feature = "redis")]
     redis: own::<Redis>();
+    #[cfg(feature = "postgres")]
     rows: own::<Rows>();
     sqlite: file();
+    #[cfg(feature = "postgres")]
     #[ignore = "slow: cargo xtask prove"]
     pooled_rows: own::<PooledRows>();
+    #[cfg(feature = "redis")]
     #[ignore = "slow: cargo xtask prove"]
     redis_cluster: own::<RedisCluster>();
     #[cfg(feature = "redis-connection-manager")]
     #[ignore = "slow: cargo xtask prove"]
     redis_manager: (format!("manager+{}", Redis::shared_url()), ());
+    #[cfg(feature = "redis")]
     #[ignore = "slow: cargo xtask prove"]
     redlock: quorum();
+    #[cfg(feature = "postgres")]
     #[ignore = "slow: cargo xtask prove"]
     postgres: own::<Postgres>();
+    #[cfg(feature = "mysql")]
     #[ignore = "slow: cargo xtask prove"]
     mysql: own::<MariaDb>();
+    #[cfg(feature = "etcd")]
     #[ignore = "slow: cargo xtask prove"]
     etcd: own::<Etcd>();
+    #[cfg(feature = "zookeeper")]
     #[ignore = "slow: cargo xtask prove"]
     zookeeper: own::<ZooKeeper>();
 }
@@ -70,8 +79,15 @@ stores! {
 #[test]
 fn living_waiters_keep_their_places_when_a_lease_expires() {
     let (path, _folder) = file();
+    let urls = [
+        #[cfg(feature = "redis")]
+        Redis::shared_url(),
+        #[cfg(feature = "postgres")]
+        Rows::shared_url(),
+        path,
+    ];
     thread::scope(|scope| {
-        for url in [Redis::shared_url(), Rows::shared_url(), path] {
+        for url in urls {
             scope.spawn(move || {
                 let name = unique();
                 let [one, other] = [(); 2].map(|()| open(&url));
@@ -93,6 +109,7 @@ fn living_waiters_keep_their_places_when_a_lease_expires() {
     });
 }
 
+#[cfg(feature = "postgres")]
 #[test]
 fn functions_of_earlier_release_work_until_their_owner_updates_them() {
     let server = Postgres::own();
@@ -244,6 +261,7 @@ fn file() -> (String, tempfile::TempDir) {
     (folder.path().join("locks.db").display().to_string(), folder)
 }
 
+#[cfg(feature = "redis")]
 fn quorum() -> (String, [Redis; 3]) {
     let masters = [(); 3].map(|()| Redis::own());
     (masters.each_ref().map(Redis::url).join(","), masters)

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, Error, Fence, Loss, Released, block_on};
+#[cfg(feature = "redis")]
 use lockset_remote::fenced::FencedHash;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -16,7 +17,7 @@ use crate::server::{
     LONG, Server, job, locks, named, release, soon, unique, until_some, until_waiting,
 };
 
-/// Defines the test of a stopped holder for each server.
+/// Defines the test of a stopped holder for each server. The data that it protects is in Redis.
 macro_rules! stopped {
     ($($(#[$attribute:meta])* $name:ident: $server:ident;)+) => { $(
         mod $name {
@@ -31,15 +32,23 @@ macro_rules! stopped {
     )+ };
 }
 
+#[cfg(feature = "redis")]
 stopped! {
+    #[cfg(feature = "etcd")]
     etcd: Etcd;
+    #[cfg(feature = "mysql")]
     mysql: MariaDb;
+    #[cfg(feature = "postgres")]
     postgres: Postgres;
+    #[cfg(feature = "postgres")]
     rows: PooledRows;
     redis: Redis;
+    #[cfg(feature = "zookeeper")]
     zookeeper: ZooKeeper;
+    #[cfg(feature = "etcd")]
     #[ignore = "slow: cargo xtask prove"]
     etcd_cluster: EtcdCluster;
+    #[cfg(feature = "zookeeper")]
     #[ignore = "slow: cargo xtask prove"]
     zookeeper_cluster: ZooKeeperCluster;
     #[ignore = "slow: cargo xtask prove"]
@@ -50,18 +59,21 @@ stopped! {
     redis_cluster: RedisCluster;
 }
 
+#[cfg(feature = "redis")]
 #[test]
 fn stopped_holder_in_sqlite_cannot_write() {
     let folder = tempfile::tempdir().unwrap();
     stopped_holder_cannot_write(&format!("sqlite:{}", folder.path().join("locks.db").display()));
 }
 
+#[cfg(feature = "etcd")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn etcd_grants_nothing_without_majority() {
     nothing_is_granted_without_majority::<testbed::EtcdCluster>();
 }
 
+#[cfg(feature = "zookeeper")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn zookeeper_grants_nothing_without_majority() {
@@ -72,6 +84,7 @@ fn zookeeper_grants_nothing_without_majority() {
 /// program between its check of the lock and its write. Another client takes the lock and writes
 /// with its own fence. A fence is a number that rises with each grant. So the first holder's late
 /// write is refused, and that holder is told of its loss.
+#[cfg(feature = "redis")]
 fn stopped_holder_cannot_write(url: &str) {
     let name = unique();
     let data = format!("{}#{name}", testbed::Redis::shared_url());
@@ -101,6 +114,7 @@ const HOLDER: &str = "LOCKSET_STOPPED_HOLDER";
 /// the variable above, and runs only this function. The function takes the lock and prints the
 /// lease's fence. Then it does what each line of its input asks, without checking whether it still
 /// holds the lock. In a normal test run, the variable is not set, and the function does nothing.
+#[cfg(feature = "redis")]
 #[test]
 #[ignore = "the entry point of a child process"]
 fn holder_entry_point() {
@@ -125,6 +139,7 @@ fn say(answer: &str) {
 
 /// Writes to the data that the lock protects. The data refuses a fence lower than the highest fence
 /// that it has accepted.
+#[cfg(feature = "redis")]
 fn write(data: &str, fence: Fence) -> Result<(), Error> {
     let (url, key) = data.rsplit_once('#').unwrap();
     // `::redis` is the crate. The macro `stopped` makes a module of the same name here.
@@ -253,4 +268,7 @@ macro_rules! clusters {
     )+ };
 }
 
-clusters!(EtcdCluster of Etcd, ZooKeeperCluster of ZooKeeper);
+#[cfg(feature = "etcd")]
+clusters!(EtcdCluster of Etcd);
+#[cfg(feature = "zookeeper")]
+clusters!(ZooKeeperCluster of ZooKeeper);

@@ -1,5 +1,18 @@
 //! Tests of leases on real servers: the rules that apply to all kinds of servers, the features of
 //! each kind, and the behavior under faults.
+//!
+//! Each test needs the features of the servers that it starts. So a build with the features of one
+//! server needs no other server. The tests of Redis include those of Redlock, and need its feature.
+#![cfg_attr(
+    not(all(
+        feature = "etcd",
+        feature = "mysql",
+        feature = "postgres",
+        feature = "redis",
+        feature = "zookeeper"
+    )),
+    allow(unused, reason = "some helpers are for the other servers")
+)]
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -15,14 +28,19 @@ mod conformance;
 mod coordinators;
 mod cuts;
 mod dead_waiters;
+#[cfg(feature = "etcd")]
 mod etcd;
 mod failovers;
 mod faults;
 mod fitting;
+#[cfg(feature = "mysql")]
 mod mysql;
 mod obstacles;
+#[cfg(feature = "postgres")]
 mod postgres;
+#[cfg(feature = "redis")]
 mod redis;
+#[cfg(feature = "redis")]
 mod redlock;
 mod repeats;
 mod rewriting;
@@ -30,4 +48,5 @@ mod round_trips;
 mod rules;
 mod server;
 mod traffic;
+#[cfg(feature = "zookeeper")]
 mod zookeeper;

@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use lockset_api::ErrorKind::Unavailable;
 use lockset_api::{Deadline, block_on};
-use lockset_remote::mysql::Mysql;
-use lockset_remote::postgres::Postgres as PostgresStore;
-use lockset_remote::zookeeper::ZooKeeper as ZooKeeperStore;
-use lockset_remote::{Attempt, LeaseStore, Mode, Request, etcd::Etcd as EtcdStore};
-use mysql_async::Conn;
-use mysql_async::prelude::Queryable as _;
+use lockset_remote::{Attempt, LeaseStore, Mode, Request};
+#[cfg(feature = "mysql")]
+use mysql_async::{Conn, prelude::Queryable as _};
 use testbed::{Direction, Etcd, EtcdCluster, MariaDb, Postgres, ZooKeeper, eventually};
 
+#[cfg(feature = "postgres")]
 use crate::server::kinds::Rows;
 use crate::server::{
     LONG, Server, behind, drain, granted, job, locks, refused, release, request, run, runtime,
     soon, unique, until_waiting, wired,
 };
 
+#[cfg(feature = "postgres")]
 #[test]
 fn postgres_names_its_limit() {
     let error = limit_is_named(&Postgres::shared_url());
     assert!(error.contains("`leases=rows`"), "{error}");
 }
 
+#[cfg(feature = "mysql")]
 #[test]
 fn mysql_names_its_limit() {
     let error = limit_is_named(&MariaDb::shared_url());
@@ -31,12 +31,17 @@ fn mysql_names_its_limit() {
 }
 
 /// A request can reach its deadline while it waits for an earlier call about its lock.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
 #[test]
 fn limit_is_named_before_the_first_attempt() {
     let limited = |url: String| format!("{url}?connection_limit=2");
-    let postgres = PostgresStore::new(&limited(Postgres::shared_url())).unwrap();
-    let mysql = Mysql::new(&limited(MariaDb::shared_url())).unwrap();
-    for store in [&postgres as &dyn LeaseStore, &mysql] {
+    let stores: &[&dyn LeaseStore] = &[
+        #[cfg(feature = "postgres")]
+        &lockset_remote::postgres::Postgres::new(&limited(Postgres::shared_url())).unwrap(),
+        #[cfg(feature = "mysql")]
+        &lockset_remote::mysql::Mysql::new(&limited(MariaDb::shared_url())).unwrap(),
+    ];
+    for store in stores {
         run(async {
             let [holder, late] = [unique(), unique()].map(|name| {
                 Request::of([name.parse().unwrap()].into(), Mode::Exclusive, LONG).unwrap()
@@ -50,6 +55,7 @@ fn limit_is_named_before_the_first_attempt() {
     }
 }
 
+#[cfg(feature = "postgres")]
 #[test]
 fn postgres_reader_is_not_blocked_by_own_reader() {
     let locks = locks(&format!("{}?connection_limit=2", Postgres::shared_url()));
@@ -59,6 +65,7 @@ fn postgres_reader_is_not_blocked_by_own_reader() {
     assert!(lock.lock_until(shortly()).unwrap().is_none());
 }
 
+#[cfg(feature = "postgres")]
 #[test]
 fn rows_name_their_limit() {
     let (proxy, url) = behind(Rows::shared());
@@ -74,6 +81,7 @@ fn rows_name_their_limit() {
 }
 
 /// The server refuses each attempt only after a second, when the request counts as queued.
+#[cfg(feature = "mysql")]
 #[test]
 fn mysql_reports_a_late_refusal() {
     let server = MariaDb::own();
@@ -91,6 +99,7 @@ fn mysql_reports_a_late_refusal() {
     release(granted(patient));
 }
 
+#[cfg(feature = "etcd")]
 #[test]
 fn etcd_names_its_limit() {
     let server = Etcd::own();
@@ -105,12 +114,13 @@ fn etcd_names_its_limit() {
     burst.into_iter().map(granted).for_each(release);
 }
 
+#[cfg(feature = "etcd")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn etcd_reports_a_refusal_after_a_lost_answer() {
     let mut cluster = EtcdCluster::own();
     let leader = cluster.leader().unwrap();
-    let store = EtcdStore::new(&cluster.node(leader).url()).unwrap();
+    let store = lockset_remote::etcd::Etcd::new(&cluster.node(leader).url()).unwrap();
     refusal_is_reported(&store, || {
         for follower in [1, 2] {
             cluster.node_mut((leader + follower) % 3).kill().unwrap();
@@ -118,11 +128,12 @@ fn etcd_reports_a_refusal_after_a_lost_answer() {
     });
 }
 
+#[cfg(feature = "zookeeper")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn zookeeper_reports_a_refusal_after_a_lost_answer() {
     let (_server, proxy, url) = wired::<ZooKeeper>();
-    let store = ZooKeeperStore::new(&url).unwrap();
+    let store = lockset_remote::zookeeper::ZooKeeper::new(&url).unwrap();
     refusal_is_reported(&store, || {
         proxy.lose_message(0, Direction::Replies);
         // That is enough for the answer to a probe to begin, but not for a session.
@@ -130,6 +141,7 @@ fn zookeeper_reports_a_refusal_after_a_lost_answer() {
     });
 }
 
+#[cfg(feature = "zookeeper")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn zookeeper_reports_used_up_numbers() {

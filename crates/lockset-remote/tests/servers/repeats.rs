@@ -11,7 +11,8 @@ use testbed::Direction::{self, Replies, Requests};
 use crate::server::{Server, behind, locks, release, soon};
 
 macro_rules! repeats {
-    ($($name:ident: $server:ident;)+) => { $(
+    ($($(#[$only:meta])? $name:ident: $server:ident;)+) => { $(
+        $(#[$only])?
         mod $name {
             use super::*;
 
@@ -30,14 +31,21 @@ macro_rules! repeats {
 }
 
 repeats! {
+    #[cfg(feature = "etcd")]
     etcd: Etcd;
+    #[cfg(feature = "mysql")]
     mysql: MariaDb;
+    #[cfg(feature = "postgres")]
     postgres: Postgres;
+    #[cfg(feature = "postgres")]
     rows: Rows;
+    #[cfg(feature = "redis")]
     redis: Redis;
+    #[cfg(feature = "zookeeper")]
     zookeeper: ZooKeeper;
 }
 
+#[cfg(feature = "redis")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn late_and_lost_messages_leave_no_plain_key() {

@@ -6,17 +6,21 @@ use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use lockset_api::{Deadline, Released};
-use lockset_remote::{Acquire, Locks, RemoteLease, RemoteLock, Renewal, postgres::Postgres};
+#[cfg(feature = "postgres")]
+use lockset_remote::postgres::Postgres;
+use lockset_remote::{Acquire, Locks, RemoteLease, RemoteLock, Renewal};
 use testbed::{Etcd, MariaDb, Proxy, Redis, RedisMonitor, eventually};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
+#[cfg(feature = "redis")]
 use crate::redlock::Masters;
 use crate::server::{
     LONG, Server, drain, hand_over, job, locks, named, release, runtime, unique, until_quiet,
     until_waiting,
 };
 
+#[cfg(feature = "redis")]
 #[test]
 fn redis_acquire_and_release_are_one_command_each() {
     let server = Redis::own();
@@ -35,6 +39,7 @@ fn redis_acquire_and_release_are_one_command_each() {
     assert!(tried.len() <= 2, "more than an attempt and its release: {tried:?}");
 }
 
+#[cfg(feature = "redis")]
 #[test]
 fn redis_readers_and_permits_are_one_command_each() {
     let server = Redis::own();
@@ -50,6 +55,7 @@ fn redis_readers_and_permits_are_one_command_each() {
     drop(held);
 }
 
+#[cfg(feature = "redis")]
 #[test]
 fn redis_drains_sixteen_waiters_by_seventeen_commands() {
     let server = Redis::own();
@@ -64,6 +70,7 @@ fn redis_drains_sixteen_waiters_by_seventeen_commands() {
 /// Bug to avoid: the client would tell the server at what time of day a lease ends, according to
 /// the client's own clock. If that clock were behind, the lease would expire too early, perhaps at
 /// once. If the clock were ahead, the lease would last longer than requested.
+#[cfg(feature = "redis")]
 #[test]
 fn redis_is_told_no_time_of_day() {
     let server = Redis::own();
@@ -90,6 +97,7 @@ fn redis_is_told_no_time_of_day() {
     assert!(told.is_empty(), "{told:?} in {sent:?}");
 }
 
+#[cfg(feature = "etcd")]
 #[test]
 fn etcd_acquire_is_two_messages_and_release_one() {
     let server = Etcd::own();
@@ -113,6 +121,7 @@ fn etcd_acquire_is_two_messages_and_release_one() {
     drop(held);
 }
 
+#[cfg(feature = "etcd")]
 #[test]
 fn etcd_waiters_need_two_messages_each() {
     let server = Etcd::own();
@@ -126,6 +135,7 @@ fn etcd_waiters_need_two_messages_each() {
     assert!(sent <= 2 * 16 + 1, "{sent}");
 }
 
+#[cfg(feature = "mysql")]
 #[test]
 fn mysql_acquire_and_release_are_one_round_trip_each() {
     let (proxy, url) = far_away::<MariaDb>();
@@ -142,6 +152,7 @@ fn mysql_acquire_and_release_are_one_round_trip_each() {
     assert_eq!(proxy.traffic().len(), 1, "the client opened another connection");
 }
 
+#[cfg(feature = "mysql")]
 #[test]
 fn mysql_handover_is_one_round_trip() {
     let (proxy, url) = far_away::<MariaDb>();
@@ -158,6 +169,7 @@ fn mysql_handover_is_one_round_trip() {
     }
 }
 
+#[cfg(feature = "postgres")]
 #[test]
 fn postgres_pair_is_two_round_trips_and_handover_one() {
     let (proxy, url) = far_away::<testbed::Postgres>();
@@ -184,6 +196,7 @@ fn postgres_pair_is_two_round_trips_and_handover_one() {
 }
 
 /// An acquire and its release take two round trips together, no matter how many clients contend.
+#[cfg(feature = "postgres")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn postgres_contended_pair_is_two_round_trips() {
@@ -216,6 +229,7 @@ fn postgres_contended_pair_is_two_round_trips() {
 /// A quorum keeps its lock on five servers. A lease that one of them grants is a *vote*, and three
 /// votes are enough to hold the lock. If two servers are further away, their votes arrive only
 /// after the release was sent. Each vote is still released exactly once.
+#[cfg(feature = "redis")]
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn quorum_pair_is_ten_commands() {
@@ -313,6 +327,7 @@ fn round_trips(proxy: &Proxy) -> u64 {
 }
 
 /// A lock after a first use: its session exists, and has prepared its statements.
+#[cfg(feature = "postgres")]
 async fn prepared(url: &str, name: &str) -> RemoteLock {
     let locks = Locks::on(&Handle::current(), Postgres::new(url).unwrap());
     // The TTL is so long that no lease is renewed during the test.

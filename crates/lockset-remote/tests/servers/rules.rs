@@ -9,11 +9,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, ErrorKind, Loss, Released, block_on};
-use lockset_remote::{Locks, Renewal, Withdrawn, redis::Redis, zookeeper::ZooKeeper};
+#[cfg(feature = "redis")]
+use lockset_remote::redis::Redis;
+#[cfg(feature = "zookeeper")]
+use lockset_remote::zookeeper::ZooKeeper;
+use lockset_remote::{Locks, Renewal, Withdrawn};
 use testbed::{ClosedPort, Proxy, eventually};
 
 use crate::common::process::{ended_program_leaves_nothing, in_a_child, program, run};
 use crate::common::store;
+#[cfg(feature = "redis")]
 use crate::redlock::Masters;
 use crate::server::{
     LONG, Server, behind, brief, hand_over, locks, named, release, runtime, soon, unique,
@@ -54,27 +59,46 @@ macro_rules! rules {
     };
 }
 
-rules!(etcd: Etcd, mysql: MariaDb, postgres: Postgres, rows: Rows, redis: Redis, zookeeper: ZooKeeper);
+#[cfg(feature = "etcd")]
+rules!(etcd: Etcd);
+#[cfg(feature = "mysql")]
+rules!(mysql: MariaDb);
+#[cfg(feature = "postgres")]
+rules!(postgres: Postgres, rows: Rows);
+#[cfg(feature = "redis")]
+rules!(redis: Redis);
+#[cfg(feature = "zookeeper")]
+rules!(zookeeper: ZooKeeper);
+#[cfg(feature = "mysql")]
 rules! { as_mysql: AsMysql;
     cancelled_waits_leave_queue
     cancelled_request_holds_nothing
     ended_program_holds_nothing
 }
+#[cfg(feature = "redis")]
 rules! { plain: Plain; forked_child_leaves_parents_lease }
+#[cfg(feature = "redis")]
 rules! { quorum: PlainQuorum; forked_child_leaves_parents_lease }
+#[cfg(feature = "redis")]
 rules! { cluster: RedisCluster; forked_child_leaves_parents_lease }
 
 /// The other stores with readers run all tests of `queue`.
+#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper"))]
 #[test]
 fn waiting_writer_blocks_later_readers() {
     use crate::server::kinds::{Etcd, Postgres, RedisCluster, ZooKeeper};
 
-    for url in [
+    let urls = [
+        #[cfg(feature = "etcd")]
         Etcd::shared_url(),
+        #[cfg(feature = "postgres")]
         Postgres::shared_url(),
+        #[cfg(feature = "redis")]
         RedisCluster::shared_url(),
+        #[cfg(feature = "zookeeper")]
         ZooKeeper::shared_url(),
-    ] {
+    ];
+    for url in urls {
         let name = unique();
         let [early, writer, late] = [(); 3].map(|()| locks(&url).rw_lock(&name).unwrap());
         let reader = early.read().unwrap();
@@ -95,17 +119,22 @@ fn resumed_lease_is_not_tied_to_its_first_process() {
     use crate::server::kinds;
     use lockset_remote::holder::{SPACE, detail};
 
-    let redis = kinds::Redis::shared_url();
-    let plain = format!("{redis}?keys=plain");
     let folder = tempfile::tempdir().unwrap();
     let sqlite = lockset_remote::sqlite::Sqlite::open(folder.path().join("locks.db")).unwrap();
-    let urls = [
-        redis,
-        plain,
+    let urls: &[String] = &[
+        #[cfg(feature = "redis")]
+        kinds::Redis::shared_url(),
+        #[cfg(feature = "redis")]
+        format!("{}?keys=plain", kinds::Redis::shared_url()),
+        #[cfg(feature = "mysql")]
         kinds::MariaDb::shared_url(),
+        #[cfg(feature = "postgres")]
         kinds::Rows::shared_url(),
+        #[cfg(feature = "etcd")]
         kinds::Etcd::shared_url(),
+        #[cfg(feature = "redis")]
         kinds::PlainQuorum::shared_url(),
+        #[cfg(feature = "redis")]
         kinds::RedisCluster::shared_url(),
     ];
     let pairs = urls.iter().map(|url| (locks(url), locks(url)));
@@ -321,6 +350,7 @@ fn entry_point() {
     program(locks, |order, url, name| match order {
         "fork-opened" => fork_opened(url, name),
         "fork-used" => fork_used(url, name),
+        #[cfg(feature = "redis")]
         "fork-on-runtime" => fork_on_runtime(url, name),
         "drop-votes" => drop_votes(url, name),
         _ => panic!("unknown order {order:?}"),
@@ -363,6 +393,7 @@ fn fork_used(url: &str, name: &str) {
         assert_eq!(inherited.renew().unwrap_err().kind(), ErrorKind::Unsupported);
         assert_eq!(inherited.release().unwrap_err().kind(), ErrorKind::Unsupported);
         assert!(block_on(waiting.take().unwrap()).is_err());
+        #[cfg(feature = "zookeeper")]
         if url.starts_with("zk:") {
             let refused = [lock.try_lock().unwrap_err(), ZooKeeper::new(url).unwrap_err()];
             return refused.iter().all(|error| error.kind() == ErrorKind::Unsupported);
@@ -385,6 +416,7 @@ fn fork_used(url: &str, name: &str) {
     release(other.lock().unwrap());
 }
 
+#[cfg(feature = "redis")]
 #[test]
 fn forked_child_runs_its_own_runtime() {
     run(STARTED, "fork-on-runtime", &testbed::Redis::shared_url(), &unique());
@@ -392,6 +424,7 @@ fn forked_child_runs_its_own_runtime() {
 
 /// These locks do their I/O on the parent's runtime. No thread of a forked child runs that runtime,
 /// so the child gets an error.
+#[cfg(feature = "redis")]
 fn fork_on_runtime(url: &str, name: &str) {
     let runtime = runtime();
     let lock = Locks::on(runtime.handle(), Redis::new(url).unwrap()).mutex(name).unwrap();
@@ -407,6 +440,7 @@ fn fork_on_runtime(url: &str, name: &str) {
 
 /// In Redlock, each of five servers grants its own lease, called a vote. Here, two servers are so
 /// far away that their votes arrive after the program has released the lock.
+#[cfg(feature = "redis")]
 #[test]
 fn ended_program_leaves_no_votes() {
     let masters = Masters::with_delays([Duration::ZERO; 5]);

@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use lockset_api::{Deadline, Error, ErrorKind, Name};
 use lockset_remote::sqlite::Sqlite;
 use lockset_remote::{
-    Acquire, LeaseStore, Locks, Mode, RemoteLease, RemoteLock, Request, StoreError, etcd::Etcd,
-    mysql::Mysql, postgres::Postgres, redis::Redis, redlock::Redlock, zookeeper::ZooKeeper,
+    Acquire, LeaseStore, Locks, Mode, RemoteLease, RemoteLock, Request, StoreError,
 };
+#[cfg(feature = "redis")]
+use lockset_remote::{redis::Redis, redlock::Redlock};
 use testbed::Proxy;
 
 pub(crate) use crate::common::queue::{granted, release};
@@ -24,10 +25,14 @@ pub(crate) use crate::common::{HOUR, LONG, soon};
 pub(crate) mod kinds {
     pub(crate) use testbed::*;
 
+    #[cfg(feature = "mysql")]
     pub(crate) use crate::mysql::whole_seconds::AsMysql;
+    #[cfg(feature = "postgres")]
     pub(crate) use crate::postgres::rows::{PooledRows, Rows};
+    #[cfg(feature = "redis")]
     pub(crate) use crate::redis::plain::Plain;
 
+    #[cfg(feature = "redis")]
     pub(crate) type PlainQuorum = Plain<3>;
 }
 
@@ -67,7 +72,8 @@ pub(crate) fn warm<S: Server>() -> S {
 }
 
 macro_rules! servers {
-    ($($server:ident at $url:literal $(, $constant:ident)?;)+) => { $(
+    ($($(#[$only:meta])? $server:ident at $url:literal $(, $constant:ident)?;)+) => { $(
+        $(#[$only])?
         impl Server for testbed::$server {
             $(const $constant: bool = true;)?
 
@@ -104,17 +110,23 @@ macro_rules! servers {
 }
 
 servers! {
+    #[cfg(feature = "etcd")]
     Etcd at "etcd://{}";
+    #[cfg(feature = "mysql")]
     MariaDb at "mysql://lockset:secret@{}/lockset";
+    #[cfg(feature = "postgres")]
     Postgres at "postgres://postgres@{}/postgres", ENDS_WITH_CONNECTION;
+    #[cfg(feature = "redis")]
     Redis at "redis://{}";
+    #[cfg(feature = "zookeeper")]
     ZooKeeper at "zk://{}";
 }
 
 /// Implements [`Server`] for clusters of three servers. The servers of a cluster pause together.
 /// They restart one after the other, as in an upgrade.
 macro_rules! clusters {
-    ($($cluster:ident at $scheme:literal;)+) => { $(
+    ($($(#[$only:meta])? $cluster:ident at $scheme:literal;)+) => { $(
+        $(#[$only])?
         impl Server for testbed::$cluster {
             fn own() -> Self {
                 Self::start().unwrap_or_else(|error| panic!("{error}"))
@@ -150,8 +162,11 @@ macro_rules! clusters {
 }
 
 clusters! {
+    #[cfg(feature = "etcd")]
     EtcdCluster at "etcd";
+    #[cfg(feature = "redis")]
     RedisCluster at "redis+cluster";
+    #[cfg(feature = "zookeeper")]
     ZooKeeperCluster at "zk";
 }
 
@@ -160,11 +175,16 @@ clusters! {
 /// the URL of a Redis server, the store is made from a client or a connection manager.
 pub(crate) fn locks(url: &str) -> Locks {
     match url.split(':').next() {
-        Some("etcd" | "etcds") => Locks::new(Etcd::new(url).unwrap()),
+        #[cfg(feature = "etcd")]
+        Some("etcd" | "etcds") => Locks::new(lockset_remote::etcd::Etcd::new(url).unwrap()),
         Some("sqlite") => Locks::new(Sqlite::open(url.trim_start_matches("sqlite:")).unwrap()),
-        Some("mysql") => Locks::new(Mysql::new(url).unwrap()),
-        Some("postgres") => Locks::new(Postgres::new(url).unwrap()),
-        Some("zk" | "zks") => Locks::new(ZooKeeper::new(url).unwrap()),
+        #[cfg(feature = "mysql")]
+        Some("mysql") => Locks::new(lockset_remote::mysql::Mysql::new(url).unwrap()),
+        #[cfg(feature = "postgres")]
+        Some("postgres") => Locks::new(lockset_remote::postgres::Postgres::new(url).unwrap()),
+        #[cfg(feature = "zookeeper")]
+        Some("zk" | "zks") => Locks::new(lockset_remote::zookeeper::ZooKeeper::new(url).unwrap()),
+        #[cfg(feature = "redis")]
         Some("client+redis") => {
             let client = redis::Client::open(url.trim_start_matches("client+")).unwrap();
             Locks::new(Redis::from_client(&client))
@@ -173,11 +193,15 @@ pub(crate) fn locks(url: &str) -> Locks {
         Some("manager+redis") => {
             Locks::new(crate::redis::manager::store(url.trim_start_matches("manager+")))
         }
+        #[cfg(feature = "redis")]
         _ if url.contains(",redis://") => {
             let store = |url| Arc::new(Redis::new(url).unwrap()) as Arc<dyn LeaseStore>;
             Locks::new(Redlock::new(url.split(',').map(store).collect()).unwrap())
         }
+        #[cfg(feature = "redis")]
         _ => Locks::new(Redis::new(url).unwrap()),
+        #[cfg(not(feature = "redis"))]
+        _ => panic!("this build has no store for {url}"),
     }
 }
 

@@ -7,11 +7,20 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, Released};
 use lockset_remote::backend::Limits;
+#[cfg(feature = "etcd")]
+use lockset_remote::etcd::Etcd;
+#[cfg(feature = "mysql")]
+use lockset_remote::mysql::Mysql;
+#[cfg(feature = "postgres")]
+use lockset_remote::postgres::Postgres;
+#[cfg(feature = "zookeeper")]
+use lockset_remote::zookeeper::ZooKeeper;
 use lockset_remote::{
-    Attempt, LeaseStore, Locks, Op, Renewed, Request, Wake, Withdrawn, etcd::Etcd,
-    in_memory::InMemory, mysql::Mysql, postgres::Postgres, redis::Redis, redlock::Redlock,
-    sqlite::Sqlite, zookeeper::ZooKeeper,
+    Attempt, LeaseStore, Locks, Op, Renewed, Request, Wake, Withdrawn, in_memory::InMemory,
+    sqlite::Sqlite,
 };
+#[cfg(feature = "redis")]
+use lockset_remote::{redis::Redis, redlock::Redlock};
 use tokio::runtime::Builder;
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;
@@ -20,7 +29,8 @@ use crate::server::{BRIEF, LONG, Server, kinds, release, runtime, soon, unique};
 
 /// `$server` lives as long as a test, and `$open` opens a store for it.
 macro_rules! stores {
-    ($($name:ident: $server:expr, $open:expr;)+) => { $(
+    ($($(#[$only:meta])? $name:ident: $server:expr, $open:expr;)+) => { $(
+        $(#[$only])?
         mod $name {
             use super::*;
 
@@ -38,22 +48,33 @@ macro_rules! stores {
 }
 
 stores! {
+    #[cfg(feature = "redis")]
     cluster: kinds::RedisCluster::shared_url(), |url| Redis::new(url).unwrap();
+    #[cfg(feature = "etcd")]
     etcd: kinds::Etcd::shared_url(), |url| Etcd::new(url).unwrap();
     in_memory: (), |()| InMemory::new();
+    #[cfg(feature = "mysql")]
     mysql: kinds::MariaDb::own(), |server| Mysql::new(&server.url()).unwrap();
+    #[cfg(feature = "redis")]
     plain: kinds::Redis::shared_url(), |url| Redis::new(url).unwrap().with_plain_keys();
+    #[cfg(feature = "postgres")]
     postgres: kinds::Postgres::own(), |server| Postgres::new(&server.url()).unwrap();
+    #[cfg(feature = "redis")]
     quorum: [(); 3].map(|()| kinds::Redis::own()), quorum;
+    #[cfg(feature = "redis")]
     redis: kinds::Redis::own(), |server| Redis::new(&server.url()).unwrap();
+    #[cfg(feature = "postgres")]
     rows: kinds::Rows::shared_url(), |url| Postgres::new(url).unwrap();
+    #[cfg(feature = "redis")]
     sentinel: kinds::RedisSentinel::start().unwrap(), |it| {
         Redis::sentinel(&[it.url()], it.master_name()).unwrap()
     };
     sqlite: tempfile::tempdir().unwrap(), |dir| Sqlite::open(dir.path().join("locks.db")).unwrap();
+    #[cfg(feature = "zookeeper")]
     zookeeper: kinds::ZooKeeper::shared_url(), |url| ZooKeeper::new(url).unwrap();
 }
 
+#[cfg(feature = "redis")]
 #[test]
 fn hanging_master_delays_no_lock_of_another() {
     let cluster = kinds::RedisCluster::own();
@@ -74,6 +95,7 @@ fn hanging_master_delays_no_lock_of_another() {
 }
 
 /// The server may grant the lock first, and then cancel the statement that releases it.
+#[cfg(feature = "postgres")]
 #[test]
 fn late_cancellation_leaves_no_lock_on_postgres() {
     let server = kinds::Postgres::own();
@@ -174,6 +196,7 @@ fn burst_is_bounded_and_costs_no_lease<T, S: LeaseStore>(server: &T, open: impl 
     assert!(peak <= bound, "{peak} calls were under way");
 }
 
+#[cfg(feature = "redis")]
 fn quorum(masters: &[kinds::Redis; 3]) -> Redlock {
     let store = |it: &kinds::Redis| Arc::new(Redis::new(&it.url()).unwrap()) as Arc<dyn LeaseStore>;
     Redlock::new(masters.iter().map(store).collect()).unwrap()

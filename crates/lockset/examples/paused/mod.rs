@@ -24,7 +24,7 @@ impl Ada {
         let mut command = Command::new(env::current_exe()?);
         // If the running program is the one that tests all examples, these arguments select the
         // example.
-        command.args(["--exact", example, "--nocapture", "--test-threads=1"]);
+        command.args(["--exact", example, "--include-ignored", "--nocapture", "--test-threads=1"]);
         command.env(ADDRESS, address).stdin(Stdio::piped()).stdout(Stdio::piped());
         Ok(Self(command.spawn()?))
     }

@@ -21,7 +21,7 @@ impl Worker {
         let mut command = Command::new(env::current_exe()?);
         // The running program may be the test binary that contains all examples. In that case,
         // these arguments select the example.
-        command.args(["--exact", example, "--nocapture", "--test-threads=1"]);
+        command.args(["--exact", example, "--include-ignored", "--nocapture", "--test-threads=1"]);
         command.env(PLACE, dir).env(NUMBER, number.to_string());
         Ok(Self(command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?))
     }

@@ -30,9 +30,10 @@ use lockset::remote::{Attempt, LeaseStore, Op, Renewed, Request, StoreError, Wit
 use lockset::{DynLock, Error, ErrorKind, Fence, FileLock, Lock, Locks, Opened, Semaphore, open};
 
 /// Defines one test for each example. The test must have the example's name: some examples start
-/// this test program a second time, and select their own test by that name.
+/// this test program a second time, and select their own test by that name. After `=>` stands
+/// what an example needs that not every machine has.
 macro_rules! examples {
-    ($($(#[$only:meta])* $name:ident: $path:literal,)+) => {
+    ($($(#[$only:meta])* $name:ident: $path:literal $(=> $need:literal)?,)+) => {
         $(
             $(#[$only])*
             #[path = $path]
@@ -40,6 +41,7 @@ macro_rules! examples {
 
             $(#[$only])*
             #[test]
+            $(#[cfg_attr(not(feature = "_system-tests"), ignore = $need)])?
             fn $name() {
                 $name::main().unwrap();
             }
@@ -57,15 +59,15 @@ examples! {
     new_backend: "../../examples/new_backend.rs",
     lock_order: "../../examples/lock_order.rs",
     #[cfg(feature = "sqlite")]
-    leader: "../../examples/leader.rs",
+    leader: "../../examples/leader.rs" => "needs timely renewals",
     #[cfg(feature = "sqlite")]
     nightly: "../../examples/nightly.rs",
     #[cfg(feature = "sqlite")]
-    jobs: "../../examples/jobs.rs",
+    jobs: "../../examples/jobs.rs" => "needs timely renewals",
     #[cfg(all(unix, feature = "sqlite"))]
-    fenced_table: "../../examples/fenced_table.rs",
+    fenced_table: "../../examples/fenced_table.rs" => "needs timely renewals",
     #[cfg(all(unix, feature = "sqlite"))]
-    fenced_file: "../../examples/fenced_file.rs",
+    fenced_file: "../../examples/fenced_file.rs" => "needs timely renewals",
 }
 
 #[test]

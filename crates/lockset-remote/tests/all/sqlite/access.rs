@@ -251,7 +251,7 @@ fn file_is_not_used_without_its_log() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn file_mounted_alone_is_refused() {
     let (dir, path) = database();
     let held = lock(&path).lock().unwrap();
@@ -268,7 +268,7 @@ fn file_mounted_alone_is_refused() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn mounted_folder_has_same_locks() {
     let (dir, path) = database();
     let held = lock(&path).lock().unwrap();
@@ -283,7 +283,7 @@ fn mounted_folder_has_same_locks() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn read_only_mount_grants_nothing() {
     let (dir, path) = database();
     let _open = lock(&path);
@@ -298,7 +298,7 @@ fn read_only_mount_grants_nothing() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn full_disk_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_str().unwrap();

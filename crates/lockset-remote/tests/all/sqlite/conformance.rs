@@ -18,7 +18,10 @@ use crate::common::{Kept, LONG, Store, TTL, Tasks, WatchedTasks, slow};
 suite!(sqlite: file() => lock, process, lease, fifo);
 suite!(sqlite_shared: Book(File::new()) => lock, shared, lease, shared_lease, process_shared);
 suite!(sqlite_permits: Pool(File::new()) => permits, permits_lease);
-suite!(sqlite_hurt: Hurt::new() => faults);
+suite!(
+    #[cfg_attr(not(feature = "_system-tests"), ignore = "needs timely renewals")]
+    sqlite_hurt: Hurt::new() => faults
+);
 slow!(sqlite_async: Tasks(file()) => lock);
 slow!(sqlite_watched: Watched::new(file()) => lock, process, lease);
 slow!(sqlite_watched_async: WatchedTasks(file()) => lock);

@@ -71,7 +71,7 @@ fn killed_reader_leaves_others() {
 // Not on Windows: it needs a network namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn holder_in_other_network_keeps_lock() {
     let file = File::new();
     let mut apart = Child::start_by(&APART, &file.path());
@@ -138,7 +138,7 @@ fn machine_restart_ends_leases() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn containers_with_own_boot_ids_exclude_each_other() {
     let database = File::new();
     let held = job(&database).with_ttl(LONG).unwrap().lock().unwrap();
@@ -163,7 +163,7 @@ fn containers_with_own_boot_ids_exclude_each_other() {
 // Not on Windows: it needs a mount namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn containers_keep_leases_of_earlier_version() {
     let database = File::new();
     let held = job(&database).lock().unwrap();
@@ -175,7 +175,7 @@ fn containers_keep_leases_of_earlier_version() {
 // Not on Windows: it needs a time namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn time_namespaces_exclude_each_other() {
     let file = File::new();
     let lock = job(&file).with_ttl(LONG).unwrap();
@@ -192,7 +192,7 @@ fn time_namespaces_exclude_each_other() {
 // Not on Windows: it needs a time namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn earlier_version_is_not_mixed_with_time_namespaces() {
     let file = File::new();
     drop(file.locks());

@@ -93,7 +93,7 @@ fn stopped_waiter_delays_others_for_its_ttl() {
 // Not on Windows: it needs a network namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn waiter_waits_only_for_current_holder() {
     let file = File::new();
     let lock = job(&file).with_ttl(HOUR).unwrap();
@@ -114,7 +114,7 @@ fn waiter_waits_only_for_current_holder() {
 // Not on Windows: it needs a network namespace.
 #[cfg(target_os = "linux")]
 #[test]
-#[cfg_attr(not(feature = "_system-tests"), ignore = "needs namespaces: cargo xtask test")]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn unreachable_waiter_polls() {
     let file = File::new();
     let locks = file.locks();

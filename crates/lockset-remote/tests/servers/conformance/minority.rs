@@ -7,7 +7,9 @@ use testbed::{ClosedPort, RedisSentinel};
 
 use super::*;
 use crate::common::HOUR;
+#[cfg(feature = "redis")]
 use crate::redlock::Masters;
+#[cfg(feature = "redis")]
 use crate::redlock::minority::{OWN, Outage, PLAIN};
 use crate::server::warm;
 
@@ -31,8 +33,10 @@ macro_rules! quorums {
         }
     )+ };
 }
+#[cfg(feature = "redis")]
 quorums!(dead: Dead, hanging: Hanging, rejoining: Rejoining);
 
+#[cfg(feature = "redis")]
 fn degraded(outage: Outage) -> Masters {
     let masters = Masters::enrolled(HOUR);
     masters.suffer(outage, &[0, 3]);
@@ -47,6 +51,7 @@ struct Degraded<const IS_PLAIN: bool> {
     restarts_from: usize,
 }
 
+#[cfg(feature = "redis")]
 impl<const IS_PLAIN: bool> Degraded<IS_PLAIN> {
     fn of(outage: Outage) -> Self {
         let Self { mut masters, .. } = warm();
@@ -55,6 +60,7 @@ impl<const IS_PLAIN: bool> Degraded<IS_PLAIN> {
     }
 }
 
+#[cfg(feature = "redis")]
 impl<const IS_PLAIN: bool> Server for Degraded<IS_PLAIN> {
     fn own() -> Self {
         Self { masters: [(); 3].map(|()| Redis::own()), restarts_from: 0 }
@@ -88,7 +94,8 @@ impl<const IS_PLAIN: bool> Server for Degraded<IS_PLAIN> {
 
 /// `$start` returns servers whose first member is down, and their URL.
 macro_rules! ensembles {
-    ($($name:ident: $servers:ty = $start:expr;)+) => { $(
+    ($($(#[$only:meta])? $name:ident: $servers:ty = $start:expr;)+) => { $(
+        $(#[$only])?
         mod $name {
             use super::*;
 
@@ -104,10 +111,13 @@ macro_rules! ensembles {
     )+ };
 }
 ensembles! {
+    #[cfg(feature = "etcd")]
     etcd: EtcdCluster = || without_one(|it: &mut EtcdCluster| it.node_mut(0).kill().unwrap());
+    #[cfg(feature = "zookeeper")]
     zookeeper: ZooKeeperCluster = || {
         without_one(|it: &mut ZooKeeperCluster| it.node_mut(0).kill().unwrap())
     };
+    #[cfg(feature = "redis")]
     sentinels: (RedisSentinel, ClosedPort) = two_of_three_sentinels;
 }
 

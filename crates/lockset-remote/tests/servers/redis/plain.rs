@@ -206,6 +206,7 @@ fn missing_command_is_no_foreign_key() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs Python")]
 fn redis_py_and_lockset_exclude_each_other() {
     compete_with_redis_py(50);
 }
@@ -217,7 +218,7 @@ fn redis_py_and_lockset_exclude_each_other_a_thousand_times() {
 }
 
 fn compete_with_redis_py(grants: u32) {
-    // The same steps as in `take_turns`.
+    // The server counts the holders at each moment, and has a list of each client's grants.
     let script = "
 import redis, sys
 server = redis.Redis.from_url(sys.argv[1])
@@ -242,54 +243,28 @@ for turn in range(int(sys.argv[2])):
         .stdin(Stdio::null())
         .spawn()
         .unwrap();
-    take_turns_as_lockset(&server, &url(&server), grants);
+    let lock = job(&url(&server), LONG);
+    let mut judge = admin(&server);
+    let mut last = None;
+    for turn in 0..grants {
+        if turn >= LEAD {
+            let popped: Option<(String, u32)> = judge.blpop("other", LONG.as_secs_f64()).unwrap();
+            assert!(popped.is_some(), "redis-py gets no turn");
+        }
+        let lease = lock.lock().unwrap();
+        assert!(Some(lease.fence()) > last, "{} after {last:?}", lease.fence());
+        last = Some(lease.fence());
+        assert_eq!(judge.incr::<_, _, u32>("inside", 1).unwrap(), 1, "both hold the lock");
+        judge.rpush::<_, _, ()>("lockset", turn).unwrap();
+        judge.decr::<_, _, ()>("inside", 1).unwrap();
+        release(lease);
+    }
     assert!(other.wait().unwrap().success());
-    assert_no_overlap(&server);
+    assert_eq!(judge.get::<_, Option<u32>>("overlaps").unwrap(), None);
 }
 
 /// How many grants a client may be ahead of the other. So the clients compete throughout.
 const LEAD: u32 = 10;
-
-/// Calls `with_lock` for each grant of the client `me`. It has to run its argument under the lock.
-/// `judge` counts the holders at each moment, and has a list of each client's grants.
-pub(crate) fn take_turns(
-    judge: &Server,
-    [me, other]: [&str; 2],
-    grants: u32,
-    mut with_lock: impl FnMut(&mut dyn FnMut()),
-) {
-    let mut judge = admin(judge);
-    for turn in 0..grants {
-        if turn >= LEAD {
-            let popped: Option<(String, u32)> = judge.blpop(other, LONG.as_secs_f64()).unwrap();
-            assert!(popped.is_some(), "{other} gets no turn");
-        }
-        with_lock(&mut || {
-            if judge.incr::<_, _, u32>("inside", 1).unwrap() != 1 {
-                judge.incr::<_, _, ()>("overlaps", 1).unwrap();
-            }
-            judge.rpush::<_, _, ()>(me, turn).unwrap();
-            judge.decr::<_, _, ()>("inside", 1).unwrap();
-        });
-    }
-}
-
-/// Takes Lockset's turns with the lock `job` at `url`, and checks that the fences rise.
-pub(crate) fn take_turns_as_lockset(judge: &Server, url: &str, grants: u32) {
-    let lock = job(url, LONG);
-    let mut last = None;
-    take_turns(judge, ["lockset", "other"], grants, |inside| {
-        let lease = lock.lock().unwrap();
-        assert!(Some(lease.fence()) > last, "{} after {last:?}", lease.fence());
-        last = Some(lease.fence());
-        inside();
-        release(lease);
-    });
-}
-
-pub(crate) fn assert_no_overlap(judge: &Server) {
-    assert_eq!(admin(judge).get::<_, Option<u32>>("overlaps").unwrap(), None);
-}
 
 /// `N` servers with plain keys and a prefix, for the tests of all servers. Several are a quorum.
 pub(crate) struct Plain<const N: usize = 1>([Server; N]);

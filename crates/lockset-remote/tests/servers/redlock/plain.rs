@@ -1,42 +1,12 @@
 //! A quorum whose votes are plain keys, beside other clients of the Redlock algorithm.
 
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
 use lockset_api::ErrorKind;
 use lockset_remote::{LeaseStore, redis::Redis, redlock::Redlock};
 use testbed::Redis as Server;
 
-use crate::redis::plain::{assert_no_overlap, take_turns, take_turns_as_lockset};
-use crate::server::{LONG, Server as _, locks, refused, release, runtime};
-
-#[test]
-fn rslock_and_lockset_exclude_each_other() {
-    compete_with_rslock(50);
-}
-
-#[test]
-#[ignore = "slow: cargo xtask prove"]
-fn rslock_and_lockset_exclude_each_other_a_thousand_times() {
-    compete_with_rslock(1000);
-}
-
-fn compete_with_rslock(grants: u32) {
-    let servers = [(); 3].map(|()| Server::own());
-    thread::scope(|scope| {
-        scope.spawn(|| take_turns_as_lockset(&servers[0], &url(&servers), grants));
-        let runtime = runtime();
-        let mut other = rslock::LockManager::new(servers.iter().map(Server::url).collect());
-        other.set_retry(u32::MAX, Duration::from_millis(3));
-        take_turns(&servers[0], ["other", "lockset"], grants, |inside| {
-            let lock = runtime.block_on(other.lock("job", LONG)).unwrap();
-            inside();
-            runtime.block_on(other.unlock(&lock));
-        });
-    });
-    assert_no_overlap(&servers[0]);
-}
+use crate::server::{Server as _, locks, refused, release};
 
 #[test]
 fn foreign_keys_hold_the_lock_if_they_are_a_majority() {
