@@ -36,6 +36,8 @@ jobs:
           cache: false
       - run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
       - run: cargo xtask prove
+      # `prove` has installed the servers.
+      - run: .ci/as-user cargo xtask test --servers
 
   miri:
     runs-on: ubuntu-latest

@@ -24,7 +24,10 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup update stable
       - run: cargo run --locked --release
-      - run: cargo test --locked --no-fail-fast --features lockset/metrics,lockset/tracing
+      - run: cargo xtask test
+      - run: >-
+          cargo test --locked --no-fail-fast
+          --features lockset/metrics,lockset/tracing,lockset/_system-tests,lockset-remote/_system-tests
       - run: cargo xtask test --loom
       - run: cargo check --locked --workspace --all-targets
       - run: cargo bench --locked -- --test

@@ -175,7 +175,7 @@ fn compare(args: &Bench, only: &[Part]) -> Result<()> {
         ensure(packages::FOR_BUILDS)?;
         ensure(packages::SERVERS)?;
     } else if has_leases {
-        ensure(packages::REDIS)?;
+        ensure(&[packages::REDIS])?;
     }
     let mut program = cargo(&["run", "--release", "--package", PACKAGE, "--features"]);
     program.args([if is_full { "servers" } else { "redis" }, "--"]);

@@ -50,7 +50,7 @@ fn proofs_compile() -> Result<Tally> {
         check.args(packages.iter().flat_map(|package| ["--package", package]));
         run_command(check.args(targets).env("RUSTFLAGS", flags))?;
     }
-    Ok(Tally { passed: proofs.len() as u32, failed: 0 })
+    Ok(Tally::new(proofs.len() as u32, 0))
 }
 
 fn documentation() -> Result<Tally> {

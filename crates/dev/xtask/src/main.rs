@@ -1,5 +1,6 @@
 //! `cargo xtask COMMAND` runs the checks, tests, proofs and benchmarks, for contributors and for
-//! CI. It needs only a Rust toolchain. If other tools are missing, it installs or reports them.
+//! CI. It needs only a Rust toolchain. If other tools are missing, it reports them. Every verb
+//! but `test` also installs them.
 
 mod asan;
 mod bench;
@@ -37,7 +38,6 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::programs::Selection;
 use crate::report::{Report, Tally};
 
 /// Errors are only shown to people, so any error with a message will do.
@@ -57,12 +57,8 @@ enum Verb {
     Check,
     /// Checks only the house rules.
     Tidy,
-    /// Runs the tests, with the servers that they need.
-    Test {
-        /// Runs only the loom models, including the larger ones of `prove`. Needs no server.
-        #[arg(long)]
-        loom: bool,
-    },
+    /// Tests all four kinds of lock. Needs only Rust and a C compiler, unless `--servers` is given.
+    Test(test::Test),
     /// Runs the longer proofs: models, mutants, sanitizers, long-running fault tests.
     Prove(prove::Prove),
     /// Tests the crates for Windows under Wine, and checks their types for other targets. Needs
@@ -97,7 +93,7 @@ const NARROWING: &[&str] = &[
 ];
 
 fn run(verb: &Verb) -> Result<ExitCode> {
-    if matches!(verb, Verb::Test { .. } | Verb::Prove(_))
+    if matches!(verb, Verb::Test(_) | Verb::Prove(_))
         && let Some(name) = NARROWING.iter().find(|name| env::var_os(name).is_some())
     {
         return Err(format!("{name} is set, so a check could pass on fewer cases; unset it").into());
@@ -105,10 +101,7 @@ fn run(verb: &Verb) -> Result<ExitCode> {
     match verb {
         Verb::Check => check::run(),
         Verb::Tidy => Ok(alone("house rules", tidy::run)),
-        Verb::Test { loom: false } => test::run(),
-        Verb::Test { loom: true } => {
-            Ok(alone("loom models", || models::run_all(Selection::All, 0)))
-        }
+        Verb::Test(args) => test::run(args),
         Verb::Prove(args) => prove::run(args),
         Verb::Platforms => Ok(alone("platforms", || platforms::prove(platforms::ALL))),
         Verb::Bench(args) => bench::run(args),

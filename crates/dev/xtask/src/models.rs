@@ -31,6 +31,9 @@ const NO_DEEPER: &str = "condvar::a_waiter_that_gives_up_strands_no_moved_sleepe
 /// A successful model is reported only if it took longer than this, in seconds.
 const NOTABLE: f64 = 10.0;
 
+/// A run reports its progress after each this many models.
+const PROGRESS: usize = 50;
+
 /// The compiler flag that hides warnings. The module [`mutants`](crate::mutants) plants bugs, which
 /// may leave code unused. Normal code is built with the same flag, so that builds with and without
 /// a bug can share their compiled dependencies.
@@ -56,7 +59,11 @@ pub(crate) fn run_all(selection: Selection, deeper: usize) -> Result<Tally> {
     for program in &programs {
         models.extend(program.tests(selection)?.into_iter().map(|name| (program, name)));
     }
-    let tallies = side_by_side(vec![(); processors()], &models, |(), (program, name)| {
+    let numbered: Vec<_> = models.iter().enumerate().collect();
+    let tallies = side_by_side(vec![(); processors()], &numbered, |(), (nth, (program, name))| {
+        if nth % PROGRESS == 0 {
+            println!("loom models ... running ({nth} of {})", models.len());
+        }
         let start = Instant::now();
         let deeper = if name == NO_DEEPER { 0 } else { deeper };
         let (word, output) = match run(program, name, deeper) {

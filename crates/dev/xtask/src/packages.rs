@@ -1,6 +1,7 @@
 //! Lists the Debian packages that tests and benchmarks need, and installs them if permitted.
 
 use std::fs;
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -17,33 +18,26 @@ pub(crate) const FOR_BUILDS: &[Requirement] = &[
     Requirement("libprotobuf-dev", Needed::File("/usr/include/google/protobuf/descriptor.proto")),
 ];
 
-/// The only server that `cargo xtask bench --quick` needs.
-pub(crate) const REDIS: &[Requirement] =
-    &[Requirement("redis-server", Needed::Program("redis-server"))];
-
-/// The server of the book's transcripts.
-pub(crate) const POSTGRES: &[Requirement] = &[Requirement("postgresql", Needed::Postgres)];
+pub(crate) const ETCD: Requirement = Requirement("etcd-server", Needed::Program("etcd"));
+pub(crate) const MARIADB: Requirement = Requirement("mariadb-server", Needed::Program("mariadbd"));
+pub(crate) const POSTGRES: Requirement = Requirement("postgresql", Needed::Postgres);
+pub(crate) const PGBOUNCER: Requirement = Requirement("pgbouncer", Needed::Program("pgbouncer"));
+pub(crate) const REDIS: Requirement = Requirement("redis-server", Needed::Program("redis-server"));
+pub(crate) const ZOOKEEPER: Requirement =
+    Requirement("zookeeper", Needed::File("/usr/share/java/zookeeper.jar"));
 
 /// What the check of an installed command needs: etcd, and certificates for it.
-pub(crate) const FOR_INSTALLS: &[Requirement] = &[
-    Requirement("etcd-server", Needed::Program("etcd")),
-    Requirement("openssl", Needed::Program("openssl")),
-];
+pub(crate) const FOR_INSTALLS: &[Requirement] =
+    &[ETCD, Requirement("openssl", Needed::Program("openssl"))];
 
 /// A server of each kind that can keep leases.
-pub(crate) const SERVERS: &[Requirement] = &[
-    Requirement("etcd-server", Needed::Program("etcd")),
-    Requirement("redis-server", Needed::Program("redis-server")),
-    Requirement("mariadb-server", Needed::Program("mariadbd")),
-    Requirement("zookeeper", Needed::File("/usr/share/java/zookeeper.jar")),
-    Requirement("postgresql", Needed::Postgres),
-];
+pub(crate) const SERVERS: &[Requirement] = &[ETCD, REDIS, MARIADB, ZOOKEEPER, POSTGRES];
 
 /// What the tests need besides [`SERVERS`].
 pub(crate) const FOR_TESTS: &[Requirement] = &[
     Requirement("faketime", Needed::Program("faketime")),
     Requirement("openssl", Needed::Program("openssl")),
-    Requirement("pgbouncer", Needed::Program("pgbouncer")),
+    PGBOUNCER,
     Requirement("python3-filelock", Needed::PythonModule("filelock")),
     Requirement("python3-redis", Needed::PythonModule("redis")),
     Requirement("strace", Needed::Program("strace")),
@@ -72,48 +66,52 @@ pub(crate) const FOR_LEASES: &[Requirement] = &[
 
 /// The error of all that needs a Debian package, on other systems.
 pub(crate) const NEEDS_LINUX: &str = "real servers and their tools need Linux; on this system, run \
-    `cargo test`, `cargo xtask test --loom` or `cargo bench`";
+    `cargo xtask test` or `cargo bench`";
 
-/// Installs missing packages where permitted.
+/// The script that installs packages, and keeps their services from starting.
+const APT: &str = "crates/dev/xtask/apt.sh";
+
+/// Installs missing packages where permitted. Leaves none of their services started or enabled.
 pub(crate) fn ensure(requirements: &[Requirement]) -> Result<()> {
-    if !cfg!(target_os = "linux") && !requirements.is_empty() {
-        return Err(NEEDS_LINUX.into());
-    }
-    let missing_now = || missing(requirements);
-    let missing = missing_now();
-    if missing.is_empty() {
+    let packages = missing(requirements)?;
+    if packages.is_empty() {
         return Ok(());
     }
-    let list = missing.join(" ");
-    let install = format!("apt-get update && apt-get install -y --no-install-recommends {list}");
-    println!("These packages are needed: {list}\nTo install them: {install}");
-
-    let Some(prefix) = privilege().filter(|_| is_installed("apt-get")) else {
-        return Err(format!("packages are missing; please run: sudo sh -c '{install}'").into());
+    let list = packages.join(" ");
+    if !is_installed("apt-get") {
+        let advice = "this system has no apt-get, so install its own packages of these programs";
+        return Err(format!("these Debian packages are missing: {list}; {advice}").into());
+    }
+    let Some(mut shell) = shell_of_root() else {
+        let advice = format!("to install them, run as root: sh {APT} {list}");
+        return Err(format!("these Debian packages are missing: {list}; {advice}").into());
     };
-    let apt = |args: &[&str]| {
-        let mut words = prefix.iter().chain(&["env", "DEBIAN_FRONTEND=noninteractive", "apt-get"]);
-        let program = words.next().unwrap_or(&"env");
-        run(Command::new(program).args(words).args(args))
-    };
-    apt(&["update"])?;
-    apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat())?;
+    println!("These Debian packages are missing: {list}");
+    run(shell.arg(APT).args(packages))?;
 
-    let missing = missing_now();
-    if !missing.is_empty() {
-        return Err(format!("installed, but not found: {}", missing.join(" ")).into());
+    let packages = missing(requirements)?;
+    if !packages.is_empty() {
+        return Err(format!("installed, but not found: {}", packages.join(" ")).into());
     }
     Ok(())
 }
 
-fn missing(requirements: &[Requirement]) -> Vec<&'static str> {
+/// Returns the packages that are missing.
+pub(crate) fn missing(requirements: &[Requirement]) -> Result<Vec<&'static str>> {
+    if !cfg!(target_os = "linux") && !requirements.is_empty() {
+        return Err(NEEDS_LINUX.into());
+    }
     let missing = requirements.iter().filter(|Requirement(_, needed)| !needed.is_there());
-    missing.map(|Requirement(package, _)| *package).collect()
+    Ok(missing.map(|Requirement(package, _)| *package).collect())
 }
+
+/// Debian installs some servers in these directories, which only root has in `PATH`. The testbed
+/// searches them, too.
+const SYSTEM_DIRECTORIES: [&str; 2] = ["/usr/local/sbin", "/usr/sbin"];
 
 #[derive(Clone, Copy)]
 enum Needed {
-    /// A program in `PATH`.
+    /// A program in `PATH` or in [`SYSTEM_DIRECTORIES`].
     Program(&'static str),
     /// PostgreSQL, whose programs are in `PATH` or in a separate directory for each version.
     Postgres,
@@ -127,7 +125,10 @@ enum Needed {
 impl Needed {
     fn is_there(&self) -> bool {
         match self {
-            Self::Program(program) => is_installed(program),
+            Self::Program(program) => {
+                let has_it = |directory| Path::new(directory).join(program).is_file();
+                is_installed(program) || SYSTEM_DIRECTORIES.into_iter().any(has_it)
+            }
             Self::Postgres => {
                 let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
                 let mut programs = versions.map(|version| version.path().join("bin/postgres"));
@@ -147,13 +148,16 @@ fn succeeds(command: &mut Command) -> bool {
     command.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|s| s.success())
 }
 
-/// Returns the prefix that runs a command as root without a password prompt, if one exists.
-fn privilege() -> Option<&'static [&'static str]> {
+/// Returns a shell that runs as root, if this user can have one. Only on a terminal does sudo ask
+/// for a password.
+fn shell_of_root() -> Option<Command> {
     if succeeds(Command::new("sh").args(["-c", "test $(id -u) = 0"])) {
-        Some(&[])
-    } else if succeeds(Command::new("sudo").args(["-n", "true"])) {
-        Some(&["sudo", "-n"])
-    } else {
-        None
+        return Some(Command::new("sh"));
     }
+    let may_ask = io::stdin().is_terminal() && is_installed("sudo");
+    (may_ask || succeeds(Command::new("sudo").args(["-n", "true"]))).then(|| {
+        let mut sudo = Command::new("sudo");
+        sudo.arg("sh");
+        sudo
+    })
 }

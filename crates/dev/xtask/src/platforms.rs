@@ -124,6 +124,7 @@ fn run_under_wine(workspace: &[&str]) -> Result<Tally> {
     let tests = |selection: &str| -> Result<Command> {
         let mut tests = cargo("test", WINDOWS)?;
         tests.args(workspace).arg(selection);
+        tests.args(["--features", "lockset/_system-tests,lockset-remote/_system-tests"]);
         tests.args(NOT_UNDER_WINE.iter().flat_map(|package| ["--exclude", package]));
         Ok(tests)
     };

@@ -38,6 +38,16 @@ pub(crate) fn cargo(args: &[&str]) -> Command {
     command
 }
 
+/// Removes the variables of libpq, such as `PGSSLMODE`. The caller has set them for another server,
+/// and Lockset would apply them to the server of a test.
+pub(crate) fn without_settings_of_clients(command: &mut Command) {
+    for (name, _) in env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"PG") {
+            command.env_remove(name);
+        }
+    }
+}
+
 /// Prints a command as one would type it.
 pub(crate) fn say(command: &Command) {
     println!("\n$ {}", as_typed(command));
@@ -66,12 +76,13 @@ pub(crate) fn output_of(command: &mut Command) -> Result<String> {
 /// Runs `cargo test`, prints its output except the lines of passed tests, and adds up its results.
 pub(crate) fn count_tests(cargo_test: &mut Command) -> Result<Tally> {
     say(cargo_test);
-    let mut child = cargo_test.stdout(Stdio::piped()).spawn()?;
+    let mut child = cargo_test.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
     let mut tally = Tally::default();
     for line in child.stdout.take().into_iter().flat_map(|stdout| BufReader::new(stdout).lines()) {
         let line = line?;
-        let says_little =
-            line.is_empty() || line.starts_with("running ") || line.ends_with("... ok");
+        let says_little = line.is_empty()
+            || ["running ", "all doctests ran in "].iter().any(|start| line.starts_with(start))
+            || line.ends_with("... ok");
         if !says_little {
             println!("{line}");
         }

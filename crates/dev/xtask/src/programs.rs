@@ -4,12 +4,15 @@ use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use serde_json::Value;
 
-use crate::process::{Ending, output_of, run_bounded, say, target_dir};
+use crate::process::{
+    Ending, output_of, run_bounded, say, target_dir, without_settings_of_clients,
+};
 use crate::report::Tally;
 use crate::{Result, stalls};
 
@@ -17,11 +20,20 @@ use crate::{Result, stalls};
 /// function checks nothing.
 const ENTRY_POINT: &str = "entry_point";
 
+/// The packages whose tests would read the caller's files of libpq, such as `~/.pgpass`.
+const CLIENTS: &[&str] = &["compat", "lockset", "lockset-remote"];
+
+/// If this variable is set, as in the gate, a test fails if the system refuses it a namespace.
+const NAMESPACES_REQUIRED: &str = "LOCKSET_NAMESPACES_REQUIRED";
+
 /// Which tests of a program run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Selection {
     /// All tests except those marked `#[ignore = "slow: cargo xtask prove"]`.
     Quick,
+    /// Like `Quick`, in a build with the tests that need root or namespaces. If the system lacks
+    /// those, such tests count as not run.
+    System,
     /// Only the tests that `Quick` leaves out.
     Slow,
     All,
@@ -30,7 +42,7 @@ pub(crate) enum Selection {
 impl Selection {
     fn args(self) -> &'static [&'static str] {
         match self {
-            Self::Quick => &[],
+            Self::Quick | Self::System => &[],
             Self::Slow => &["--ignored"],
             Self::All => &["--include-ignored"],
         }
@@ -39,13 +51,15 @@ impl Selection {
 
 /// Builds test programs with this `cargo test` command.
 pub(crate) fn build(cargo: &mut Command) -> Result<Vec<Program>> {
-    cargo.args(["--no-run", "--quiet", "--message-format"]);
+    cargo.arg("--no-run");
     // Builds in a copy of the workspace are not announced: there is one for each planted bug. Nor
     // are their errors shown, because hundreds of generated bugs do not compile.
     if cargo.get_current_dir().is_none() {
-        say(cargo.arg("json-render-diagnostics"));
+        say(cargo.arg("--message-format=json-render-diagnostics"));
+        // Cargo prints a line for each crate. The progress bars of two builds would mix.
+        cargo.env("CARGO_TERM_PROGRESS_WHEN", "never");
     } else {
-        cargo.arg("json");
+        cargo.args(["--quiet", "--message-format=json"]);
     }
     let messages = output_of(cargo)?;
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -88,6 +102,10 @@ impl Program {
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.executable);
         command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
+        without_settings_of_clients(&mut command);
+        if CLIENTS.contains(&self.package.as_str()) {
+            command.env("HOME", &self.folder);
+        }
         command
     }
 
@@ -104,7 +122,7 @@ impl Program {
         // Without `--ignored`, the harness lists all tests, including the ignored ones.
         let (mut tests, slow) = (names(&[])?, names(&["--ignored"])?);
         match selection {
-            Selection::Quick => tests.retain(|name| !slow.contains(name)),
+            Selection::Quick | Selection::System => tests.retain(|name| !slow.contains(name)),
             Selection::Slow => tests = slow,
             Selection::All => {}
         }
@@ -120,12 +138,12 @@ impl Program {
         scratch: &Path,
         limit: Duration,
     ) -> Result<Tally> {
-        self.run_with(selection.args(), threads, scratch, limit)
+        self.run_with(selection, &[], threads, scratch, limit)
     }
 
     /// Runs the tests whose name contains `part`. Fails if there is none.
     pub(crate) fn run_named(&self, part: &str, limit: Duration) -> Result<Tally> {
-        self.run_with(&[part, "--include-ignored"], processors(), &env::temp_dir(), limit)?
+        self.run_with(Selection::All, &[part], processors(), &env::temp_dir(), limit)?
             .unless_empty()
     }
 
@@ -133,7 +151,8 @@ impl Program {
     /// about the run. If a test failed, also prints the program's output.
     fn run_with(
         &self,
-        args: &[&str],
+        selection: Selection,
+        filters: &[&str],
         threads: usize,
         scratch: &Path,
         limit: Duration,
@@ -143,17 +162,21 @@ impl Program {
         fs::create_dir_all(&logs)?;
         let log = logs.join(format!("{package}-{target}"));
         let mut run = self.command();
-        run.args(args).args(["--skip", ENTRY_POINT]);
+        run.args(selection.args()).args(filters).args(["--skip", ENTRY_POINT]);
         run.env("RUST_TEST_THREADS", threads.to_string()).env("TMPDIR", scratch);
         let start = Instant::now();
-        let (ending, stall) = stalls::watch(|| run_bounded(&mut run, limit, &log));
+        let (ending, stall) =
+            stalls::watch(|| self.show_progress(&log, || run_bounded(&mut run, limit, &log)));
         let ending = ending?;
         let seconds = start.elapsed().as_secs_f64();
         let output = String::from_utf8_lossy(&fs::read(&log)?).into_owned();
         let mut tally: Tally = output.lines().filter_map(Tally::from_line).sum();
+        if selection != Selection::Quick {
+            tally += not_run(&output, env::var_os(NAMESPACES_REQUIRED).map(|_| "namespaces"));
+        }
         let word = match ending {
-            Ending::Success => "ok",
-            Ending::Failure => "FAILED",
+            Ending::Success if tally.failed == 0 => "ok",
+            Ending::Success | Ending::Failure => "FAILED",
             Ending::TimedOut => "HANGS",
         };
         // A process that aborts or hangs prints no count of failures.
@@ -172,6 +195,42 @@ impl Program {
         }
         Ok(tally)
     }
+
+    /// Runs `work`, and meanwhile says at intervals how many tests have passed according to `log`.
+    fn show_progress<T>(&self, log: &Path, work: impl FnOnce() -> T) -> T {
+        let (working, ended) = channel::<()>();
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                while ended.recv_timeout(PROGRESS) == Err(RecvTimeoutError::Timeout) {
+                    let output = fs::read(log).unwrap_or_default();
+                    let passed = String::from_utf8_lossy(&output).matches(" ... ok\n").count();
+                    println!("{} {} ... running ({passed} passed)", self.package, self.target);
+                }
+            });
+            let result = work();
+            drop(working);
+            result
+        })
+    }
+}
+
+/// The interval at which a running program reports its progress.
+const PROGRESS: Duration = Duration::from_secs(30);
+
+/// Counts the tests in `output` that the system could not run. Those that lack what is `required`
+/// count as failed.
+fn not_run(output: &str, required: Option<&str>) -> Tally {
+    let mut tally = Tally::default();
+    for need in ["namespaces", "root"] {
+        let count = output.matches(&format!("ignored, needs {need}")).count() as u32;
+        if count > 0 && required == Some(need) {
+            println!("{count} tests have to run here, but need {need}, which this system refuses");
+            tally.failed += count;
+        } else {
+            tally.not_run += count;
+        }
+    }
+    tally
 }
 
 pub(crate) fn processors() -> usize {
@@ -208,7 +267,22 @@ pub(crate) fn side_by_side<W: Send, T: Sync, R: Send>(
 mod tests {
     use std::sync::Barrier;
 
-    use super::side_by_side;
+    use super::{Tally, not_run, side_by_side};
+
+    #[test]
+    fn a_test_without_its_namespace_never_counts_as_passed() {
+        let output = "test a ... ignored, needs namespaces
+test b ... ignored, slow: cargo xtask prove
+case c on file ... ignored, needs root
+case d on file ... ignored, needs namespaces
+";
+        assert_eq!(not_run(output, None).to_string(), "0 passed, 0 failed, 3 not run");
+        assert_eq!(
+            not_run(output, Some("namespaces")).to_string(),
+            "0 passed, 2 failed, 1 not run"
+        );
+        assert_eq!(not_run("test a ... ok", Some("namespaces")), Tally::default());
+    }
 
     #[test]
     fn two_workers_process_each_item_once_and_in_parallel() {

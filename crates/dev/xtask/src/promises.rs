@@ -107,9 +107,9 @@ fn command_of(release: &str) -> Result<PathBuf> {
 
 /// Builds the programs of `compat` and the command. Returns those programs and the command's path.
 fn build() -> Result<(Vec<Program>, PathBuf)> {
-    // Cargo builds the command for its tests `all`. Usually, `cargo xtask test` has built them.
+    // Cargo builds the command for its tests `all`. In the gate, `test --servers` has built them.
     let targets = ["api", "stored", "old-and-new", "all"].map(|target| ["--test", target]);
-    Ok((test::build(targets.as_flattened())?, target_dir()?.join("debug/lockset")))
+    Ok((test::servers::build(targets.as_flattened())?, target_dir()?.join("debug/lockset")))
 }
 
 /// Runs a program that prints a line `ok ...` or `FAILED ...` for each of its checks.
@@ -118,7 +118,7 @@ fn check(program: &mut Command) -> Result<Tally> {
     let text = text(&output.stdout) + &text(&output.stderr);
     print!("{text}");
     let count = |word| text.lines().filter(|line| line.starts_with(word)).count() as u32;
-    let tally = Tally { passed: count("ok "), failed: count("FAILED ") };
+    let tally = Tally::new(count("ok "), count("FAILED "));
     if output.status.success() || tally.failed > 0 {
         tally.unless_empty()
     } else {

@@ -94,7 +94,7 @@ impl Prove {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// The tests that `cargo xtask test` leaves out, because they take long or need a browser.
+    /// The tests that `cargo xtask test` always leaves out, because they take long or need a browser.
     Slow,
     /// Mutexes, semaphores and file locks, as built for systems without a futex.
     Portable,
@@ -132,7 +132,7 @@ enum Part {
     /// The packages, and a user's program that depends on them. Also `cargo install` of the command
     /// without `protoc`, and the archive of `cargo xtask dist`; optimized only with `--deep`.
     Packages,
-    /// Each feature, built alone.
+    /// Each feature, and the tests of each server, built alone.
     Features,
     /// The published crates, with the lowest versions of the dependencies that they declare.
     Lowest,
@@ -228,18 +228,18 @@ impl Part {
             Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER, FOR_INSTRUCTIONS],
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
-            Self::Scripts => &[FOR_BUILDS, REDIS, FOR_TESTS],
+            Self::Scripts => &[FOR_BUILDS, &[REDIS], FOR_TESTS],
             Self::Semver | Self::Features | Self::Lowest => &[FOR_BUILDS],
             Self::Packages => &[FOR_INSTALLS],
-            Self::Learn | Self::Benches => &[REDIS],
-            Self::Book => &[BROWSER, POSTGRES],
+            Self::Learn | Self::Benches => &[&[REDIS]],
+            Self::Book => &[BROWSER, &[POSTGRES]],
             _ => &[],
         }
     }
 
     fn run(self, args: &Prove, changes: Option<&Changes>) -> Result<Tally> {
         match self {
-            Self::Slow => test::run_slow(),
+            Self::Slow => test::servers::run_slow(),
             Self::Portable => portable(),
             Self::Models => models::run_all(Selection::Slow, 0),
             Self::Coverage => coverage::run(),
@@ -259,7 +259,11 @@ impl Part {
                 tally += install::prove(if args.deep { "release" } else { "dev" })?;
                 Ok(tally)
             }
-            Self::Features => features::each_alone(&[PUBLISHED, &[bench::PACKAGE]].concat()),
+            Self::Features => {
+                let mut tally = features::each_alone(&[PUBLISHED, &[bench::PACKAGE]].concat())?;
+                tally += test::servers::check_each_server();
+                Ok(tally)
+            }
             Self::Lowest => lowest::prove(),
             Self::Dependencies => tools::dependencies(),
             Self::Workflows => tools::workflows(),
@@ -296,7 +300,7 @@ fn portable_packages() -> Vec<&'static str> {
 fn portable() -> Result<Tally> {
     let packages = portable_packages().into_iter();
     let mut args: Vec<_> = packages.flat_map(|package| ["--package", package]).collect();
-    args.extend(["--features", "_system-tests"]);
+    args.extend(["--features", "_namespace-tests,_system-tests"]);
     count(&args, &[("RUSTFLAGS", "--cfg lockset_portable")])
 }
 

@@ -4,14 +4,17 @@ use std::fmt;
 use std::iter::Sum;
 use std::ops::AddAssign;
 use std::process::{Command, ExitCode};
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::{Result, process, stalls};
 
 /// The result of each stage of a run, and a summary for people and CI. Stages may run in parallel.
 #[derive(Default)]
-pub(crate) struct Report(Mutex<Vec<Stage>>);
+pub(crate) struct Report {
+    stages: Mutex<Vec<Stage>>,
+    note: OnceLock<&'static str>,
+}
 
 struct Stage {
     name: String,
@@ -38,6 +41,11 @@ impl Report {
         prepared
     }
 
+    /// Sets the text that the summary has before its last line.
+    pub(crate) fn note(&self, text: &'static str) {
+        self.note.get_or_init(|| text);
+    }
+
     fn record(&self, name: &str, work: impl FnOnce() -> Result<Tally>) {
         let start = Instant::now();
         let (result, stall) = stalls::watch(work);
@@ -46,21 +54,30 @@ impl Report {
             Tally::FAILED
         });
         let stage = Stage { name: name.to_owned(), tally, took: start.elapsed(), stall };
-        self.0.lock().expect("no stage panics while it holds the lock").push(stage);
+        self.stages.lock().expect("no stage panics while it holds the lock").push(stage);
     }
 
     /// Prints a line for each stage, and at the end the line that CI reads: `N passed, N failed`.
     pub(crate) fn finish(self) -> ExitCode {
         println!();
-        let stages = self.0.into_inner().expect("no stage panics while it holds the lock");
+        let stages = self.stages.into_inner().expect("no stage panics while it holds the lock");
         for Stage { name, tally, took, stall } in &stages {
             let word = if tally.failed == 0 { "ok" } else { "FAILED" };
-            println!("{name} ... {word} ({tally}; {} s)", took.as_secs());
+            let counts = if tally.is_empty() { String::new() } else { format!("{tally}; ") };
+            println!("{name} ... {word} ({counts}{} s)", took.as_secs());
             if tally.failed > 0 {
                 println!("    {}", stalls::describe(*stall));
             }
         }
         let total: Tally = stages.iter().map(|stage| stage.tally).sum();
+        if let Some(note) = self.note.get() {
+            println!("\n{note}\n");
+        }
+        if total.not_run > 0 {
+            println!(
+                "Some tests need root or namespaces; `target/test-logs` names each as ignored."
+            );
+        }
         println!("{total}");
         if total.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
@@ -71,11 +88,22 @@ impl Report {
 pub(crate) struct Tally {
     pub(crate) passed: u32,
     pub(crate) failed: u32,
+    /// The tests that the command would have run, if the system had root or namespaces for them.
+    pub(crate) not_run: u32,
 }
 
 impl Tally {
-    pub(crate) const PASSED: Self = Self { passed: 1, failed: 0 };
-    pub(crate) const FAILED: Self = Self { passed: 0, failed: 1 };
+    pub(crate) const PASSED: Self = Self::new(1, 0);
+    pub(crate) const FAILED: Self = Self::new(0, 1);
+
+    pub(crate) const fn new(passed: u32, failed: u32) -> Self {
+        Self { passed, failed, not_run: 0 }
+    }
+
+    /// Returns whether no test has run.
+    pub(crate) fn is_empty(self) -> bool {
+        self.passed + self.failed == 0
+    }
 
     /// Runs a command that is one check.
     pub(crate) fn of_command(command: &mut Command) -> Result<Self> {
@@ -84,7 +112,7 @@ impl Tally {
 
     /// Returns an error if nothing was checked, for example because a filter matches no test.
     pub(crate) fn unless_empty(self) -> Result<Self> {
-        if self == Self::default() { Err("nothing was checked".into()) } else { Ok(self) }
+        if self.is_empty() { Err("nothing was checked".into()) } else { Ok(self) }
     }
 
     /// Reads a line like `test result: ok. 3 passed; 0 failed; 0 ignored; ...`.
@@ -94,7 +122,7 @@ impl Tally {
             let part = counts.split(';').find(|part| part.ends_with(name))?;
             part.trim().strip_suffix(name)?.trim().parse().ok()
         };
-        Some(Self { passed: count("passed")?, failed: count("failed")? })
+        Some(Self::new(count("passed")?, count("failed")?))
     }
 }
 
@@ -102,6 +130,7 @@ impl AddAssign for Tally {
     fn add_assign(&mut self, more: Self) {
         self.passed += more.passed;
         self.failed += more.failed;
+        self.not_run += more.not_run;
     }
 }
 
@@ -116,7 +145,11 @@ impl Sum for Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed", self.passed, self.failed)
+        write!(f, "{} passed, {} failed", self.passed, self.failed)?;
+        if self.not_run > 0 {
+            write!(f, ", {} not run", self.not_run)?;
+        }
+        Ok(())
     }
 }
 
@@ -139,7 +172,7 @@ mod tests {
     #[test]
     fn a_tally_is_read_from_the_output_of_a_test_program() {
         let line = "test result: FAILED. 12 passed; 3 failed; 0 ignored; 0 measured; 0 filtered";
-        assert_eq!(Tally::from_line(line), Some(Tally { passed: 12, failed: 3 }));
+        assert_eq!(Tally::from_line(line), Some(Tally::new(12, 3)));
         assert_eq!(Tally::from_line("test result of mine ... ok"), None);
     }
 }

@@ -124,7 +124,7 @@ pub(super) fn compare(page: &str, counted: &str) -> Tally {
     if failed > 0 {
         println!("If the change is intended: cargo xtask bench --only instructions --write");
     }
-    Tally { passed: (counted.len() - new.len()) as u32, failed: failed as u32 }
+    Tally::new((counted.len() - new.len()) as u32, failed as u32)
 }
 
 /// Applies each regression patch to a copy of the tree, and checks that the named path costs more.
@@ -234,7 +234,7 @@ mod tests {
             block("instructions", &format!("{COUNTED_WITH}{compiler}.\n\n| path |\n|---|\n{rows}"))
         };
         let page = format!("# Page\n{}| not | 1 |\n", counted("1", &[10, 20]));
-        let tally = |passed, failed| Tally { passed, failed };
+        let tally = Tally::new;
         assert_eq!(compare(&page, &counted("1", &[10, 20])), tally(2, 0));
         for changed in [&[11, 20][..], &[9, 20], &[10]] {
             assert_eq!(compare(&page, &counted("1", changed)), tally(1, 1), "{changed:?}");

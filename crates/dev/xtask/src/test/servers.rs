@@ -1,0 +1,199 @@
+//! `cargo xtask test --servers` runs the quick tests that need more than Rust and a C compiler, or
+//! that take long to build: those on real servers, of the command, and of the tools.
+//!
+//! A lease expires if its holder gets no processor in time. So a run has two phases. The first has
+//! all that computes: the build, the doc tests and the tests of the tools. The second has the tests
+//! that hold leases in real time.
+
+use std::process::Command;
+use std::thread;
+
+use clap::ValueEnum;
+
+use super::schedule::{LIMIT, is_longest, run_in_real_time, run_programs, split};
+use super::{LOCAL, cargo_test, doc_tests};
+use crate::Result;
+use crate::packages::{self, Requirement};
+use crate::process::cargo;
+use crate::programs::{self, Program, Selection};
+use crate::report::{Report, Tally};
+
+/// The servers on which to test.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Server {
+    All,
+    #[value(alias = "redlock")]
+    Redis,
+    #[value(alias = "postgresql")]
+    Postgres,
+    #[value(alias = "mariadb")]
+    Mysql,
+    Etcd,
+    Zookeeper,
+}
+
+impl Server {
+    pub(super) fn install_packages(self) -> Result<()> {
+        packages::ensure(&self.requirements().concat())
+    }
+
+    /// Fails if a package is missing.
+    pub(super) fn check_packages(self) -> Result<()> {
+        let missing = packages::missing(&self.requirements().concat())?.join(" ");
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let other_way = match self {
+            Self::All => ", or choose one server, as in `--servers redis`",
+            _ => "",
+        };
+        Err(format!(
+            "these Debian packages are missing: {missing}; add --install, which leaves their \
+             services off{other_way}"
+        )
+        .into())
+    }
+
+    pub(super) fn test(self, report: &Report) {
+        match self.features() {
+            None => test_all(report),
+            Some(features) => test_one(features, report),
+        }
+    }
+
+    fn requirements(self) -> &'static [&'static [Requirement]] {
+        use packages::{
+            ETCD, FOR_BUILDS, FOR_TESTS, MARIADB, PGBOUNCER, POSTGRES, REDIS, SERVERS, ZOOKEEPER,
+        };
+        match self {
+            Self::All => &[FOR_BUILDS, SERVERS, FOR_TESTS],
+            Self::Redis => &[&[REDIS]],
+            Self::Postgres => &[&[POSTGRES, PGBOUNCER]],
+            Self::Mysql => &[&[MARIADB]],
+            Self::Etcd => &[FOR_BUILDS, &[ETCD]],
+            Self::Zookeeper => &[&[ZOOKEEPER]],
+        }
+    }
+
+    /// Returns the features of `lockset-remote` that select the tests of a single server.
+    fn features(self) -> Option<&'static str> {
+        match self {
+            Self::All => None,
+            Self::Redis => Some("_server-tests,redis-connection-manager"),
+            Self::Postgres => Some("_server-tests,postgres"),
+            Self::Mysql => Some("_server-tests,mysql"),
+            Self::Etcd => Some("_server-tests,etcd"),
+            Self::Zookeeper => Some("_server-tests,zookeeper"),
+        }
+    }
+}
+
+/// Builds the test programs that these options of Cargo select, as `--servers` builds them.
+pub(crate) fn build(targets: &[&str]) -> Result<Vec<Program>> {
+    programs::build(workspace(LOCAL).args(targets))
+}
+
+/// Runs the tests that `cargo xtask test` leaves out, because they take long or need more features.
+pub(crate) fn run_slow() -> Result<Tally> {
+    let (real_time, computing) = split(programs::build(workspace(&[]).arg("--tests"))?);
+    let mut tally = run_programs(&computing, Selection::Slow)?;
+    // Only the tests of faults wait most of the time. The other slow tests keep all processors
+    // busy, for example with a browser or with a hundred processes.
+    let (faults, others): (Vec<_>, Vec<_>) = real_time.into_iter().partition(is_longest);
+    tally += run_in_real_time(&others, Selection::Slow)?;
+    tally += run_in_real_time(&faults, Selection::Slow)?;
+    tally += with_all_features()?;
+    Ok(tally)
+}
+
+/// Checks that the tests of each single server compile.
+pub(crate) fn check_each_server() -> Tally {
+    let check = |features| {
+        let mut clippy = cargo(&["clippy", "--quiet", "--features", features]);
+        clippy.args(ONE_SERVER).args(["--", "-D", "warnings"]);
+        Tally::of_command(&mut clippy).unwrap_or(Tally::FAILED)
+    };
+    Server::value_variants().iter().filter_map(|server| server.features()).map(check).sum()
+}
+
+/// Workspace members that this command does not test: benchmarks, and the members that
+/// [`prove`](crate::prove) runs.
+const LEFT_OUT: &[&str] = &[
+    "learn",
+    "lockset-bench",
+    "lockset-bench-instructions",
+    "lockset-bench-leases",
+    "lockset-bench-load",
+    "protocols",
+    "simulation",
+];
+
+/// Every feature except those of sqlx, and `zookeeper-tls` with its second cryptography library.
+/// These libraries take long to compile, so [`prove`](crate::prove) tests their features.
+const FEATURES: &str = "_server-tests,_system-tests,etcd-tls,lockset/metrics,mysql-tls,\
+    postgres-tls,redis-connection-manager,redis-tls,redlock,serde,servers,lockset/tracing,zookeeper";
+
+/// Selects the tests of a single server.
+const ONE_SERVER: &[&str] = &["--package", "lockset-remote", "--test", "servers"];
+
+fn test_all(report: &Report) {
+    println!("The first run builds all clients, and takes about ten minutes on two processors.");
+    let Some(programs) = report.prepare("build", || build(&["--tests"])) else { return };
+    let (real_time, computing) = split(programs);
+    thread::scope(|scope| {
+        scope.spawn(|| report.stage("doc tests", || doc_tests(workspace(LOCAL).arg("--doc"))));
+        report.stage("tests that compute", || run_programs(&computing, Selection::System));
+    });
+    report.stage("tests in real time", || run_in_real_time(&real_time, Selection::System));
+    report.note(
+        "Left out, and the command that runs it:
+  cargo xtask test    the mutexes, the semaphores and the loom models
+  cargo xtask prove   slow tests, larger models, sanitizers",
+    );
+}
+
+fn test_one(features: &str, report: &Report) {
+    let build = || programs::build(cargo_test(ONE_SERVER).args(["--features", features]));
+    let Some(programs) = report.prepare("build", build) else { return };
+    report.stage("tests in real time", || run_in_real_time(&programs, Selection::Quick));
+    report.note(
+        "Left out, and the command that runs it:
+  cargo xtask test             the mutexes, the semaphores, the file lock and the loom models
+  cargo xtask test --servers   the other servers, TLS, other clients, and the command `lockset`
+  cargo xtask prove            slow tests, larger models, sanitizers",
+    );
+}
+
+/// Selects the workspace without [`LEFT_OUT`] and `without`. The features are always the same, so
+/// that nothing is built twice.
+fn workspace(without: &[&str]) -> Command {
+    let mut cargo = cargo_test(&["--workspace", "--features", FEATURES]);
+    if has_namespaces() {
+        cargo.args(["--features", "_namespace-tests"]);
+    }
+    cargo.args(LEFT_OUT.iter().chain(without).flat_map(|package| ["--exclude", package]));
+    cargo
+}
+
+/// Returns whether this user may create namespaces. Ubuntu and most containers refuse that.
+fn has_namespaces() -> bool {
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--map-root-user", "--net", "--time", "--pid", "--fork", "--mount-proc", "true"]);
+    unshare.output().is_ok_and(|done| done.status.success())
+}
+
+/// Runs the tests of the features that [`FEATURES`] lacks.
+fn with_all_features() -> Result<Tally> {
+    let cargo_test = || {
+        let mut cargo = cargo(&["test", "--all-features", "--package", "lockset-remote"]);
+        cargo.args(["--package", "compat"]);
+        cargo
+    };
+    let programs = programs::build(cargo_test().args(["--test", "servers", "--test", "api"]))?;
+    let remote = Program::named(&programs, "servers")?;
+    let mut tally = remote.run_named("zookeeper::access::tls", LIMIT)?;
+    tally += remote.run_named("::sqlx::", LIMIT)?;
+    tally += Tally::of_command(&mut Program::named(&programs, "api")?.command())?;
+    tally += doc_tests(cargo_test().args(["--doc", "sqlx"]))?;
+    Ok(tally)
+}
