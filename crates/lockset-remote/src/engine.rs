@@ -58,7 +58,7 @@ pub(crate) mod wait_mode;
 use core::mem;
 use core::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use lockset_api::{Deadline, Error, ErrorKind, Name};
@@ -97,6 +97,7 @@ struct Owner(Arc<Inner>);
 
 impl Drop for Owner {
     fn drop(&mut self) {
+        self.0.remove_user();
         if !self.0.process.is_gone() {
             self.0.store.wind_down();
         }
@@ -117,7 +118,30 @@ pub(crate) struct Inner {
     pub(crate) process: Process,
     /// Whether a request has been made. If so, the store may have connections.
     is_used: AtomicBool,
+    /// One for the [`Owner`], and one for each lease. The driver's references do not count.
+    users: AtomicUsize,
     after_fork: OnceBox<Engine>,
+}
+
+impl Inner {
+    pub(crate) fn add_user(&self) {
+        // Relaxed: the count guards no data.
+        self.users.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn remove_user(&self) {
+        // Relaxed: see `add_user`.
+        self.users.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Tells the store if a lease that has just been released is its last user. The driver may
+    /// still refer to the store, for a renewal or a release.
+    pub(crate) fn wind_down_if_last(&self) {
+        // Relaxed: see `add_user`.
+        if self.users.load(Ordering::Relaxed) == 1 && !self.process.is_gone() {
+            self.store.wind_down();
+        }
+    }
 }
 
 impl Deref for Engine {
@@ -140,6 +164,7 @@ impl Engine {
             admission: Admission::default(),
             process: Process::current(),
             is_used: AtomicBool::new(false),
+            users: AtomicUsize::new(1),
             after_fork: OnceBox::new(),
         });
         Self { _owner: Some(Arc::new(Owner(Arc::clone(&inner)))), inner }

@@ -51,6 +51,7 @@ pub struct RemoteLease {
 
 impl RemoteLease {
     pub(crate) fn of(held: Arc<Held>) -> Self {
+        held.engine.add_user();
         Self { held, is_given_up: false }
     }
 
@@ -206,7 +207,9 @@ impl RemoteLease {
     /// latest.
     pub fn release(mut self) -> Result<Released, Error> {
         let release = self.release_for(Caller::Blocking);
-        self.held.engine.driver.block_on(release)
+        let released = self.held.engine.driver.block_on(release);
+        self.held.engine.wind_down_if_last();
+        released
     }
 
     /// Releases the lock, like [`release`](Self::release), for async code.
@@ -249,6 +252,7 @@ impl RemoteLease {
 
 impl Drop for RemoteLease {
     fn drop(&mut self) {
+        self.held.engine.remove_user();
         if self.held.engine.process.is_gone() {
             // This is a forked child, and the lease still belongs to the parent.
             return mem::forget(Arc::clone(&self.held));

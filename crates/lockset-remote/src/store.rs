@@ -197,8 +197,9 @@ pub trait LeaseStore: Send + Sync + 'static {
 
     /// Tells the store that the user has dropped its last [`Locks`](crate::Locks) and lock. Leases,
     /// waits and their releases may still use the store. A store that should be closed when that
-    /// drop returns can block briefly here, until the releases are done. By default, nothing
-    /// happens.
+    /// drop returns can block briefly here, until the releases are done. If leases are left, this
+    /// is called again when [`release`](crate::RemoteLease::release) has released the last one. By
+    /// default, nothing happens.
     fn wind_down(&self) {}
 
     /// Returns a store for the same server that a forked child can use. The new store shares no

@@ -217,6 +217,8 @@ impl Worker {
         // Relaxed: here and below, the count of references to the store orders the flags before
         // `drop`.
         self.is_left_to_leases.store(true, Ordering::Relaxed);
+        // Relaxed: as above. This caller blocks, whatever releases came before it.
+        self.waits_for_close.store(true, Ordering::Relaxed);
     }
 
     /// Records a release whose caller does not block. That caller may turn out to drop the store.

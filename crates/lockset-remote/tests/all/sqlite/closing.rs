@@ -39,6 +39,21 @@ fn store_is_closed_by_the_release_of_its_last_lease() {
     assert!(!file.path().with_extension("db-wal").exists());
 }
 
+/// The driver releases a dropped lease, and also the last lease if that one follows at once.
+#[test]
+fn last_release_closes_the_store_after_a_dropped_lease() {
+    for _ in 0..5 {
+        let file = File::new();
+        let locks = file.locks();
+        let dropped = locks.mutex("dropped").unwrap().lock().unwrap();
+        let last = locks.mutex("last").unwrap().lock().unwrap();
+        drop(locks);
+        drop(dropped);
+        release(last);
+        assert!(!file.path().with_extension("db-wal").exists());
+    }
+}
+
 /// The release can only succeed after both drops have returned.
 #[test]
 fn drop_does_not_wait_for_a_foreign_transaction() {
