@@ -8,16 +8,18 @@ use std::process::Command;
 use lockset_api::ErrorKind;
 use lockset_remote::Locks;
 use lockset_remote::postgres::Postgres;
-use testbed::eventually;
+use testbed::{Proxy, eventually};
 
 use super::server;
-use crate::server::{LONG, refused, release, until_some};
+use crate::server::{LONG, refused, release};
 
 #[test]
 fn password_is_found_outside_url() {
     let server = server();
-    server.query("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'hunter:2'").unwrap();
-    let rules = "host all postgres all trust\nhost all all all scram-sha-256\n";
+    server.query(&format!("CREATE ROLE app LOGIN SUPERUSER PASSWORD '{HASH}'")).unwrap();
+    // `hunter3` has no role. For such a user, SCRAM would take the usual rounds: see `HASH`.
+    let rules = "host all postgres all trust\nhost all hunter3 all password\n\
+        host all all all scram-sha-256\n";
     fs::write(server.dir().join("data/pg_hba.conf"), rules).unwrap();
     server.query("SELECT pg_reload_conf()").unwrap();
     let url = server.url().replace("postgres@", "app@");
@@ -34,7 +36,10 @@ fn password_is_found_outside_url() {
     assert!(outcome(&url, &[]).contains("PGPASSWORD"));
     assert!(gets_in(&url, &[("PGPASSWORD", "hunter:2")]));
 
-    let lines = format!("*:1:*:*:wrong\n{}:postgres:app:hunter\\:2\n", server.addr());
+    let down = Proxy::start(server.addr()).unwrap();
+    down.sever();
+    let port = down.addr().port();
+    let lines = format!("*:{port}:*:*:wrong\n{}:postgres:app:hunter\\:2\n", server.addr());
     let other = file("other", &lines, 0o600);
     assert!(gets_in(&url, &[("PGPASSFILE", &other)]));
     assert!(gets_in(&format!("{url}?passfile={other}&leases=rows"), &[]));
@@ -42,7 +47,8 @@ fn password_is_found_outside_url() {
     assert!(outcome(&url, &[]).contains("chmod 600"));
     file(".pgpass", &lines, 0o600);
     assert!(gets_in(&url, &[]));
-    assert!(gets_in(&url.replace("app@", "app@127.0.0.1:1,"), &[]), "each host has its own line");
+    let two_hosts = url.replace("app@", &format!("app@{},", down.addr()));
+    assert!(gets_in(&two_hosts, &[]), "each host has its own line");
     assert!(!gets_in(&url, &[("PGPASSWORD", "hunter3")]), "the variable comes before the file");
     let unknown = url.replace("app@", "hunter3@");
     assert!(outcome(&unknown, &[("PGPASSWORD", "hunter3")]).contains("***"));
@@ -52,7 +58,7 @@ fn password_is_found_outside_url() {
     let account = String::from_utf8(Command::new("id").arg("-un").output().unwrap().stdout);
     let account = account.unwrap().trim().to_owned();
     // This fails if the role exists already.
-    drop(server.query(&format!("CREATE ROLE \"{account}\" LOGIN SUPERUSER PASSWORD 'hunter:2'")));
+    drop(server.query(&format!("CREATE ROLE \"{account}\" LOGIN SUPERUSER PASSWORD '{HASH}'")));
     for end in ["\n", "\r", "\r\r\n"] {
         file(".pgpass", &format!("*:*:*:{account}:hunter\\:2{end}"), 0o600);
         let url = url.replace("app@", "") + "?keepalives_count=3";
@@ -79,6 +85,11 @@ fn password_is_found_outside_url() {
     refused(Postgres::new(&both), ErrorKind::Config, "remove one");
 }
 
+/// The password `hunter:2`, hashed in one round. The client repeats the rounds at each login, within
+/// the time limit of its attempt, and the usual 4,096 are slow without optimisation.
+const HASH: &str = "SCRAM-SHA-256$1:c2FsdA==$grtQFkbh2rnz4XSfDB+UAmSdH9kjvgiWCvwp0HuHjUg=:\
+    Grfz2njQr7f8fLFR5NfsZLSU3WZQOEdik+O5jaiyz8c=";
+
 /// Returns what a process with these variables of `libpq` says: "granted", or its error.
 pub(super) fn outcome(home: &Path, url: &str, variables: &[(&str, &str)]) -> String {
     let output = Command::new(std::env::current_exe().unwrap())
@@ -103,12 +114,7 @@ const CLIENT: &str = "LOCKSET_PASSWORD_CLIENT";
 fn client_entry_point() {
     let Ok(url) = std::env::var(CLIENT) else { return };
     let lock = || Locks::new(Postgres::new(&url)?).mutex("job")?.with_ttl(LONG)?.lock();
-    // On a busy machine, a login may time out. That says nothing about the settings.
-    let answer = until_some("the server answers", || match lock() {
-        Err(error) if error.kind() == ErrorKind::Unknown => None,
-        answer => Some(answer),
-    });
-    match answer {
+    match lock() {
         Ok(_) => println!("granted"),
         Err(error) => println!("{error}"),
     }
