@@ -7,7 +7,7 @@ use lockset_api::{Deadline, ErrorKind};
 use lockset_remote::{Locks, RemoteLease, RemoteLock};
 use testbed::{Proxy, eventually};
 
-use super::{Space, data_watches, server, space, watches};
+use super::{Space, data_watches, server, watches};
 use crate::server::{LONG, drain, granted, locks, refused, release, until_waiting};
 
 /// Bug to avoid: the client library cannot restore more than 128 KiB of watches on a new
@@ -83,14 +83,16 @@ fn server_restarts_after_many_leases_have_ended() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn request_beyond_last_session_is_refused() {
-    let server = space();
-    let proxy = Proxy::start(server.addr()).unwrap();
-    let locks = locks(&server.behind(&proxy));
+    let server = server();
+    let locks = locks(&server.url());
     let mut leases = Vec::new();
     let refusal = (0..2200).find_map(|n| mutex(&locks, n).lock().map(|new| leases.push(new)).err());
     let said = refused(refusal.map_or(Ok(()), Err), ErrorKind::Denied, "32 sessions");
     assert!(said.contains("100 KiB"), "{said}");
-    assert_eq!(proxy.traffic().len(), 32);
+    // Only open connections count: a store probes a server that is slow to confirm a session, and
+    // replaces a silent connection. The server also counts the connection of this question.
+    let open = || super::figure(&server, "mntr", "zk_num_alive_connections") - 1;
+    eventually("the store has 32 connections", || open() == 32);
     assert!(leases.len() > 1900, "only {} leases", leases.len());
     assert_eq!(locks.inspect(&name(0)).unwrap().holders.len(), 1);
     release(leases.swap_remove(0));
