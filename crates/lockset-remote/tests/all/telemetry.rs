@@ -16,9 +16,14 @@ use tracing::{Event, Subscriber};
 
 /// Lockset does its work on another thread, so the subscriber of `tracing` and the recorder of
 /// `metrics` have to be global. A process can set its global subscriber and its global recorder
-/// only once, so all checks are in a single test.
+/// only once, so all checks are in a single test. It has a process of its own, because the recorder
+/// would also get the durations of other tests, which may be simulated days.
 #[test]
 fn every_step_is_reported() {
+    lockset_conformance::alone("telemetry::every_step_is_reported", check_every_step);
+}
+
+fn check_every_step() {
     let (spans, metrics) = (Notes::default(), Notes::default());
     tracing::subscriber::set_global_default(spans.clone()).unwrap();
     assert!(metrics::set_global_recorder(metrics.clone()).is_ok());

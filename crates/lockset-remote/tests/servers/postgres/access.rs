@@ -245,14 +245,18 @@ mod tls {
         let server = tls();
         let rules = "hostnossl all postgres all trust\nhostssl all all all scram-sha-256\n";
         fs::write(server.server().dir().join("data/pg_hba.conf"), rules).unwrap();
-        server.server().query("CREATE ROLE us LOGIN SUPERUSER PASSWORD 'hunter2'").unwrap();
+        let hash = crate::postgres::passwords::HASH;
+        server
+            .server()
+            .query(&format!("CREATE ROLE us LOGIN SUPERUSER PASSWORD '{hash}'"))
+            .unwrap();
         server.server().query("SELECT pg_reload_conf()").unwrap();
         let url = |password: &str| {
             let url = url(&server, "verify-full", &server) + "&channel_binding=require";
             url.replace("postgres@", &format!("us:{password}@"))
         };
-        eventually("the rules are in force", || job(&url("hunter2"), LONG).lock().is_ok());
-        takes_and_releases(&url("hunter2"));
+        eventually("the rules are in force", || job(&url("hunter%3A2"), LONG).lock().is_ok());
+        takes_and_releases(&url("hunter%3A2"));
         refused(job(&url("hunter22"), LONG).lock(), ErrorKind::Denied, "password");
     }
 

@@ -87,7 +87,7 @@ fn password_is_found_outside_url() {
 
 /// The password `hunter:2`, hashed in one round. The client repeats the rounds at each login, within
 /// the time limit of its attempt, and the usual 4,096 are slow without optimisation.
-const HASH: &str = "SCRAM-SHA-256$1:c2FsdA==$grtQFkbh2rnz4XSfDB+UAmSdH9kjvgiWCvwp0HuHjUg=:\
+pub(super) const HASH: &str = "SCRAM-SHA-256$1:c2FsdA==$grtQFkbh2rnz4XSfDB+UAmSdH9kjvgiWCvwp0HuHjUg=:\
     Grfz2njQr7f8fLFR5NfsZLSU3WZQOEdik+O5jaiyz8c=";
 
 /// Returns what a process with these variables of `libpq` says: "granted", or its error.
