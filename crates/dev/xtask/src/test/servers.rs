@@ -137,7 +137,7 @@ const FEATURES: &str = "_server-tests,_system-tests,etcd-tls,lockset/metrics,mys
 const ONE_SERVER: &[&str] = &["--package", "lockset-remote", "--test", "servers"];
 
 fn test_all(report: &Report) {
-    println!("The first run builds all clients, and takes about ten minutes on two processors.");
+    println!("The first run builds all clients, and takes about 15 minutes on two processors.");
     let Some(programs) = report.prepare("build", || build(&["--tests"])) else { return };
     let (real_time, computing) = split(programs);
     thread::scope(|scope| {
