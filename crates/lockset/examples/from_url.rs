@@ -13,7 +13,8 @@ use lockset::Deadline;
 pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = tempfile::tempdir()?;
     let default = || format!("sqlite:{}#nightly", dir.path().join("locks.db").display());
-    let url = env::args().skip(1).find(|arg| arg.contains(':')).unwrap_or_else(default);
+    // In a test, the arguments are those of the test harness.
+    let url = env::args().nth(1).filter(|_| !cfg!(test)).unwrap_or_else(default);
 
     // The rest of the program does not depend on the kind of lock.
     let lock = lockset::open(&url)?;
