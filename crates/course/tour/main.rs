@@ -36,12 +36,15 @@ fn main() -> ExitCode {
     }
     match lockset_cli::parse().map(|Cli { verb }| verb) {
         Ok(None) => or_failure(tour::run(&tour::Options::default())).into(),
-        Ok(Some(Verb::Tour(options))) if options.has_url() => run_the_command("tour --url"),
+        Ok(Some(Verb::Tour(options))) if options.needs_a_client() => run_the_command("tour --url"),
         Ok(Some(Verb::Tour(options))) => or_failure(tour::run(&options)).into(),
         Ok(Some(Verb::Worker)) => tour::worker::run(),
         Err(exit) => {
             if exit != ExitCode::SUCCESS {
-                tell("`cargo run --release -- --help` lists the commands and their options");
+                tell(
+                    "write the arguments as in `cargo run --release -- tour mutex --ledger FILE`; \
+                     `--help` lists them",
+                );
             }
             exit
         }
@@ -51,8 +54,8 @@ fn main() -> ExitCode {
 fn after_help() -> String {
     format!(
         "Example: cargo run --release -- tour --ledger payments.csv\n\n\
-         --url and these commands need the full program `lockset`, whose first build takes several \
-         minutes: {}",
+         A server other than SQLite and these commands need the full program `lockset`, whose first \
+         build takes several minutes: {}",
         OTHER_VERBS.join(", ")
     )
 }

@@ -27,7 +27,7 @@ fn wrong_arguments_need_no_build() {
     for words in ["tuor", "--ledger a.csv", "tour spinlock", "tour --url x --fast", "help tuor"] {
         let (done, stderr) = run(words);
         assert_eq!(done.status.code(), Some(2), "{words}: {stderr}");
-        assert!(stderr.contains("`cargo run --release -- --help`"), "{words}: {stderr}");
+        assert!(stderr.contains("as in `cargo run --release -- tour "), "{words}: {stderr}");
     }
 }
 
@@ -42,7 +42,7 @@ fn a_build_is_announced() {
 
 #[test]
 fn the_tour_needs_no_build_and_leads_to_the_tests() {
-    let (done, stderr) = run("tour mutex");
+    let (done, stderr) = run("tour remote --url sqlite:leases.db");
     assert!(done.status.success(), "{stderr}");
     assert!(String::from_utf8(done.stdout).unwrap().ends_with(": cargo xtask test\n"));
 }

@@ -50,4 +50,5 @@ trap finish EXIT
 trap 'exit 1' HUP INT TERM
 printf '#!/bin/sh\n%s\n' "$refusal" >$policy
 chmod 755 $policy
-apt-get install --yes --no-install-recommends "$@"
+# Without `--no-remove`, MariaDB would replace an installed MySQL.
+apt-get install --yes --no-remove --no-install-recommends "$@"

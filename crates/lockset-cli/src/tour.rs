@@ -61,10 +61,11 @@ pub struct Options {
 const DEFAULT_OUT: &str = "lockset-tour";
 
 impl Options {
-    /// Returns whether the user has chosen a server.
+    /// Returns whether the user has chosen a server other than SQLite, which every build has.
     #[must_use]
-    pub fn has_url(&self) -> bool {
-        self.url.is_some()
+    pub fn needs_a_client(&self) -> bool {
+        let url = self.url.as_deref().and_then(|url| crate::setting(url).ok());
+        url.is_some_and(|url| !url.starts_with("sqlite:"))
     }
 }
 
@@ -125,6 +126,9 @@ pub fn run(options: &Options) -> Result<()> {
             say(&record.in_plain_words())?;
         }
         records.push(record);
+    }
+    if let (Some(other), false) = (options.step.and_then(Step::other_half), options.json) {
+        say(&format!("  The step `{}` shows the other result.\n", other.name()))?;
     }
 
     let path = page_path(&tour.out);

@@ -19,12 +19,17 @@ pub(crate) const FOR_BUILDS: &[Requirement] = &[
 ];
 
 pub(crate) const ETCD: Requirement = Requirement("etcd-server", Needed::Program("etcd"));
-pub(crate) const MARIADB: Requirement = Requirement("mariadb-server", Needed::Program("mariadbd"));
+pub(crate) const MARIADB: Requirement = Requirement(
+    "mariadb-server",
+    Needed::All(&[Needed::Program("mariadbd"), Needed::Program("mariadb-install-db")]),
+);
 pub(crate) const POSTGRES: Requirement = Requirement("postgresql", Needed::Postgres);
 pub(crate) const PGBOUNCER: Requirement = Requirement("pgbouncer", Needed::Program("pgbouncer"));
 pub(crate) const REDIS: Requirement = Requirement("redis-server", Needed::Program("redis-server"));
-pub(crate) const ZOOKEEPER: Requirement =
-    Requirement("zookeeper", Needed::File("/usr/share/java/zookeeper.jar"));
+pub(crate) const ZOOKEEPER: Requirement = Requirement(
+    "zookeeper",
+    Needed::All(&[Needed::Program("java"), Needed::File("/usr/share/java/zookeeper.jar")]),
+);
 
 /// What the check of an installed command needs: etcd, and certificates for it.
 pub(crate) const FOR_INSTALLS: &[Requirement] =
@@ -78,13 +83,8 @@ pub(crate) fn ensure(requirements: &[Requirement]) -> Result<()> {
         return Ok(());
     }
     let list = packages.join(" ");
-    if !is_installed("apt-get") {
-        let advice = "this system has no apt-get, so install its own packages of these programs";
-        return Err(format!("these Debian packages are missing: {list}; {advice}").into());
-    }
-    let Some(mut shell) = shell_of_root() else {
-        let advice = format!("to install them, run as root: sh {APT} {list}");
-        return Err(format!("these Debian packages are missing: {list}; {advice}").into());
+    let Some(mut shell) = is_installed("apt-get").then(shell_of_root).flatten() else {
+        return Err(complaint(&packages, &format!("run as root: sh {APT} {list}")).into());
     };
     println!("These Debian packages are missing: {list}");
     run(shell.arg(APT).args(packages))?;
@@ -94,6 +94,13 @@ pub(crate) fn ensure(requirements: &[Requirement]) -> Result<()> {
         return Err(format!("installed, but not found: {}", packages.join(" ")).into());
     }
     Ok(())
+}
+
+/// Says which packages are missing. `advice` is the way to install them with apt-get.
+pub(crate) fn complaint(packages: &[&str], advice: &str) -> String {
+    let without_apt = "this system has no apt-get, so install its own packages of these programs";
+    let advice = if is_installed("apt-get") { advice } else { without_apt };
+    format!("these Debian packages are missing: {}; {advice}", packages.join(" "))
 }
 
 /// Returns the packages that are missing.
@@ -120,6 +127,7 @@ enum Needed {
     /// A Python module. It may be installed for the `python3` in `PATH` or for Debian's `python3`,
     /// which can be two different installations.
     PythonModule(&'static str),
+    All(&'static [Self]),
 }
 
 impl Needed {
@@ -134,6 +142,7 @@ impl Needed {
                 let mut programs = versions.map(|version| version.path().join("bin/postgres"));
                 is_installed("postgres") || programs.any(|program| program.is_file())
             }
+            Self::All(parts) => parts.iter().all(Self::is_there),
             Self::File(path) => Path::new(path).is_file(),
             Self::PythonModule(module) => {
                 let import = format!("import {module}");

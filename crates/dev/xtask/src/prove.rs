@@ -94,7 +94,7 @@ impl Prove {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// The tests that `cargo xtask test` always leaves out, because they take long or need a browser.
+    /// The tests that `cargo xtask test` never runs, because they take long or need a browser.
     Slow,
     /// Mutexes, semaphores and file locks, as built for systems without a futex.
     Portable,

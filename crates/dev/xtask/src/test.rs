@@ -23,7 +23,8 @@ use crate::{Result, models};
 #[derive(Args)]
 pub(crate) struct Test {
     /// Runs the other tests: on real servers, of the command and of the tools. With a SERVER, runs
-    /// only the tests on that server, and needs no other. Needs Linux.
+    /// only the tests on that server, and needs no other server; `mysql` runs on MariaDB. Needs
+    /// Linux.
     #[arg(long, value_enum, value_name = "SERVER", ignore_case = true)]
     #[arg(num_args = 0..=1, default_missing_value = "all")]
     servers: Option<Server>,

@@ -58,6 +58,15 @@ impl Step {
         }
     }
 
+    /// Returns the step that runs the same job on the other side, if this step has only one.
+    pub(crate) fn other_half(self) -> Option<Self> {
+        match self {
+            Self::None => Some(Self::Mutex),
+            Self::Mutex => Some(Self::None),
+            _ => None,
+        }
+    }
+
     /// Returns a heading and a short introduction, for a reader who has seen the previous steps.
     pub(crate) fn story(self) -> (&'static str, &'static str) {
         match self {

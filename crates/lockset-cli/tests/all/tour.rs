@@ -217,6 +217,7 @@ fn a_single_step_prints_its_result_as_text() {
     assert!(done.status.success(), "{stdout}");
     let result = "accounts\n  with     ok     all 4,000 payments booked; all 12 accounts right\n";
     assert!(stdout.contains(result), "{stdout}");
+    assert!(stdout.contains("The step `none` shows the other result."), "{stdout}");
     let page = stdout.lines().find_map(|line| line.split_once("what they show: ")).unwrap().1;
     assert!(fs::read_to_string(page).unwrap().contains("<svg "), "{stdout}");
 }

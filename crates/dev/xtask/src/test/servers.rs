@@ -39,7 +39,7 @@ impl Server {
 
     /// Fails if a package is missing.
     pub(super) fn check_packages(self) -> Result<()> {
-        let missing = packages::missing(&self.requirements().concat())?.join(" ");
+        let missing = packages::missing(&self.requirements().concat())?;
         if missing.is_empty() {
             return Ok(());
         }
@@ -47,11 +47,9 @@ impl Server {
             Self::All => ", or choose one server, as in `--servers redis`",
             _ => "",
         };
-        Err(format!(
-            "these Debian packages are missing: {missing}; add --install, which leaves their \
-             services off{other_way}"
-        )
-        .into())
+        let complaint =
+            packages::complaint(&missing, "add --install, which leaves their services off");
+        Err((complaint + other_way).into())
     }
 
     pub(super) fn test(self, report: &Report) {
@@ -153,6 +151,7 @@ fn test_all(report: &Report) {
 }
 
 fn test_one(features: &str, report: &Report) {
+    println!("The first run builds the client, and takes about four minutes on two processors.");
     let build = || programs::build(cargo_test(ONE_SERVER).args(["--features", features]));
     let Some(programs) = report.prepare("build", build) else { return };
     report.stage("tests in real time", || run_in_real_time(&programs, Selection::Quick));
