@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use lockset_api::{Deadline, block_on};
 use lockset_conformance::{Check, PATIENCE, alone, run};
-use lockset_file::{FileGuard, FileLock};
+use lockset_file::{FileGuard, FileLock, Options};
 
 #[cfg(target_os = "linux")]
 use crate::asks_the_kernel;
@@ -232,7 +232,10 @@ impl Drop for Nosy {
 #[test]
 fn wakers_may_use_the_lock() {
     let check = Check::new("wakers_may_use_the_lock", |()| {
-        let (_dir, _, lock) = new_lock();
+        let (_dir, path) = lock_file();
+        // After the default of a millisecond, the lock would go back to the kernel, and the second
+        // task would have to wait for the helper.
+        let lock = Options::new().hand_over_for(PATIENCE).open(path).unwrap();
         let nosy = || Arc::new(Nosy(lock.clone()));
         let held = lock.lock().unwrap();
         let mut second = Box::pin(lock.lock_async());
