@@ -1,5 +1,6 @@
 //! Builds test programs with `cargo test --no-run`, and runs them.
 
+use std::iter::once;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -141,6 +142,26 @@ impl Program {
         self.run_with(selection, &[], threads, scratch, limit)
     }
 
+    /// Like [`run`](Self::run), but deals the tests out to `count` processes, which run one after
+    /// another.
+    pub(crate) fn run_in_parts(
+        &self,
+        count: usize,
+        selection: Selection,
+        threads: usize,
+        scratch: &Path,
+        limit: Duration,
+    ) -> Result<Tally> {
+        let tests = self.tests(Selection::All)?;
+        let mut tally = Tally::default();
+        for (number, filters) in (1..).zip(deal(&tests, count)) {
+            let target = format!("{}-{number}-of-{count}", self.target);
+            let part = Self { target, ..self.clone() };
+            tally += part.run_with(selection, &filters, threads, scratch, limit)?;
+        }
+        Ok(tally)
+    }
+
     /// Runs the tests whose name contains `part`. Fails if there is none.
     pub(crate) fn run_named(&self, part: &str, limit: Duration) -> Result<Tally> {
         self.run_with(Selection::All, &[part], processors(), &env::temp_dir(), limit)?
@@ -214,6 +235,15 @@ impl Program {
     }
 }
 
+/// Returns the arguments that select every `count`th test, for each part that gets a test.
+fn deal(tests: &[String], count: usize) -> Vec<Vec<&str>> {
+    // After `--exact`, `--skip` matches only whole names. So the entry points are left out here.
+    let tests = tests.iter().map(String::as_str).filter(|name| !name.contains(ENTRY_POINT));
+    let part = |first| once("--exact").chain(tests.clone().skip(first).step_by(count)).collect();
+    // Without a name, the program would run all its tests.
+    (0..count.min(tests.clone().count())).map(part).collect()
+}
+
 /// The interval at which a running program reports its progress.
 const PROGRESS: Duration = Duration::from_secs(30);
 
@@ -267,7 +297,14 @@ pub(crate) fn side_by_side<W: Send, T: Sync, R: Send>(
 mod tests {
     use std::sync::Barrier;
 
-    use super::{Tally, not_run, side_by_side};
+    use super::{Tally, deal, not_run, side_by_side};
+
+    #[test]
+    fn each_test_is_in_exactly_one_part() {
+        let tests = ["a", "b::entry_point", "c", "d"].map(String::from);
+        assert_eq!(deal(&tests, 2), [vec!["--exact", "a", "d"], vec!["--exact", "c"]]);
+        assert_eq!(deal(&tests, 4), [["--exact", "a"], ["--exact", "c"], ["--exact", "d"]]);
+    }
 
     #[test]
     fn a_test_without_its_namespace_never_counts_as_passed() {

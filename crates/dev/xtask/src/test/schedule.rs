@@ -13,6 +13,13 @@ const THREADS: usize = 4;
 /// servers that start for some tests would keep the servers of other tests from answering in time.
 const THREADS_THAT_WAIT: usize = 8;
 
+/// The number of processes that share the tests of all servers.
+///
+/// A client repeats a failed release for twice the TTL, even after its test has stopped the server.
+/// One thread does this for the whole process, and the running tests need that thread too. In a
+/// single process, the clients of finished tests would make about 800 connections a second.
+const PARTS: usize = 4;
+
 /// The time after which a program counts as hanging: twice what the slow tests of all servers need
 /// on two slow processors.
 pub(super) const LIMIT: Duration = Duration::from_secs(30 * 60);
@@ -56,7 +63,12 @@ pub(crate) fn run_programs(programs: &[Program], selection: Selection) -> Result
     let tallies = side_by_side(vec![(); processors()], programs, |(), program| {
         let waits = is_longest(program) || program.package == "lockset-conformance";
         let threads = if waits { THREADS_THAT_WAIT } else { THREADS };
-        program.run(selection, threads, scratch.path(), LIMIT).unwrap_or_else(|error| {
+        let tally = if is_longest(program) {
+            program.run_in_parts(PARTS, selection, threads, scratch.path(), LIMIT)
+        } else {
+            program.run(selection, threads, scratch.path(), LIMIT)
+        };
+        tally.unwrap_or_else(|error| {
             eprintln!("xtask: {} {}: {error}", program.package, program.target);
             Tally::FAILED
         })
