@@ -5,14 +5,15 @@
 //! fence, a number that rises with each grant. If the votes of a majority have different fences, a
 //! second round raises the lower fences to the greatest fence.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Released};
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Released};
 use lockset_remote::holder::hash;
 use lockset_remote::{
     Attempt, LeaseStore, Locks, Op, Raised, RemoteLease, RemoteLock, Renewal, Renewed, Request,
-    RequestId, StoreError, Withdrawn, redlock::Redlock,
+    RequestId, SlotNotes, Slots, StoreError, Withdrawn, redlock::Redlock,
 };
 use tokio::runtime::{Builder, Handle};
 
@@ -53,6 +54,20 @@ fn slow_minority_delays_nothing() {
         assert!(now() - began < Duration::from_millis(30), "{:?}", now() - began);
         pass(Duration::from_secs(3)).await;
         assert!(nodes.iter().all(|node| node.holder().is_none()), "a late vote was kept");
+    });
+}
+
+#[test]
+fn silent_minority_hardly_delays_slots_and_their_notes() {
+    simulate(async |nodes| {
+        nodes.iter().for_each(|node| node.state().delay = Duration::from_millis(10));
+        nodes[..2].iter().for_each(|node| node.state().health = Health::Silent);
+        let locks = locks(&nodes);
+        let began = now();
+        locks.note_slots_async("job", &SlotNotes::new("done", &[]).unwrap()).await.unwrap();
+        let slots = locks.slots_async("job").await.unwrap();
+        assert!(now() - began < Duration::from_millis(150), "{:?}", now() - began);
+        assert!(slots.notes.contains("done"), "{slots:?}");
     });
 }
 
@@ -358,9 +373,13 @@ fn simulate<F: Future<Output = ()>>(test: impl FnOnce([Node; 5]) -> F) {
 
 /// Opens the lock with a new client, as another process would.
 fn lock(nodes: &[Node]) -> RemoteLock {
+    locks(nodes).mutex("job").and_then(|lock| lock.with_ttl(TTL)).unwrap()
+}
+
+fn locks(nodes: &[Node]) -> Locks {
     let store = |node: &Node| Arc::new(node.clone()) as Arc<dyn LeaseStore>;
     let quorum = Redlock::new(nodes.iter().map(store).collect()).unwrap();
-    Locks::on(&Handle::current(), quorum).mutex("job").and_then(|lock| lock.with_ttl(TTL)).unwrap()
+    Locks::on(&Handle::current(), quorum)
 }
 
 async fn release(lease: RemoteLease) {
@@ -431,6 +450,7 @@ struct State {
     raises: usize,
     /// How many of the next calls of `raise` are refused.
     refusals: usize,
+    notes: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -505,5 +525,13 @@ impl LeaseStore for Node {
             state.counter = fence.value();
             Raised::Yes
         })
+    }
+
+    fn slots<'a>(&'a self, _: &'a Name) -> Op<'a, Slots> {
+        self.exchange(|state| Slots::new([], state.notes.clone()))
+    }
+
+    fn note_slots<'a>(&'a self, _: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
+        self.exchange(|state| notes.apply(&mut state.notes))
     }
 }

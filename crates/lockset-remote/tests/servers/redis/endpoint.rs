@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Released, block_on};
+use lockset_remote::RemoteLease;
 use testbed::{Proxy, Redis as Server, RedisEndpoint, eventually};
 
 use super::server;
@@ -101,9 +102,12 @@ fn calls_share_checks_on_slow_line() {
     let mut monitor = master.monitor().unwrap();
     let request = |n| locks.mutex(&format!("job/{n}")).unwrap().request(Deadline::NEVER);
     let requests: Vec<_> = (0..100).map(request).collect();
-    let _leases: Vec<_> = requests.into_iter().map(granted).collect();
+    let leases: Vec<_> = requests.into_iter().map(granted).collect();
     let checks = monitor.commands().unwrap().iter().filter(|it| it.contains("INFO")).count();
     assert!(checks < 20, "{checks}");
+    // A release that is still unconfirmed when the server stops is repeated during later tests.
+    let releases: Vec<_> = leases.into_iter().map(RemoteLease::release_async).collect();
+    releases.into_iter().for_each(|it| assert_eq!(block_on(it).unwrap(), Released::InTime));
 }
 
 /// Returns a master, its replica, and the address of the master.
