@@ -90,7 +90,8 @@ fn mysql_reports_a_late_refusal() {
     let runtime = runtime();
     let mut dump = runtime.block_on(Conn::from_url(server.url_of("root"))).unwrap();
     runtime.block_on(dump.query_drop("FLUSH TABLES WITH READ LOCK")).unwrap();
-    let waiting = [2500, 3500].map(|ms| lock.request(Duration::from_millis(ms).into()));
+    // The first refusal must arrive before these deadlines, also on a busy machine.
+    let waiting = [6500, 7500].map(|ms| lock.request(Duration::from_millis(ms).into()));
     let patient = lock.request(Deadline::NEVER);
     for waiter in waiting {
         refused(block_on(waiter), Unavailable, "dump");

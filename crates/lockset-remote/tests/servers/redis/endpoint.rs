@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, Released, block_on};
-use lockset_remote::RemoteLease;
+use lockset_api::Deadline;
 use testbed::{Proxy, Redis as Server, RedisEndpoint, eventually};
 
 use super::server;
 use crate::failovers::survives;
-use crate::server::{LONG, drain, granted, held_and_waiting, job, locks, release};
+use crate::server::{LONG, drain, granted, held_and_waiting, job, locks, release, release_all};
 
 #[test]
 fn lease_and_waiter_leave_demoted_master() {
@@ -105,9 +104,7 @@ fn calls_share_checks_on_slow_line() {
     let leases: Vec<_> = requests.into_iter().map(granted).collect();
     let checks = monitor.commands().unwrap().iter().filter(|it| it.contains("INFO")).count();
     assert!(checks < 20, "{checks}");
-    // A release that is still unconfirmed when the server stops is repeated during later tests.
-    let releases: Vec<_> = leases.into_iter().map(RemoteLease::release_async).collect();
-    releases.into_iter().for_each(|it| assert_eq!(block_on(it).unwrap(), Released::InTime));
+    release_all(leases);
 }
 
 /// Returns a master, its replica, and the address of the master.

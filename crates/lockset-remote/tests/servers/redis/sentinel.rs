@@ -9,7 +9,9 @@ use testbed::{ClosedPort, Proxy, Redis as Server, RedisSentinel, eventually};
 
 use super::{figure, server};
 use crate::failovers::survives;
-use crate::server::{LONG, drain, held_and_waiting, job, refused, release, soon, until_waiting};
+use crate::server::{
+    LONG, drain, granted, held_and_waiting, job, refused, release, release_all, soon, until_waiting,
+};
 
 #[test]
 fn lease_and_waiter_survive_failover() {
@@ -203,9 +205,9 @@ fn store_keeps_one_connection_to_sentinel() {
     let proxy = Proxy::start(servers.addr()).unwrap();
     let url = format!("redis://{}", proxy.addr());
     let locks = Locks::new(Redis::sentinel(&[url], servers.master_name()).unwrap());
-    let request = |n| locks.mutex(&format!("job/{n}")).unwrap().request(soon());
-    let requests: Vec<_> = (0..300).map(request).collect();
-    requests.into_iter().for_each(|it| release(block_on(it).unwrap().unwrap()));
+    let lock = |n| locks.mutex(&format!("job/{n}")).unwrap().with_ttl(LONG).unwrap();
+    let requests: Vec<_> = (0..300).map(|n| lock(n).request(soon())).collect();
+    release_all(requests.into_iter().map(granted).collect());
     assert_eq!(proxy.traffic().len(), 1);
 }
 
