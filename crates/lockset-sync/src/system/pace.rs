@@ -6,7 +6,7 @@
 
 use core::cell::Cell;
 use core::hint::spin_loop;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Converts `nanoseconds` to the number of turns of spinning that take about as long. Returns 0 if
 /// spinning cannot help, and at least 1 otherwise. A turn is one execution of the processor's spin
@@ -46,21 +46,41 @@ fn rate() -> u32 {
     rate
 }
 
-/// Returns the best of a few tries, since this thread may be preempted during a try.
 #[cold]
 fn measure() -> u32 {
-    const TURNS: u32 = 32;
     if has_one_processor() {
         return NEVER;
     }
-    let once = || {
+    rate_of(|turns| {
         let start = Instant::now();
-        (0..TURNS).for_each(|_| spin_loop());
-        start.elapsed().as_nanos().max(1)
-    };
-    let best = (0..3).map(|_| once()).min().unwrap_or(1);
-    // The limits stand for a turn of 1024 ns and a turn of a quarter of a nanosecond.
-    (u128::from(TURNS) * 1024 / best).clamp(1, 4096) as u32
+        (0..turns).for_each(|_| spin_loop());
+        start.elapsed()
+    })
+}
+
+/// Computes the rate from `time`, which spins for a number of turns and returns how long that took.
+fn rate_of(mut time: impl FnMut(u32) -> Duration) -> u32 {
+    /// The shortest time that counts. Some clocks tick only every 42 or 100 ns.
+    const ENOUGH: Duration = Duration::from_micros(2);
+    /// The rate for a turn of a quarter of a nanosecond.
+    const FASTEST: u32 = 4096;
+
+    let mut turns = 32;
+    loop {
+        // The best of three tries counts, since this thread may be preempted during a try.
+        let mut best = Duration::MAX;
+        let is_long_enough = (0..3).all(|_| {
+            best = best.min(time(turns));
+            best >= ENOUGH
+        });
+        if is_long_enough {
+            return (u128::from(turns) * 1024 / best.as_nanos()).clamp(1, FASTEST.into()) as u32;
+        }
+        if turns >= 2 * FASTEST {
+            return FASTEST;
+        }
+        turns *= 2;
+    }
 }
 
 /// Returns whether this thread and the main thread are confined to the same single processor. A
@@ -79,4 +99,39 @@ fn has_one_processor() -> bool {
 fn has_one_processor() -> bool {
     // Miri runs one thread at a time.
     cfg!(miri) || std::thread::available_parallelism().is_ok_and(|processors| processors.get() == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the rate for turns of `turn` picoseconds, on a clock that ticks every `tick`
+    /// nanoseconds. The try with the number `preempted` takes a millisecond longer.
+    fn rate(turn: u64, tick: u64, preempted: u32) -> u32 {
+        let mut now = 0;
+        let mut tries = 0;
+        rate_of(|turns| {
+            let start = now / tick;
+            tries += 1;
+            now += u64::from(turns) * turn / 1000 + if tries == preempted { 1_000_000 } else { 0 };
+            Duration::from_nanos((now / tick - start) * tick)
+        })
+    }
+
+    #[test]
+    fn the_rate_is_right_on_a_coarse_clock_and_after_a_preemption() {
+        for turn in [400, 1_000, 3_000, 10_000, 45_000] {
+            for tick in [1, 42, 100] {
+                for preempted in 0..12 {
+                    let ratio = f64::from(rate(turn, tick, preempted)) * turn as f64 / 1_024_000.0;
+                    assert!((0.9..1.1).contains(&ratio), "{turn} ps, {tick} ns: {ratio}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_measurement_ends_on_a_clock_that_stands_still() {
+        assert_eq!(rate_of(|_| Duration::ZERO), 4096);
+    }
 }
