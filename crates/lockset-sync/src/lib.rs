@@ -76,7 +76,12 @@ mod imp;
 mod imp;
 
 #[cfg(all(lockset_loom, not(feature = "loom")))]
-compile_error!("`--cfg lockset_loom` needs the feature `loom` of lockset-sync");
+compile_error!(
+    "`--cfg lockset_loom` needs the feature `loom` of lockset-mutex or lockset-semaphore"
+);
+// Loom would not see the locks, so a model with a bug could pass.
+#[cfg(all(loom, feature = "loom", not(lockset_loom)))]
+compile_error!("to let loom check Lockset's locks, add `--cfg lockset_loom` to `--cfg loom`");
 #[cfg(all(lockset_shuttle, not(feature = "shuttle")))]
 compile_error!("`--cfg lockset_shuttle` needs the feature `shuttle` of lockset-sync");
 
@@ -86,12 +91,14 @@ pub use loom as checker;
 pub use shuttle as checker;
 
 pub use bell::Bell;
+#[cfg(lockset_loom)]
+pub use imp::Freeable;
 pub use imp::{
-    Parker, Pointer, Thread, Word, current, fence, has_passed, may_spin, park, spin_hint, turns,
-    yield_now,
+    Address, Parker, Pointer, Thread, Word, current, fence, has_passed, may_spin, park, spin_hint,
+    turns, yield_now,
 };
 #[cfg(any(lockset_loom, lockset_shuttle))]
-pub use imp::{expire_deadlines, explore};
+pub use imp::{AtomicU32, AtomicUsize, expire_deadlines, explore};
 pub use process::Process;
 
 /// How a wait ended.

@@ -15,6 +15,12 @@
 
 #![allow(missing_docs, reason = "`system.rs` documents the items of the same names")]
 
+#[cfg(lockset_loom)]
+#[path = "model/atomic.rs"]
+mod atomic;
+#[cfg(lockset_loom)]
+#[path = "model/freeable.rs"]
+mod freeable;
 #[cfg(all(lockset_loom, target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 #[path = "model/stacks.rs"]
 mod stacks;
@@ -26,14 +32,20 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
-use super::checker::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32};
+use super::checker::sync::atomic::{AtomicBool, AtomicPtr};
 use super::{Waited, checker};
 
+#[cfg(lockset_loom)]
+pub use atomic::{AtomicU32, AtomicUsize};
 pub use checker::sync::atomic::fence;
+#[cfg(not(lockset_loom))]
+pub use checker::sync::atomic::{AtomicU32, AtomicUsize};
 pub use checker::thread::{Thread, current, yield_now};
+#[cfg(lockset_loom)]
+pub use freeable::Freeable;
 
 /// Explores a model with at most this number of preemptions, or without a limit if `preemptions` is
-/// `None`.
+/// `None`. The model has to use each lock once before it shares that lock: see `model/atomic.rs`.
 ///
 /// At first, waiters do not spin, as on a single processor. If one of them would have spun on
 /// several processors, the model is explored again with spinning. That multiplies the
@@ -52,6 +64,7 @@ pub fn explore(preemptions: Option<usize>, model: impl Fn() + Sync + Send + 'sta
         let model = Arc::clone(&model);
         builder.check(move || model());
     };
+    atomic::CHECKS_ORDERINGS.set(true);
     MAY_SPIN.set(false);
     WANTS_TO_SPIN.set(false);
     check(preemptions);
@@ -63,7 +76,10 @@ pub fn explore(preemptions: Option<usize>, model: impl Fn() + Sync + Send + 'sta
 
 // A checker runs all threads of a model on one real thread, so they share these values.
 thread_local! {
-    static MAY_SPIN: Cell<bool> = const { Cell::new(true) };
+    /// A user's model runs without spinning, which would only multiply its interleavings.
+    static MAY_SPIN: Cell<bool> = const { Cell::new(false) };
+    /// Whether the system reports that a wake-up has reached a thread, as Linux does.
+    static REPORTS_WAKE_UPS: Cell<bool> = const { Cell::new(true) };
     /// Whether a waiter has called [`may_spin`].
     static WANTS_TO_SPIN: Cell<bool> = const { Cell::new(false) };
 }
@@ -71,7 +87,7 @@ thread_local! {
 /// Runs a model on `schedules` random schedules, and on the same number of schedules from PCT. PCT
 /// is an algorithm that preempts threads only at a few random points. If the environment variable
 /// `LOCKSET_SCHEDULE` is set, runs only the schedule that it contains. Waiters spin in half of the
-/// schedules.
+/// schedules. In a quarter of them, the system does not report wake-ups, as on Windows and macOS.
 #[cfg(all(lockset_shuttle, not(lockset_loom)))]
 pub fn explore(schedules: usize, model: impl Fn() + Copy + Send + Sync + 'static) {
     use shuttle::rand::{Rng, thread_rng};
@@ -90,8 +106,9 @@ pub fn explore(schedules: usize, model: impl Fn() + Copy + Send + Sync + 'static
         // Silences the warning that shuttle treats every ordering as the strongest.
         config.silence_warnings = true;
         shuttle::Runner::new(scheduler, config).run(move || {
-            // The schedule records this choice, so a replay makes the same one.
+            // The schedule records these choices, so a replay makes the same ones.
             MAY_SPIN.set(thread_rng().gen_bool(0.5));
+            REPORTS_WAKE_UPS.set(thread_rng().gen_bool(0.75));
             model();
         });
     }
@@ -189,19 +206,32 @@ macro_rules! operations {
 /// A word on which threads can sleep while it has a certain value.
 pub struct Word {
     initial: u32,
-    watched: Watched<AtomicU32>,
-    sleepers: Sleepers,
+    create: fn(u32) -> AtomicU32,
+    watched: Watched<Arc<Futex>>,
 }
 
 impl Word {
-    pub const APART: u32 = 1 << 31;
-
     pub const fn new(value: u32) -> Self {
-        Self { initial: value, watched: Watched::new(), sleepers: Sleepers::new() }
+        Self { initial: value, create: AtomicU32::new, watched: Watched::new() }
+    }
+
+    pub const fn for_waiting(value: u32) -> Self {
+        #[cfg(lockset_loom)]
+        let create = AtomicU32::hidden_from_users;
+        #[cfg(not(lockset_loom))]
+        let create = AtomicU32::new;
+        Self { initial: value, create, watched: Watched::new() }
+    }
+
+    fn futex(&self) -> &Arc<Futex> {
+        let create = || Futex { atomic: (self.create)(self.initial), sleepers: Sleepers::new() };
+        self.watched.atomic.get_or_init(|| Arc::new(create()))
     }
 
     fn atomic(&self) -> &AtomicU32 {
-        self.watched.atomic.get_or_init(|| AtomicU32::new(self.initial))
+        #[cfg(lockset_loom)]
+        freeable::record_access(self);
+        &self.futex().atomic
     }
 
     operations!(u32, |value: u32| value as usize);
@@ -215,6 +245,21 @@ impl Word {
         failure: Ordering,
     ) -> Result<u32, u32> {
         self.compare_exchange(current, new, success, failure)
+    }
+
+    pub fn try_update(
+        &self,
+        success: Ordering,
+        failure: Ordering,
+        mut step: impl FnMut(u32) -> Option<u32>,
+    ) -> Result<u32, u32> {
+        let mut value = self.load(failure);
+        loop {
+            match self.compare_exchange(value, step(value).ok_or(value)?, success, failure) {
+                Ok(old) => return Ok(old),
+                Err(newer) => value = newer,
+            }
+        }
     }
 
     pub fn fetch_add(&self, value: u32, order: Ordering) -> u32 {
@@ -240,7 +285,8 @@ impl Word {
     }
 
     pub fn wait(&self, expected: u32, deadline: Option<Instant>) -> Waited {
-        self.sleep(u32::MAX, expected, deadline).unwrap_or(Waited::Woken)
+        let mask = if deadline.is_some() { u32::MAX } else { !TIMED };
+        Arc::clone(self.futex()).sleep(mask, expected, deadline).unwrap_or(Waited::Woken)
     }
 
     /// Sleeps until woken, since time does not pass in a model.
@@ -248,24 +294,66 @@ impl Word {
         self.wait(expected, None);
     }
 
+    pub fn address(&self) -> Address {
+        Address(Arc::clone(self.futex()))
+    }
+
     pub fn wake(&self, count: u32) {
-        self.wake_among(u32::MAX, count);
+        self.address().wake(count);
+    }
+
+    pub fn try_wake_one(&self) -> bool {
+        REPORTS_WAKE_UPS.get() && self.wake_among(u32::MAX, 1)
+    }
+
+    pub fn wait_among(&self, mask: u32, expected: u32, deadline: Option<Instant>) -> bool {
+        self.futex().sleep(mask, expected, deadline) == Some(Waited::Woken)
+    }
+
+    pub fn wake_among(&self, mask: u32, count: u32) -> bool {
+        self.futex().wake(mask, count)
+    }
+}
+
+/// The address of a [`Word`]. Like the kernel's queue, the [`Futex`] outlives the word.
+#[derive(Debug)]
+pub struct Address(Arc<Futex>);
+
+impl Address {
+    pub fn wake(&self, count: u32) {
+        self.0.wake(u32::MAX, count);
     }
 
     pub fn move_sleepers(&self, other: &Self) -> bool {
         // Relaxed, both: they only tell the checker that the order of the steps on each list
         // matters.
-        self.atomic().fetch_or(0, Ordering::Relaxed);
-        let moved = core::mem::take(&mut *self.sleepers.queue.lock().unwrap());
-        other.atomic().fetch_or(0, Ordering::Relaxed);
-        other.sleepers.queue.lock().unwrap().extend(moved);
+        self.0.atomic.fetch_or(0, Ordering::Relaxed);
+        let moved = core::mem::take(&mut *self.0.sleepers.queue.lock().unwrap());
+        other.0.atomic.fetch_or(0, Ordering::Relaxed);
+        other.0.sleepers.queue.lock().unwrap().extend(moved);
         true
     }
 
-    pub fn wait_among(&self, mask: u32, expected: u32, deadline: Option<Instant>) -> bool {
-        self.sleep(mask, expected, deadline) == Some(Waited::Woken)
+    pub fn wake_timed_sleepers(&self) {
+        self.0.wake(TIMED, u32::MAX);
     }
 
+    pub fn wake_moved_sleepers(&self) {
+        self.wake(u32::MAX);
+    }
+}
+
+/// The bit that the mask of a plain wait has only if the wait has a deadline.
+const TIMED: u32 = 1 << 31;
+
+/// A word as the kernel sees it: its value, and the threads that sleep on it.
+#[derive(Debug)]
+struct Futex {
+    atomic: AtomicU32,
+    sleepers: Sleepers,
+}
+
+impl Futex {
     /// Sleeps if the word is `expected`, until this thread is woken or the deadline passes. A
     /// wake-up reaches this thread only if the wake-up's mask has a bit in common with `mask`.
     /// Returns how the sleep ended, or `None` if the word had another value.
@@ -274,24 +362,23 @@ impl Word {
         // Relaxed: the real kernel does not promise an order here, either. An exchange reads the
         // newest value.
         let order = Ordering::Relaxed;
-        if self.atomic().compare_exchange(expected, expected, order, order).is_err() {
+        if self.atomic.compare_exchange(expected, expected, order, order).is_err() {
             return None;
         }
         Some(self.sleepers.sleep(mask, timed))
     }
 
-    pub fn wake_among(&self, mask: u32, count: u32) -> bool {
+    fn wake(&self, mask: u32, count: u32) -> bool {
         if self.sleepers.any_timed() {
             clock();
         }
         // Relaxed: this only tells the checker that the order of waking and falling asleep matters.
-        self.atomic().fetch_or(0, Ordering::Relaxed);
+        self.atomic.fetch_or(0, Ordering::Relaxed);
         self.sleepers.wake(mask, count) > 0
     }
 }
 
-/// Prints the value, as on the real machine. Printing also creates the checker's atomic, which must
-/// exist before a model shares the word.
+/// Prints the value, as on the real machine. Printing counts as a use for [`explore`].
 impl fmt::Debug for Word {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Relaxed: as when std's atomics are printed.
@@ -346,10 +433,7 @@ impl Parker {
     }
 }
 
-/// One of the checker's atomics, and the threads that wait for it to change.
-///
-/// A lock's constructor is const, but the constructors of loom's types are not. So the atomic is
-/// created at its first use, and a model has to use each lock once before it shares that lock.
+/// An atomic that is created at its first use, and the threads that wait for it to change.
 #[derive(Debug)]
 struct Watched<A> {
     atomic: OnceLock<A>,

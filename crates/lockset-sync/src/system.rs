@@ -38,18 +38,54 @@ mod portable;
 mod sleep;
 
 #[cfg(all(target_os = "linux", not(lockset_portable)))]
-use sleep::requeue;
+use sleep as futex;
 
-/// Returns `false`: only the futex of Linux can move sleepers.
+/// Stands in for the calls that only the futex of Linux has.
 #[cfg(any(not(target_os = "linux"), lockset_portable))]
-const fn requeue(_from: &AtomicU32, _to: &AtomicU32) -> bool {
-    false
+mod futex {
+    use super::{AtomicU32, Instant, Waited, sleep};
+
+    pub(super) const fn try_wake_one(_word: &AtomicU32) -> bool {
+        false
+    }
+
+    pub(super) const fn requeue(_from: *const AtomicU32, _to: *const AtomicU32) -> bool {
+        false
+    }
+
+    pub(super) fn wake_timed(word: *const AtomicU32) {
+        sleep::wake(word, u32::MAX);
+    }
+
+    /// There are no masks, so each sleeper has to assume that a wake-up was meant for it.
+    pub(super) fn wait_among(
+        word: &AtomicU32,
+        _mask: u32,
+        expected: u32,
+        deadline: Option<Instant>,
+    ) -> bool {
+        sleep::wait(word, expected, deadline) == Waited::Woken
+    }
+
+    /// Wakes all sleepers of the word, because the system cannot choose among them.
+    pub(super) fn wake_among(word: &AtomicU32, _mask: u32, _count: u32) -> bool {
+        sleep::wake(word, u32::MAX);
+        false
+    }
 }
 
 /// Returns whether a deadline has passed.
 #[must_use]
 pub fn has_passed(deadline: Instant) -> bool {
     Instant::now() >= deadline
+}
+
+/// Ends a wait whose deadline has passed before it began. A change of the word counts as a wake-up,
+/// as on Linux.
+#[cfg(all(any(windows, target_os = "macos"), not(lockset_portable)))]
+fn expired(word: &AtomicU32, expected: u32) -> Waited {
+    // Relaxed: a wait orders no memory.
+    if word.load(Ordering::Relaxed) == expected { Waited::TimedOut } else { Waited::Woken }
 }
 
 /// The operations that all atomics here have: those of the standard library, and `pause`.
@@ -105,14 +141,21 @@ macro_rules! operations {
 pub struct Word(AtomicU32);
 
 impl Word {
-    /// A mask for [`wait_among`](Self::wait_among) and [`wake_among`](Self::wake_among). On Linux,
-    /// threads with exactly this mask sleep in a queue of their own, which only this mask reaches.
+    /// A mask for [`wait_among`](Self::wait_among) and [`wake_among`](Self::wake_among).
+    #[deprecated(since = "0.1.4", note = "let such a thread sleep on a word of its own")]
     pub const APART: u32 = 1 << 31;
 
     /// Creates a word with this value.
     #[must_use]
     pub const fn new(value: u32) -> Self {
         Self(AtomicU32::new(value))
+    }
+
+    /// Like [`new`](Self::new), for a word that only organizes the waiting. A user's loom model
+    /// does not switch threads at its operations, which would multiply the interleavings.
+    #[must_use]
+    pub const fn for_waiting(value: u32) -> Self {
+        Self::new(value)
     }
 
     operations!(u32);
@@ -131,6 +174,22 @@ impl Word {
         failure: Ordering,
     ) -> Result<u32, u32> {
         self.0.compare_exchange_weak(current, new, success, failure)
+    }
+
+    /// Replaces the value with the result of `step`, by a loop of compare-and-swaps. Returns the
+    /// old value.
+    ///
+    /// # Errors
+    ///
+    /// Returns the value for which `step` has returned `None`.
+    #[inline]
+    pub fn try_update(
+        &self,
+        success: Ordering,
+        failure: Ordering,
+        step: impl FnMut(u32) -> Option<u32>,
+    ) -> Result<u32, u32> {
+        self.0.try_update(success, failure, step)
     }
 
     /// Adds to the value, wrapping around, and returns the old one.
@@ -169,16 +228,32 @@ impl Word {
         self.wait(expected, Some(Instant::now() + Duration::from_millis(1)));
     }
 
-    /// Wakes up to `count` threads that sleep on this word. Systems other than Linux may wake more.
-    pub fn wake(&self, count: u32) {
-        sleep::wake(&self.0, count);
+    /// Returns the word's address, by which threads can be woken after the word is freed.
+    #[inline]
+    #[must_use]
+    pub const fn address(&self) -> Address {
+        Address(&raw const self.0)
     }
 
-    /// Lets the threads that sleep on this word sleep on `other` instead. Returns `false` if the
-    /// system cannot do that.
+    /// Wakes up to `count` threads that sleep on this word: see [`Address::wake`].
+    pub fn wake(&self, count: u32) {
+        self.address().wake(count);
+    }
+
+    /// Wakes the thread that has slept longest on this word, and returns `true`.
+    ///
+    /// Returns `false`, and wakes no thread, if none sleeps or if the system would not report the
+    /// outcome. Only the futex of Linux reports it.
+    #[must_use]
+    pub fn try_wake_one(&self) -> bool {
+        futex::try_wake_one(&self.0)
+    }
+
+    /// Lets the threads that sleep on this word sleep on `other` instead: see
+    /// [`Address::move_sleepers`].
     #[must_use]
     pub fn move_sleepers(&self, other: &Self) -> bool {
-        requeue(&self.0, &other.0)
+        self.address().move_sleepers(&other.address())
     }
 
     /// Like [`wait`](Self::wait), but a call of [`wake_among`](Self::wake_among) ends the sleep
@@ -187,7 +262,7 @@ impl Word {
     /// Returns `true` if a wake-up ended the sleep. May also return `true` without a wake-up:
     /// seldom on Linux, often elsewhere.
     pub fn wait_among(&self, mask: u32, expected: u32, deadline: Option<Instant>) -> bool {
-        sleep::wait_among(&self.0, mask, expected, deadline)
+        futex::wait_among(&self.0, mask, expected, deadline)
     }
 
     /// Like [`wake`](Self::wake), but only for threads whose mask has a bit in common with this
@@ -196,7 +271,44 @@ impl Word {
     /// Returns whether a thread was woken. Only the futex of Linux reports that. Without the futex,
     /// the result is always `false`.
     pub fn wake_among(&self, mask: u32, count: u32) -> bool {
-        sleep::wake_among(&self.0, mask, count)
+        futex::wake_among(&self.0, mask, count)
+    }
+}
+
+/// The address of a [`Word`], under which the system finds the word's sleepers.
+///
+/// No method accesses the word. So an unlock can take the address, release the lock, and wake a
+/// waiter, although the next holder may have freed the lock by then. If another word has taken that
+/// place, its sleepers wake spuriously.
+#[derive(Debug)]
+pub struct Address(*const AtomicU32);
+
+impl Address {
+    /// Wakes up to `count` threads that sleep on the word. Unless `count` is 1, systems other than
+    /// Linux wake them all.
+    #[inline]
+    pub fn wake(&self, count: u32) {
+        sleep::wake(self.0, count);
+    }
+
+    /// Lets the threads that sleep on the word sleep on `other` instead. Returns `false` if the
+    /// system cannot do that.
+    #[must_use]
+    pub fn move_sleepers(&self, other: &Self) -> bool {
+        futex::requeue(self.0, other.0)
+    }
+
+    /// Wakes the threads that sleep in [`Word::wait`] with a deadline. Systems other than Linux
+    /// wake all sleepers.
+    pub fn wake_timed_sleepers(&self) {
+        futex::wake_timed(self.0);
+    }
+
+    /// Wakes all sleepers that were moved to the word. Costs nothing if the system cannot move any.
+    pub fn wake_moved_sleepers(&self) {
+        if cfg!(all(target_os = "linux", not(lockset_portable))) {
+            self.wake(u32::MAX);
+        }
     }
 }
 

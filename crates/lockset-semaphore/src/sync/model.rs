@@ -4,20 +4,20 @@ use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::sync::OnceLock;
 
+use lockset_sync::AtomicUsize;
+
 use super::checker;
 use checker::sync::MutexGuard;
 
 pub(crate) use checker::sync::atomic::AtomicUsize as Atomic;
 pub(crate) use checker::sync::{Condvar, Mutex as PlainMutex, MutexGuard as PlainGuard};
 
-/// An atomic with a const constructor. The constructor of loom's atomic is not const, so this type
-/// creates loom's atomic only at the first use. Loom requires that the creation happens before all
-/// other uses. So a test that runs under the checker has to use the semaphore once before it shares
-/// the semaphore with other threads.
+/// An atomic with a const constructor. The constructors of the checker's types are not const, so
+/// this type creates its atomic only at the first use.
 #[derive(Debug)]
 pub(crate) struct Word {
     initial: usize,
-    made: OnceLock<Atomic>,
+    made: OnceLock<AtomicUsize>,
 }
 
 impl Word {
@@ -25,8 +25,8 @@ impl Word {
         Self { initial: value, made: OnceLock::new() }
     }
 
-    fn atomic(&self) -> &Atomic {
-        self.made.get_or_init(|| Atomic::new(self.initial))
+    fn atomic(&self) -> &AtomicUsize {
+        self.made.get_or_init(|| AtomicUsize::new(self.initial))
     }
 
     pub(crate) fn load(&self, order: Ordering) -> usize {
@@ -34,7 +34,7 @@ impl Word {
     }
 
     pub(crate) fn store(&self, value: usize, order: Ordering) {
-        self.atomic().store(value, order);
+        self.atomic().swap(value, order);
     }
 
     /// Unlike on a real machine, this never fails spuriously.
@@ -93,7 +93,7 @@ pub(crate) fn spin_if_it_pays(_time: Duration, mut is_over: impl FnMut() -> bool
     lockset_sync::may_spin() && is_over()
 }
 
-/// Runs `touch`, which uses the atomics of a new value once, as [`Word`] requires.
+/// Runs `touch`, which uses the atomics of a new value once, as `explore` requires.
 pub(crate) fn before_sharing(touch: impl FnOnce()) {
     touch();
 }

@@ -34,7 +34,7 @@ pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -
         // them.
         None => unsafe { (calls.wait)(address, value, SIZE, flags) },
         // The call would refuse a timeout of zero.
-        Some(left) if left.is_zero() => return Waited::TimedOut,
+        Some(left) if left.is_zero() => return super::expired(word, expected),
         Some(left) => {
             // This is the clock of `Instant`.
             let clock = OS_CLOCK_MACH_ABSOLUTE_TIME;
@@ -46,33 +46,11 @@ pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -
     Waited::Woken
 }
 
-pub(super) fn wake(word: &AtomicU32, count: u32) {
+pub(super) fn wake(word: *const AtomicU32, count: u32) {
     let Some(calls) = &*CALLS else { return portable::wake(word, count) };
     let wake = if count == 1 { calls.wake_one } else { calls.wake_all };
     // SAFETY: the call uses the address only to find the sleepers. It fails if there are none.
-    unsafe { wake(word.as_ptr().cast(), SIZE, OS_SYNC_WAKE_BY_ADDRESS_NONE) };
-}
-
-/// There are no masks, so each sleeper has to assume that a wake-up was meant for it.
-pub(super) fn wait_among(
-    word: &AtomicU32,
-    mask: u32,
-    expected: u32,
-    deadline: Option<Instant>,
-) -> bool {
-    match &*CALLS {
-        Some(_) => wait(word, expected, deadline) == Waited::Woken,
-        None => portable::wait_among(word, mask, expected, deadline),
-    }
-}
-
-/// Wakes all sleepers of the word, because the system cannot choose among them.
-pub(super) fn wake_among(word: &AtomicU32, mask: u32, count: u32) -> bool {
-    if CALLS.is_none() {
-        return portable::wake_among(word, mask, count);
-    }
-    wake(word, u32::MAX);
-    false
+    unsafe { wake(word.cast_mut().cast(), SIZE, OS_SYNC_WAKE_BY_ADDRESS_NONE) };
 }
 
 const SIZE: usize = size_of::<AtomicU32>();

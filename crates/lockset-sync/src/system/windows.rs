@@ -21,7 +21,7 @@ use crate::Waited;
 pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -> Waited {
     let millis = match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
         None => INFINITE,
-        Some(left) if left.is_zero() => return Waited::TimedOut,
+        Some(left) if left.is_zero() => return super::expired(word, expected),
         Some(left) => left.as_nanos().div_ceil(1_000_000).min((INFINITE - 1).into()) as u32,
     };
     // SAFETY: both pointers lead to four aligned bytes that outlive the call, which only reads
@@ -32,24 +32,8 @@ pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -
     Waited::Woken
 }
 
-pub(super) fn wake(word: &AtomicU32, count: u32) {
+pub(super) fn wake(word: *const AtomicU32, count: u32) {
     let wake = if count == 1 { WakeByAddressSingle } else { WakeByAddressAll };
     // SAFETY: the call uses the address only to find the sleepers.
-    unsafe { wake(word.as_ptr().cast()) };
-}
-
-/// There are no masks, so each sleeper has to assume that a wake-up was meant for it.
-pub(super) fn wait_among(
-    word: &AtomicU32,
-    _mask: u32,
-    expected: u32,
-    deadline: Option<Instant>,
-) -> bool {
-    wait(word, expected, deadline) == Waited::Woken
-}
-
-/// Wakes all sleepers of the word, because the system cannot choose among them.
-pub(super) fn wake_among(word: &AtomicU32, _mask: u32, _count: u32) -> bool {
-    wake(word, u32::MAX);
-    false
+    unsafe { wake(word.cast()) };
 }

@@ -60,6 +60,24 @@ fn waking_without_sleepers_returns_false() {
 }
 
 #[test]
+fn a_changed_word_is_no_timeout_even_after_the_deadline() {
+    assert_eq!(Word::new(1).wait(0, Some(Instant::now())), Waited::Woken);
+}
+
+#[test]
+fn a_thread_with_a_deadline_is_woken_as_a_timed_sleeper() {
+    let word = Word::new(0);
+    thread::scope(|scope| {
+        let sleeper = scope.spawn(|| word.wait(0, far()));
+        while !sleeper.is_finished() {
+            word.address().wake_timed_sleepers();
+            thread::yield_now();
+        }
+        assert_eq!(sleeper.join().unwrap(), Waited::Woken);
+    });
+}
+
+#[test]
 fn a_park_after_an_unpark_returns_at_once() {
     let parker = Parker::new();
     parker.unpark();
