@@ -12,9 +12,10 @@
 //! *hot*. For about two milliseconds, each newcomer that finds the lock held then stays away, too,
 //! and yields its processor.
 //!
-//! **Turns.** A reader-writer lock has no count of sections. If its sections are short, every spin
-//! succeeds, so the running threads never sleep. A waiter that has lost its processor would get it
-//! back only after milliseconds. So a thread that waits every few microseconds yields now and then.
+//! **Turns.** If sections are short, every spin succeeds, so the running threads never sleep. A
+//! waiter that needs a processor would get one only after milliseconds. So a thread yields now and
+//! then: while it keeps overtaking a mutex's woken sleeper, and while it waits for reader-writer
+//! locks every few microseconds.
 
 use core::cell::Cell;
 use core::ptr;
@@ -43,6 +44,9 @@ const WAITS: u32 = few(128);
 /// The longest time that these waits may take. A thread that waits less often loses little by
 /// competing. And the lock may have been idle, so that it would seem faster in any trial.
 const LONGEST: Duration = Duration::from_millis(1);
+/// How long a thread overtakes woken sleepers before it yields. With more, the sleepers stall for
+/// longer. With less, threads yield more often while they hold another lock.
+const OVERTAKING: Duration = Duration::from_nanos(few(50_000) as u64);
 /// How many waits for reader-writer locks make a thread's turn.
 const TURN: u32 = few(16);
 /// A thread yields after a turn that was shorter than this.
@@ -124,6 +128,22 @@ fn give_way_by<U: Unlock>(held: &Word, pause: impl Fn(), give_processor: impl Fn
     let left = now();
     let away = Speed { sections: stay_away(), time: now() - left };
     away.exceeds(competing).then(|| held::with_heat(away.sections.saturating_mul(HOT_FOR)))
+}
+
+/// Records that the thread has overtaken a woken sleeper, and returns whether it should yield. A
+/// thread that does so only rarely never has to.
+pub(crate) fn has_overtaken_enough(now: Instant) -> bool {
+    local! {
+        /// When the thread began to overtake.
+        static BEGAN: Cell<Option<Instant>> = Cell::new(None)
+    }
+    let is_enough = |current: &Cell<Option<Instant>>| {
+        let began = current.get().unwrap_or(now);
+        let time = now - began;
+        current.set((time < OVERTAKING).then_some(began));
+        (OVERTAKING..4 * OVERTAKING).contains(&time)
+    };
+    BEGAN.try_with(is_enough).unwrap_or(false)
 }
 
 /// Counts a wait for a reader-writer lock, and yields at the end of a short turn. A wait with a
@@ -215,7 +235,7 @@ impl Speed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::unlock::{Exchange, Store};
+    use crate::unlock::{FetchAdd, Store};
 
     const LOCK: usize = 8;
     const OTHER: usize = 16;
@@ -234,14 +254,14 @@ mod tests {
     #[test]
     fn a_newcomer_yields_to_a_hot_lock_and_cools_it_if_sections_are_rare() {
         let hot = held::with_heat(10 * HOT_FOR);
-        assert_eq!(arrive::<Exchange>(hot, 11), (None, true));
-        assert_eq!(arrive::<Exchange>(hot, 3), (Some(held::with_heat(2 * HOT_FOR)), true));
-        assert_eq!(arrive::<Exchange>(hot, 1), (Some(HELD), false));
+        assert_eq!(arrive::<FetchAdd>(hot, 11), (None, true));
+        assert_eq!(arrive::<FetchAdd>(hot, 3), (Some(held::with_heat(2 * HOT_FOR)), true));
+        assert_eq!(arrive::<FetchAdd>(hot, 1), (Some(HELD), false));
     }
 
     #[test]
     fn a_newcomer_at_a_cold_lock_only_starts_a_count_that_has_stopped() {
-        assert_eq!(arrive::<Exchange>(HELD, 11), (None, false));
+        assert_eq!(arrive::<FetchAdd>(HELD, 11), (None, false));
         assert_eq!(arrive::<Store>(HELD, 11), (Some(held::COUNTING), false));
         assert_eq!(arrive::<Store>(held::COUNTING, 11), (None, false));
     }
@@ -271,6 +291,17 @@ mod tests {
         let first_trial = |lock| trials(GAP, lock)[0].0;
         assert_eq!(first_trial(|nth| if nth % 50 == 0 { LOCK } else { OTHER }), 150);
         assert_eq!(first_trial(|nth| if nth == 0 { LOCK } else { OTHER }), 3 * WAITS);
+    }
+
+    #[test]
+    fn a_thread_that_overtakes_yields_now_and_then_unless_it_does_so_rarely() {
+        let start = Instant::now();
+        let yields = |gap: Duration| -> Vec<u32> {
+            (0..12).filter(|nth| has_overtaken_enough(start + gap * *nth)).collect()
+        };
+        assert_eq!(yields(OVERTAKING / 5), [5, 11]);
+        assert_eq!(yields(3 * OVERTAKING), [1, 3, 5, 7, 9, 11]);
+        assert_eq!(yields(4 * OVERTAKING), []);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::collections::btree_map::{BTreeMap, Entry};
 
 use crate::ladder::ThreeState;
-use crate::mutex::stir;
+use crate::mutex::notify_cancel;
 use crate::sync::Word;
 use crate::{MutexGuardWith, MutexWith, Policy};
 
@@ -32,7 +32,7 @@ use crate::{MutexGuardWith, MutexWith, Policy};
 pub struct Cancel {
     /// The flag [`CANCELLED`], plus [`WAIT`] for each wait that has not ended.
     state: Word,
-    /// The words on which waiters with this switch may sleep, and the number of waiters on each.
+    /// The mutexes for which threads wait with this switch, and the number of waiters for each.
     waits: lock_api::Mutex<ThreeState, BTreeMap<Wait, usize>>,
 }
 
@@ -63,15 +63,15 @@ impl Cancel {
         self.state.fetch_or(CANCELLED, Release);
         loop {
             // A waiter that enters the list after this iteration sees the flag, which was set
-            // before the list was locked. For each waiter in the list, `stir` flips a bit of the
+            // before the list was locked. For each waiter in the list, `notify_cancel` changes the
             // word on which that waiter may sleep, and wakes the waiter. A waiter checks the flag
-            // after each read of the word, before it sleeps. But another cancellation may flip the
-            // bit back between that check and the sleep. Then the waiter sleeps although it is
-            // cancelled. So `stir` is repeated until no waiter is left.
-            self.waits.lock().keys().for_each(|Wait(word)| {
-                // SAFETY: Each `Waiting` borrows its word, and the last one removes the word from
-                // the list. The list is locked during this call, so the word is still borrowed.
-                stir(unsafe { word.as_ref() }, self);
+            // after each read of the word, before it sleeps. But another cancellation may change
+            // the word back between that check and the sleep. Then the waiter sleeps although it is
+            // cancelled. So the call is repeated until no waiter is left.
+            self.waits.lock().keys().for_each(|Wait(words)| {
+                // SAFETY: Each `Waiting` borrows its words, and the last one removes them from the
+                // list. The list is locked during this call, so the words are still borrowed.
+                notify_cancel(words.map(|word| unsafe { word.as_ref() }), self);
             });
             // Relaxed: the count of waits carries no data.
             match self.state.load(Relaxed) {
@@ -81,13 +81,13 @@ impl Cancel {
         }
     }
 
-    /// Adds `word`, on which the caller may sleep, to the list, for as long as the result lives.
-    pub(crate) fn register<'a>(&'a self, word: &'a Word) -> Waiting<'a> {
+    /// Adds the two words of a mutex to the list, for as long as the result lives.
+    pub(crate) fn register<'a>(&'a self, words: [&'a Word; 2]) -> Waiting<'a> {
         let mut waits = self.waits.lock();
-        *waits.entry(Wait(NonNull::from(word))).or_default() += 1;
+        *waits.entry(Wait(words.map(NonNull::from))).or_default() += 1;
         // Relaxed: the count of waits carries no data.
         self.state.fetch_add(WAIT, Relaxed);
-        Waiting { cancel: self, word }
+        Waiting { cancel: self, words }
     }
 }
 
@@ -115,24 +115,24 @@ impl<P: Policy, T: ?Sized> LockUnless<P, T> for MutexWith<P, T> {
     }
 }
 
-/// A word in the list. A [`Waiting`] borrows the word as long as the word is listed, so the pointer
-/// is valid.
+/// The words of a mutex in the list. A [`Waiting`] borrows them as long as they are listed, so the
+/// pointers are valid.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Wait(NonNull<Word>);
+struct Wait([NonNull<Word>; 2]);
 
-// SAFETY: A `Wait` stands for a `&Word`, which may be sent to any thread.
+// SAFETY: A `Wait` stands for two `&Word`, which may be sent to any thread.
 unsafe impl Send for Wait {}
 
-/// Keeps a word in the list. Dropping the last `Waiting` of a word removes that word.
+/// Keeps a mutex in the list. Dropping the last `Waiting` of a mutex removes it.
 pub(crate) struct Waiting<'a> {
     cancel: &'a Cancel,
-    word: &'a Word,
+    words: [&'a Word; 2],
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         let mut waits = self.cancel.waits.lock();
-        if let Entry::Occupied(mut waiters) = waits.entry(Wait(NonNull::from(self.word))) {
+        if let Entry::Occupied(mut waiters) = waits.entry(Wait(self.words.map(NonNull::from))) {
             *waiters.get_mut() -= 1;
             if *waiters.get() == 0 {
                 waiters.remove();
@@ -159,8 +159,8 @@ mod tests {
     fn a_word_is_listed_exactly_while_a_thread_waits_on_it() {
         let cancel = Cancel::new();
         let word = Word::new(0);
-        let first = cancel.register(&word);
-        drop(cancel.register(&word));
+        let first = cancel.register([&word; 2]);
+        drop(cancel.register([&word; 2]));
         assert_eq!(cancel.waits.lock().len(), 1);
         drop(first);
         assert_eq!(cancel.waits.lock().len(), 0);
@@ -172,7 +172,7 @@ mod tests {
         let cancel = Cancel::new();
         let word = Word::new(0);
         thread::scope(|scope| {
-            let _waiting = cancel.register(&word);
+            let _waiting = cancel.register([&word; 2]);
             let (send, receive) = mpsc::channel();
             let cancel = &cancel;
             scope.spawn(move || {

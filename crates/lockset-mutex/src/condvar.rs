@@ -4,24 +4,24 @@ use core::marker::PhantomData;
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::{Duration, Instant};
 
-use lock_api::{RawCondvarTimed, RawMutex as _};
+use lock_api::RawCondvarTimed;
 
 use crate::mutex::RawMutex;
-use crate::policy::{GuardMarker, Policy};
-use crate::sync::{Waited, Word};
+use crate::policy::Policy;
+use crate::sync::{Address, Waited, Word};
 
 /// The state behind [`Condvar`](crate::Condvar), in 8 bytes, for mutexes with the policy `P`.
 ///
-/// A waiter reads `sequence`, unlocks the mutex, and sleeps while `sequence` is unchanged. A
-/// notification changes `sequence` and wakes sleepers. `waiters` counts the waiters, and how many
-/// of them are *due*. A waiter is due if it will wake up without another notification. A
-/// notification makes a system call only if some waiter is not due yet. For example, if a producer
-/// queues ten items before the only consumer has woken up, only the first notification makes a
-/// system call.
+/// A waiter reads `sequence`, counts itself in `waiters`, unlocks the mutex, and sleeps while
+/// `sequence` is unchanged. A notification takes one waiter or all of them from the count, changes
+/// `sequence`, and wakes as many sleepers. If the count is 0, it makes no system call. For example,
+/// if a producer queues ten items before the only consumer has woken up, only the first
+/// notification makes a system call.
 ///
 /// A notifier often holds the mutex. If `notify_all` woke all sleepers at once, they would find the
-/// mutex locked, and fall asleep a second time. So on Linux it moves the sleepers to the word
-/// `waiters`, and wakes only one. That waiter wakes the others before it locks the mutex.
+/// mutex locked, and fall asleep a second time. So on Linux it moves the sleepers to the address of
+/// `waiters`, and wakes only one. That waiter wakes the others before it locks the mutex. If it has
+/// a low priority, it may delay them. So the notifier itself also wakes those that have a deadline.
 ///
 /// # Guarantees
 ///
@@ -39,6 +39,9 @@ use crate::sync::{Waited, Word};
 ///   does so among threads of equal priority. If you notify with the mutex locked, later waiters
 ///   cannot go to sleep before the wake-up, so the order does not matter.
 /// - Waiters may use different mutexes, although that is seldom useful.
+/// - Once a waiter has unlocked the mutex, it only passes the addresses of the two words to the
+///   system. So it writes nothing to a condition variable that its notifier has freed. As with
+///   std's, the system still reads `sequence` for a waiter that has not fallen asleep yet.
 ///
 /// # When not to use it
 ///
@@ -49,18 +52,15 @@ use crate::sync::{Waited, Word};
 /// # Invariants
 ///
 /// 1. A waiter reads `sequence`, then counts itself, then unlocks the mutex, then sleeps. A
-///    notifier updates the count, then changes `sequence`, then wakes. So each waiter that the
+///    notifier lowers the count, then changes `sequence`, then wakes. So each waiter that the
 ///    notifier has seen in the count is in one of three states: it is asleep, it is about to see
 ///    that `sequence` has changed, or it is already awake again.
-/// 2. The count of due waiters is never higher than the number of waiters that will leave their
-///    wait without another notification. Each increment of that count is followed by a wake-up. The
-///    wake-up goes to a waiter that is not yet leaving, if there is one. Every waiter that leaves
-///    decrements the count, whether it was due or not. So the count may be too low, which costs a
-///    system call.
-/// 3. So if all waiters are due, a notification has nothing to do.
-/// 4. A notifier moves sleepers, then sets the flag `MOVED`, then wakes one of them. A waiter that
-///    leaves clears the flag. If it was set, that waiter then wakes all moved sleepers. So none of
-///    them is forgotten, and no later waiter is woken with them.
+/// 2. Only notifiers lower the count, and they send a wake-up for each waiter that they remove. So
+///    the count is never lower than the number of waiters that need a notification.
+/// 3. A waiter that times out or wakes spuriously stays in the count. So each wait may cost one
+///    later notification a system call.
+/// 4. A notifier that moves sleepers wakes one of them, and every waiter wakes all moved sleepers
+///    after its sleep. So none of them is forgotten.
 ///
 /// `sequence` wraps around. A waiter could miss a notification only if `sequence` changed exactly
 /// 2³² times between the waiter's read and its sleep. Each change comes with a system call, so that
@@ -80,21 +80,11 @@ use crate::sync::{Waited, Word};
 ///
 /// Sleeping on a sequence number: U. Drepper, *Futexes Are Tricky* (2005), and Rust's standard
 /// library. futex(2) promises that one waiter does not receive both a timeout and a wake-up. The
-/// counting of due waiters and its proof are our own.
+/// counting of waiters and its proof are our own.
 #[derive(Debug)]
 pub struct RawCondvar<P: Policy> {
     sequence: Word,
-    /// How many threads wait, and how many of them are due:
-    ///
-    /// ```text
-    ///  31                 10   9    8     0
-    /// +---------------------+-----+--------+
-    /// |       WAITERS       |MOVED|  DUE   |
-    /// +---------------------+-----+--------+
-    /// ```
-    ///
-    /// [`owe_one`], [`owe_all`] and [`leave`] are the transitions of this word: pure functions from
-    /// one value to the next, without atomics. They return `None` if there is nothing to do.
+    /// How many waiters no notification has taken from this count yet.
     waiters: Word,
     policy: PhantomData<fn(P)>,
 }
@@ -104,7 +94,8 @@ pub struct RawCondvar<P: Policy> {
 // mutex again before it returns, and stores the new `Guard` in `guard`. Nothing unwinds between the
 // unlock and that store.
 unsafe impl<P: Policy> lock_api::RawCondvar for RawCondvar<P> {
-    const INIT: Self = Self { sequence: Word::new(0), waiters: Word::new(0), policy: PhantomData };
+    const INIT: Self =
+        Self { sequence: Word::for_waiting(0), waiters: Word::new(0), policy: PhantomData };
 
     type RawMutex = RawMutex<P>;
 
@@ -116,24 +107,22 @@ unsafe impl<P: Policy> lock_api::RawCondvar for RawCondvar<P> {
 
     #[inline]
     fn notify_one(&self) -> bool {
-        if self.change(owe_one).is_some() {
-            // Relaxed: see the notes above.
-            self.sequence.fetch_add(1, Relaxed);
-            self.sequence.wake(1);
+        if self.remove_waiters(1).is_some() {
+            self.advance().wake(1);
         }
         false
     }
 
     #[inline]
     fn notify_all(&self) -> usize {
-        if let Some(before) = self.change(owe_all) {
-            // Relaxed, both: see the notes above.
-            self.sequence.fetch_add(1, Relaxed);
-            if waiters(before) > 1 && self.sequence.move_sleepers(&self.waiters) {
-                self.waiters.fetch_or(MOVED, Relaxed);
-                self.waiters.wake(1);
+        if let Some(count) = self.remove_waiters(u32::MAX) {
+            let moved = self.waiters.address();
+            let sleepers = self.advance();
+            if count > 1 && sleepers.move_sleepers(&moved) {
+                moved.wake(1);
+                moved.wake_timed_sleepers();
             } else {
-                self.sequence.wake(u32::MAX);
+                sleepers.wake(u32::MAX);
             }
         }
         0
@@ -175,172 +164,57 @@ impl<P: Policy> RawCondvar<P> {
         // Relaxed: the Release increment below orders this load.
         let seen = self.sequence.load(Relaxed);
         // Release: see the notes on the type.
-        self.waiters.fetch_add(WAITER, Release);
-        // SAFETY: the caller holds the mutex, and the caller's `guard` is consumed here.
-        unsafe { mutex.unlock(core::mem::replace(guard, P::Guard::NEW)) };
-        let waited = self.sequence.wait(seen, deadline);
-        if self.change(leave).is_some_and(|before| before & MOVED != 0) {
-            self.waiters.wake(u32::MAX);
+        if self.waiters.fetch_add(1, Release) >= MOST {
+            // Relaxed, both: this only removes waiters that have left.
+            let _ = self.waiters.try_update(Relaxed, Relaxed, |count| Some(count.min(MOST)));
         }
+        let moved = self.waiters.address();
+        // SAFETY: the caller holds the mutex, and its `guard` is replaced below.
+        unsafe { mutex.unlock_without_yielding() };
+        let waited = self.sequence.wait(seen, deadline);
+        moved.wake_moved_sleepers();
         *guard = mutex.lock_after_wake_up();
         waited
     }
 
-    /// Applies `step` to `waiters`, and returns the old value; `None` if `step` had nothing to do.
+    /// Takes up to `most` waiters from the count. Returns the old count, or `None` if that is 0.
     #[inline]
-    fn change(&self, step: impl Fn(u32) -> Option<u32>) -> Option<u32> {
-        // Relaxed, here and for a failed exchange: the value is only a starting point.
-        let mut state = self.waiters.load(Relaxed);
-        while let Some(next) = step(state) {
-            // Acquire: needed when a waiter is counted as due; see the notes on the type.
-            match self.waiters.compare_exchange_weak(state, next, Acquire, Relaxed) {
-                Ok(_) => return Some(state),
-                Err(newer) => state = newer,
-            }
-        }
-        None
+    fn remove_waiters(&self, most: u32) -> Option<u32> {
+        let remove = |count: u32| (count > 0).then(|| count.saturating_sub(most));
+        // Acquire: see the notes on the type. Relaxed: a failed attempt learns only the value.
+        self.waiters.try_update(Acquire, Relaxed, remove).ok()
+    }
+
+    /// Changes `sequence`, and returns the address of its sleepers.
+    fn advance(&self) -> Address {
+        let address = self.sequence.address();
+        // Relaxed: see the notes on the type.
+        self.sequence.fetch_add(1, Relaxed);
+        address
     }
 }
 
-/// What one waiting thread adds to `waiters`. There is room for 2²² - 1 waiters, and Linux cannot
-/// have more threads.
-const WAITER: u32 = 1 << 10;
-/// Set while sleepers may have been moved to `waiters`: see invariant 4.
-const MOVED: u32 = 1 << 9;
-/// The most waiters that can be counted as due. If more waiters are due, notifications make system
-/// calls that are not needed.
-const MOST_DUE: u32 = MOVED - 1;
-
-const fn waiters(state: u32) -> u32 {
-    state / WAITER
-}
-
-const fn due(state: u32) -> u32 {
-    state % MOVED
-}
-
-/// Counts one more waiter as due to wake; `None` if all are due, or if there are none.
-fn owe_one(state: u32) -> Option<u32> {
-    let is_counted = u32::from(due(state) < MOST_DUE);
-    (due(state) < waiters(state)).then(|| state + is_counted)
-}
-
-/// Counts all waiters as due to wake; `None` if they are due already.
-fn owe_all(state: u32) -> Option<u32> {
-    let all = waiters(state);
-    (due(state) < all).then(|| state - due(state) + all.min(MOST_DUE))
-}
-
-/// Decrements the count of waiters, regardless of why the wait ended. Also decrements the count of
-/// due waiters, unless that count is zero, and clears `MOVED`.
-fn leave(state: u32) -> Option<u32> {
-    Some((state & !MOVED) - WAITER - u32::from(due(state) > 0))
-}
+/// The limit of the count, which would otherwise overflow if waits keep timing out. No system has
+/// that many threads.
+const MOST: u32 = 1 << 30;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use lock_api::{RawCondvar as _, RawMutex as _};
 
     use super::*;
+    use crate::Bounded;
 
-    /// The most threads that wait at once.
-    const THREADS: u32 = 4;
-
-    /// The word `waiters`, together with the actual state of the threads that it counts.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-    struct Situation {
-        state: u32,
-        waiting: u32,
-        /// How many of the waiting threads will leave without another notification.
-        certain: u32,
-    }
-
-    impl Situation {
-        fn next(self) -> Vec<Self> {
-            let Self { state, waiting, certain } = self;
-            let mut next = Vec::new();
-            if waiting < THREADS {
-                next.push(Self { state: state + WAITER, waiting: waiting + 1, ..self });
-            }
-            // On `None`, a notifier does nothing, so every waiter must be certain to leave.
-            match owe_one(state) {
-                Some(state) => next.push(Self { state, certain: waiting.min(certain + 1), ..self }),
-                None => assert_eq!(certain, waiting, "a notification is lost: {self:?}"),
-            }
-            match owe_all(state) {
-                Some(state) => next.push(Self { state, certain: waiting, ..self }),
-                None => assert_eq!(certain, waiting, "a notification is lost: {self:?}"),
-            }
-            let left =
-                |certain| leave(state).map(|state| Self { state, waiting: waiting - 1, certain });
-            if certain > 0 {
-                next.extend(left(certain - 1));
-            }
-            // Any other waiter may leave too, after a timeout or a spurious wake-up.
-            if certain < waiting {
-                next.extend(left(certain));
-            }
-            next
+    #[test]
+    fn the_count_does_not_overflow_however_many_waits_time_out() {
+        let mutex = RawMutex::<Bounded>::INIT;
+        let condvar = RawCondvar { waiters: Word::new(MOST - 1), ..RawCondvar::INIT };
+        let mut guard = mutex.lock();
+        for _ in 0..3 {
+            // SAFETY: this thread holds the mutex, and `guard` is its guard.
+            unsafe { condvar.wait_until(&mutex, &mut guard, &Instant::now()) };
+            // Relaxed: there is one thread.
+            assert_eq!(condvar.waiters.load(Relaxed), MOST);
         }
-    }
-
-    /// Walks through every state that a few waiters can reach.
-    #[test]
-    fn due_waiters_are_certain_to_leave() {
-        let mut seen = BTreeSet::new();
-        let mut new = vec![Situation { state: 0, waiting: 0, certain: 0 }];
-        while let Some(situation) = new.pop() {
-            if seen.insert(situation) {
-                assert_eq!(waiters(situation.state), situation.waiting, "{situation:?}");
-                assert!(due(situation.state) <= situation.certain, "{situation:?}");
-                new.extend(situation.next());
-            }
-        }
-        // The walk has reached every number of due waiters.
-        let is_seen = |due| seen.iter().any(|situation| situation.state == THREADS * WAITER + due);
-        assert!((0..=THREADS).all(is_seen));
-    }
-
-    #[test]
-    fn due_waiters_are_not_notified_again() {
-        assert_eq!(owe_one(0), None);
-        assert_eq!(owe_all(0), None);
-        let three = 3 * WAITER;
-        assert_eq!([0, 1, 2, 3].map(|due| owe_one(three + due)), {
-            [Some(three + 1), Some(three + 2), Some(three + 3), None]
-        });
-        assert_eq!([0, 1, 2, 3].map(|due| owe_all(three + due)), {
-            [Some(three + 3), Some(three + 3), Some(three + 3), None]
-        });
-    }
-
-    #[test]
-    fn a_waiter_that_leaves_lowers_the_count_of_due_waiters() {
-        assert_eq!(leave(3 * WAITER + 2), Some(2 * WAITER + 1));
-        assert_eq!(leave(3 * WAITER), Some(2 * WAITER));
-    }
-
-    #[test]
-    fn only_a_waiter_that_leaves_clears_the_flag_of_moved_sleepers() {
-        let state = 3 * WAITER + MOVED + 1;
-        assert_eq!(owe_one(state), Some(state + 1));
-        assert_eq!(owe_all(state), Some(state + 2));
-        assert_eq!(leave(state), Some(2 * WAITER));
-    }
-
-    #[test]
-    fn waiters_beyond_the_largest_count_are_notified() {
-        let many = (MOST_DUE + 2) * WAITER;
-        assert_eq!(owe_all(many), Some(many + MOST_DUE));
-        assert_eq!(owe_one(many + MOST_DUE - 1), Some(many + MOST_DUE));
-        assert_eq!(owe_one(many + MOST_DUE), Some(many + MOST_DUE));
-        assert_eq!(owe_all(many + MOST_DUE), Some(many + MOST_DUE));
-    }
-
-    #[test]
-    fn there_is_room_for_all_threads() {
-        let full = u32::MAX / WAITER * WAITER;
-        assert_eq!(waiters(full) + 1, 1 << 22);
-        assert_eq!(leave(full), Some(full - WAITER));
     }
 }

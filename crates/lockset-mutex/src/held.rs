@@ -13,9 +13,15 @@
 //! The lock is *hot* while the count is about to wrap around. Its *heat* is the number of sections
 //! until then. So a holder makes the lock hot by setting the count, and the lock cools by itself.
 //! A lock that counts all the way up is hot for no reason, until the next waiter cools it.
+//!
+//! The contender sleeps on this word, after it has set all bits: [`PARKED`]. The addition that
+//! unlocks returns that value and clears it, so an unlock needs no further access to the word.
 
 /// Set while a thread holds the lock.
 pub(crate) const HELD: u32 = 1;
+/// The word of a held lock whose unlock has to wake the contender. A count that gets here by itself
+/// costs one system call.
+pub(crate) const PARKED: u32 = u32::MAX;
 /// The unit of the count.
 const SECTION: u32 = 2;
 /// The highest heat. At 4 ns for a section, it lasts for two milliseconds.
@@ -29,7 +35,7 @@ pub(crate) const fn is_free(word: u32) -> bool {
 }
 
 /// Returns how many sections have ended between two values of the word. The result means nothing
-/// if a holder has set the count in between.
+/// if a thread has set the count in between.
 pub(crate) const fn sections(before: u32, after: u32) -> u32 {
     (after & !HELD).wrapping_sub(before & !HELD) / SECTION
 }
@@ -38,7 +44,8 @@ pub(crate) const fn sections(before: u32, after: u32) -> u32 {
 #[inline]
 pub(crate) const fn heat(word: u32) -> u32 {
     let left = sections(word, 0);
-    if left <= HOTTEST { left } else { 0 }
+    // The last count is that of `PARKED`.
+    if left > 1 && left <= HOTTEST { left } else { 0 }
 }
 
 /// Returns the word of a held lock with this heat, or with the highest possible heat.
@@ -71,7 +78,14 @@ mod tests {
     #[test]
     fn a_lock_cools_with_each_section_and_then_stays_cold() {
         let words = std::iter::successors(Some(with_heat(3)), |word| Some(next(*word)));
-        assert_eq!(words.map(heat).take(6).collect::<Vec<_>>(), [3, 2, 1, 0, 0, 0]);
+        assert_eq!(words.map(heat).take(6).collect::<Vec<_>>(), [3, 2, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_lock_with_a_parked_contender_is_held_and_cold_and_its_unlock_clears_the_mark() {
+        assert!(!is_free(PARKED));
+        assert_eq!(heat(PARKED), 0);
+        assert_eq!(next(PARKED), HELD);
     }
 
     #[test]

@@ -45,8 +45,9 @@
 //! Each mutex's module lists its size, atomic operations and guarantees. The page "Results" of the
 //! book (`docs/src/results.md`) compares the speed and fairness of all stages.
 //!
-//! In programs, use [`Mutex`](crate::Mutex). Stage 12 is an experiment behind the feature
-//! `asymmetric`.
+//! In programs, use [`Mutex`](crate::Mutex). Unlike that, a stage may use its memory after the
+//! release, so it has to outlive each call that unlocks it. Stage 12 is an experiment behind the
+//! feature `asymmetric`.
 //!
 //! The macro [`for_each_stage!`](crate::for_each_stage) lists the mutexes. Through this list, every
 //! stage gets the same model checks (`tests/loom/ladder.rs`), the same tests

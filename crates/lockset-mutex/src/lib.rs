@@ -34,6 +34,7 @@
 //! | serve threads strictly in order | [`FairMutex`]: [`MutexWith`], with the policy [`Fifo`] |
 //! | change who may overtake a waiter, or how a mutex is unlocked | [`MutexWith`], with another [`Policy`] |
 //! | send a guard to another thread | [`MutexWith`], with the policy [`Sendable`] |
+//! | check your own code with loom | the feature `loom`, and the compiler flag `--cfg lockset_loom` |
 //! | count how often threads wait | [`MutexWith`], with the policy [`Counted`] |
 //! | learn how mutexes work | [`ladder`]: twelve simpler mutexes, and three reader-writer locks |
 //!
@@ -43,24 +44,27 @@
 //!   Between machines, use `lockset-remote`.
 //! - It does not serve waiters in order, because handing the lock to a sleeping thread costs a
 //!   thread switch each time. The policy [`Fifo`] serves them in order, at that price.
-//! - Only Linux can wake a chosen sleeper. On other systems, sleepers compete when they are woken,
-//!   so no policy keeps an order among them, or bounds how often one of them loses.
+//! - On systems other than Linux, a new waiter may take the place of a sleeper that is being woken.
+//!   So no policy keeps an order among the sleepers there, or bounds how often one of them loses.
 //! - On macOS, the first wait looks up system functions. It may allocate, and a child that is forked
 //!   at that moment cannot wait for a lock.
 //! - Do not hold it across an `.await`: another task that waits for the lock blocks its thread.
 //!   That stops all tasks of the thread, perhaps including the task that holds the lock.
 //! - A panic of the holder releases the lock, and may leave the data half changed.
-//! - At most 2¹⁹ threads may wait for one mutex.
+//! - At most 2²⁰ threads may wait for one mutex.
+//! - With the policy [`Asymmetric`], and in the [`ladder`], an unlock may use the lock after it has
+//!   released it. So such a lock has to outlive each call that unlocks it. Safe code ensures that.
 //! - A forked child can use a mutex, unless a thread other than the forking one held it. It cannot
 //!   use an [`RwLock`] or a [`Cancel`] with which another thread was waiting. Nor can two copies of
 //!   this crate, such as those of a program and its plug-in, share a lock in the child.
 //!
 //! # How it works
 //!
-//! Locking and unlocking take one atomic exchange each, and no system call unless a thread waits.
-//! One waiter at a time stays awake, and the others sleep. Running threads may overtake a waiter
-//! until it is the one that is awake. Then the lock is reserved for that waiter. [`RawMutex`] has
-//! the invariants.
+//! Locking and unlocking take one atomic read-modify-write each, and no system call unless a thread
+//! waits. One waiter at a time stays awake, and the others sleep. Running threads may overtake a
+//! waiter until it is the one that is awake. Then the lock is reserved for that waiter. A thread
+//! that keeps overtaking a woken waiter yields its processor after an unlock, every 50 µs.
+//! [`RawMutex`] has the invariants.
 //!
 //! Small tests, called models, run the shipped code under the model checker loom. Loom explores
 //! every interleaving of two threads that lock once. In larger models, it explores only the
@@ -109,7 +113,9 @@ pub use thread_id::RawThreadId;
 /// an `.await`.
 ///
 /// On Linux and Windows, it does not allocate, so a global allocator can use it. It also works
-/// across a fork, and with real-time priorities.
+/// across a fork, and with real-time priorities. An unlock does not touch the mutex after it has
+/// released it. So unsafe code may free the mutex as soon as the last user has held it, as the
+/// latch of a thread pool does.
 ///
 /// This is [`lock_api::Mutex`] over [`RawMutex`], so it has the methods of parking_lot's `Mutex`.
 /// It also implements [`Lock`](lockset_api::Lock).
@@ -254,8 +260,8 @@ pub type MutexGuardWith<'a, P, T> = lock_api::MutexGuard<'a, RawMutex<P>, T>;
 /// A condition variable: waits for a change that another thread makes under a [`Mutex`].
 ///
 /// Wait in a loop, or use `wait_while`. Notify after the change; the mutex may be locked or
-/// unlocked at that time. A notification without waiters is nearly free. [`RawCondvar`] has the
-/// details.
+/// unlocked at that time. A notification without waiters is nearly free, except after a wait that
+/// has timed out. [`RawCondvar`] has the details.
 ///
 /// ```
 /// use lockset::{Condvar, Mutex};
@@ -283,7 +289,8 @@ pub type CondvarWith<P> = lock_api::Condvar<RawCondvar<P>>;
 /// Neither side starves: a waiting writer keeps new readers out, and a waiting reader keeps new
 /// writers out. So a thread that holds a read guard must not read again: if a writer arrives in
 /// between, each of the two threads waits for the other. While an upgradable reader holds the lock,
-/// a waiting writer does not keep readers out yet. A panic releases the lock.
+/// a waiting writer does not keep readers out yet. A panic releases the lock. As with a [`Mutex`],
+/// an unlock does not touch the lock after it has released it.
 ///
 /// This is lock_api's generic lock over [`RawRwLock`], so it has the methods of parking_lot's
 /// `RwLock`. It also implements [`SharedLock`](lockset_api::SharedLock).

@@ -2,58 +2,48 @@
 
 use core::marker::PhantomData;
 use core::ptr;
-use core::sync::atomic::Ordering::{self, Acquire, Relaxed, Release};
+use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::{Duration, Instant};
 
 use lock_api::{RawMutex as _, RawMutexFair, RawMutexTimed};
 
 use crate::backoff::{self, Spin, Yielding};
 use crate::cancel::Cancel;
-use crate::held::{self, HELD};
+use crate::held::{self, HELD, PARKED};
 use crate::policy::{Counters, Fairness, GuardMarker, Policy};
-use crate::sync::{Word, generation, has_passed};
+use crate::sync::{Word, generation, has_passed, now, step_aside};
 use crate::unlock::Unlock;
-use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER};
+use crate::waiters::{self, RESERVED, Role, WAKING};
 
 /// The state behind [`Mutex`](crate::Mutex), in 8 bytes. [`Policy`] describes the choices for `P`.
 ///
-/// One word says whether the lock is held, and the second word says who waits. A thread that finds
-/// the lock held spins for a moment and then announces itself in the second word. The first waiter
-/// becomes the **contender**, which waits awake; all others sleep. When the contender gets the
-/// lock, the *role* of contender becomes vacant. The next unlock offers the role to the sleeper
-/// that has waited longest: the unlock sets the flag `TOKEN` and wakes that sleeper, which takes
-/// the role by picking up the token. So at most one wake-up is under way at a time, and most
-/// unlocks of a busy lock wake no thread.
+/// The word `held` says whether the lock is held, and the word `waiters` says who waits. A thread
+/// that finds the lock held spins for a moment, and then announces itself in `waiters`. The first
+/// waiter is the **contender**. It reserves the lock, spins, and sleeps on `held` if the wait is
+/// long. All other waiters are **sleepers**, and sleep on `waiters`. When the contender has had the
+/// lock, its unlock wakes the sleeper that has waited longest, which takes over as the contender.
+/// So at most one wake-up is under way at a time, and most unlocks of a busy lock wake no thread.
 ///
-/// Any running thread may take a free lock, which keeps the lock busy while a sleeper wakes up. A
-/// contender has been overtaken for long enough, so it reserves the lock for itself.
-///
-/// If critical sections are so short that one thread alone gets more done than several, a newcomer
-/// first stays away for a moment. `backoff.rs` decides that, and how long a thread spins.
+/// Any running thread may take a free lock that is not reserved. That keeps the lock busy while a
+/// sleeper wakes up. `backoff.rs` decides how long a thread spins, and when it yields.
 ///
 /// Invariants:
-/// 1. The bit `HELD` of `held` is set exactly while a thread holds the lock: only the exchange that
-///    sets the bit takes the lock. Only the holder changes the other bits.
-/// 2. `waiters` is 0 exactly while no thread has announced itself. It counts the sleepers (threads
-///    that sleep or are about to, except the contender). While `TOKEN` is set, the count omits the
-///    sleeper that will pick up the token.
-/// 3. At most one thread has the role. While `TOKEN` is set, no thread has the role yet.
-/// 4. There may be sleepers while there is neither a contender nor a token, but only until the last
-///    contender has unlocked and has then read `waiters`. That thread sees that the role is vacant,
-///    because it left the role itself. So no sleeper is forgotten.
-/// 5. While `TOKEN` is set, a sleeper is going to pick up the token: the thread that was woken for
-///    it, or that is about to be woken. If no thread was asleep, the token is marked as `STRAY`,
-///    and the next sleeper that reads `waiters` picks it up. Once the mark is set, no thread falls
-///    asleep without having read it.
-/// 6. The contender sets `NAPPING`, *then* reads that the lock is held, and only then falls asleep.
-///    It stays awake if `waiters` has changed in the meantime. So a holder that unlocks later sees
-///    `NAPPING` (`Unlock` explains how).
-/// 7. `RESERVED` is set only while a thread has the role, or while `TOKEN` is set. `RESERVED` is
-///    cleared when the contender leaves the role. So the lock is never reserved without a contender
-///    to take it. A newcomer that takes a reserved lock unlocks it again, without a section.
-/// 8. A contender that gives up passes its role on to the next sleeper. A sleeper that was woken
-///    for the role picks up the token first, even if its deadline has passed or its wait is
-///    cancelled. The reservation is not passed on, because it was made for the old contender.
+/// 1. The bit `HELD` is set exactly while a thread holds the lock: only the `fetch_or` that sets
+///    the bit takes the lock.
+/// 2. The release is an unlock's last access to the lock's memory, except with the policy
+///    [`Asymmetric`](crate::Asymmetric). Afterwards, the unlock only passes an address to the
+///    kernel. So the next holder may free the lock at once.
+/// 3. `waiters` is 0 exactly while no thread has announced itself. It counts the sleepers.
+/// 4. There is at most one contender, and none while `WAKING` is set.
+/// 5. Sleepers have neither a contender nor `WAKING` only until the last contender unlocks. Its
+///    unlock sees that, and wakes a sleeper. A contender that gives up wakes a sleeper at once.
+/// 6. While `WAKING` is set, a sleeper is going to take over: the one that was woken, or any
+///    sleeper if `MISSED` is set. It does so even if its deadline has passed or its wait is
+///    cancelled.
+/// 7. The contender sleeps only while `held` is `PARKED`. A thread that changes this value wakes
+///    it.
+/// 8. `RESERVED` is set only while there is a contender, or while `WAKING` is set. A newcomer that
+///    takes a reserved lock unlocks it again, without a section.
 /// 9. `waiters` names the *generation* of the process whose threads it describes. A forked child
 ///    has another generation, and treats an inherited value like 0. So a child never waits for a
 ///    thread that exists only in its parent. Generations repeat after 128 nested forks, and a child
@@ -62,18 +52,16 @@ use crate::waiters::{self, CONTENDER, NAPPING, Place, RESERVED, SLEEPER};
 /// # Notes about memory ordering
 ///
 /// The lock promises one happens-before edge: what a holder did before it unlocked happens before
-/// what the next holder does. The Release half is `Unlock::open`, and the Acquire half is the
-/// exchange in `take`. Plain reads of `held` only decide whether to try.
+/// what the next holder does. The Release half is `Unlock::release`, and the Acquire half is the
+/// `fetch_or` in `take`. Plain reads of `held` only decide whether to try.
 ///
-/// `waiters` carries no data, so its orderings are Relaxed. Each change of `waiters` is an
-/// exchange, so no change is based on an old value. A thread that reads the word again sees its own
-/// change or a later change. Invariants 2 to 5 and 7 to 9 rely on nothing else. Invariant 6 relies
-/// on `Unlock`, which orders both words on both sides. The read of `waiters` in `lock` may be
-/// stale, which lets one more thread overtake.
+/// `waiters` carries no data, so its orderings are Relaxed. Each change is a read-modify-write, so
+/// no change is based on an old value. The reads in `lock` and `unlock` may be stale. That lets one
+/// more thread overtake, but a holder always sees its own change (invariant 5).
 ///
-/// One change of `waiters` does need an order: `stir` announces a cancellation by a Release. A
-/// thread that is about to sleep performs the matching Acquire when it announces itself, reads
-/// `waiters`, or sets `NAPPING`. The thread checks for the cancellation only after that Acquire.
+/// A cancellation does need an order: `notify_cancel` changes both words with Release. A waiter
+/// reads or changes the word on which it will sleep with Acquire, and only then checks for a
+/// cancellation.
 ///
 /// # Sources
 ///
@@ -88,7 +76,7 @@ pub struct RawMutex<P: Policy> {
     policy: PhantomData<fn(P)>,
 }
 
-// SAFETY: Invariant 1 is mutual exclusion: only the thread whose exchange set `HELD` returns a
+// SAFETY: Invariant 1 is mutual exclusion: only the thread whose `fetch_or` set `HELD` returns a
 // `P::Guard`. Only `unlock` and `unlock_fair`, which consume that guard, clear the bit again. The
 // orderings are those of the notes above. A locked mutex may be moved or dropped: its two words own
 // nothing, and no thread waits then, since a waiter would borrow the mutex. No method unwinds
@@ -100,11 +88,17 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
 
     #[inline]
     fn lock(&self) -> P::Guard {
-        // The exchange comes first. A read before it would fetch the cache line from another
+        if P::FAIRNESS.is_strict() {
+            if !self.take_unless_reserved() {
+                self.lock_slow(Limit::NEVER);
+            }
+            return P::Guard::NEW;
+        }
+        // The `fetch_or` comes first. A read before it would fetch the cache line from another
         // processor twice: once to share it, and once to own it.
-        if P::FAIRNESS.is_strict() && self.is_owed() || !self.take() {
-            self.lock_contended(Limit::NEVER);
-        } else if !P::FAIRNESS.is_strict() && self.is_owed() {
+        if !self.take() {
+            self.lock_slow(Limit::NEVER);
+        } else if self.is_reserved() {
             self.give_back_and_wait();
         }
         P::Guard::NEW
@@ -112,25 +106,17 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
 
     #[inline]
     fn try_lock(&self) -> Option<P::Guard> {
-        if self.is_owed() && !self.forget_inherited_waiters() {
+        if self.is_reserved() && !self.forget_inherited_waiters() {
             return None;
         }
         self.take().then_some(P::Guard::NEW)
     }
 
     // SAFETY: the caller owns the acquisition that `_guard` stands for, so the lock is held, and no
-    // other thread frees it before this call does. The words are borrowed until this returns.
+    // other thread releases it before this call does.
     #[inline]
     unsafe fn unlock(&self, _guard: P::Guard) {
-        if P::FAIRNESS.is_strict() && self.waiters.load(Relaxed) != 0 {
-            return self.hand_over();
-        }
-        P::Unlock::open(&self.held);
-        // Relaxed: `open` keeps this load from moving before the unlock.
-        let state = self.waiters.load(Relaxed);
-        if waiters::needs_attention(state) {
-            self.attend(state);
-        }
+        self.unlock_with(Yielding::Allowed);
     }
 
     fn is_locked(&self) -> bool {
@@ -138,7 +124,7 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
     }
 }
 
-// SAFETY: As `RawMutex` above; `hand_over` frees the lock exactly once.
+// SAFETY: As `RawMutex` above; `hand_over` releases the lock exactly once.
 unsafe impl<P: Policy> RawMutexFair for RawMutex<P> {
     // SAFETY: as `unlock`.
     unsafe fn unlock_fair(&self, _guard: P::Guard) {
@@ -153,7 +139,7 @@ unsafe impl<P: Policy> RawMutexTimed for RawMutex<P> {
 
     fn try_lock_for(&self, timeout: Duration) -> Option<P::Guard> {
         // The clock is read only if the thread has to wait.
-        if self.take_unless_owed() {
+        if self.take_unless_reserved() {
             return Some(P::Guard::NEW);
         }
         match Instant::now().checked_add(timeout) {
@@ -164,7 +150,7 @@ unsafe impl<P: Policy> RawMutexTimed for RawMutex<P> {
     }
 
     fn try_lock_until(&self, deadline: Instant) -> Option<P::Guard> {
-        let taken = self.take_unless_owed() || self.lock_contended(Limit::deadline(deadline));
+        let taken = self.take_unless_reserved() || self.lock_slow(Limit::deadline(deadline));
         taken.then_some(P::Guard::NEW)
     }
 }
@@ -174,7 +160,7 @@ impl<P: Policy> RawMutex<P> {
     pub(crate) const fn with_words(held: u32, waiters: u32) -> Self {
         Self {
             held: Word::new(held),
-            waiters: Word::new(waiters),
+            waiters: Word::for_waiting(waiters),
             counters: P::Counters::NEW,
             policy: PhantomData,
         }
@@ -187,8 +173,8 @@ impl<P: Policy> RawMutex<P> {
         if guard.is_some() || cancel.is_cancelled() {
             return guard;
         }
-        let waiting = cancel.register(&self.waiters);
-        let taken = self.lock_contended(Limit::cancel(cancel));
+        let waiting = cancel.register([&self.held, &self.waiters]);
+        let taken = self.lock_slow(Limit::cancel(cancel));
         drop(waiting);
         taken.then_some(P::Guard::NEW)
     }
@@ -196,7 +182,7 @@ impl<P: Policy> RawMutex<P> {
     /// Locks the mutex after a wait on a condition variable. The thread spins only briefly: if the
     /// notifier still holds the lock, this thread has probably taken its processor.
     pub(crate) fn lock_after_wake_up(&self) -> P::Guard {
-        if !self.take_unless_owed() {
+        if !self.take_unless_reserved() {
             let began = self.counters.wait_begins();
             if !self.spin(Spin::BRIEF) {
                 // Without a limit, the wait ends only with the lock.
@@ -207,21 +193,35 @@ impl<P: Policy> RawMutex<P> {
         P::Guard::NEW
     }
 
+    /// Unlocks for a caller that is about to sleep, or that has just acquired another lock.
+    ///
+    /// # Safety
+    ///
+    /// The caller holds the lock, and gives up its guard.
+    pub(crate) unsafe fn unlock_without_yielding(&self) {
+        self.unlock_with(Yielding::Forbidden);
+    }
+
     pub(crate) fn counters(&self) -> &P::Counters {
         &self.counters
     }
 
-    /// Takes the lock if it is free and not owed to a waiter.
     #[inline]
-    fn take_unless_owed(&self) -> bool {
-        !self.is_owed() && self.take()
+    fn take(&self) -> bool {
+        held::is_free(self.held.fetch_or(HELD, Acquire))
     }
 
     #[inline]
-    fn is_owed(&self) -> bool {
-        let owed = if P::FAIRNESS.is_strict() { u32::MAX } else { RESERVED };
+    fn take_unless_reserved(&self) -> bool {
+        !self.is_reserved() && self.take()
+    }
+
+    /// Returns whether a newcomer has to leave the lock to a waiter.
+    #[inline]
+    fn is_reserved(&self) -> bool {
+        let reasons = if P::FAIRNESS.is_strict() { u32::MAX } else { RESERVED };
         // Relaxed: it only decides whether to try; see the notes above.
-        self.waiters.load(Relaxed) & owed != 0
+        self.waiters.load(Relaxed) & reasons != 0
     }
 
     /// Clears `waiters` if the lock is free, and only threads of a parent process wait for it.
@@ -229,12 +229,13 @@ impl<P: Policy> RawMutex<P> {
     #[cold]
     fn forget_inherited_waiters(&self) -> bool {
         let forget = |state| waiters::is_inherited(state, generation()).then_some(0);
-        !self.is_locked() && self.change(forget).is_some()
+        !self.is_locked() && self.update(forget).is_some()
     }
 
-    #[inline]
-    fn take(&self) -> bool {
-        held::is_free(self.held.fetch_or(HELD, Acquire))
+    /// Applies `step` to `waiters` and returns the old value; `None` if `step` returns `None`.
+    fn update(&self, step: impl Fn(u32) -> Option<u32>) -> Option<u32> {
+        // Relaxed, both: see the notes on the type.
+        self.waiters.try_update(Relaxed, Relaxed, step).ok()
     }
 }
 
@@ -242,7 +243,7 @@ impl<P: Policy> RawMutex<P> {
 impl<P: Policy> RawMutex<P> {
     /// Waits for the lock; returns `false` if the limit came first.
     #[cold]
-    fn lock_contended(&self, limit: Limit<'_>) -> bool {
+    fn lock_slow(&self, limit: Limit<'_>) -> bool {
         let began = self.counters.wait_begins();
         let taken = if P::FAIRNESS.is_strict() {
             self.wait(limit, Spin::LONG).is_ok()
@@ -259,9 +260,8 @@ impl<P: Policy> RawMutex<P> {
     /// The wait takes no reserved lock, so each thread delays the contender only once.
     #[cold]
     fn give_back_and_wait(&self) {
-        // SAFETY: this thread has taken the lock, and has not made a guard for that acquisition.
-        unsafe { self.unlock(P::Guard::NEW) };
-        self.lock_contended(Limit::NEVER);
+        self.release(Yielding::Forbidden);
+        self.lock_slow(Limit::NEVER);
     }
 
     /// Waits as a newcomer that may overtake the waiters, and then as one of them.
@@ -270,12 +270,11 @@ impl<P: Policy> RawMutex<P> {
         // Relaxed: it only decides how to wait.
         let all_sleep = || waiters::all_sleep(self.waiters.load(Relaxed));
         let taken = self.spin(Spin::BRIEF)
-            || all_sleep() && self.spin(Spin::LONG)
+            || (all_sleep() && self.spin(Spin::LONG))
             || self.wait(limit, Spin::LONG).is_ok();
         if taken && let Some(word) = new_word {
-            // Relaxed: the lock stays held. An exchange, unlike a store, passes the Release of a
-            // contender's `look` on to the unlock.
-            self.held.swap(word, Relaxed);
+            // Relaxed, both: the lock stays held.
+            let _ = self.held.try_update(Relaxed, Relaxed, |old| (old != PARKED).then_some(word));
         }
         taken
     }
@@ -283,7 +282,7 @@ impl<P: Policy> RawMutex<P> {
     /// Tries to take the lock for a moment, without announcing the thread.
     fn spin(&self, mut spin: Spin) -> bool {
         while spin.pause(&self.counters) {
-            if !self.is_locked() && self.take_unless_owed() {
+            if !self.is_locked() && self.take_unless_reserved() {
                 return true;
             }
         }
@@ -293,33 +292,25 @@ impl<P: Policy> RawMutex<P> {
     /// Announces the thread, and waits for the lock. As the contender, the thread may `spin`.
     fn wait(&self, limit: Limit<'_>, spin: Spin) -> Result<(), GaveUp> {
         let generation = generation();
-        // Relaxed: the exchange below detects a stale value.
-        let mut state = self.waiters.load(Relaxed);
-        loop {
-            let own = waiters::adopt(state, generation);
-            let (next, place) = waiters::announce(own);
-            // Acquire: a sleeper may fall asleep without reading the word again, so this exchange
-            // has to see an earlier `stir`. Relaxed: a failed exchange learns only the value.
-            match self.waiters.compare_exchange_weak(state, next, Acquire, Relaxed) {
-                Err(newer) => state = newer,
-                Ok(_) if place == Place::Contender => break,
-                Ok(_) => {
-                    self.sleep(next, limit)?;
-                    break;
-                }
-            }
+        let announce = |state| waiters::announce(waiters::adopt(state, generation));
+        // Acquire: a sleeper may fall asleep without reading the word again, so it has to see an
+        // earlier cancellation here. Relaxed: a failed attempt learns only the value.
+        let (Ok(before) | Err(before)) =
+            self.waiters.try_update(Acquire, Relaxed, |state| Some(announce(state).0));
+        if let (state, Role::Sleeper) = announce(before) {
+            self.sleep(state, limit)?;
         }
         self.contend(limit, spin)
     }
 
-    /// Sleeps until this thread gets the role of the contender. `state` is the value that its
+    /// Sleeps until this thread takes over as the contender. `state` is the value that its
     /// announcement stored.
     fn sleep(&self, mut state: u32, limit: Limit<'_>) -> Result<(), GaveUp> {
-        let mut is_called = false;
+        let mut was_woken = false;
         loop {
             let step = match state {
-                _ if waiters::may_pick_up(state, is_called) => {
-                    Some((waiters::pick_up(state), Ok(())))
+                _ if waiters::may_take_over(state, was_woken) => {
+                    Some((waiters::take_over(state), Ok(())))
                 }
                 _ if limit.is_over() => Some((waiters::withdraw(state), Err(GaveUp))),
                 _ => None,
@@ -331,24 +322,24 @@ impl<P: Policy> RawMutex<P> {
                 }
             } else {
                 self.counters.parked();
-                is_called = self.waiters.wait_among(limit.mask(), state, limit.deadline);
+                was_woken = self.waiters.wait_among(mask_of(limit.cancel), state, limit.deadline);
             }
-            // Acquire: a thread that sees the change by `stir` also sees the cancellation.
+            // Acquire: a thread that sees the change by `notify_cancel` also sees the cancellation.
             state = self.waiters.load(Acquire);
         }
     }
 
     /// Waits as the contender, mostly awake, until this thread has taken the lock.
-    fn contend(&self, limit: Limit<'_>, before_nap: Spin) -> Result<(), GaveUp> {
-        let mut spin = before_nap;
+    fn contend(&self, limit: Limit<'_>, before_parking: Spin) -> Result<(), GaveUp> {
+        let mut spin = before_parking;
         let mut has_to_reserve = P::FAIRNESS == Fairness::Bounded;
         loop {
             if !self.is_locked() && self.take() {
-                self.change(|state| Some(waiters::leave(state)));
+                self.update(|state| Some(waiters::leave(state)));
                 return Ok(());
             }
             if limit.is_over() {
-                self.resign();
+                self.give_up();
                 return Err(GaveUp);
             }
             if has_to_reserve {
@@ -356,135 +347,142 @@ impl<P: Policy> RawMutex<P> {
                 self.waiters.fetch_or(RESERVED, Relaxed);
                 has_to_reserve = false;
             } else if !spin.pause(&self.counters) {
-                self.nap(limit);
-                spin = before_nap;
+                self.park(limit);
+                spin = before_parking;
             }
         }
     }
 
-    /// Puts the contender to sleep until the next unlock.
-    fn nap(&self, limit: Limit<'_>) {
-        // Acquire: if `stir` has run just before, the check below sees the cancellation.
-        let state = self.waiters.fetch_or(NAPPING, Acquire) | NAPPING;
-        if limit.is_over() {
-            return;
-        }
-        match P::Unlock::look(&self.held) {
-            Some(word) if !held::is_free(word) => {
+    /// Puts the contender to sleep until the next release.
+    fn park(&self, limit: Limit<'_>) {
+        match P::Unlock::mark_parked(&self.held) {
+            // `notify_cancel` may have run just before the mark was set.
+            Some(word) if held::is_free(word) || limit.is_over() => {}
+            Some(_) => {
                 self.counters.parked();
-                self.waiters.wait_among(Role::Contender as u32, state, limit.deadline);
+                self.held.wait(PARKED, limit.deadline);
             }
-            Some(_) => {}
-            // An unlock may have missed this thread, which would then sleep forever.
-            None => self.waiters.doze(state),
+            // Relaxed: the sleep ends by itself.
+            None => self.held.doze(self.held.load(Relaxed) | HELD),
         }
     }
 
-    /// Ends the contender's wait without the lock.
-    fn resign(&self) {
-        let before = self.change(|state| Some(waiters::resign(state)));
-        if before.is_some_and(|state| state >= SLEEPER) {
-            self.call_sleeper();
+    /// Ends the contender's wait without the lock, and lets a sleeper take over.
+    fn give_up(&self) {
+        let before = self.update(|state| Some(waiters::begin_wake_up(waiters::leave(state))));
+        if before.map(waiters::leave).is_some_and(waiters::needs_contender) {
+            self.wake_sleeper();
         }
     }
 }
 
-// Unlocking while threads wait.
+// Unlocking. Only an `Asymmetric` mutex may use `self` after the release: see invariant 2.
 impl<P: Policy> RawMutex<P> {
-    /// Frees the lock and reserves it for a waiter, if there is one.
-    fn hand_over(&self) {
-        let reserved = self.change(|state| match state {
-            _ if state & CONTENDER != 0 => Some(state | RESERVED),
-            _ if state >= SLEEPER => Some(waiters::appoint(state) | RESERVED),
-            _ => None,
-        });
-        P::Unlock::open(&self.held);
-        if reserved.is_some_and(waiters::role_is_vacant) {
-            self.call_sleeper();
+    #[inline]
+    fn unlock_with(&self, yielding: Yielding) {
+        if !P::Unlock::IS_LAST_ACCESS && !P::FAIRNESS.is_strict() {
+            return self.release(yielding);
         }
-        // Relaxed: as in `unlock`.
-        let state = self.waiters.load(Relaxed);
-        if waiters::needs_attention(state) {
-            self.attend(state);
-        }
-    }
-
-    /// Serves the waiters after an unlock. Another thread may have taken the lock already.
-    #[cold]
-    fn attend(&self, state: u32) {
-        if state & NAPPING != 0 {
-            // Relaxed: see the notes on the type.
-            if self.waiters.fetch_and(!NAPPING, Relaxed) & NAPPING != 0 {
-                self.waiters.wake_among(Role::Contender as u32, 1);
-            }
-        } else {
-            let appoint = |state| waiters::role_is_vacant(state).then(|| waiters::appoint(state));
-            if self.change(appoint).is_some() {
-                self.call_sleeper();
-            }
-        }
-    }
-
-    /// Wakes the sleeper that has waited longest, so that it picks up the token that this thread
-    /// has set.
-    ///
-    /// If all sleepers are still on their way to sleep, the first `call()` wakes no thread. The
-    /// sleepers may then fall asleep, because they cannot tell this token from an earlier token
-    /// that they have seen. So the token is marked as stray. A sleeper that reads `waiters` after
-    /// that picks up the token. A sleeper that fell asleep before the token was marked is woken by
-    /// the second `call()` below.
-    fn call_sleeper(&self) {
-        let call = || self.waiters.wake_among(Role::Sleeper as u32, 1);
-        if !call() && self.change(waiters::stray).is_some() {
-            call();
-        }
-    }
-
-    fn change(&self, step: impl Fn(u32) -> Option<u32>) -> Option<u32> {
         // Relaxed: see the notes on the type.
-        change(&self.waiters, Relaxed, step)
+        match self.waiters.load(Relaxed) {
+            0 => self.release(yielding),
+            state => self.unlock_slow(state, yielding),
+        }
     }
-}
 
-/// Applies `step` to `waiters` and returns the old value; `None` if `step` returns `None`.
-fn change(waiters: &Word, order: Ordering, step: impl Fn(u32) -> Option<u32>) -> Option<u32> {
-    // Relaxed: only a successful exchange orders anything.
-    let mut state = waiters.load(Relaxed);
-    loop {
-        match waiters.compare_exchange_weak(state, step(state)?, order, Relaxed) {
-            Ok(_) => return Some(state),
-            Err(newer) => state = newer,
+    /// Unlocks while threads wait. `state` is the value of `waiters`.
+    #[cold]
+    fn unlock_slow(&self, state: u32, yielding: Yielding) {
+        if P::FAIRNESS.is_strict() {
+            return self.hand_over();
+        }
+        self.provide_contender(state);
+        self.release(yielding);
+        let_sleeper_run(state, yielding);
+    }
+
+    #[inline]
+    fn release(&self, yielding: Yielding) {
+        P::Unlock::release(&self.held);
+        if !P::Unlock::IS_LAST_ACCESS {
+            // Relaxed: `Unlock` keeps this load from moving before the release.
+            match self.waiters.load(Relaxed) {
+                0 => {}
+                state => self.wake_after_store(state, yielding),
+            }
+        }
+    }
+
+    /// Does the work of `unlock_slow` after the release of an `Asymmetric` mutex.
+    #[cold]
+    fn wake_after_store(&self, state: u32, yielding: Yielding) {
+        if waiters::has_contender(state) {
+            self.held.wake(1);
+        }
+        self.provide_contender(state);
+        let_sleeper_run(state, yielding);
+    }
+
+    /// Wakes a sleeper if the lock needs a contender. `state` is the value of `waiters`.
+    fn provide_contender(&self, state: u32) {
+        let begin = |state| waiters::needs_contender(state).then(|| waiters::begin_wake_up(state));
+        if waiters::needs_contender(state) && self.update(begin).is_some() {
+            self.wake_sleeper();
+        }
+    }
+
+    /// Reserves the lock for a waiter, if there is one, and releases it.
+    fn hand_over(&self) {
+        let reserve = |state| (state != 0).then(|| waiters::begin_wake_up(state) | RESERVED);
+        if self.update(reserve).is_some_and(waiters::needs_contender) {
+            self.wake_sleeper();
+        }
+        self.release(Yielding::Forbidden);
+    }
+
+    /// Wakes the sleeper that has waited longest, after this thread has set `WAKING`.
+    ///
+    /// The first try finds no thread if all sleepers are still on their way to sleep. They would
+    /// take this wake-up for another thread's, and fall asleep. With `MISSED`, none of them does,
+    /// and the second try reaches a sleeper that fell asleep in between. Systems other than Linux
+    /// make only the second try.
+    fn wake_sleeper(&self) {
+        if !self.waiters.try_wake_one() && self.update(waiters::mark_missed).is_some() {
+            self.waiters.wake(1);
         }
     }
 }
 
-/// Makes the threads that wait with `cancel` on a lock's `waiters` check whether their wait has
-/// to end.
+/// Yields now and then after an unlock that has found `state` in `waiters`, if a woken sleeper has
+/// not run yet. That sleeper may be waiting for this very processor.
+fn let_sleeper_run(state: u32, yielding: Yielding) {
+    if state & WAKING != 0
+        && yielding == Yielding::Allowed
+        && backoff::has_overtaken_enough(now())
+        && !waiters::is_inherited(state, generation())
+    {
+        step_aside();
+    }
+}
+
+/// Makes the threads that wait with `cancel` on the words of a lock check whether their wait has to
+/// end.
 ///
-/// This exchanges the value even if no thread waits. So a thread that announces itself later sees
-/// the cancellation when it checks before its sleep.
-pub(crate) fn stir(waiters: &Word, cancel: &Cancel) {
+/// This writes both words even if no thread waits. So a thread that comes later sees the
+/// cancellation when it checks before its sleep.
+pub(crate) fn notify_cancel([held, waiters]: [&Word; 2], cancel: &Cancel) {
     // Release: pairs with the Acquire of a thread that is about to sleep.
-    change(waiters, Release, |state| Some(waiters::stir(state)));
-    waiters.wake_among(Role::Contender as u32, 1);
-    waiters.wake_among(mask_of(cancel), u32::MAX);
+    held.fetch_and(HELD, Release);
+    held.wake(1);
+    // Release: as above. Relaxed: a failed attempt learns only the value.
+    let _ = waiters.try_update(Release, Relaxed, |state| Some(waiters::toggle(state)));
+    waiters.wake_among(mask_of(Some(cancel)), u32::MAX);
 }
 
-/// Returns the further bit in the mask of the sleepers that wait with `cancel`. There are 29 such
-/// bits, so a cancellation wakes few sleepers that have another `Cancel`.
-fn mask_of(cancel: &Cancel) -> u32 {
-    2 << (ptr::from_ref(cancel).addr() % 29)
-}
-
-/// The role in which a thread sleeps on `waiters`. The value is a futex bit mask, so an unlock can
-/// wake the contender alone, or a sleeper alone.
-#[derive(Clone, Copy, Debug)]
-#[repr(u32)]
-enum Role {
-    /// The contender is the last to fall asleep. It sleeps apart, so that the kernel need not
-    /// search all sleepers for it.
-    Contender = Word::APART,
-    Sleeper = 1,
+/// Returns the futex mask of the sleepers that wait with `cancel`. There are 31 masks for the
+/// switches, so a cancellation wakes few sleepers that have another `Cancel`.
+fn mask_of(cancel: Option<&Cancel>) -> u32 {
+    cancel.map_or(1, |cancel| 2 << (ptr::from_ref(cancel).addr() % 31))
 }
 
 /// What ends a wait before the lock is taken.
@@ -510,11 +508,6 @@ impl<'a> Limit<'a> {
             Self { deadline: None, cancel: None } => Yielding::Allowed,
             _ => Yielding::Forbidden,
         }
-    }
-
-    /// Returns the mask of a sleeper with this limit.
-    fn mask(&self) -> u32 {
-        Role::Sleeper as u32 | self.cancel.map_or(0, mask_of)
     }
 
     fn is_over(&self) -> bool {

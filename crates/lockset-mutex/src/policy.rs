@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use lock_api::{GuardNoSend, GuardSend};
 
 use crate::mutex::RawMutex;
-use crate::unlock::{Exchange, Store, Unlock};
+use crate::unlock::{FetchAdd, Store, Unlock};
 
 /// How a [`RawMutex`] behaves. This trait is sealed, because the model checker has verified only
 /// these policies.
@@ -81,6 +81,9 @@ pub struct Sendable<P>(PhantomData<P>);
 /// cases, an unlock executes a store and a fence, which together cost somewhat more than the
 /// exchange. The first use of this policy registers the process with the kernel. That takes some
 /// milliseconds if the process already has several threads.
+///
+/// An unlock reads the mutex after it has released it, and may write to it. So unsafe code must not
+/// free the mutex until every call that unlocks it has returned.
 #[derive(Debug)]
 pub struct Asymmetric<P>(PhantomData<P>);
 
@@ -128,7 +131,7 @@ macro_rules! policy {
     ($policy:ty, $fairness:expr) => {
         impl Policy for $policy {
             const FAIRNESS: Fairness = $fairness;
-            type Unlock = Exchange;
+            type Unlock = FetchAdd;
             type Guard = GuardNoSend;
             type Counters = NoCounters;
         }

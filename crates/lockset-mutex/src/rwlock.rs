@@ -4,14 +4,15 @@ use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::{Duration, Instant};
 
 use lock_api::{
-    GuardNoSend, RawRwLockDowngrade, RawRwLockFair, RawRwLockTimed, RawRwLockUpgrade,
-    RawRwLockUpgradeDowngrade, RawRwLockUpgradeFair, RawRwLockUpgradeTimed,
+    GuardNoSend, RawMutex as _, RawMutexTimed as _, RawRwLockDowngrade, RawRwLockFair,
+    RawRwLockTimed, RawRwLockUpgrade, RawRwLockUpgradeDowngrade, RawRwLockUpgradeFair,
+    RawRwLockUpgradeTimed,
 };
 
 use crate::backoff::{Spin, take_turns};
 use crate::policy::NoCounters;
-use crate::sync::{Word, has_passed};
-use crate::{FairMutex, Mutex, MutexGuardWith, MutexWith, Policy};
+use crate::sync::{Address, Word, has_passed};
+use crate::{Bounded, Fifo, Policy, RawMutex};
 
 /// The state behind [`RwLock`](crate::RwLock).
 ///
@@ -52,8 +53,10 @@ use crate::{FairMutex, Mutex, MutexGuardWith, MutexWith, Policy};
 /// 4. An upgradable reader keeps no reader out until it upgrades. A writer that finds one stops
 ///    being the head, and until then readers ignore `FOR_WRITER`.
 /// 5. A thread sleeps only on a value that has `ASLEEP`. A thread that ends the reason for a sleep
-///    and sees the flag clears it, and then wakes all sleepers. At most three threads sleep on
-///    `state`: the head, the upgrading reader, and the successor.
+///    and sees the flag wakes all sleepers, and so does a thread that clears the flag. At most
+///    three threads sleep on `state`: the head, the upgrading reader, and the successor.
+/// 6. The release is an unlock's last access to the lock's memory, so the next holder may free the
+///    lock at once. A reader's release therefore leaves `ASLEEP` for a later unlock to clear.
 ///
 /// # Examples
 ///
@@ -78,8 +81,8 @@ use crate::{FairMutex, Mutex, MutexGuardWith, MutexWith, Policy};
 #[derive(Debug)]
 pub struct RawRwLock {
     state: Word,
-    line: Mutex<()>,
-    aside: FairMutex<()>,
+    line: RawMutex<Bounded>,
+    aside: RawMutex<Fifo>,
 }
 
 const WRITER: u32 = 1;
@@ -133,15 +136,14 @@ impl Mode {
 // those of the notes above. A locked lock owns nothing, so it may be moved or dropped. The only
 // panic, for too many readers, happens while the caller holds nothing.
 unsafe impl lock_api::RawRwLock for RawRwLock {
-    const INIT: Self =
-        Self { state: Word::new(0), line: Mutex::new(()), aside: FairMutex::new(()) };
+    const INIT: Self = Self { state: Word::new(0), line: RawMutex::INIT, aside: RawMutex::INIT };
 
     type SharedGuard = GuardNoSend;
     type ExclusiveGuard = GuardNoSend;
 
     #[inline]
     fn lock_shared(&self) -> GuardNoSend {
-        // Unlike an exchange, an addition never has to be repeated because of other readers.
+        // Unlike a compare-and-swap, an addition never has to be repeated because of other readers.
         if !READ.admits(self.state.fetch_add(READER, Acquire)) {
             self.read_again();
         }
@@ -319,7 +321,7 @@ impl RawRwLock {
     /// Takes the lock if that needs no waiting, and the lock is not reserved.
     #[inline]
     fn try_take(&self, mode: Mode) -> Option<GuardNoSend> {
-        let taken = self.exchange(|state| mode.admits(state).then(|| state + mode.unit));
+        let taken = self.update(|state| mode.admits(state).then(|| state + mode.unit));
         taken.ok().map(|_| GuardNoSend::new())
     }
 
@@ -332,22 +334,15 @@ impl RawRwLock {
     #[cold]
     fn try_read_beside_upgradable(&self) -> Option<GuardNoSend> {
         let is_open = |state| state & (READ.obstacles | UPGRADABLE) == UPGRADABLE;
-        let taken = self.exchange(|state| is_open(state).then(|| state + READER));
+        let taken = self.update(|state| is_open(state).then(|| state + READER));
         taken.ok().map(|_| GuardNoSend::new())
     }
 
     /// Applies `change` to `state`, and returns the old value. If `change` refuses a value, returns
     /// that value as the error.
     #[inline]
-    fn exchange(&self, change: impl Fn(u32) -> Option<u32>) -> Result<u32, u32> {
-        let mut state = self.state.load(Relaxed);
-        while let Some(next) = change(state) {
-            match self.state.compare_exchange_weak(state, next, Acquire, Relaxed) {
-                Ok(_) => return Ok(state),
-                Err(newer) => state = newer,
-            }
-        }
-        Err(state)
+    fn update(&self, change: impl Fn(u32) -> Option<u32>) -> Result<u32, u32> {
+        self.state.try_update(Acquire, Relaxed, change)
     }
 
     /// Takes back the count of a reader that found an obstacle, and waits for the lock.
@@ -396,7 +391,7 @@ impl RawRwLock {
             // downgraded to an upgradable reader meanwhile.
             self.try_for_a_moment(READ).or_else(|| self.read_in_line(deadline))?;
             let promote = |state| (state & UPGRADABLE == 0).then(|| state - READER + UPGRADABLE);
-            let Ok(before) = self.exchange(promote) else {
+            let Ok(before) = self.update(promote) else {
                 self.leave_as_reader();
                 return Some(Outcome::Lost);
             };
@@ -472,8 +467,7 @@ impl RawRwLock {
 
     #[inline]
     fn upgrade_at_once(&self) -> bool {
-        self.exchange(|state| (state & (READERS | FOR_READER) == 0).then(|| upgraded(state)))
-            .is_ok()
+        self.update(|state| (state & (READERS | FOR_READER) == 0).then(|| upgraded(state))).is_ok()
     }
 
     /// Turns the upgradable reader into the writer. Fails if the deadline passes first.
@@ -498,12 +492,12 @@ impl RawRwLock {
         Some(())
     }
 
-    /// Like [`exchange`](Self::exchange), but waits until `change` accepts the value. Returns
-    /// `None` if the deadline passes first.
+    /// Like [`update`](Self::update), but waits until `change` accepts the value. Returns `None`
+    /// if the deadline passes first.
     fn wait(&self, change: impl Fn(u32) -> Option<u32>, deadline: Option<Instant>) -> Option<u32> {
         let mut spin = Spin::LONG;
         loop {
-            let state = match self.exchange(&change) {
+            let state = match self.update(&change) {
                 Ok(before) => return Some(before),
                 Err(state) => state,
             };
@@ -533,31 +527,51 @@ enum Outcome {
 impl RawRwLock {
     #[inline]
     fn leave_as_reader(&self) {
-        // Sleepers wait for all readers, so only the last reader wakes them.
-        if self.state.fetch_sub(READER, Release) & (READERS | ASLEEP) == READER | ASLEEP {
-            self.wake_sleepers();
+        let address = self.state.address();
+        let before = self.state.fetch_sub(READER, Release);
+        // Only the head and an upgrade wait for readers, and they wait for all of them.
+        if before & (READERS | ASLEEP) == READER | ASLEEP
+            && before & (FOR_WRITER | FOR_READER | UPGRADING) != 0
+        {
+            wake_sleepers(address);
         }
     }
 
     /// Replaces the caller's part of `state`, `from`, with a part that excludes fewer threads.
     #[inline]
     fn step_down(&self, from: u32, to: u32) {
-        self.wake_if_asleep(self.state.fetch_add(to.wrapping_sub(from), Release));
-    }
-
-    /// Wakes the sleepers after a change of `state`, whose old value is `before`.
-    #[inline]
-    fn wake_if_asleep(&self, before: u32) {
-        if before & ASLEEP != 0 {
-            self.wake_sleepers();
+        if let Err(state) = self.state.compare_exchange_weak(from, to, Release, Relaxed) {
+            self.step_down_slow(state, from, to);
         }
     }
 
+    /// Steps down beside other holders or waiters. `state` is the latest known value.
     #[cold]
-    fn wake_sleepers(&self) {
-        self.state.fetch_and(!ASLEEP, Relaxed);
-        self.state.wake(u32::MAX);
+    fn step_down_slow(&self, mut state: u32, from: u32, to: u32) {
+        let address = self.state.address();
+        let next = |state: u32| (state - from + to) & !ASLEEP;
+        while let Err(newer) =
+            self.state.compare_exchange_weak(state, next(state), Release, Relaxed)
+        {
+            state = newer;
+        }
+        if state & ASLEEP != 0 {
+            wake_sleepers(address);
+        }
     }
+
+    /// Wakes the sleepers after the caller has taken the lock, whose state was `before`.
+    fn wake_if_asleep(&self, before: u32) {
+        if before & ASLEEP != 0 {
+            self.state.fetch_and(!ASLEEP, Relaxed);
+            wake_sleepers(self.state.address());
+        }
+    }
+}
+
+#[cold]
+fn wake_sleepers(state: Address) {
+    state.wake(u32::MAX);
 }
 
 /// Returns the state after an upgrade.
@@ -565,13 +579,21 @@ fn upgraded(state: u32) -> u32 {
     state & !(UPGRADABLE | UPGRADING) | WRITER
 }
 
-fn line_up<P: Policy>(
-    line: &MutexWith<P, ()>,
-    deadline: Option<Instant>,
-) -> Option<MutexGuardWith<'_, P, ()>> {
+fn line_up<P: Policy>(line: &RawMutex<P>, deadline: Option<Instant>) -> Option<First<'_, P>> {
     match deadline {
-        Some(deadline) => line.try_lock_until(deadline),
-        None => Some(line.lock()),
+        Some(deadline) => line.try_lock_until(deadline)?,
+        None => line.lock(),
+    };
+    Some(First(line))
+}
+
+/// Holds `line` or `aside`. Its unlock does not yield, because the thread holds the lock by then.
+struct First<'a, P: Policy>(&'a RawMutex<P>);
+
+impl<P: Policy> Drop for First<'_, P> {
+    fn drop(&mut self) {
+        // SAFETY: `line_up` has locked the mutex for this value.
+        unsafe { self.0.unlock_without_yielding() };
     }
 }
 

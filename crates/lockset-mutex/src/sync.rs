@@ -27,7 +27,7 @@ pub(crate) use imp::{BUCKETS, SPINS, YIELDS, few, generation, global, local, now
 #[cfg(feature = "asymmetric")]
 pub(crate) use lockset_sync::yield_now;
 pub(crate) use lockset_sync::{
-    Parker, Pointer, Waited, Word, has_passed, may_spin, spin_hint, turns,
+    Address, Parker, Pointer, Waited, Word, has_passed, may_spin, spin_hint, turns,
 };
 
 /// The fence for an unlock, which has to be fast. If the kernel supports membarrier(2), this fence

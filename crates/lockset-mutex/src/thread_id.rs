@@ -8,6 +8,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use lock_api::GetThreadId;
 
+use super::sync::local;
+
 /// Numbers the threads, for [`ReentrantMutex`](crate::ReentrantMutex).
 ///
 /// No number is used twice. So a new thread does not inherit a lock whose guard an ended thread has
@@ -36,13 +38,13 @@ unsafe impl GetThreadId for RawThreadId {
 
     #[inline]
     fn nonzero_thread_id(&self) -> NonZeroUsize {
-        thread_local! {
-            static OWN: Cell<Option<NonZeroUsize>> = const { Cell::new(None) };
-        }
-        OWN.get().unwrap_or_else(|| {
-            let own = next();
-            OWN.set(Some(own));
-            own
+        local!(static OWN: Cell<Option<NonZeroUsize>> = Cell::new(None));
+        OWN.with(|own| {
+            own.get().unwrap_or_else(|| {
+                let new = next();
+                own.set(Some(new));
+                new
+            })
         })
     }
 }

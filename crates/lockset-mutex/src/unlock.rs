@@ -1,95 +1,100 @@
-//! The two ways in which a mutex is freed without missing a waiter.
+//! The two ways in which a mutex is released without missing a contender that falls asleep.
 
 use core::fmt::Debug;
-use core::sync::atomic::Ordering::{AcqRel, Relaxed, Release};
+use core::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 
-use crate::held::HELD;
-use crate::sync::{Word, heavy_fence, light_fence};
+use crate::held::{HELD, PARKED};
+use crate::sync::{Address, Word, heavy_fence, light_fence};
 
-/// A way to free the lock and then reliably see the waiters.
-///
-/// An unlock clears `HELD` in one word and then reads another, in which waiters announce
-/// themselves. A contender that goes to sleep announces that in the second word and then reads the
-/// first. At least one of the two threads must see the other thread's write. But processors and
-/// compilers may move a read before an earlier store, so both sides have to prevent that: Dekker's
-/// problem (1965).
-///
-/// The two methods of an implementation rely on each other.
+/// A way to release the lock. The items of an implementation rely on each other.
 #[doc(hidden)]
 pub trait Unlock: Debug + 'static {
     /// Whether a count of 0 stays 0, until a waiter sets it.
     const STOPS_AT_ZERO: bool;
 
-    /// Frees the lock and counts the section. Later reads of another word cannot move before this
-    /// write.
-    fn open(held: &Word);
+    /// Whether the release is the last access to the lock's memory. If not, the caller has to read
+    /// `waiters` afterwards, and to wake any contender.
+    const IS_LAST_ACCESS: bool;
 
-    /// Returns the lock's word. Earlier stores and exchanges cannot move after this read.
-    ///
-    /// Returns `None` if that order cannot be guaranteed. Then an unlock may miss the caller.
-    fn look(held: &Word) -> Option<u32>;
+    /// Releases the lock, and counts the section.
+    fn release(held: &Word);
+
+    /// Turns the word of a held lock into [`PARKED`], for a contender that is about to sleep.
+    /// Returns the old value, or `None` if a release might miss the contender.
+    fn mark_parked(held: &Word) -> Option<u32>;
 }
 
-/// Solves Dekker's problem by an exchange of the lock's word on both sides.
+/// Releases the lock by one `fetch_add`, and wakes a parked contender.
 ///
-/// # Notes about memory ordering
-///
-/// The two exchanges are ordered in the word's history. If the holder's exchange comes later, its
-/// Acquire half reads what the waiter's Release half wrote, so the holder sees the announcement. If
-/// the waiter's exchange comes later, the waiter reads that the lock is free.
+/// The contender writes [`PARKED`] to the same word. So either the addition returns that value, or
+/// the contender finds the lock free.
 #[derive(Debug)]
-pub enum Exchange {}
+pub enum FetchAdd {}
 
-/// Solves Dekker's problem with a fence that acts on all processors. The waiter executes this
-/// fence: see [`heavy_fence`]. So the holder needs only a plain store and a compiler fence.
+/// Releases the lock by a plain store.
+///
+/// The store may overwrite [`PARKED`] unseen, so the holder then looks for a contender in
+/// `waiters`. The contender writes that word and then reads `held`. At least one of the two threads
+/// must see the other thread's write: Dekker's problem (1965). The contender solves it with a fence
+/// that acts on all processors, [`heavy_fence`]. So the holder needs only a compiler fence.
 #[derive(Debug)]
 pub enum Store {}
 
-impl Unlock for Exchange {
+impl Unlock for FetchAdd {
     const STOPS_AT_ZERO: bool = false;
+    const IS_LAST_ACCESS: bool = true;
 
     #[inline]
-    fn open(held: &Word) {
-        // Release: the next holder sees what this one did. Acquire: see the notes above.
-        held.fetch_add(1, AcqRel);
+    fn release(held: &Word) {
+        let address = held.address();
+        // Release: the next holder sees what this one did. Acquire: this thread sees the
+        // reservation of a parked contender, and does not overtake it again.
+        if held.fetch_add(1, AcqRel) == PARKED {
+            wake_contender(address);
+        }
     }
 
-    fn look(held: &Word) -> Option<u32> {
-        // Release: a holder that exchanges later sees the announcement. A plain load would not
-        // guarantee that. Acquire is not needed, since no later read depends on this one.
-        Some(held.fetch_or(0, Release))
+    fn mark_parked(held: &Word) -> Option<u32> {
+        // Release: the holder sees the reservation. Acquire: the caller sees a cancellation.
+        Some(held.fetch_or(PARKED - HELD, AcqRel))
     }
 }
 
 impl Unlock for Store {
     // A store that depends on a load of the same word takes most of the time that this way saves.
     const STOPS_AT_ZERO: bool = true;
+    const IS_LAST_ACCESS: bool = false;
 
     #[inline]
-    fn open(held: &Word) {
-        // Relaxed: no other thread changes the value while the lock is held.
+    fn release(held: &Word) {
+        // Relaxed: the value only serves to count the section.
         let word = held.load(Relaxed);
         if word == HELD {
             // Release: the next holder sees what this one did.
             held.store(0, Release);
         } else {
-            count_and_open(held, word);
+            count_and_release(held, word);
         }
         light_fence();
     }
 
-    fn look(held: &Word) -> Option<u32> {
+    fn mark_parked(held: &Word) -> Option<u32> {
         heavy_fence().ok()?;
-        // Relaxed: the fence has already ordered this read, and the read acquires nothing.
-        Some(held.load(Relaxed))
+        // Acquire: the caller sees a cancellation.
+        Some(held.fetch_or(PARKED - HELD, Acquire))
     }
 }
 
-/// Frees a lock whose word is `word`. As a function of its own, it keeps the compiler from merging
-/// the two stores of `Store::open` into one that depends on the load.
+#[cold]
+fn wake_contender(held: Address) {
+    held.wake(1);
+}
+
+/// Releases a lock whose word is `word`. As a function of its own, it keeps the compiler from
+/// merging the two stores of `Store::release` into one that depends on the load.
 #[cold]
 #[inline(never)]
-fn count_and_open(held: &Word, word: u32) {
+fn count_and_release(held: &Word, word: u32) {
     // Release: the next holder sees what this one did.
     held.store(word.wrapping_add(1), Release);
 }

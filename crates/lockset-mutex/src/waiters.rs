@@ -2,40 +2,33 @@
 //! the word's bits, and the transitions between its values.
 //!
 //! ```text
-//!  31    13 12       6  5     4       3        2      1       0
-//! +--------+----------+----+-----+--------+-------+-----+---------+
-//! |SLEEPERS|GENERATION|STIR|STRAY|RESERVED|NAPPING|TOKEN|CONTENDER|
-//! +--------+----------+----+-----+--------+-------+-----+---------+
+//!  31    12 11       5   4      3       2       1        0
+//! +--------+----------+------+------+--------+------+---------+
+//! |SLEEPERS|GENERATION|TOGGLE|MISSED|RESERVED|WAKING|CONTENDER|
+//! +--------+----------+------+------+--------+------+---------+
 //! ```
 //!
 //! The whole word is 0 exactly while no thread waits. The transitions are pure functions from one
 //! value to the next, without atomics, so that they can be read and tested as a table.
 
-/// Set while a thread is the *contender*, the one waiter that stays awake. Also set while `TOKEN`
-/// offers that role to the sleeping waiters (the sleepers).
+/// Set while a thread is the *contender*, the first waiter. Also set together with `WAKING`.
 pub(crate) const CONTENDER: u32 = 1;
-/// The contender's role is offered to the sleepers. A thread was woken to take the role, but has
-/// not picked up this token yet.
-pub(crate) const TOKEN: u32 = 1 << 1;
-/// The contender sleeps as well, or is about to, and the next unlock has to wake it.
-pub(crate) const NAPPING: u32 = 1 << 2;
-/// Only the contender may take the lock. Either the contender has reserved it, or the last owner has
-/// handed the lock over to it.
-pub(crate) const RESERVED: u32 = 1 << 3;
-/// The call that was meant to wake a sleeper for the token reported that it woke no thread. Perhaps
-/// no sleeper has actually fallen asleep yet. So the next sleeper that reads the word may pick up
-/// the token.
-const STRAY: u32 = 1 << 4;
-/// Flipped to change the word, so that a waiter that is about to fall asleep checks once more.
-const STIR: u32 = 1 << 5;
+/// A sleeper is being woken to become the contender, and has not taken over yet.
+pub(crate) const WAKING: u32 = 1 << 1;
+/// Only the contender may take the lock. The contender or a fair unlock has reserved it.
+pub(crate) const RESERVED: u32 = 1 << 2;
+/// The wake-up is not known to have reached a thread, so any sleeper may take over.
+const MISSED: u32 = 1 << 3;
+/// Flipped by a cancellation, so that a thread that is about to fall asleep checks once more.
+const TOGGLE: u32 = 1 << 4;
 /// The unit of the *generation* of the process whose threads wait. A forked child has another
 /// generation than its parent, and none of the parent's threads.
-const GENERATION: u32 = 1 << 6;
+const GENERATION: u32 = 1 << 5;
 /// How many generations the word can tell apart.
 pub(crate) const GENERATIONS: u32 = SLEEPER / GENERATION;
-/// One *sleeper*: a thread that sleeps, or is about to, and is not the contender. While `TOKEN` is
-/// set, the sleeper that will pick it up is not counted. There is room for 2¹⁹ - 1 sleepers.
-pub(crate) const SLEEPER: u32 = 1 << 13;
+/// One *sleeper*: a waiter behind the contender. While `WAKING` is set, the sleeper that will take
+/// over is not counted. There is room for 2²⁰ - 1 sleepers.
+pub(crate) const SLEEPER: u32 = 1 << 12;
 
 /// Whether the word describes the threads of another process, from which this one was forked.
 pub(crate) const fn is_inherited(state: u32, generation: u32) -> bool {
@@ -48,75 +41,67 @@ pub(crate) const fn adopt(state: u32, generation: u32) -> u32 {
     if state == 0 || is_inherited(state, generation) { generation * GENERATION } else { state }
 }
 
-/// Whether an unlock has to attend to the waiters. It has nothing to do if no thread waits, or if
-/// the contender is awake or being woken, and will find the free lock by itself.
+/// Whether a thread acts as the contender.
 #[inline]
-pub(crate) const fn needs_attention(state: u32) -> bool {
-    if state == 0 {
-        return false;
-    }
-    // Without this hint, an uncontended unlock would compute the second condition, too.
-    core::hint::cold_path();
-    state & (CONTENDER | NAPPING) != CONTENDER
+pub(crate) const fn has_contender(state: u32) -> bool {
+    state & (CONTENDER | WAKING) == CONTENDER
 }
 
-/// Whether there are sleepers but no contender.
-pub(crate) const fn role_is_vacant(state: u32) -> bool {
+/// Whether there are sleepers, but neither a contender nor a wake-up under way.
+pub(crate) const fn needs_contender(state: u32) -> bool {
     state & CONTENDER == 0 && state >= SLEEPER
 }
 
 /// Whether threads wait, but none of them acts as the contender yet.
 pub(crate) const fn all_sleep(state: u32) -> bool {
-    state & TOKEN != 0 || role_is_vacant(state)
+    state != 0 && !has_contender(state)
 }
 
 /// What a newcomer becomes when it begins to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Role {
     Contender,
     Sleeper,
 }
 
 /// Announces a newcomer. It becomes the contender if no other thread waits.
-pub(crate) const fn announce(state: u32) -> (u32, Place) {
+pub(crate) const fn announce(state: u32) -> (u32, Role) {
     if state & CONTENDER != 0 || state >= SLEEPER {
-        (state + SLEEPER, Place::Sleeper)
+        (state + SLEEPER, Role::Sleeper)
     } else {
-        (state | CONTENDER, Place::Contender)
+        (state | CONTENDER, Role::Contender)
     }
 }
 
-/// Offers the role to the sleepers. `state` has sleepers and no contender.
-pub(crate) const fn appoint(state: u32) -> u32 {
-    (state | CONTENDER | TOKEN) - SLEEPER
+/// Begins the wake-up of a sleeper, if the lock [needs a contender](needs_contender). The caller
+/// then has to wake one.
+pub(crate) const fn begin_wake_up(state: u32) -> u32 {
+    if needs_contender(state) { (state | CONTENDER | WAKING) - SLEEPER } else { state }
 }
 
-/// Whether a sleeper that has read `state` may pick up the token. `is_called` means that a wake-up
-/// ended its sleep.
+/// Lets any sleeper take over. Returns `None` if one has done so, or if `MISSED` is set already.
+pub(crate) fn mark_missed(state: u32) -> Option<u32> {
+    (state & (WAKING | MISSED) == WAKING).then_some(state | MISSED)
+}
+
+/// Whether a sleeper that has read `state` may take over as the contender.
 ///
-/// A token is for the sleeper that was woken for it. The other sleepers leave the token alone, and
-/// may sleep while `TOKEN` is set. But any sleeper may pick up the token if `STRAY` is set, or if
-/// only one sleeper is left.
+/// Only the woken sleeper may, so that the sleepers keep their order. But any sleeper may if
+/// `MISSED` is set, or if it is the only one.
 #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-pub(crate) const fn may_pick_up(state: u32, is_called: bool) -> bool {
-    let is_for_all = state & STRAY != 0 || state < SLEEPER;
-    state & TOKEN != 0 && (is_called || is_for_all)
+pub(crate) const fn may_take_over(state: u32, was_woken: bool) -> bool {
+    let is_for_all = state & MISSED != 0 || state < SLEEPER;
+    state & WAKING != 0 && (was_woken || is_for_all)
 }
 
-/// Lets a sleeper pick up the token, and so become the contender.
-pub(crate) const fn pick_up(state: u32) -> u32 {
-    state & !(TOKEN | STRAY)
+/// Makes a sleeper the contender.
+pub(crate) const fn take_over(state: u32) -> u32 {
+    state & !(WAKING | MISSED)
 }
 
-/// Marks the token as stray after a wake-up call has woken no thread, so that any sleeper may pick
-/// up the token. Returns `None` if the token is gone or already marked.
-pub(crate) fn stray(state: u32) -> Option<u32> {
-    (state & (TOKEN | STRAY) == TOKEN).then_some(state | STRAY)
-}
-
-/// Ends the role of a contender that got the lock.
+/// Removes the contender, which has got the lock or gives up.
 pub(crate) const fn leave(state: u32) -> u32 {
-    let left = state & !(CONTENDER | NAPPING | RESERVED);
+    let left = state & !(CONTENDER | RESERVED);
     if left >= SLEEPER { left } else { 0 }
 }
 
@@ -126,15 +111,9 @@ pub(crate) const fn withdraw(state: u32) -> u32 {
     if left < SLEEPER && left & CONTENDER == 0 { 0 } else { left }
 }
 
-/// Removes a contender that gives up, and offers the role to the sleepers, if there are any.
-pub(crate) const fn resign(state: u32) -> u32 {
-    let left = leave(state);
-    if left >= SLEEPER { appoint(left) } else { left }
-}
-
 /// Changes the value, but not its meaning. If no thread waits, the value stays 0.
-pub(crate) const fn stir(state: u32) -> u32 {
-    if state == 0 { 0 } else { state ^ STIR }
+pub(crate) const fn toggle(state: u32) -> u32 {
+    if state == 0 { 0 } else { state ^ TOGGLE }
 }
 
 #[cfg(test)]
@@ -156,49 +135,46 @@ mod tests {
         sleepers: u32,
         /// Whether a thread acts as the contender.
         contends: bool,
-        /// Whether a contender has got the lock and left the role, but has not yet unlocked and
-        /// served the sleepers.
+        /// Whether a contender has got the lock but has not yet unlocked and woken a sleeper.
         owes_an_unlock: bool,
     }
 
     impl Situation {
         const IDLE: Self = Self { state: 0, sleepers: 0, contends: false, owes_an_unlock: false };
 
-        /// The states after each possible next step. Every step is at most one exchange of the
-        /// word.
+        /// The states after each possible next step. Every step is at most one atomic operation
+        /// on the word.
         fn next(self) -> Vec<Self> {
             let mut next = Vec::new();
             if self.sleepers + u32::from(self.contends) < THREADS {
                 next.push(match announce(adopt(self.state, LAST)) {
-                    (state, Place::Contender) => Self { state, contends: true, ..self },
-                    (state, Place::Sleeper) => Self { state, sleepers: self.sleepers + 1, ..self },
+                    (state, Role::Contender) => Self { state, contends: true, ..self },
+                    (state, Role::Sleeper) => Self { state, sleepers: self.sleepers + 1, ..self },
                 });
             }
             if self.contends {
-                next.push(Self { state: self.state | NAPPING, ..self });
                 next.push(Self { state: self.state | RESERVED, ..self });
                 let left = Self { contends: false, ..self };
                 let state = leave(self.state);
                 next.push(Self { state, owes_an_unlock: state != 0, ..left });
-                next.push(Self { state: resign(self.state), ..left });
+                next.push(Self { state: begin_wake_up(state), ..left });
             }
             if self.sleepers > 0 {
                 let one_less = Self { sleepers: self.sleepers - 1, ..self };
-                for is_called in [false, true] {
-                    if may_pick_up(self.state, is_called) {
-                        let state = pick_up(self.state);
+                for was_woken in [false, true] {
+                    if may_take_over(self.state, was_woken) {
+                        let state = take_over(self.state);
                         next.push(Self { state, contends: true, ..one_less });
                     } else {
                         next.push(Self { state: withdraw(self.state), ..one_less });
                     }
                 }
             }
-            next.extend(stray(self.state).map(|state| Self { state, ..self }));
-            next.push(Self { state: self.state & !NAPPING, ..self });
-            next.push(Self { state: stir(self.state), ..self });
-            if role_is_vacant(self.state) {
-                next.push(Self { state: appoint(self.state), owes_an_unlock: false, ..self });
-                let state = appoint(self.state) | RESERVED;
+            next.extend(mark_missed(self.state).map(|state| Self { state, ..self }));
+            next.push(Self { state: toggle(self.state), ..self });
+            if needs_contender(self.state) {
+                next.push(Self { state: begin_wake_up(self.state), owes_an_unlock: false, ..self });
+                let state = begin_wake_up(self.state) | RESERVED;
                 next.push(Self { state, owes_an_unlock: false, ..self });
             } else {
                 next.push(Self { owes_an_unlock: false, ..self });
@@ -211,17 +187,17 @@ mod tests {
             let has = |bit| state & bit != 0;
             assert_eq!(state == 0, !contends && sleepers == 0, "must be 0 iff no thread waits");
             assert!(!is_inherited(state, LAST), "the generation is lost");
-            assert_eq!(state / SLEEPER + u32::from(has(TOKEN)), sleepers, "wrong count");
-            assert_eq!(has(CONTENDER), contends || has(TOKEN), "wrong flag `CONTENDER`");
+            assert_eq!(state / SLEEPER + u32::from(has(WAKING)), sleepers, "wrong count");
+            assert_eq!(has(CONTENDER), contends || has(WAKING), "wrong flag `CONTENDER`");
             assert_eq!(all_sleep(state), sleepers > 0 && !contends);
-            assert!(!(contends && has(TOKEN)), "a token beside a contender");
-            assert!(!has(NAPPING) || contends, "napping without a contender");
+            assert!(!(contends && has(WAKING)), "a wake-up beside a contender");
+            assert_eq!(has_contender(state), contends);
             assert!(!has(RESERVED) || has(CONTENDER), "reserved without a contender");
-            assert!(!has(STRAY) || has(TOKEN), "stray without a token");
-            assert!(!role_is_vacant(state) || owes_an_unlock, "no thread will serve the sleepers");
+            assert!(!has(MISSED) || has(WAKING), "missed without a wake-up");
+            assert!(!needs_contender(state) || owes_an_unlock, "no thread will serve the sleepers");
             assert!(
-                !(has(TOKEN) && sleepers == 1) || may_pick_up(state, false),
-                "the last sleeper must be allowed to pick up the token"
+                !(has(WAKING) && sleepers == 1) || may_take_over(state, false),
+                "the last sleeper must be allowed to take over"
             );
         }
     }
@@ -243,44 +219,36 @@ mod tests {
     }
 
     #[test]
-    fn no_newcomer_gets_the_role_before_a_sleeper() {
-        assert_eq!(announce(0), (CONTENDER, Place::Contender));
-        assert_eq!(announce(SLEEPER), (2 * SLEEPER, Place::Sleeper));
+    fn no_newcomer_becomes_the_contender_before_a_sleeper() {
+        assert_eq!(announce(0), (CONTENDER, Role::Contender));
+        assert_eq!(announce(SLEEPER), (2 * SLEEPER, Role::Sleeper));
     }
 
     #[test]
-    fn an_unlock_has_to_act_unless_the_contender_is_awake() {
-        let idle = [0, CONTENDER, CONTENDER | RESERVED, CONTENDER + SLEEPER, CONTENDER | TOKEN];
-        let urgent = [SLEEPER, CONTENDER | NAPPING];
-        assert!(idle.into_iter().all(|state| !needs_attention(state)));
-        assert!(urgent.into_iter().all(needs_attention));
-    }
-
-    #[test]
-    fn the_role_is_vacant_if_sleepers_have_no_contender() {
-        let vacant = [SLEEPER, SLEEPER | STIR, 2 * SLEEPER];
-        assert!(vacant.into_iter().all(role_is_vacant));
+    fn sleepers_need_a_contender_unless_one_is_there_or_being_woken() {
+        let needy = [SLEEPER, SLEEPER | TOGGLE, 2 * SLEEPER];
+        assert!(needy.into_iter().all(needs_contender));
         let others =
-            [0, CONTENDER, CONTENDER + SLEEPER, CONTENDER | TOKEN, (CONTENDER | TOKEN) + SLEEPER];
-        assert!(!others.into_iter().any(role_is_vacant));
+            [0, CONTENDER, CONTENDER + SLEEPER, CONTENDER | WAKING, (CONTENDER | WAKING) + SLEEPER];
+        assert!(!others.into_iter().any(needs_contender));
     }
 
     #[test]
-    fn a_token_is_for_the_woken_sleeper_unless_none_was_woken() {
-        let token = (CONTENDER | TOKEN) + SLEEPER;
-        assert!(may_pick_up(token, true));
-        assert!(!may_pick_up(token, false));
-        assert!(may_pick_up(token | STRAY, false), "any sleeper must get a stray token");
-        assert!(may_pick_up(token - SLEEPER, false), "the last sleeper must get the token");
-        assert!(!may_pick_up(CONTENDER + SLEEPER, true), "picked up without a token");
+    fn only_the_woken_sleeper_takes_over_unless_the_wake_up_was_missed() {
+        let waking = (CONTENDER | WAKING) + SLEEPER;
+        assert!(may_take_over(waking, true));
+        assert!(!may_take_over(waking, false));
+        assert!(may_take_over(waking | MISSED, false), "any sleeper may follow a missed wake-up");
+        assert!(may_take_over(waking - SLEEPER, false), "the last sleeper must take over");
+        assert!(!may_take_over(CONTENDER + SLEEPER, true), "took over without a wake-up");
     }
 
     #[test]
-    fn a_token_is_marked_as_stray_only_once() {
-        let token = (CONTENDER | TOKEN) + SLEEPER;
-        assert_eq!(stray(token), Some(token | STRAY));
-        assert_eq!(stray(token | STRAY), None);
-        assert_eq!(stray(CONTENDER + SLEEPER), None);
+    fn a_wake_up_is_marked_as_missed_only_once() {
+        let waking = (CONTENDER | WAKING) + SLEEPER;
+        assert_eq!(mark_missed(waking), Some(waking | MISSED));
+        assert_eq!(mark_missed(waking | MISSED), None);
+        assert_eq!(mark_missed(CONTENDER + SLEEPER), None);
     }
 
     #[test]
@@ -298,18 +266,18 @@ mod tests {
     }
 
     #[test]
-    fn a_stir_changes_the_value_but_not_its_meaning() {
-        for state in [CONTENDER, SLEEPER, CONTENDER | TOKEN | RESERVED | STIR] {
-            assert_ne!(stir(state), state);
-            assert_eq!(stir(state) & !STIR, state & !STIR);
+    fn a_cancellation_changes_the_value_but_not_its_meaning() {
+        for state in [CONTENDER, SLEEPER, CONTENDER | WAKING | RESERVED | TOGGLE] {
+            assert_ne!(toggle(state), state);
+            assert_eq!(toggle(state) & !TOGGLE, state & !TOGGLE);
         }
-        assert_eq!(stir(0), 0);
+        assert_eq!(toggle(0), 0);
     }
 
     #[test]
-    fn there_is_room_for_half_a_million_threads() {
+    fn there_is_room_for_a_million_threads() {
         let full = u32::MAX / SLEEPER * SLEEPER;
-        assert_eq!(full / SLEEPER + 1, 1 << 19);
+        assert_eq!(full / SLEEPER + 1, 1 << 20);
         assert_eq!(withdraw(full) + SLEEPER, full);
     }
 }

@@ -58,6 +58,9 @@
 //! - A semaphore in memory cannot limit other processes or machines.
 //! - By default, permits are granted strictly in order. So a contended permit may go to a sleeping
 //!   thread, which first has to wake up.
+//! - A release may use the semaphore after it has returned the permits, as in tokio and async-lock.
+//!   So unsafe code must not free a semaphore, or a lock built on it, until each release has
+//!   returned. For that pattern, use an `Arc`, or the mutex of `lockset-mutex`.
 //! - A semaphore has at most [`MAX_PERMITS`] permits.
 //!
 //! # How it works

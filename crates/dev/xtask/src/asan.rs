@@ -1,7 +1,7 @@
 //! `cargo xtask prove --only asan` runs the tests of the locks that use raw pointers under
 //! AddressSanitizer, which needs a nightly compiler.
 //!
-//! A run without reports proves nothing by itself. So a bug is planted in a copy of the code, and
+//! A run without reports proves nothing by itself. So a bug is planted in a copy of each crate, and
 //! the sanitizer has to report it.
 
 use std::fs;
@@ -18,9 +18,12 @@ use crate::{Result, tsan};
 
 pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
 
-/// The planted bug: the queue keeps a pointer into a future that was dropped.
-pub(crate) const MUTANT: &str =
-    "crates/lockset-semaphore/mutants/dropped-future-leaves-its-node.patch";
+/// The planted bugs. In the first, the queue keeps a pointer into a future that was dropped. In the
+/// second, an unlock reads a mutex that the next holder may have freed.
+pub(crate) const MUTANTS: &[&str] = &[
+    "crates/lockset-semaphore/mutants/dropped-future-leaves-its-node.patch",
+    "crates/lockset-mutex/mutants/unlock-reads-after-release.patch",
+];
 
 /// Some tests leak on purpose. The nodes of waiting threads are on their stacks.
 const OPTIONS: &str = "detect_leaks=0:detect_stack_use_after_return=1";
@@ -40,11 +43,12 @@ pub(crate) fn run() -> Result<Tally> {
         let is_clean = matches!(ending, Ending::Success) && !output.contains(" 0 passed");
         tally += judge(&program, "as shipped, is clean", is_clean.then_some(()), &output);
     }
-    copy.apply(Path::new(MUTANT), &[])?;
-    let planted = build(&copy)?.into_iter().find(|program| program.package == "lockset-semaphore");
-    let planted = planted.ok_or("cargo built no tests of the semaphore")?;
-    let (_, output) = watch(&planted)?;
-    tally += judge(&planted, "with a dangling node, is reported", output.find(REPORT), &output);
+    // The two crates do not use each other, so one build serves for both bugs.
+    MUTANTS.iter().try_for_each(|mutant| copy.apply(Path::new(mutant), &[]))?;
+    for program in build(&copy)? {
+        let (_, output) = watch(&program)?;
+        tally += judge(&program, "with a planted bug, is reported", output.find(REPORT), &output);
+    }
     Ok(tally)
 }
 

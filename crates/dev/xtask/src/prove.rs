@@ -108,15 +108,16 @@ enum Part {
     /// The locks under ThreadSanitizer: no data race in the shipped code, but one in every test
     /// once the Release orderings are removed.
     Tsan,
-    /// The tests of the mutexes and the semaphore under AddressSanitizer, which must also report a
-    /// planted bug.
+    /// The tests of the mutexes and the semaphore under AddressSanitizer, which must also report
+    /// planted bugs.
     Asan,
     /// Models of the remote locks' protocols.
     Protocols,
     /// Hundreds of random runs of the remote locks in a simulated network.
     Seeds,
     /// The exercises of the book: each judge's verdict on right and wrong answers. Also the printed
-    /// steps that test and measure the reader's mutex in a new crate.
+    /// steps that test and measure the reader's mutex in a new crate, and those that run loom on a
+    /// user's code.
     Learn,
     /// Known bugs, planted one at a time: a model must refute each.
     Mutants,
@@ -189,10 +190,10 @@ impl Part {
             Self::Models | Self::DeeperModels => Inputs::new(PACKAGES, &[]),
             Self::Shuttle => Inputs::new(&shuttle_packages(), &[]),
             Self::Tsan => Inputs::new(tsan::PACKAGES, &[]),
-            Self::Asan => Inputs::new(asan::PACKAGES, &[asan::MUTANT]),
+            Self::Asan => Inputs::new(asan::PACKAGES, asan::MUTANTS),
             Self::Protocols | Self::DeeperProtocols => Inputs::new(&["protocols"], &[]),
             Self::Seeds | Self::DeeperSeeds => Inputs::new(&["simulation"], &[]),
-            Self::Learn => Inputs::new(&["learn"], &["docs/src/course"]),
+            Self::Learn => Inputs::new(&["learn"], &["docs/src/course", "docs/src/loom.md"]),
             Self::Mutants => mutants::inputs(),
             Self::Promises | Self::Upgrade | Self::Scripts => {
                 Inputs::new(&["compat", "lockset-cli"], &[])

@@ -56,7 +56,7 @@ pub(crate) fn now() -> Instant {
 pub(crate) const BUCKETS: usize = 1;
 
 /// A static list of locks, made anew for each run. Each lock is used once before threads share it,
-/// because its first use creates the checker's atomics.
+/// as `explore` requires.
 macro_rules! global {
     (static $name:ident: $list:ty = $initial:expr) => {
         $crate::sync::checker::lazy_static! {

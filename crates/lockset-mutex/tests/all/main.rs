@@ -16,6 +16,7 @@ macro_rules! tests {
 
 mod anywhere;
 mod condvar;
+mod freeing;
 mod ladder;
 mod miri;
 mod on_thread;
@@ -225,6 +226,37 @@ mod a_fair_unlock_serves_a_waiter_first {
         asymmetric: Asymmetric<Bounded>,
         asymmetric_fifo: Asymmetric<Fifo>,
     }
+}
+
+/// Returns how often waiters fall asleep while `threads` sleepers get the lock one after the other.
+fn parks_in_a_chain_of(threads: u64, mutex: &MutexWith<Counted<Fifo>, ()>) -> u64 {
+    let before = thread::scope(|scope| {
+        let _held = mutex.lock();
+        for _ in 0..threads {
+            let parks = mutex.counts().parks;
+            scope.spawn(|| {
+                let _held = mutex.lock();
+                #[expect(clippy::disallowed_methods, reason = "the lock is held over I/O")]
+                thread::sleep(Duration::from_millis(1));
+            });
+            while mutex.counts().parks == parks {
+                thread::yield_now();
+            }
+        }
+        mutex.counts().parks
+    });
+    mutex.counts().parks - before
+}
+
+/// If each unlock woke all sleepers, there would be about 1,000 parks. Without a futex, that
+/// happens to a lock that shares an entry of a table with another test's lock. So the best lock
+/// counts.
+#[test]
+fn a_hand_over_wakes_one_sleeper() {
+    const THREADS: u64 = 48;
+    let mutexes = [const { MutexWith::new(()) }; 5];
+    let parks = mutexes.each_ref().map(|mutex| parks_in_a_chain_of(THREADS, mutex));
+    assert!(parks.iter().any(|parks| *parks <= 3 * THREADS), "{parks:?}");
 }
 
 #[test]

@@ -20,3 +20,13 @@ fn no_number_is_used_twice_even_by_two_copies_of_the_crate() {
         assert!(used.insert(other.join().unwrap()));
     }
 }
+
+/// What the copy needs of its crate.
+mod sync {
+    macro_rules! local {
+        (static $name:ident: $type:ty = $initial:expr) => {
+            thread_local!(static $name: $type = const { $initial })
+        };
+    }
+    pub(super) use local;
+}

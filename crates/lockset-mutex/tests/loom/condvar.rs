@@ -215,6 +215,28 @@ fn notify_all_wakes_all_earlier_waiters_and_no_later_one() {
     });
 }
 
+/// The deadlines pass after the notification, but perhaps before any waiter has run again.
+#[test]
+fn no_waiter_times_out_after_notify_all() {
+    model(Some(1), || {
+        let gate = Gate::new();
+        let untimed = gate.start(Gate::pass);
+        let timed = gate.start(|gate| {
+            let mut passes = gate.passes.lock();
+            if *passes == 0 {
+                let waited = gate.changed.wait_until(&mut passes, Instant::now());
+                assert!(!waited.timed_out(), "the waiter was notified in time");
+            }
+        });
+        thread::yield_now();
+        *gate.passes.lock() += 2;
+        gate.changed.notify_all();
+        expire_deadlines();
+        untimed.join().unwrap();
+        timed.join().unwrap();
+    });
+}
+
 /// The waiter with a deadline may leave at any step of `notify_all`.
 #[test]
 #[ignore = "slow: cargo xtask prove"]

@@ -13,7 +13,7 @@
 //! This file has the helpers of all models, and the models of the shipped mutex,
 //! `lockset_mutex::Mutex`, with its main policies. A policy says who may overtake a waiter.
 //! `ladder.rs` has the models of the other mutexes, `condvar.rs` those of the condition variable,
-//! and `rwlock.rs` those of the reader-writer locks.
+//! and `rwlock.rs` those of the reader-writer locks. In `freeing.rs`, the next holder frees a lock.
 //!
 //! Small models are explored exhaustively. The other models limit the number of preemptions:
 //! `Some(3)` allows three preemptions. Some models have three threads, because a classic bug needs
@@ -26,6 +26,7 @@
 #![cfg(lockset_loom)]
 
 mod condvar;
+mod freeing;
 mod ladder;
 mod rwlock;
 
@@ -48,9 +49,6 @@ use loom::thread::{self, JoinHandle};
 fn two_threads_add_to_a_number() {
     loom::model(|| {
         let mutex = Arc::new(lockset_mutex::Mutex::new(UnsafeCell::new(0)));
-        // The mutex creates loom's atomics at their first use, which has to precede `spawn`.
-        drop(mutex.lock());
-
         let shared = Arc::clone(&mutex);
         let other = thread::spawn(move || {
             // SAFETY: this thread holds the lock. If not, loom reports the data race.
@@ -63,6 +61,28 @@ fn two_threads_add_to_a_number() {
         // SAFETY: as above.
         assert_eq!(mutex.lock().with(|number| unsafe { *number }), 2);
     });
+}
+
+/// Loom's threads all run on one real thread, but each has to be an owner of its own.
+#[test]
+fn a_reentrant_mutex_excludes_other_threads() {
+    loom::model(|| {
+        let mutex = Arc::new(lockset_mutex::ReentrantMutex::new(UnsafeCell::new(0)));
+        let shared = Arc::clone(&mutex);
+        let other = thread::spawn(move || add_one(&shared.lock()));
+        let outer = mutex.lock();
+        add_one(&mutex.lock());
+        drop(outer);
+        other.join().unwrap();
+        assert_eq!(read(&mutex.lock()), 2);
+    });
+}
+
+#[test]
+#[should_panic(expected = "a lock has outlived a run of the model")]
+fn a_static_lock_is_refused() {
+    static MUTEX: lockset_mutex::Mutex<()> = lockset_mutex::Mutex::new(());
+    (0..2).for_each(|_| loom::model(|| drop(MUTEX.lock())));
 }
 
 /// A counter whose accesses loom checks. Loom reports a data race for an access without the lock,

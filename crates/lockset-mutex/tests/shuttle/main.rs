@@ -221,20 +221,26 @@ fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
         let _ = format!("{:?}", unsafe { lock.raw() });
         let mut held = lock.write();
         *held += 1;
-        let reader = thread::spawn({
-            let lock = Arc::clone(&lock);
-            move || drop(lock.read())
-        });
+        let (has_read, until_read) = shuttle::sync::mpsc::channel();
         let upgradable = thread::spawn({
             let lock = Arc::clone(&lock);
             move || {
                 let _upgradable = lock.upgradable_read();
-                reader.join().unwrap();
+                until_read.recv().unwrap();
             }
         });
+        thread::yield_now();
         drop(held);
+        let reader = thread::spawn({
+            let lock = Arc::clone(&lock);
+            move || {
+                drop(lock.read());
+                has_read.send(()).unwrap();
+            }
+        });
         *lock.write() += 1;
         upgradable.join().unwrap();
+        reader.join().unwrap();
         assert_eq!(*lock.read(), 2);
     });
 }
