@@ -1,10 +1,11 @@
-//! Follows the chapter "Test and measure your own lock" as it is printed.
+//! Follows two pages as they are printed: the chapter "Test and measure your own lock", and the
+//! guide "Testing with loom".
 //!
 //! | block | what the test does |
 //! |---|---|
 //! | `console` | runs each command, and looks for the lines below it in its output |
 //! | `rs` | saves the block as the file that its first line names |
-//! | `diff` | changes the mutex |
+//! | `diff` | changes a line of the code |
 //! | `toml` | appends the block to the manifest |
 
 use std::path::{Path, PathBuf};
@@ -26,22 +27,7 @@ fn the_printed_steps_test_and_measure_the_solution() {
     fs::create_dir_all(folder.join("exercises")).unwrap();
     fs::write(folder.join("exercises/08-mutex.rs"), solution("08-mutex")).unwrap();
 
-    for block in page.split("```").skip(1).step_by(2) {
-        match block.split_once('\n').unwrap() {
-            ("console", text) => text.split("$ ").skip(1).for_each(|step| run(step, &mut folder)),
-            ("rs", text) => {
-                let file = text.lines().next().unwrap().strip_prefix("// ").unwrap();
-                fs::write(folder.join(file), text).unwrap();
-            }
-            ("diff", text) => edit(&folder.join("src/mutex.rs"), |code| {
-                let (old, new) = text[1..].trim_end().split_once("\n+").unwrap();
-                assert_eq!(code.matches(old).count(), 1, "{old}");
-                code.replace(old, new)
-            }),
-            ("toml", text) => edit(&folder.join("Cargo.toml"), |manifest| manifest + text),
-            (language, _) => panic!("cannot follow a block of {language:?}"),
-        }
-    }
+    follow(&page, &mut folder, "src/mutex.rs");
 
     let report = folder.join(page.split('`').find(|span| span.ends_with("index.html")).unwrap());
     assert!(report.is_file(), "{}", report.display());
@@ -50,6 +36,40 @@ fn the_printed_steps_test_and_measure_the_solution() {
         assert!(plot.contains(name), "the plot lacks {name}");
     }
     fs::remove_dir_all(home).unwrap();
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn the_printed_steps_let_loom_find_a_users_lost_update() {
+    let root = compile::root();
+    let page = fs::read_to_string(root.join("docs/src/loom.md")).unwrap();
+    let page = page.replace("LOCKSET/", &format!("{}/", root.display()));
+    let mut folder = env::temp_dir().join(format!("lockset-loom-{}", process::id()));
+    fs::create_dir_all(folder.join("tests")).unwrap();
+    run("cargo init --lib --vcs none\n", &mut folder);
+    follow(&page, &mut folder, "tests/loom.rs");
+    fs::remove_dir_all(folder).unwrap();
+}
+
+/// Follows each block of `page`, beginning in `folder`. A `diff` is for the file `changed`.
+fn follow(page: &str, folder: &mut PathBuf, changed: &str) {
+    for block in page.split("```").skip(1).step_by(2) {
+        match block.split_once('\n').unwrap() {
+            ("console", text) => text.split("$ ").skip(1).for_each(|step| run(step, folder)),
+            ("rs", text) => {
+                let file = text.lines().next().unwrap().strip_prefix("// ").unwrap();
+                fs::write(folder.join(file), text).unwrap();
+            }
+            ("diff", text) => edit(&folder.join(changed), |code| {
+                let (old, new) = text[1..].trim_end().split_once("\n+").unwrap();
+                let old = old.replace("\n-", "\n");
+                assert_eq!(code.matches(&old).count(), 1, "{old}");
+                code.replace(&old, new)
+            }),
+            ("toml", text) => edit(&folder.join("Cargo.toml"), |manifest| manifest + text),
+            (language, _) => panic!("cannot follow a block of {language:?}"),
+        }
+    }
 }
 
 fn edit(path: &Path, change: impl FnOnce(String) -> String) {
