@@ -39,9 +39,10 @@ use crate::sync::{Address, Waited, Word};
 ///   does so among threads of equal priority. If you notify with the mutex locked, later waiters
 ///   cannot go to sleep before the wake-up, so the order does not matter.
 /// - Waiters may use different mutexes, although that is seldom useful.
-/// - Once a waiter has unlocked the mutex, it only passes the addresses of the two words to the
-///   system. So it writes nothing to a condition variable that its notifier has freed. As with
-///   std's, the system still reads `sequence` for a waiter that has not fallen asleep yet.
+/// - A waiter writes nothing to the condition variable after it has unlocked the mutex. Even so, as
+///   with std's, unsafe code must not free a condition variable before each wait on it has ended: a
+///   waiter that is not asleep yet still compares `sequence`, and might sleep forever. A waiter may
+///   free it, if all notifiers hold the mutex.
 ///
 /// # When not to use it
 ///

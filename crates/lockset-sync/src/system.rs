@@ -80,8 +80,7 @@ pub fn has_passed(deadline: Instant) -> bool {
     Instant::now() >= deadline
 }
 
-/// Ends a wait whose deadline has passed before it began. A change of the word counts as a wake-up,
-/// as on Linux.
+/// Ends a wait whose deadline has passed. A change of the word counts as a wake-up.
 #[cfg(all(any(windows, target_os = "macos"), not(lockset_portable)))]
 fn expired(word: &AtomicU32, expected: u32) -> Waited {
     // Relaxed: a wait orders no memory.

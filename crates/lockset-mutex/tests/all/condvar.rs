@@ -130,6 +130,15 @@ fn no_wait_times_out_before_its_deadline() {
     assert!(Instant::now() >= deadline);
 }
 
+/// Each wait has a deadline of its own, and any one of them may end spuriously.
+#[test]
+fn a_waiter_that_sleeps_until_its_deadline_reports_a_timeout() {
+    let mutex = Mutex::new(());
+    let condvar = Condvar::new();
+    let times_out = |_| condvar.wait_for(&mut mutex.lock(), Duration::from_millis(20)).timed_out();
+    assert!((0..20).any(times_out));
+}
+
 #[test]
 fn a_waiter_that_is_notified_in_time_has_not_timed_out() {
     let mutex = Mutex::new(false);

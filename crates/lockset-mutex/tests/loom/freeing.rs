@@ -186,11 +186,11 @@ fn a_notifier_frees<const WAITERS: usize>(
 }
 
 #[test]
-fn a_notifier_may_free_a_condvar() {
+fn notified_waiters_leave_the_condvar_alone() {
     a_notifier_frees::<2>(|changed, guard| changed.wait(guard));
 }
 
 #[test]
-fn a_notifier_may_free_a_condvar_whose_waiter_times_out() {
+fn a_waiter_that_times_out_leaves_the_condvar_alone() {
     a_notifier_frees::<1>(|changed, guard| _ = changed.wait_until(guard, Instant::now()));
 }

@@ -465,6 +465,22 @@ fn a_waiter_that_gives_up_leaves_a_hot_lock_alone<P: Policy>() {
     assert!(!counter.is_locked());
 }
 
+/// The first holder returns, and parks before the second holder has set the count.
+#[test]
+fn a_holder_that_cools_a_lock_still_wakes_the_contender() {
+    model(Some(2), || {
+        let counter = hot_counter::<Bounded>();
+        let held = counter.lock();
+        let other = lock_times(&counter, 1);
+        thread::yield_now();
+        drop(held);
+        thread::yield_now();
+        add_one(&counter.lock());
+        other.join().unwrap();
+        assert_eq!(count(&counter), 2);
+    });
+}
+
 /// A thread measures the lock's speed in its first wait, and makes a trial in its second. If the
 /// other thread completes enough sections meanwhile, the waiter marks the lock as hot.
 #[test]

@@ -9,6 +9,7 @@
 use core::ffi::{CStr, c_int, c_void};
 use core::mem::transmute;
 use core::sync::atomic::AtomicU32;
+use std::io;
 use std::sync::LazyLock;
 use std::time::Instant;
 
@@ -21,29 +22,32 @@ use crate::Waited;
 
 /// Sleeps if the word equals `expected`.
 ///
-/// Whatever ends the sleep counts as a wake-up, which may be spurious: a timeout, a signal, or a
-/// lack of memory in the kernel. After the deadline, the next call times out. So a thread that
-/// times out has not consumed a wake-up.
+/// A signal, or a lack of memory in the kernel, counts as a spurious wake-up. A thread that times
+/// out may have consumed a wake-up, so the loop then checks the deadline and the word again.
 pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -> Waited {
     let Some(calls) = &*CALLS else { return portable::wait(word, expected, deadline) };
     let address = word.as_ptr().cast();
     let value = expected.into();
     let flags = OS_SYNC_WAIT_ON_ADDRESS_NONE;
-    match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
-        // SAFETY: the address is that of four aligned bytes that outlive the call, which only reads
-        // them.
-        None => unsafe { (calls.wait)(address, value, SIZE, flags) },
-        // The call would refuse a timeout of zero.
-        Some(left) if left.is_zero() => return super::expired(word, expected),
-        Some(left) => {
-            // This is the clock of `Instant`.
-            let clock = OS_CLOCK_MACH_ABSOLUTE_TIME;
-            let nanos = left.as_nanos().min(DAY) as u64;
-            // SAFETY: as above.
-            unsafe { (calls.wait_for)(address, value, SIZE, flags, clock, nanos) }
+    loop {
+        let result = match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
+            // SAFETY: the address is that of four aligned bytes that outlive the call, which only
+            // reads them.
+            None => unsafe { (calls.wait)(address, value, SIZE, flags) },
+            // The call would refuse a timeout of zero.
+            Some(left) if left.is_zero() => return super::expired(word, expected),
+            Some(left) => {
+                // This is the clock of `Instant`.
+                let clock = OS_CLOCK_MACH_ABSOLUTE_TIME;
+                let nanos = left.as_nanos().min(DAY) as u64;
+                // SAFETY: as above.
+                unsafe { (calls.wait_for)(address, value, SIZE, flags, clock, nanos) }
+            }
+        };
+        if result >= 0 || io::Error::last_os_error().kind() != io::ErrorKind::TimedOut {
+            return Waited::Woken;
         }
-    };
-    Waited::Woken
+    }
 }
 
 pub(super) fn wake(word: *const AtomicU32, count: u32) {

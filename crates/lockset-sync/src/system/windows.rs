@@ -15,21 +15,23 @@ use crate::Waited;
 
 /// Sleeps if the word equals `expected`.
 ///
-/// A sleep that reaches the deadline counts as a spurious wake-up, and the next call times out. The
-/// system does not promise that a thread which times out has consumed no wake-up, and its timer may
-/// fire a little early.
+/// The system's timer may fire a little early, and a thread that times out may have consumed a
+/// wake-up. So after a timeout, the loop checks the deadline and the word again.
 pub(super) fn wait(word: &AtomicU32, expected: u32, deadline: Option<Instant>) -> Waited {
-    let millis = match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
-        None => INFINITE,
-        Some(left) if left.is_zero() => return super::expired(word, expected),
-        Some(left) => left.as_nanos().div_ceil(1_000_000).min((INFINITE - 1).into()) as u32,
-    };
-    // SAFETY: both pointers lead to four aligned bytes that outlive the call, which only reads
-    // them.
-    unsafe {
-        WaitOnAddress(word.as_ptr().cast(), (&raw const expected).cast(), size_of::<u32>(), millis);
+    let address = word.as_ptr().cast();
+    loop {
+        let millis = match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
+            None => INFINITE,
+            Some(left) if left.is_zero() => return super::expired(word, expected),
+            Some(left) => left.as_nanos().div_ceil(1_000_000).min((INFINITE - 1).into()) as u32,
+        };
+        // SAFETY: both pointers lead to four aligned bytes, which the call only reads.
+        if unsafe { WaitOnAddress(address, (&raw const expected).cast(), size_of::<u32>(), millis) }
+            != 0
+        {
+            return Waited::Woken;
+        }
     }
-    Waited::Woken
 }
 
 pub(super) fn wake(word: *const AtomicU32, count: u32) {
