@@ -39,7 +39,11 @@ fn last_user_frees<L: 'static>(lock: &Arc<Freeable<L>>, users: u32, leave: fn(&L
     others.into_iter().for_each(|other| other.join().unwrap());
 }
 
+/// The first of three users lets the others line up.
 fn count_down(users: &mut u32) -> u32 {
+    if *users == 3 {
+        thread::yield_now();
+    }
     *users -= 1;
     *users
 }
@@ -57,7 +61,6 @@ fn the_next_holder_may_free_a_mutex<P: Policy>() {
 fn a_former_sleeper_may_free_a_mutex<P: Policy>() {
     last_user_frees(&mutex::<P, _>(3), 3, |mutex| {
         let mut users = mutex.lock();
-        thread::yield_now();
         count_down(&mut users)
     });
 }
@@ -65,7 +68,6 @@ fn a_former_sleeper_may_free_a_mutex<P: Policy>() {
 fn the_next_holder_may_free_a_mutex_after_a_fair_unlock<P: Policy>() {
     last_user_frees(&mutex::<P, _>(3), 3, |mutex| {
         let mut users = mutex.lock();
-        thread::yield_now();
         let left = count_down(&mut users);
         MutexGuard::unlock_fair(users);
         left

@@ -219,8 +219,13 @@ fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
         // Uses every atomic before it is shared, as `lockset-sync` requires under a model checker.
         // SAFETY: the raw lock is only printed.
         let _ = format!("{:?}", unsafe { lock.raw() });
-        let mut held = lock.write();
-        *held += 1;
+        // The writer and the second upgradable reader both wait for this guard, in that order.
+        let held = lock.upgradable_read();
+        let writer = thread::spawn({
+            let lock = Arc::clone(&lock);
+            move || *lock.write() += 1
+        });
+        thread::yield_now();
         let (has_read, until_read) = shuttle::sync::mpsc::channel();
         let upgradable = thread::spawn({
             let lock = Arc::clone(&lock);
@@ -238,9 +243,7 @@ fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
                 has_read.send(()).unwrap();
             }
         });
-        *lock.write() += 1;
-        upgradable.join().unwrap();
-        reader.join().unwrap();
-        assert_eq!(*lock.read(), 2);
+        [upgradable, writer, reader].into_iter().for_each(|thread| thread.join().unwrap());
+        assert_eq!(*lock.read(), 1);
     });
 }
