@@ -47,8 +47,8 @@ fn pages_in(base: &Path, folder: &str) -> Vec<(String, String)> {
 /// The folder of the chapters of *Learn*.
 const CHAPTERS: &str = "course/";
 
-/// The chapter whose blocks are the files of a new crate. The tests of `learn` build that crate.
-const OWN_CRATE: &str = "course/09-test-and-measure.md";
+/// The pages whose steps the tests of `learn` follow in a new crate.
+const OWN_CRATE: [&str; 2] = ["course/09-test-and-measure.md", "loom.md"];
 
 fn docs() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -90,7 +90,8 @@ fn no_snippet_is_ignored() {
 #[test]
 fn every_quote_is_in_the_code() {
     let mut quotes = 0;
-    for (name, page) in pages().into_iter().filter(|(name, _)| name != OWN_CRATE) {
+    for (name, page) in pages().into_iter().filter(|(name, _)| !OWN_CRATE.contains(&name.as_str()))
+    {
         for quoted in page.split(QUOTED).skip(1) {
             let (file, rest) = quoted.split_once(" -->\n```").expect("a block follows");
             let (_, rest) = rest
