@@ -529,11 +529,9 @@ impl RawRwLock {
     fn leave_as_reader(&self) {
         let address = self.state.address();
         let before = self.state.fetch_sub(READER, Release);
-        // Only the head and an upgrade wait for readers, and they wait for all of them.
-        if before & (READERS | ASLEEP) == READER | ASLEEP
-            && before & (FOR_WRITER | FOR_READER | UPGRADING) != 0
-        {
-            wake_sleepers(address);
+        // Sleepers wait for all readers, so only the last reader wakes them.
+        if before & (READERS | ASLEEP) == READER | ASLEEP {
+            wake_after_readers(address, before);
         }
     }
 
@@ -547,6 +545,7 @@ impl RawRwLock {
 
     /// Steps down beside other holders or waiters. `state` is the latest known value.
     #[cold]
+    #[inline(never)]
     fn step_down_slow(&self, mut state: u32, from: u32, to: u32) {
         let address = self.state.address();
         let next = |state: u32| (state - from + to) & !ASLEEP;
@@ -556,7 +555,7 @@ impl RawRwLock {
             state = newer;
         }
         if state & ASLEEP != 0 {
-            wake_sleepers(address);
+            address.wake(u32::MAX);
         }
     }
 
@@ -564,14 +563,19 @@ impl RawRwLock {
     fn wake_if_asleep(&self, before: u32) {
         if before & ASLEEP != 0 {
             self.state.fetch_and(!ASLEEP, Relaxed);
-            wake_sleepers(self.state.address());
+            self.state.wake(u32::MAX);
         }
     }
 }
 
+/// Wakes the sleepers if one of them waits for readers: the head, or an upgrade. `before` is the
+/// value that the last reader has found.
 #[cold]
-fn wake_sleepers(state: Address) {
-    state.wake(u32::MAX);
+#[inline(never)]
+fn wake_after_readers(state: Address, before: u32) {
+    if before & (FOR_WRITER | FOR_READER | UPGRADING) != 0 {
+        state.wake(u32::MAX);
+    }
 }
 
 /// Returns the state after an upgrade.
