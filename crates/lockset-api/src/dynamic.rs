@@ -33,6 +33,7 @@ pub trait DynLock: Send + Sync {
     /// # Errors
     ///
     /// Those of the lock.
+    #[track_caller]
     fn dyn_lock(&self) -> Result<DynGuard<'_>, Error>;
 
     /// Like [`Lock::lock_until`]. With a deadline in the past, it behaves like [`Lock::try_lock`].
@@ -40,6 +41,7 @@ pub trait DynLock: Send + Sync {
     /// # Errors
     ///
     /// Those of the lock.
+    #[track_caller]
     fn dyn_lock_until(&self, deadline: Deadline) -> Result<Option<DynGuard<'_>>, Error>;
 
     /// Like [`Lock::try_lock`].
@@ -47,6 +49,7 @@ pub trait DynLock: Send + Sync {
     /// # Errors
     ///
     /// Those of the lock.
+    #[track_caller]
     fn dyn_try_lock(&self) -> Result<Option<DynGuard<'_>>, Error>;
 }
 
@@ -131,6 +134,7 @@ impl dyn DynLock + '_ {
     /// # Errors
     ///
     /// Those of the lock.
+    #[track_caller]
     pub fn lock(&self) -> Result<DynGuard<'_>, Error> {
         self.dyn_lock()
     }
@@ -140,6 +144,7 @@ impl dyn DynLock + '_ {
     /// # Errors
     ///
     /// As `lock`.
+    #[track_caller]
     pub fn try_lock(&self) -> Result<Option<DynGuard<'_>>, Error> {
         self.dyn_try_lock()
     }
@@ -150,6 +155,7 @@ impl dyn DynLock + '_ {
     /// # Errors
     ///
     /// As `lock`.
+    #[track_caller]
     pub fn lock_until(&self, deadline: Deadline) -> Result<Option<DynGuard<'_>>, Error> {
         self.dyn_lock_until(deadline)
     }
@@ -162,14 +168,17 @@ impl Lock for dyn DynLock + '_ {
         Self: 'a;
     type Error = Error;
 
+    #[track_caller]
     fn lock(&self) -> Result<DynGuard<'_>, Error> {
         self.dyn_lock()
     }
 
+    #[track_caller]
     fn try_lock(&self) -> Result<Option<DynGuard<'_>>, Error> {
         self.dyn_try_lock()
     }
 
+    #[track_caller]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<DynGuard<'_>>, Error> {
         self.dyn_lock_until(deadline)
     }

@@ -24,14 +24,17 @@ where
         Self: 'a;
     type Error = Infallible;
 
+    #[track_caller]
     fn lock(&self) -> Result<Self::Guard<'_>, Infallible> {
         Ok(self.lock())
     }
 
+    #[track_caller]
     fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, Infallible> {
         Ok(self.try_lock())
     }
 
+    #[track_caller]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, Infallible> {
         Ok(match deadline.instant() {
             Some(instant) => self.try_lock_until(instant),
@@ -50,14 +53,17 @@ where
         Self: 'a;
     type Error = Infallible;
 
+    #[track_caller]
     fn lock(&self) -> Result<Self::Guard<'_>, Infallible> {
         Ok(self.write())
     }
 
+    #[track_caller]
     fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, Infallible> {
         Ok(self.try_write())
     }
 
+    #[track_caller]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, Infallible> {
         Ok(match deadline.instant() {
             Some(instant) => self.try_write_until(instant),
@@ -82,14 +88,17 @@ where
     where
         Self: 'a;
 
+    #[track_caller]
     fn read(&self) -> Result<Self::SharedGuard<'_>, Infallible> {
         Ok(self.read())
     }
 
+    #[track_caller]
     fn try_read(&self) -> Result<Option<Self::SharedGuard<'_>>, Infallible> {
         Ok(self.try_read())
     }
 
+    #[track_caller]
     fn read_until(&self, deadline: Deadline) -> Result<Option<Self::SharedGuard<'_>>, Infallible> {
         Ok(match deadline.instant() {
             Some(instant) => self.try_read_until(instant),

@@ -90,6 +90,8 @@ pub use dynamic::{DynGuard, DynLease, DynLeaseLock, DynLock};
 pub use error::{Error, ErrorKind};
 pub use fence::{Fence, Fenced, StaleFence};
 pub use lease::{End, Lease, LeaseLock, Loss, Lost, Name, Released, Term};
+#[doc(hidden)]
+pub use lock::until;
 pub use lock::{AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, SharedLock};
 pub use poison::{Poison, PoisonGuard, Poisoned};
 

@@ -283,6 +283,7 @@ pub trait AsyncLock: Sync {
     /// # Panics
     ///
     /// If the thread that wakes tasks at their deadlines has to be started, and starting it fails.
+    #[track_caller]
     fn lock_until_async(
         &self,
         deadline: Deadline,
@@ -334,6 +335,7 @@ pub trait AsyncSharedLock: AsyncLock {
     /// # Panics
     ///
     /// As [`lock_until_async`](AsyncLock::lock_until_async).
+    #[track_caller]
     fn read_until_async(
         &self,
         deadline: Deadline,
@@ -379,6 +381,7 @@ pub trait AsyncPermits: Sync {
     /// # Panics
     ///
     /// As [`AsyncLock::lock_until_async`].
+    #[track_caller]
     fn acquire_until_async(
         &self,
         n: usize,
@@ -514,7 +517,11 @@ impl fmt::Debug for Limit {
 }
 
 /// Returns the result of `wait`, or `None` if `deadline` passes first.
-async fn until<G, E>(
+///
+/// # Errors
+///
+/// Those of `wait`.
+pub async fn until<G, E>(
     deadline: Deadline,
     wait: impl Future<Output = Result<G, E>>,
 ) -> Result<Option<G>, E> {

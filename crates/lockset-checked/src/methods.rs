@@ -78,23 +78,21 @@ impl<L: Lock> Lock for Checked<L> {
 
     #[track_caller]
     fn lock(&self) -> Result<Self::Guard<'_>, L::Error> {
-        self.informed_by(Lock::admission_rules).block(Claim::Exclusive, Location::caller(), L::lock)
+        let request = self.informed_by(Lock::admission_rules).request(Claim::Exclusive).checked();
+        Ok(request.granted(self.inner().lock()?))
     }
 
     #[track_caller]
     fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, L::Error> {
-        self.informed_by(Lock::admission_rules).attempt(
-            Claim::Exclusive,
-            Location::caller(),
-            L::try_lock,
-        )
+        let request = self.informed_by(Lock::admission_rules).request(Claim::Exclusive);
+        Ok(self.inner().try_lock()?.map(|guard| request.granted(guard)))
     }
 
     #[track_caller]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, L::Error> {
-        let at = (Location::caller(), deadline);
-        self.informed_by(Lock::admission_rules)
-            .until(Claim::Exclusive, at, |lock| lock.lock_until(deadline))
+        let request =
+            self.informed_by(Lock::admission_rules).request(Claim::Exclusive).until(deadline);
+        Ok(self.inner().lock_until(deadline)?.map(|guard| request.granted(guard)))
     }
 
     fn release<'a>(guard: Self::Guard<'a>) -> Result<Released, L::Error>
@@ -117,23 +115,21 @@ impl<L: SharedLock> SharedLock for Checked<L> {
 
     #[track_caller]
     fn read(&self) -> Result<Self::SharedGuard<'_>, L::Error> {
-        self.informed_by(Lock::admission_rules).block(Claim::Shared, Location::caller(), L::read)
+        let request = self.informed_by(Lock::admission_rules).request(Claim::Shared).checked();
+        Ok(request.granted(self.inner().read()?))
     }
 
     #[track_caller]
     fn try_read(&self) -> Result<Option<Self::SharedGuard<'_>>, L::Error> {
-        self.informed_by(Lock::admission_rules).attempt(
-            Claim::Shared,
-            Location::caller(),
-            L::try_read,
-        )
+        let request = self.informed_by(Lock::admission_rules).request(Claim::Shared);
+        Ok(self.inner().try_read()?.map(|guard| request.granted(guard)))
     }
 
     #[track_caller]
     fn read_until(&self, deadline: Deadline) -> Result<Option<Self::SharedGuard<'_>>, L::Error> {
-        let at = (Location::caller(), deadline);
-        self.informed_by(Lock::admission_rules)
-            .until(Claim::Shared, at, |lock| lock.read_until(deadline))
+        let request =
+            self.informed_by(Lock::admission_rules).request(Claim::Shared).until(deadline);
+        Ok(self.inner().read_until(deadline)?.map(|guard| request.granted(guard)))
     }
 }
 
@@ -146,20 +142,15 @@ impl<L: Permits> Permits for Checked<L> {
 
     #[track_caller]
     fn acquire(&self, n: usize) -> Result<Self::Permit<'_>, L::Error> {
-        self.informed_by(Permits::admission_rules).block(
-            Claim::Permits(n),
-            Location::caller(),
-            |lock| lock.acquire(n),
-        )
+        let request =
+            self.informed_by(Permits::admission_rules).request(Claim::Permits(n)).checked();
+        Ok(request.granted(self.inner().acquire(n)?))
     }
 
     #[track_caller]
     fn try_acquire(&self, n: usize) -> Result<Option<Self::Permit<'_>>, L::Error> {
-        self.informed_by(Permits::admission_rules).attempt(
-            Claim::Permits(n),
-            Location::caller(),
-            |lock| lock.try_acquire(n),
-        )
+        let request = self.informed_by(Permits::admission_rules).request(Claim::Permits(n));
+        Ok(self.inner().try_acquire(n)?.map(|guard| request.granted(guard)))
     }
 
     #[track_caller]
@@ -168,9 +159,9 @@ impl<L: Permits> Permits for Checked<L> {
         n: usize,
         deadline: Deadline,
     ) -> Result<Option<Self::Permit<'_>>, L::Error> {
-        let at = (Location::caller(), deadline);
-        self.informed_by(Permits::admission_rules)
-            .until(Claim::Permits(n), at, |lock| lock.acquire_until(n, deadline))
+        let request =
+            self.informed_by(Permits::admission_rules).request(Claim::Permits(n)).until(deadline);
+        Ok(self.inner().acquire_until(n, deadline)?.map(|guard| request.granted(guard)))
     }
 
     fn admission_rules(&self) -> Admission {
@@ -300,47 +291,43 @@ impl<L: AsyncPermits> AsyncPermits for Checked<L> {
     }
 }
 
-type Granted<G, E> = Result<Option<CheckedGuard<G>>, E>;
-
 impl<L> Checked<L> {
-    /// Waits without a deadline. First checks whether the request could deadlock.
-    pub(crate) fn block<'a, G, E>(
-        &'a self,
-        claim: Claim,
-        site: Site,
-        wait: impl FnOnce(&'a L) -> Result<G, E>,
-    ) -> Result<CheckedGuard<G>, E> {
-        self.check(claim, site, Waiter::Thread);
-        Ok(self.granted(wait(self.inner())?, (claim, site, Waiter::Thread)))
+    /// Begins a request of this thread. The caller asks the inner lock itself, because a closure
+    /// would hide the user's line from that lock.
+    #[track_caller]
+    pub(crate) fn request(&self, claim: Claim) -> Request<'_, L> {
+        Request { lock: self, claim, site: Location::caller() }
+    }
+}
+
+/// A thread's request. If it does not wait, or gives up at a deadline, it cannot deadlock, and
+/// needs no check.
+pub(crate) struct Request<'a, L> {
+    lock: &'a Checked<L>,
+    claim: Claim,
+    site: Site,
+}
+
+impl<L> Request<'_, L> {
+    /// Checks whether the request could deadlock.
+    pub(crate) fn checked(self) -> Self {
+        self.lock.check(self.claim, self.site, Waiter::Thread);
+        self
     }
 
-    /// Makes a request that does not wait, or that gives up at a deadline. Such a request cannot
-    /// deadlock, so it is not checked. If it is granted, the lock counts as held.
-    pub(crate) fn attempt<'a, G, E>(
-        &'a self,
-        claim: Claim,
-        site: Site,
-        attempt: impl FnOnce(&'a L) -> Result<Option<G>, E>,
-    ) -> Granted<G, E> {
-        Ok(attempt(self.inner())?.map(|guard| self.granted(guard, (claim, site, Waiter::Thread))))
+    /// Checks the request if the deadline is `NEVER`.
+    fn until(self, deadline: Deadline) -> Self {
+        if deadline == Deadline::NEVER { self.checked() } else { self }
     }
 
-    /// Like [`attempt`](Self::attempt), but first checks the request if the deadline is `NEVER`.
-    fn until<'a, G, E>(
-        &'a self,
-        claim: Claim,
-        (site, deadline): (Site, Deadline),
-        wait: impl FnOnce(&'a L) -> Result<Option<G>, E>,
-    ) -> Granted<G, E> {
-        if deadline == Deadline::NEVER {
-            self.check(claim, site, Waiter::Thread);
-        }
-        self.attempt(claim, site, wait)
+    /// Counts the lock as held.
+    pub(crate) fn granted<G>(self, guard: G) -> CheckedGuard<G> {
+        self.lock.granted(guard, (self.claim, self.site, Waiter::Thread))
     }
 }
 
 impl<L: Sync> Checked<L> {
-    /// Like [`block`](Self::block), for a task.
+    /// Waits as a task, without a deadline. First checks whether the request could deadlock.
     pub(crate) async fn wait_async<G, E>(
         &self,
         claim: Claim,
@@ -352,8 +339,8 @@ impl<L: Sync> Checked<L> {
         Ok(self.granted(guard, (claim, site, Waiter::Task)))
     }
 
-    /// Like [`until`](Self::until), for a task. If `deadline` is `None`, the request does not wait
-    /// at all.
+    /// Like [`wait_async`](Self::wait_async), but checks the request only if the deadline is `NEVER`.
+    /// If `deadline` is `None`, the request does not wait at all.
     async fn until_async<G, E>(
         &self,
         claim: Claim,

@@ -30,22 +30,16 @@ impl<R: RawRwLockUpgradeTimed<Instant = Instant>, T> Checked<RwLock<R, T>> {
     /// ```
     #[track_caller]
     pub fn upgradable_read(&self) -> CheckedGuard<RwLockUpgradableReadGuard<'_, R, T>> {
-        let this = self.informed_by(Lock::admission_rules);
-        let Ok(guard) = this.block(Claim::Upgradable, Location::caller(), |lock| {
-            Ok::<_, Infallible>(lock.upgradable_read())
-        });
-        guard
+        let request = self.informed_by(Lock::admission_rules).request(Claim::Upgradable).checked();
+        request.granted(self.inner().upgradable_read())
     }
 
     /// Like [`upgradable_read`](Self::upgradable_read), but does not wait.
     #[track_caller]
     #[must_use = "dropping the guard releases the lock"]
     pub fn try_upgradable_read(&self) -> Option<CheckedGuard<RwLockUpgradableReadGuard<'_, R, T>>> {
-        let this = self.informed_by(Lock::admission_rules);
-        let Ok(guard) = this.attempt(Claim::Upgradable, Location::caller(), |lock| {
-            Ok::<_, Infallible>(lock.try_upgradable_read())
-        });
-        guard
+        let request = self.informed_by(Lock::admission_rules).request(Claim::Upgradable);
+        self.inner().try_upgradable_read().map(|guard| request.granted(guard))
     }
 }
 
@@ -55,7 +49,8 @@ impl<T: Send + Sync> Checked<tasks::RwLock<T>> {
     pub fn upgradable_read_async(
         &self,
     ) -> impl Future<Output = CheckedGuard<tasks::RwLockUpgradableReadGuard<'_, T>>> + Send {
-        let wait = async { Ok::<_, Infallible>(self.inner().upgradable_read().await) };
+        let wait = self.inner().upgradable_read();
+        let wait = async { Ok::<_, Infallible>(wait.await) };
         let this = self.informed_by(AsyncLock::admission_rules);
         let wait = this.wait_async(Claim::Upgradable, Location::caller(), wait);
         async {
@@ -97,12 +92,13 @@ impl<'a, T: ?Sized> CheckedGuard<tasks::RwLockUpgradableReadGuard<'a, T>> {
         guard: Self,
     ) -> impl Future<Output = CheckedGuard<tasks::RwLockWriteGuard<'a, T>>> {
         let site = Location::caller();
+        let Self { entry, guard } = guard;
+        let upgrade = guard.upgrade();
         async move {
-            if let Some(entry) = &guard.entry {
+            if let Some(entry) = &entry {
                 entry.check_upgrade(site, Waiter::Task);
             }
-            let Self { entry, guard } = guard;
-            CheckedGuard::new(guard.upgrade().await, entry).with(Claim::Exclusive)
+            CheckedGuard::new(upgrade.await, entry).with(Claim::Exclusive)
         }
     }
 }

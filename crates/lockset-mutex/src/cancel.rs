@@ -107,6 +107,7 @@ pub trait LockUnless<P: Policy, T: ?Sized> {
 }
 
 impl<P: Policy, T: ?Sized> LockUnless<P, T> for MutexWith<P, T> {
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_unless(&self, cancel: &Cancel) -> Option<MutexGuardWith<'_, P, T>> {
         // SAFETY: This only locks the raw mutex.
         let guard = unsafe { self.raw() }.lock_unless(cancel)?;

@@ -8,6 +8,7 @@ use lock_api::RawCondvarTimed;
 
 use crate::mutex::RawMutex;
 use crate::policy::Policy;
+use crate::sync::recording::{self, Access};
 use crate::sync::{Address, Waited, Word};
 
 /// The state behind [`Condvar`](crate::Condvar), in 8 bytes, for mutexes with the policy `P`.
@@ -162,6 +163,7 @@ impl<P: Policy> RawCondvar<P> {
         guard: &mut P::Guard,
         deadline: Option<Instant>,
     ) -> Waited {
+        let caller = recording::releases(mutex, Access::Exclusive);
         // Relaxed: the Release increment below orders this load.
         let seen = self.sequence.load(Relaxed);
         // Release: see the notes on the type.
@@ -172,9 +174,9 @@ impl<P: Policy> RawCondvar<P> {
         let moved = self.waiters.address();
         // SAFETY: the caller holds the mutex, and its `guard` is replaced below.
         unsafe { mutex.unlock_without_yielding() };
-        let waited = self.sequence.wait(seen, deadline);
+        let waited = caller.idles(mutex, || self.sequence.wait(seen, deadline));
         moved.wake_moved_sleepers();
-        *guard = mutex.lock_after_wake_up();
+        *guard = mutex.lock_after_wake_up(caller);
         waited
     }
 

@@ -36,6 +36,7 @@
 //! | send a guard to another thread | [`MutexWith`], with the policy [`Sendable`] |
 //! | check your own code with loom | the feature `loom`, and the compiler flag `--cfg lockset_loom` |
 //! | count how often threads wait | [`MutexWith`], with the policy [`Counted`] |
+//! | find the lines that make a program slow or stuck | the feature and module `diagnostics` |
 //! | learn how mutexes work | [`ladder`]: twelve simpler mutexes, and three reader-writer locks |
 //!
 //! # Limits
@@ -98,6 +99,9 @@ pub use lock_api::{self, WaitTimeoutResult};
 #[doc(no_inline)]
 pub use lockset_api;
 pub use lockset_api::{Poison, PoisonGuard, Poisoned};
+#[cfg(feature = "diagnostics")]
+#[doc(no_inline)]
+pub use lockset_diagnostics as diagnostics;
 pub use mutex::RawMutex;
 pub use policy::{
     Asymmetric, Barging, Bounded, Counted, Counts, Fifo, HasCounts, Policy, Sendable,

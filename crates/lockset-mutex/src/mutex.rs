@@ -11,6 +11,8 @@ use crate::backoff::{self, Spin, Yielding};
 use crate::cancel::Cancel;
 use crate::held::{self, HELD, PARKED};
 use crate::policy::{Counters, Fairness, GuardMarker, Policy};
+use crate::sync::recording::Access::Exclusive;
+use crate::sync::recording::{self, Caller};
 use crate::sync::{Word, generation, has_passed, now, step_aside};
 use crate::unlock::Unlock;
 use crate::waiters::{self, RESERVED, Role, WAKING};
@@ -87,12 +89,13 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
     type Guard = P::Guard;
 
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock(&self) -> P::Guard {
         if P::FAIRNESS.is_strict() {
             if !self.take_unless_reserved() {
                 self.lock_slow(Limit::NEVER);
             }
-            return P::Guard::NEW;
+            return self.guard(Caller::here());
         }
         // The `fetch_or` comes first. A read before it would fetch the cache line from another
         // processor twice: once to share it, and once to own it.
@@ -101,21 +104,23 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
         } else if self.is_reserved() {
             self.give_back_and_wait();
         }
-        P::Guard::NEW
+        self.guard(Caller::here())
     }
 
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock(&self) -> Option<P::Guard> {
         if self.is_reserved() && !self.forget_inherited_waiters() {
             return None;
         }
-        self.take().then_some(P::Guard::NEW)
+        if self.take() { Some(self.guard(Caller::here())) } else { None }
     }
 
     // SAFETY: the caller owns the acquisition that `_guard` stands for, so the lock is held, and no
     // other thread releases it before this call does.
     #[inline]
     unsafe fn unlock(&self, _guard: P::Guard) {
+        recording::releases(self, Exclusive);
         self.unlock_with(Yielding::Allowed);
     }
 
@@ -128,6 +133,7 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
 unsafe impl<P: Policy> RawMutexFair for RawMutex<P> {
     // SAFETY: as `unlock`.
     unsafe fn unlock_fair(&self, _guard: P::Guard) {
+        recording::releases(self, Exclusive);
         self.hand_over();
     }
 }
@@ -137,10 +143,11 @@ unsafe impl<P: Policy> RawMutexTimed for RawMutex<P> {
     type Duration = Duration;
     type Instant = Instant;
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_for(&self, timeout: Duration) -> Option<P::Guard> {
         // The clock is read only if the thread has to wait.
         if self.take_unless_reserved() {
-            return Some(P::Guard::NEW);
+            return Some(self.guard(Caller::here()));
         }
         match Instant::now().checked_add(timeout) {
             Some(deadline) => self.try_lock_until(deadline),
@@ -149,9 +156,10 @@ unsafe impl<P: Policy> RawMutexTimed for RawMutex<P> {
         }
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_until(&self, deadline: Instant) -> Option<P::Guard> {
         let taken = self.take_unless_reserved() || self.lock_slow(Limit::deadline(deadline));
-        taken.then_some(P::Guard::NEW)
+        if taken { Some(self.guard(Caller::here())) } else { None }
     }
 }
 
@@ -167,6 +175,7 @@ impl<P: Policy> RawMutex<P> {
     }
 
     /// Waits for the lock, or returns `None` when `cancel` is cancelled.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub(crate) fn lock_unless(&self, cancel: &Cancel) -> Option<P::Guard> {
         let guard = self.try_lock();
         // A wait that began now would only keep `Cancel::cancel` from returning.
@@ -176,13 +185,14 @@ impl<P: Policy> RawMutex<P> {
         let waiting = cancel.register([&self.held, &self.waiters]);
         let taken = self.lock_slow(Limit::cancel(cancel));
         drop(waiting);
-        taken.then_some(P::Guard::NEW)
+        if taken { Some(self.guard(Caller::here())) } else { None }
     }
 
     /// Locks the mutex after a wait on a condition variable. The thread spins only briefly: if the
     /// notifier still holds the lock, this thread has probably taken its processor.
-    pub(crate) fn lock_after_wake_up(&self) -> P::Guard {
+    pub(crate) fn lock_after_wake_up(&self, caller: Caller) -> P::Guard {
         if !self.take_unless_reserved() {
+            let _wait = caller.waits(self, Exclusive, None);
             let began = self.counters.wait_begins();
             if !self.spin(Spin::BRIEF) {
                 // Without a limit, the wait ends only with the lock.
@@ -190,7 +200,7 @@ impl<P: Policy> RawMutex<P> {
             }
             self.counters.wait_ends(began);
         }
-        P::Guard::NEW
+        self.guard(caller)
     }
 
     /// Unlocks for a caller that is about to sleep, or that has just acquired another lock.
@@ -204,6 +214,13 @@ impl<P: Policy> RawMutex<P> {
 
     pub(crate) fn counters(&self) -> &P::Counters {
         &self.counters
+    }
+
+    /// Returns the guard for a lock that this thread has just taken.
+    #[inline]
+    fn guard(&self, caller: Caller) -> P::Guard {
+        caller.holds(self, Exclusive);
+        P::Guard::NEW
     }
 
     #[inline]
@@ -243,7 +260,12 @@ impl<P: Policy> RawMutex<P> {
 impl<P: Policy> RawMutex<P> {
     /// Waits for the lock; returns `false` if the limit came first.
     #[cold]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_slow(&self, limit: Limit<'_>) -> bool {
+        let _wait = match limit.cancel {
+            Some(_) => Caller::here().waits_unless_cancelled(self),
+            None => Caller::here().waits(self, Exclusive, limit.deadline),
+        };
         let began = self.counters.wait_begins();
         let taken = if P::FAIRNESS.is_strict() {
             self.wait(limit, Spin::LONG).is_ok()
@@ -259,6 +281,7 @@ impl<P: Policy> RawMutex<P> {
     /// Unlocks a lock that this thread has just taken although it is reserved, and waits for it.
     /// The wait takes no reserved lock, so each thread delays the contender only once.
     #[cold]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn give_back_and_wait(&self) {
         self.release(Yielding::Forbidden);
         self.lock_slow(Limit::NEVER);

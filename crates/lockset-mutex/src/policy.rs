@@ -33,6 +33,8 @@ pub trait Policy: sealed::Sealed + Debug + 'static {
     #[doc(hidden)]
     const FAIRNESS: Fairness;
     #[doc(hidden)]
+    const GUARDS: Guards;
+    #[doc(hidden)]
     type Unlock: Unlock;
     #[doc(hidden)]
     type Guard: GuardMarker;
@@ -131,6 +133,7 @@ macro_rules! policy {
     ($policy:ty, $fairness:expr) => {
         impl Policy for $policy {
             const FAIRNESS: Fairness = $fairness;
+            const GUARDS: Guards = Guards::Bound;
             type Unlock = FetchAdd;
             type Guard = GuardNoSend;
             type Counters = NoCounters;
@@ -144,6 +147,7 @@ policy!(Fifo, Fairness::Strict);
 
 impl<P: Policy> Policy for Sendable<P> {
     const FAIRNESS: Fairness = P::FAIRNESS;
+    const GUARDS: Guards = Guards::Sendable;
     type Unlock = P::Unlock;
     type Guard = GuardSend;
     type Counters = P::Counters;
@@ -151,6 +155,7 @@ impl<P: Policy> Policy for Sendable<P> {
 
 impl<P: Policy> Policy for Asymmetric<P> {
     const FAIRNESS: Fairness = P::FAIRNESS;
+    const GUARDS: Guards = P::GUARDS;
     type Unlock = Store;
     type Guard = P::Guard;
     type Counters = P::Counters;
@@ -158,9 +163,35 @@ impl<P: Policy> Policy for Asymmetric<P> {
 
 impl<P: Policy> Policy for Counted<P> {
     const FAIRNESS: Fairness = P::FAIRNESS;
+    const GUARDS: Guards = P::GUARDS;
     type Unlock = P::Unlock;
     type Guard = P::Guard;
     type Counters = RealCounters;
+}
+
+/// Like `P`, for a mutex inside another lock. Diagnostics show only that other lock.
+#[derive(Debug)]
+pub(crate) struct Internal<P>(PhantomData<P>);
+
+impl<P: Policy> Policy for Internal<P> {
+    const FAIRNESS: Fairness = P::FAIRNESS;
+    const GUARDS: Guards = Guards::Internal;
+    type Unlock = P::Unlock;
+    type Guard = P::Guard;
+    type Counters = P::Counters;
+}
+
+/// Where the guards of a mutex can be, which decides how diagnostics record them.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Guards {
+    /// On the thread that has locked.
+    Bound,
+    /// On any thread.
+    Sendable,
+    /// Only inside another lock.
+    Internal,
 }
 
 /// How much overtaking a policy allows.
@@ -283,7 +314,7 @@ impl Counters for RealCounters {
 }
 
 mod sealed {
-    use super::{Asymmetric, Barging, Bounded, Counted, Fifo, Sendable};
+    use super::{Asymmetric, Barging, Bounded, Counted, Fifo, Internal, Sendable};
 
     pub trait Sealed {}
 
@@ -293,4 +324,5 @@ mod sealed {
     impl<P> Sealed for Sendable<P> {}
     impl<P> Sealed for Asymmetric<P> {}
     impl<P> Sealed for Counted<P> {}
+    impl<P> Sealed for Internal<P> {}
 }

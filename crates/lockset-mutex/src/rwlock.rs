@@ -10,7 +10,9 @@ use lock_api::{
 };
 
 use crate::backoff::{Spin, take_turns};
-use crate::policy::NoCounters;
+use crate::policy::{Internal, NoCounters};
+use crate::sync::recording::Access::{self, Exclusive, Shared, Upgradable, Upgrade};
+use crate::sync::recording::{self, Blocked, Caller};
 use crate::sync::{Address, Word, has_passed};
 use crate::{Bounded, Fifo, Policy, RawMutex};
 
@@ -81,8 +83,8 @@ use crate::{Bounded, Fifo, Policy, RawMutex};
 #[derive(Debug)]
 pub struct RawRwLock {
     state: Word,
-    line: RawMutex<Bounded>,
-    aside: RawMutex<Fifo>,
+    line: RawMutex<Internal<Bounded>>,
+    aside: RawMutex<Internal<Fifo>>,
 }
 
 const WRITER: u32 = 1;
@@ -142,41 +144,49 @@ unsafe impl lock_api::RawRwLock for RawRwLock {
     type ExclusiveGuard = GuardNoSend;
 
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_shared(&self) -> GuardNoSend {
         // Unlike a compare-and-swap, an addition never has to be repeated because of other readers.
         if !READ.admits(self.state.fetch_add(READER, Acquire)) {
             self.read_again();
         }
-        GuardNoSend::new()
+        self.guard(Shared)
     }
 
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_shared(&self) -> Option<GuardNoSend> {
-        self.try_read()
+        self.try_read()?;
+        Some(self.guard(Shared))
     }
 
     // SAFETY: the caller holds the lock as a reader.
     #[inline]
     unsafe fn unlock_shared(&self, _guard: GuardNoSend) {
+        recording::releases(self, Shared);
         self.leave_as_reader();
     }
 
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_exclusive(&self) -> GuardNoSend {
         if self.state.compare_exchange_weak(0, WRITER, Acquire, Relaxed).is_err() {
             self.write_contended(None);
         }
-        GuardNoSend::new()
+        self.guard(Exclusive)
     }
 
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_exclusive(&self) -> Option<GuardNoSend> {
-        self.try_take(WRITE)
+        self.try_take(WRITE)?;
+        Some(self.guard(Exclusive))
     }
 
     // SAFETY: the caller holds the lock as the writer.
     #[inline]
     unsafe fn unlock_exclusive(&self, _guard: GuardNoSend) {
+        recording::releases(self, Exclusive);
         self.step_down(WRITER, 0);
     }
 
@@ -193,11 +203,13 @@ unsafe impl lock_api::RawRwLock for RawRwLock {
 unsafe impl RawRwLockFair for RawRwLock {
     // SAFETY: the caller holds the lock as a reader.
     unsafe fn unlock_shared_fair(&self, _guard: GuardNoSend) {
+        recording::releases(self, Shared);
         self.leave_as_reader();
     }
 
     // SAFETY: the caller holds the lock as the writer.
     unsafe fn unlock_exclusive_fair(&self, _guard: GuardNoSend) {
+        recording::releases(self, Exclusive);
         self.step_down(WRITER, 0);
     }
 }
@@ -206,6 +218,7 @@ unsafe impl RawRwLockFair for RawRwLock {
 unsafe impl RawRwLockDowngrade for RawRwLock {
     // SAFETY: the caller holds the lock as the writer.
     unsafe fn downgrade(&self, guard: GuardNoSend) -> GuardNoSend {
+        recording::changes(self, Exclusive, Shared);
         self.step_down(WRITER, READER);
         guard
     }
@@ -216,20 +229,36 @@ unsafe impl RawRwLockTimed for RawRwLock {
     type Duration = Duration;
     type Instant = Instant;
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_shared_for(&self, timeout: Duration) -> Option<GuardNoSend> {
-        self.try_read().or_else(|| self.read_contended(after(timeout)))
+        if self.try_read().is_none() {
+            self.read_contended(after(timeout))?;
+        }
+        Some(self.guard(Shared))
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_shared_until(&self, deadline: Instant) -> Option<GuardNoSend> {
-        self.try_read().or_else(|| self.read_contended(Some(deadline)))
+        if self.try_read().is_none() {
+            self.read_contended(Some(deadline))?;
+        }
+        Some(self.guard(Shared))
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_exclusive_for(&self, timeout: Duration) -> Option<GuardNoSend> {
-        self.try_take(WRITE).or_else(|| self.write_contended(after(timeout)))
+        if self.try_take(WRITE).is_none() {
+            self.write_contended(after(timeout))?;
+        }
+        Some(self.guard(Exclusive))
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_exclusive_until(&self, deadline: Instant) -> Option<GuardNoSend> {
-        self.try_take(WRITE).or_else(|| self.write_contended(Some(deadline)))
+        if self.try_take(WRITE).is_none() {
+            self.write_contended(Some(deadline))?;
+        }
+        Some(self.guard(Exclusive))
     }
 }
 
@@ -239,28 +268,35 @@ unsafe impl RawRwLockUpgrade for RawRwLock {
     type UpgradableGuard = GuardNoSend;
 
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_upgradable(&self) -> GuardNoSend {
-        self.try_take(READ_UPGRADABLE).or_else(|| self.upgradable_contended(None));
-        GuardNoSend::new()
+        if self.try_take(READ_UPGRADABLE).is_none() {
+            self.upgradable_contended(None);
+        }
+        self.guard(Upgradable)
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_upgradable(&self) -> Option<GuardNoSend> {
-        self.try_take(READ_UPGRADABLE)
+        self.try_take(READ_UPGRADABLE)?;
+        Some(self.guard(Upgradable))
     }
 
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn unlock_upgradable(&self, _guard: GuardNoSend) {
+        recording::releases(self, Upgradable);
         self.step_down(UPGRADABLE, 0);
     }
 
     // SAFETY: the caller holds the lock as the upgradable reader.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     unsafe fn upgrade(&self, guard: GuardNoSend) -> GuardNoSend {
         self.step_up(guard, None).unwrap_or_else(|_| unreachable!("there is no deadline"))
     }
 
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn try_upgrade(&self, guard: GuardNoSend) -> Result<GuardNoSend, GuardNoSend> {
-        if self.upgrade_at_once() { Ok(guard) } else { Err(guard) }
+        if self.upgrade_at_once() { Ok(self.upgraded_guard(guard)) } else { Err(guard) }
     }
 }
 
@@ -268,6 +304,7 @@ unsafe impl RawRwLockUpgrade for RawRwLock {
 unsafe impl RawRwLockUpgradeFair for RawRwLock {
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn unlock_upgradable_fair(&self, _guard: GuardNoSend) {
+        recording::releases(self, Upgradable);
         self.step_down(UPGRADABLE, 0);
     }
 }
@@ -276,12 +313,14 @@ unsafe impl RawRwLockUpgradeFair for RawRwLock {
 unsafe impl RawRwLockUpgradeDowngrade for RawRwLock {
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn downgrade_upgradable(&self, guard: GuardNoSend) -> GuardNoSend {
+        recording::changes(self, Upgradable, Shared);
         self.step_down(UPGRADABLE, READER);
         guard
     }
 
     // SAFETY: the caller holds the lock as the writer.
     unsafe fn downgrade_to_upgradable(&self, guard: GuardNoSend) -> GuardNoSend {
+        recording::changes(self, Exclusive, Upgradable);
         self.step_down(WRITER, UPGRADABLE);
         guard
     }
@@ -289,15 +328,24 @@ unsafe impl RawRwLockUpgradeDowngrade for RawRwLock {
 
 // SAFETY: as for `RawRwLockTimed`. After a failed upgrade, `UPGRADABLE` is still set.
 unsafe impl RawRwLockUpgradeTimed for RawRwLock {
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_upgradable_for(&self, timeout: Duration) -> Option<GuardNoSend> {
-        self.try_take(READ_UPGRADABLE).or_else(|| self.upgradable_contended(after(timeout)))
+        if self.try_take(READ_UPGRADABLE).is_none() {
+            self.upgradable_contended(after(timeout))?;
+        }
+        Some(self.guard(Upgradable))
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_upgradable_until(&self, deadline: Instant) -> Option<GuardNoSend> {
-        self.try_take(READ_UPGRADABLE).or_else(|| self.upgradable_contended(Some(deadline)))
+        if self.try_take(READ_UPGRADABLE).is_none() {
+            self.upgradable_contended(Some(deadline))?;
+        }
+        Some(self.guard(Upgradable))
     }
 
     // SAFETY: the caller holds the lock as the upgradable reader.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     unsafe fn try_upgrade_for(
         &self,
         guard: GuardNoSend,
@@ -307,6 +355,7 @@ unsafe impl RawRwLockUpgradeTimed for RawRwLock {
     }
 
     // SAFETY: the caller holds the lock as the upgradable reader.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     unsafe fn try_upgrade_until(
         &self,
         guard: GuardNoSend,
@@ -318,6 +367,20 @@ unsafe impl RawRwLockUpgradeTimed for RawRwLock {
 
 // Taking the lock.
 impl RawRwLock {
+    /// Returns the guard for a lock that this thread has just taken.
+    #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn guard(&self, access: Access) -> GuardNoSend {
+        Caller::here().holds(self, access);
+        GuardNoSend::new()
+    }
+
+    #[inline]
+    fn upgraded_guard(&self, guard: GuardNoSend) -> GuardNoSend {
+        recording::changes(self, Upgradable, Exclusive);
+        guard
+    }
+
     /// Takes the lock if that needs no waiting, and the lock is not reserved.
     #[inline]
     fn try_take(&self, mode: Mode) -> Option<GuardNoSend> {
@@ -347,6 +410,7 @@ impl RawRwLock {
 
     /// Takes back the count of a reader that found an obstacle, and waits for the lock.
     #[cold]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn read_again(&self) {
         self.leave_as_reader();
         self.read_contended(None);
@@ -355,14 +419,18 @@ impl RawRwLock {
     /// Waits for the lock as a reader. Like the methods below, returns `None` if the deadline
     /// passes first.
     #[cold]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn read_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
         self.require_room();
+        let _wait = Caller::here().waits(self, Shared, deadline);
         take_turns(deadline);
         self.try_for_a_moment(READ).or_else(|| self.read_in_line(deadline))
     }
 
     #[cold]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn write_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
+        let _wait = Caller::here().waits(self, Exclusive, deadline);
         take_turns(deadline);
         if let Some(guard) = self.try_for_a_moment(WRITE) {
             return Some(guard);
@@ -384,8 +452,10 @@ impl RawRwLock {
     }
 
     #[cold]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn upgradable_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
         self.require_room();
+        let _wait = Caller::here().waits(self, Upgradable, deadline);
         self.as_successor(deadline, || {
             // The thread enters as a plain reader, so it never keeps readers out. A writer may have
             // downgraded to an upgradable reader meanwhile.
@@ -438,6 +508,11 @@ impl RawRwLock {
         let enter_or_resign = |state| match state & WRITE.obstacles {
             0 => Some(state - FOR_WRITER + WRITER),
             holders if holders & UPGRADABLE != 0 => Some(state - FOR_WRITER),
+            // Only a writer or the successor could still become an upgradable reader.
+            _ if state & (WRITER | FOR_SUCCESSOR) == 0 => {
+                recording::bar_readers();
+                None
+            }
             _ => None,
         };
         let Some(before) = self.wait(enter_or_resign, deadline) else {
@@ -472,18 +547,22 @@ impl RawRwLock {
 
     /// Turns the upgradable reader into the writer. Fails if the deadline passes first.
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn step_up(
         &self,
         guard: GuardNoSend,
         deadline: Option<Instant>,
     ) -> Result<GuardNoSend, GuardNoSend> {
         let is_upgraded = self.upgrade_at_once() || self.upgrade_contended(deadline).is_some();
-        if is_upgraded { Ok(guard) } else { Err(guard) }
+        if is_upgraded { Ok(self.upgraded_guard(guard)) } else { Err(guard) }
     }
 
     #[cold]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn upgrade_contended(&self, deadline: Option<Instant>) -> Option<()> {
+        let _wait = Caller::here().waits(self, Upgrade, deadline);
         self.wait(|state| (state & FOR_READER == 0).then_some(state | UPGRADING), deadline)?;
+        recording::bar_readers();
         if self.wait(|state| (state & READERS == 0).then(|| upgraded(state)), deadline).is_none() {
             // The head may be a reader that waits for this flag.
             self.step_down(UPGRADING, 0);
@@ -509,6 +588,7 @@ impl RawRwLock {
             }
             let asleep = state | ASLEEP;
             if self.state.compare_exchange(state, asleep, Relaxed, Relaxed).is_ok() {
+                let _blocked = Blocked::begin();
                 self.state.wait(asleep, deadline);
             }
         }
@@ -584,6 +664,7 @@ fn upgraded(state: u32) -> u32 {
 }
 
 fn line_up<P: Policy>(line: &RawMutex<P>, deadline: Option<Instant>) -> Option<First<'_, P>> {
+    let _blocked = Blocked::begin();
     match deadline {
         Some(deadline) => line.try_lock_until(deadline)?,
         None => line.lock(),

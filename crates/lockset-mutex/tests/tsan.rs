@@ -68,6 +68,14 @@ fn main() {
     let is_chosen = |case: &&Case| {
         only.is_none_or(|only| case.name == only || !has("--exact") && case.name.contains(only))
     };
+    // Snapshots read and free the records of the cases' threads meanwhile.
+    #[cfg(feature = "diagnostics")]
+    thread::spawn(|| {
+        loop {
+            drop(lockset_mutex::diagnostics::snapshot());
+            thread::yield_now();
+        }
+    });
     let how = if cfg!(lockset_tsan) { "under ThreadSanitizer" } else { "without a sanitizer" };
     let mut count = 0;
     for Case { name, run } in CASES.iter().filter(is_chosen) {

@@ -12,6 +12,7 @@ use lockset_api::{Deadline, Error, ErrorKind};
 use crate::limit::{MAX_PERMITS, Try};
 use crate::permit::Reach;
 use crate::queue::{Fate, Joined, Node, Place, Wake};
+use crate::sync::recording::{Caller, Record};
 use crate::{Handle, Permit, Policy, SemaphoreWith, sync};
 
 /// The future of [`SemaphoreWith::acquire_async`] and
@@ -24,6 +25,7 @@ pub struct Acquire<S: Handle> {
     semaphore: S,
     stage: Cell<Stage>,
     node: Node,
+    caller: Caller,
 }
 
 // SAFETY: with a `&Acquire`, other threads can only print the requested number of permits, and that
@@ -32,8 +34,8 @@ pub struct Acquire<S: Handle> {
 unsafe impl<S: Handle + Sync> Sync for Acquire<S> {}
 
 impl<S: Handle> Acquire<S> {
-    pub(crate) fn new(semaphore: S, wants: usize) -> Self {
-        Self { semaphore, stage: Cell::new(Stage::New), node: Node::new(wants) }
+    pub(crate) fn new(semaphore: S, wants: usize, caller: Caller) -> Self {
+        Self { semaphore, stage: Cell::new(Stage::New), node: Node::new(wants), caller }
     }
 
     fn semaphore(&self) -> &SemaphoreWith<S::Policy> {
@@ -53,7 +55,7 @@ impl<S: Handle> Acquire<S> {
     fn advance(self: Pin<&Self>, waker: Option<&Waker>) -> Advance<S> {
         let answer = match self.stage.get() {
             Stage::New => match self.semaphore().take(self.node.wants) {
-                Try::Taken => Poll::Ready(Ok(self.permit())),
+                Try::Taken => Poll::Ready(Ok(self.permit(waker))),
                 Try::Closed => Poll::Ready(Err(AcquireError::Closed)),
                 Try::Busy => self.join(waker),
             },
@@ -62,13 +64,15 @@ impl<S: Handle> Acquire<S> {
         };
         if answer.is_ready() {
             self.stage.set(Stage::Done);
+            // SAFETY: a request that has its answer is in no queue.
+            unsafe { self.node.set_record(Record::default()) };
         }
         answer
     }
 
     /// Wraps permits that were just taken, so that they are released even after a panic.
-    fn permit(&self) -> Permit<S> {
-        Permit::new(self.semaphore.clone(), self.node.wants)
+    fn permit(&self, waker: Option<&Waker>) -> Permit<S> {
+        Permit::for_waiter(self.semaphore.clone(), self.node.wants, self.caller, waker)
     }
 
     #[cold]
@@ -78,6 +82,8 @@ impl<S: Handle> Acquire<S> {
         let mut wake = Some(Wake::of(waker));
         let semaphore = self.semaphore();
         let node = self.node();
+        // SAFETY: the node is new.
+        unsafe { node.set_record(self.caller.waits(semaphore, node.wants, waker)) };
         let mut queue = semaphore.queue.lock();
         // SAFETY: the node is new, and `Drop` removes it from the queue.
         let joined = unsafe { queue.join(semaphore.context(), node, &mut wake) };
@@ -88,7 +94,7 @@ impl<S: Handle> Acquire<S> {
                 Poll::Pending
             }
             Joined::Granted => {
-                let permit = self.permit();
+                let permit = self.permit(waker);
                 drop(wake);
                 Poll::Ready(Ok(permit))
             }
@@ -105,7 +111,7 @@ impl<S: Handle> Acquire<S> {
         match self.node.fate() {
             Fate::Waits => self.wait_on(waker),
             Fate::Called => self.take_when_called(waker),
-            Fate::Granted => Poll::Ready(Ok(self.permit())),
+            Fate::Granted => Poll::Ready(Ok(self.permit(waker))),
             Fate::Closed => Poll::Ready(Err(AcquireError::Closed)),
             Fate::Refused => Poll::Ready(Err(self.too_many())),
             Fate::Left => panic!("{POLLED_AGAIN}"),
@@ -144,7 +150,7 @@ impl<S: Handle> Acquire<S> {
                 found = last;
             }
         }
-        let permit = (found == Try::Taken).then(|| self.permit());
+        let permit = (found == Try::Taken).then(|| self.permit(waker));
         let mut wake = (found == Try::Busy).then(|| Wake::of(waker));
         let fate = semaphore.visit(|queue| {
             let fate = self.node.fate();
@@ -310,11 +316,12 @@ pub(crate) fn acquire_until<S: Handle>(
     semaphore: S,
     n: usize,
     deadline: Deadline,
+    caller: Caller,
 ) -> Result<Option<Permit<S>>, AcquireError> {
     match semaphore.semaphore().take(n) {
-        Try::Taken => Ok(Some(Permit::new(semaphore, n))),
+        Try::Taken => Ok(Some(Permit::new(semaphore, n, caller))),
         Try::Closed => Err(AcquireError::Closed),
-        Try::Busy => wait(semaphore, n, deadline),
+        Try::Busy => wait(semaphore, n, deadline, caller),
     }
 }
 
@@ -323,6 +330,7 @@ fn wait<S: Handle>(
     semaphore: S,
     n: usize,
     deadline: Deadline,
+    caller: Caller,
 ) -> Result<Option<Permit<S>>, AcquireError> {
     // An open policy lets a new request take free permits even while other requests wait. So this
     // thread spins before it joins the queue.
@@ -333,10 +341,10 @@ fn wait<S: Handle>(
             taken
         });
         if taken {
-            return Ok(Some(Permit::new(semaphore, n)));
+            return Ok(Some(Permit::new(semaphore, n, caller)));
         }
     }
-    let acquire = pin!(Acquire::new(semaphore, n));
+    let acquire = pin!(Acquire::new(semaphore, n, caller));
     let acquire = acquire.as_ref();
     loop {
         if let Poll::Ready(answer) = acquire.advance(None) {

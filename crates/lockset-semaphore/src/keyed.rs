@@ -12,7 +12,8 @@ use lockset_api::{AsyncLock, Deadline, Lock};
 
 use self::table::{Slot, Table};
 use crate::permit::sealed::{Seal, Sealed};
-use crate::tasks::{take, take_blocking, take_until, try_take};
+use crate::sync::recording::{Caller, Kind, Mode};
+use crate::tasks::{take, take_blocking, take_until, try_take, until};
 use crate::{Fifo, Handle, Permit, Semaphore, sync};
 
 /// One lock for each key, such as a user, a file or a row. Threads and tasks wait in the same
@@ -60,16 +61,17 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     }
 
     /// Blocks the thread until the lock of `key` is granted.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn lock(&self, key: K) -> KeyedGuard<K> {
         let (user, lock) = self.join(key);
-        KeyedGuard { _permit: take_blocking(lock, 1), user }
+        KeyedGuard { _permit: take_blocking(lock, 1, caller()), user }
     }
 
     /// Takes the lock of `key` if it is free.
     #[must_use = "a dropped guard unlocks at once"]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_lock(&self, key: K) -> Option<KeyedGuard<K>> {
-        let (user, lock) = self.join(key);
-        Some(KeyedGuard { _permit: try_take(lock, 1).ok()?, user })
+        self.try_lock_as(key, caller())
     }
 
     /// Like [`lock`](Self::lock), but returns `None` once `deadline` has passed.
@@ -85,24 +87,30 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     /// assert!(block_on(users.lock_until_async("bob", soon)).is_some());
     /// ```
     #[must_use = "a dropped guard unlocks at once"]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn lock_until(&self, key: K, deadline: Deadline) -> Option<KeyedGuard<K>> {
         let (user, lock) = self.join(key);
-        Some(KeyedGuard { _permit: take_until(lock, 1, deadline)?, user })
+        Some(KeyedGuard { _permit: take_until(lock, 1, deadline, caller())?, user })
     }
 
     /// Waits as a task until the lock of `key` is granted. Cancel-safe.
-    pub async fn lock_async(&self, key: K) -> KeyedGuard<K> {
-        let (user, lock) = self.join(key);
-        KeyedGuard { _permit: take(lock, 1).await, user }
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn lock_async(&self, key: K) -> impl Future<Output = KeyedGuard<K>> {
+        self.lock_as(key, caller())
     }
 
     /// Like [`lock_async`](Self::lock_async), but returns `None` once `deadline` has passed.
-    pub async fn lock_until_async(&self, key: K, deadline: Deadline) -> Option<KeyedGuard<K>>
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn lock_until_async(
+        &self,
+        key: K,
+        deadline: Deadline,
+    ) -> impl Future<Output = Option<KeyedGuard<K>>>
     where
         K: Send + Sync,
     {
-        let Ok(guard) = self.key(key).lock_until_async(deadline).await;
-        guard
+        let caller = caller();
+        async move { until(deadline, || self.lock_as(key, caller)).await }
     }
 
     /// Returns the lock of one key, for code that takes any [`Lock`] or [`AsyncLock`].
@@ -120,6 +128,16 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    async fn lock_as(&self, key: K, caller: Caller) -> KeyedGuard<K> {
+        let (user, lock) = self.join(key);
+        KeyedGuard { _permit: take(lock, 1, caller).await, user }
+    }
+
+    fn try_lock_as(&self, key: K, caller: Caller) -> Option<KeyedGuard<K>> {
+        let (user, lock) = self.join(key);
+        Some(KeyedGuard { _permit: try_take(lock, 1, caller).ok()?, user })
     }
 
     /// Counts the caller as a user of `key`, and returns the key's lock.
@@ -213,14 +231,17 @@ impl<K: Hash + Eq + Clone> Lock for KeyLock<K> {
         K: 'a;
     type Error = Infallible;
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock(&self) -> Result<KeyedGuard<K>, Infallible> {
         Ok(self.locks.lock(self.key.clone()))
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock(&self) -> Result<Option<KeyedGuard<K>>, Infallible> {
         Ok(self.locks.try_lock(self.key.clone()))
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<KeyedGuard<K>>, Infallible> {
         Ok(self.locks.lock_until(self.key.clone(), deadline))
     }
@@ -233,13 +254,25 @@ impl<K: Hash + Eq + Clone + Send + Sync> AsyncLock for KeyLock<K> {
         K: 'a;
     type Error = Infallible;
 
-    async fn lock_async(&self) -> Result<KeyedGuard<K>, Infallible> {
-        Ok(self.locks.lock_async(self.key.clone()).await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn lock_async(&self) -> impl Future<Output = Result<KeyedGuard<K>, Infallible>> + Send {
+        let caller = caller();
+        async move { Ok(self.locks.lock_as(self.key.clone(), caller).await) }
     }
 
-    async fn try_lock_async(&self) -> Result<Option<KeyedGuard<K>>, Infallible> {
-        self.try_lock()
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn try_lock_async(
+        &self,
+    ) -> impl Future<Output = Result<Option<KeyedGuard<K>>, Infallible>> + Send {
+        let caller = caller();
+        async move { Ok(self.locks.try_lock_as(self.key.clone(), caller)) }
     }
+}
+
+#[inline]
+#[cfg_attr(feature = "diagnostics", track_caller)]
+fn caller() -> Caller {
+    Caller::here(Kind::Keyed, Mode::Exclusive)
 }
 
 struct Shared<K> {

@@ -49,6 +49,7 @@
 //! | fail all waiters and all later requests | [`close`](SemaphoreWith::close) |
 //! | protect data across an `.await` | [`tasks::Mutex`], [`tasks::RwLock`] |
 //! | have one lock for each key | [`Keyed`] |
+//! | find the lines that make a program slow or stuck | the feature and module `diagnostics` |
 //! | learn how semaphores work | [`ladder`]: six simpler semaphores |
 //!
 //! # Limits
@@ -100,6 +101,9 @@ pub use limit::{LimitError, MAX_PERMITS};
 #[doc(no_inline)]
 pub use lockset_api;
 pub use lockset_api::Deadline;
+#[cfg(feature = "diagnostics")]
+#[doc(no_inline)]
+pub use lockset_diagnostics as diagnostics;
 pub use permit::{Handle, Permit};
 pub use policy::{Barging, Bounded, Fifo, Policy};
 pub use semaphore::SemaphoreWith;

@@ -2,9 +2,11 @@
 
 use core::fmt;
 use core::mem;
+use core::task::Waker;
 use std::sync::Arc;
 
 use self::sealed::Seal;
+use crate::sync::recording::{Caller, Mode, Record};
 use crate::{Policy, SemaphoreWith};
 
 /// Permits of a semaphore, released when dropped.
@@ -25,13 +27,33 @@ use crate::{Policy, SemaphoreWith};
 pub struct Permit<S: Handle> {
     semaphore: S,
     count: usize,
+    record: Record,
 }
 
 impl<S: Handle> Permit<S> {
     /// Wraps permits that were taken from the semaphore's atomic state.
     #[inline]
-    pub(crate) const fn new(semaphore: S, count: usize) -> Self {
-        Self { semaphore, count }
+    pub(crate) fn new(semaphore: S, count: usize, caller: Caller) -> Self {
+        Self::for_waiter(semaphore, count, caller, None)
+    }
+
+    /// Like [`new`](Self::new), for the task that `waker` wakes, if there is one.
+    #[inline]
+    pub(crate) fn for_waiter(
+        semaphore: S,
+        count: usize,
+        caller: Caller,
+        waker: Option<&Waker>,
+    ) -> Self {
+        let record = caller.holds(semaphore.semaphore(), count, waker);
+        Self { semaphore, count, record }
+    }
+
+    /// Tells diagnostics of an upgrade or a downgrade.
+    #[inline]
+    pub(crate) fn held_as(mut self, mode: Mode) -> Self {
+        self.record.set_mode(mode);
+        self
     }
 
     #[inline]
@@ -42,7 +64,8 @@ impl<S: Handle> Permit<S> {
     /// Replaces the handle with another handle of the same semaphore.
     #[inline]
     pub(crate) fn move_to<T: Handle>(mut self, handle: T) -> Permit<T> {
-        Permit::new(handle, mem::take(&mut self.count))
+        let count = mem::take(&mut self.count);
+        Permit { semaphore: handle, count, record: mem::take(&mut self.record) }
     }
 
     /// Releases `other`, and returns `self`. The release may call a waker that panics. At the end
@@ -81,7 +104,8 @@ impl<S: Handle> Permit<S> {
     /// ```
     pub fn split(&mut self, n: usize) -> Option<Self> {
         self.count = self.count.checked_sub(n)?;
-        Some(Self::new(self.semaphore.clone(), n))
+        let record = self.record.split(self.count, n);
+        Some(Self { semaphore: self.semaphore.clone(), count: n, record })
     }
 
     /// Takes over the permits of `other`.
@@ -108,6 +132,7 @@ impl<S: Handle> Permit<S> {
         }
         // This cannot overflow: the sum is at most the number of permits in use.
         self.count += mem::take(&mut other.count);
+        self.record.merge(mem::take(&mut other.record), self.count);
         Ok(())
     }
 
@@ -136,6 +161,7 @@ impl<S: Handle> Drop for Permit<S> {
     #[inline]
     fn drop(&mut self) {
         if self.count > 0 {
+            self.record = Record::default();
             self.semaphore.semaphore().release(self.count);
         }
     }

@@ -12,6 +12,7 @@ use core::task::Waker;
 use crate::limit::{WAITERS, has, is_closed, units};
 use crate::policy::Rules;
 use crate::sizes::Sizes;
+use crate::sync::recording::Record;
 use crate::sync::{self, Atomic, Cell, Thread, Word};
 
 /// The waiters of a semaphore.
@@ -182,6 +183,8 @@ impl Queue {
             if self.list.first() != Some(node) {
                 self.count_pass();
             }
+            // SAFETY: the node was chosen from the list.
+            unsafe { self.list.entry(node, |entry| entry.record.grant()) };
             self.dismiss(node, Fate::Granted, wake);
         }
     }
@@ -360,7 +363,8 @@ pub(crate) enum Place {
 /// 2. A node that has joined the queue is in the list exactly while its fate is [`Fate::Waits`] or
 ///    [`Fate::Called`]. The list and the fate change together, with the queue locked, before any
 ///    foreign code runs.
-/// 3. The entry of a node is accessed only through `&mut List`, that is, with the queue locked.
+/// 3. The entry of a node in the list is accessed only through `&mut List`, that is, with the queue
+///    locked.
 #[derive(Debug, Default)]
 struct List {
     first: Option<NonNull<Node>>,
@@ -474,14 +478,15 @@ pub(crate) struct Node {
 }
 
 // SAFETY: apart from plain data and atomics, a node has only its entry. The entry is accessed only
-// with the queue locked, and the entry's waker is `Send`.
+// with the queue locked, or by the owner of a node in no queue. The entry's waker is `Send`.
 unsafe impl Send for Node {}
 // SAFETY: as above.
 unsafe impl Sync for Node {}
 
 impl Node {
     pub(crate) fn new(wants: usize) -> Self {
-        let entry = Entry { before: None, behind: None, wake: None, passed: 0 };
+        let entry =
+            Entry { before: None, behind: None, wake: None, passed: 0, record: Record::default() };
         Self {
             wants,
             fate: Atomic::new(Fate::Waits as usize),
@@ -510,6 +515,17 @@ impl Node {
         self.fate.load(Relaxed) == Fate::Waits as usize
     }
 
+    /// Replaces the record of the wait.
+    ///
+    /// # Safety
+    ///
+    /// The caller owns the node, and the node is in no queue.
+    #[inline]
+    pub(crate) unsafe fn set_record(&self, record: Record) {
+        // SAFETY: the caller's promise.
+        unsafe { self.with_entry(|entry| entry.record = record) };
+    }
+
     /// Sets the fate. If the new fate says that the node has left the queue, the owner may free the
     /// node at once, even while this function runs. So this function creates no reference to the
     /// whole node, and the caller must not use such a node afterwards.
@@ -526,15 +542,15 @@ impl Node {
 
     /// # Safety
     ///
-    /// The caller has locked the node's queue, and `f` accesses the entry only through the argument
-    /// that it is given.
+    /// The caller has locked the node's queue, or owns a node that is in no queue. `f` accesses the
+    /// entry only through the argument that it is given.
     unsafe fn with_entry<R>(&self, f: impl FnOnce(&mut Entry) -> R) -> R {
         // SAFETY: no other code accesses the entry meanwhile, as the caller promises.
         self.entry.with_mut(|entry| f(unsafe { &mut *entry }))
     }
 }
 
-/// The queue's part of a node, accessed only with the queue locked.
+/// The queue's part of a node. While the node is in a queue, an access needs that queue's lock.
 #[derive(Debug)]
 struct Entry {
     before: Option<NonNull<Node>>,
@@ -543,6 +559,7 @@ struct Entry {
     wake: Option<Wake>,
     /// How often other requests were served while this request was first in the queue.
     passed: u32,
+    record: Record,
 }
 
 /// What has happened to a request. The fate changes only while the queue is locked.

@@ -36,6 +36,7 @@ use lockset_api::{Admission, AsyncLock, AsyncPermits, Deadline, Lock, Permits};
 use crate::acquire::{self, Acquire, AcquireError};
 use crate::limit::{self, CLOSED, MAX_PERMITS, Try, WAITERS};
 use crate::queue::{Context, Queue};
+use crate::sync::recording::{Caller, Kind, Mode};
 use crate::sync::{Mutex, Word};
 use crate::{Permit, Policy};
 
@@ -174,8 +175,9 @@ impl<P: Policy> SemaphoreWith<P> {
     /// assert!(matches!(error, AcquireError::TooMany { asked: 3, limit: 2, .. }));
     /// ```
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire(&self, n: usize) -> Result<Permit<&Self>, AcquireError> {
-        acquire::acquire_until(self, n, Deadline::NEVER).map(granted)
+        acquire::acquire_until(self, n, Deadline::NEVER, caller()).map(granted)
     }
 
     /// Like [`acquire`](Self::acquire), but the permits own a share of the semaphore (an [`Arc`])
@@ -185,8 +187,9 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// Like [`acquire`](Self::acquire).
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_owned(self: &Arc<Self>, n: usize) -> Result<Permit<Arc<Self>>, AcquireError> {
-        acquire::acquire_until(Arc::clone(self), n, Deadline::NEVER).map(granted)
+        acquire::acquire_until(Arc::clone(self), n, Deadline::NEVER, caller()).map(granted)
     }
 
     /// Blocks the thread until `n` permits are granted. Returns `Ok(None)` if `deadline` passes
@@ -206,12 +209,13 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// Like [`acquire`](Self::acquire).
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_until(
         &self,
         n: usize,
         deadline: Deadline,
     ) -> Result<Option<Permit<&Self>>, AcquireError> {
-        acquire::acquire_until(self, n, deadline)
+        acquire::acquire_until(self, n, deadline, caller())
     }
 
     /// Like [`acquire_until`](Self::acquire_until), with permits that own a share of the semaphore.
@@ -220,12 +224,13 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// Like [`acquire`](Self::acquire).
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_owned_until(
         self: &Arc<Self>,
         n: usize,
         deadline: Deadline,
     ) -> Result<Option<Permit<Arc<Self>>>, AcquireError> {
-        acquire::acquire_until(Arc::clone(self), n, deadline)
+        acquire::acquire_until(Arc::clone(self), n, deadline, caller())
     }
 
     /// Takes `n` permits if they are free and no request has to wait, and returns `Ok(None)`
@@ -243,8 +248,9 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// Like [`acquire`](Self::acquire).
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_acquire(&self, n: usize) -> Result<Option<Permit<&Self>>, AcquireError> {
-        Ok(self.try_take(n)?.map(|()| Permit::new(self, n)))
+        self.try_acquire_as(n, caller())
     }
 
     /// Like [`try_acquire`](Self::try_acquire), with permits that own a share of the semaphore.
@@ -253,11 +259,13 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// Like [`acquire`](Self::acquire).
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_acquire_owned(
         self: &Arc<Self>,
         n: usize,
     ) -> Result<Option<Permit<Arc<Self>>>, AcquireError> {
-        Ok(self.try_take(n)?.map(|()| Permit::new(Arc::clone(self), n)))
+        let caller = caller();
+        Ok(self.try_take(n)?.map(|()| Permit::new(Arc::clone(self), n, caller)))
     }
 
     /// Waits as a task until `n` permits are granted, with any async runtime or without a runtime.
@@ -279,8 +287,9 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// Like [`acquire`](Self::acquire).
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_async(&self, n: usize) -> Acquire<&Self> {
-        Acquire::new(self, n)
+        Acquire::new(self, n, caller())
     }
 
     /// Like [`acquire_async`](Self::acquire_async), with permits that own a share of the semaphore.
@@ -299,8 +308,9 @@ impl<P: Policy> SemaphoreWith<P> {
     /// assert_eq!(semaphore.available(), 1);
     /// ```
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_owned_async(self: &Arc<Self>, n: usize) -> Acquire<Arc<Self>> {
-        Acquire::new(Arc::clone(self), n)
+        Acquire::new(Arc::clone(self), n, caller())
     }
 
     /// Fails all waiters and all later requests with [`AcquireError::Closed`]. Permits that are
@@ -348,6 +358,15 @@ impl<P: Policy> SemaphoreWith<P> {
             self.give_back(wanted);
         }
         taken
+    }
+
+    #[inline]
+    fn try_acquire_as(
+        &self,
+        n: usize,
+        caller: Caller,
+    ) -> Result<Option<Permit<&Self>>, AcquireError> {
+        Ok(self.try_take(n)?.map(|()| Permit::new(self, n, caller)))
     }
 
     #[inline]
@@ -428,14 +447,17 @@ impl<P: Policy> Permits for SemaphoreWith<P> {
     type Permit<'a> = Permit<&'a Self>;
     type Error = AcquireError;
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn acquire(&self, n: usize) -> Result<Permit<&Self>, AcquireError> {
         self.acquire(n)
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_acquire(&self, n: usize) -> Result<Option<Permit<&Self>>, AcquireError> {
         self.try_acquire(n)
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn acquire_until(
         &self,
         n: usize,
@@ -453,8 +475,12 @@ impl<P: Policy> AsyncPermits for SemaphoreWith<P> {
     type Permit<'a> = Permit<&'a Self>;
     type Error = AcquireError;
 
-    async fn acquire_async(&self, n: usize) -> Result<Permit<&Self>, AcquireError> {
-        self.acquire_async(n).await
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn acquire_async(
+        &self,
+        n: usize,
+    ) -> impl Future<Output = Result<Permit<&Self>, AcquireError>> + Send {
+        self.acquire_async(n)
     }
 
     fn admission_rules(&self) -> Admission {
@@ -467,14 +493,17 @@ impl<P: Policy> Lock for SemaphoreWith<P> {
     type Guard<'a> = Permit<&'a Self>;
     type Error = AcquireError;
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock(&self) -> Result<Permit<&Self>, AcquireError> {
         self.acquire(1)
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock(&self) -> Result<Option<Permit<&Self>>, AcquireError> {
         self.try_acquire(1)
     }
 
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_until(&self, deadline: Deadline) -> Result<Option<Permit<&Self>>, AcquireError> {
         self.acquire_until(1, deadline)
     }
@@ -489,12 +518,17 @@ impl<P: Policy> AsyncLock for SemaphoreWith<P> {
     type Guard<'a> = Permit<&'a Self>;
     type Error = AcquireError;
 
-    async fn lock_async(&self) -> Result<Permit<&Self>, AcquireError> {
-        self.acquire_async(1).await
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn lock_async(&self) -> impl Future<Output = Result<Permit<&Self>, AcquireError>> + Send {
+        self.acquire_async(1)
     }
 
-    async fn try_lock_async(&self) -> Result<Option<Permit<&Self>>, AcquireError> {
-        self.try_acquire(1)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn try_lock_async(
+        &self,
+    ) -> impl Future<Output = Result<Option<Permit<&Self>>, AcquireError>> + Send {
+        let caller = caller();
+        async move { self.try_acquire_as(1, caller) }
     }
 
     fn admission_rules(&self) -> Admission {
@@ -510,6 +544,12 @@ impl<P: Policy> Drop for ServeRest<'_, P> {
     fn drop(&mut self) {
         self.0.serve();
     }
+}
+
+#[inline]
+#[cfg_attr(feature = "diagnostics", track_caller)]
+pub(crate) fn caller() -> Caller {
+    Caller::here(Kind::Semaphore, Mode::Shared)
 }
 
 /// Returns the permits of a wait without a deadline.

@@ -14,6 +14,14 @@ mod imp;
 #[path = "sync/model.rs"]
 mod imp;
 
+// The threads of a model share one real thread, so they would share its records.
+#[cfg(all(feature = "diagnostics", not(any(lockset_loom, lockset_shuttle))))]
+pub(crate) mod recording;
+
+#[cfg(any(not(feature = "diagnostics"), lockset_loom, lockset_shuttle))]
+#[path = "sync/no_recording.rs"]
+pub(crate) mod recording;
+
 #[cfg(not(lockset_loom))]
 use core::cell::UnsafeCell;
 

@@ -52,11 +52,15 @@
 //! guards need only three types, [`WriteGuard`], [`MappedGuard`] and [`ReadGuard`]. The names that
 //! tokio has for them are aliases.
 
+// An `async fn` cannot learn its caller's line. So each public method that waits is a plain function
+// that notes the line, and returns a future.
+
 mod guard;
 mod mutex;
 mod rwlock;
 mod semaphore;
 
+use core::convert::Infallible;
 use core::fmt;
 use std::sync::Arc;
 
@@ -70,6 +74,7 @@ pub use semaphore::{Semaphore, TaskPermit, TryAcquireError};
 pub use crate::AcquireError;
 use crate::limit::Try;
 use crate::permit::Reach;
+use crate::sync::recording::Caller;
 use crate::{Acquire, Handle, Permit, acquire};
 
 /// Holds a [`Mutex`]; dropping it unlocks.
@@ -117,27 +122,46 @@ const OPEN: &str = "a lock never closes its semaphore, and asks for no more perm
 
 /// Waits as a task for `n` permits of a lock's own semaphore.
 #[inline]
-pub(crate) async fn take<H: Handle>(lock: H, n: usize) -> Permit<H> {
-    Acquire::new(lock, n).await.expect(OPEN)
+pub(crate) async fn take<H: Handle>(lock: H, n: usize, caller: Caller) -> Permit<H> {
+    Acquire::new(lock, n, caller).await.expect(OPEN)
+}
+
+/// Awaits the future that `begin` returns, or returns `None` once `deadline` has passed.
+pub(crate) async fn until<F: Future>(
+    deadline: Deadline,
+    begin: impl FnOnce() -> F,
+) -> Option<F::Output> {
+    let Ok(guard) =
+        lockset_api::until(deadline, async { Ok::<_, Infallible>(begin().await) }).await;
+    guard
 }
 
 /// Like [`take`], but blocks the thread, and gives up at the deadline.
 #[inline]
-pub(crate) fn take_until<H: Handle>(lock: H, n: usize, deadline: Deadline) -> Option<Permit<H>> {
-    acquire::acquire_until(lock, n, deadline).expect(OPEN)
+pub(crate) fn take_until<H: Handle>(
+    lock: H,
+    n: usize,
+    deadline: Deadline,
+    caller: Caller,
+) -> Option<Permit<H>> {
+    acquire::acquire_until(lock, n, deadline, caller).expect(OPEN)
 }
 
 /// Like [`take`], but blocks the thread.
 #[inline]
-pub(crate) fn take_blocking<H: Handle>(lock: H, n: usize) -> Permit<H> {
-    take_until(lock, n, Deadline::NEVER).expect("there is no deadline")
+pub(crate) fn take_blocking<H: Handle>(lock: H, n: usize, caller: Caller) -> Permit<H> {
+    take_until(lock, n, Deadline::NEVER, caller).expect("there is no deadline")
 }
 
 /// Like [`take`], but does not wait.
 #[inline]
-pub(crate) fn try_take<H: Handle>(lock: H, n: usize) -> Result<Permit<H>, TryLockError> {
+pub(crate) fn try_take<H: Handle>(
+    lock: H,
+    n: usize,
+    caller: Caller,
+) -> Result<Permit<H>, TryLockError> {
     match lock.semaphore().take_now(n) {
-        Try::Taken => Ok(Permit::new(lock, n)),
+        Try::Taken => Ok(Permit::new(lock, n, caller)),
         Try::Busy | Try::Closed => Err(TryLockError),
     }
 }

@@ -94,6 +94,7 @@
 //! | `redis-tls`, `postgres-tls`, `mysql-tls`, `etcd-store-tls`, `zookeeper-tls` | that server, and TLS to it |
 //! | `redis-connection-manager` | leases through your own `ConnectionManager` |
 //! | `sqlx-postgres`, `sqlx-mysql` | locks in a transaction of sqlx |
+//! | `diagnostics` | the module of that name, which finds the lines that make threads and tasks wait |
 //! | `serde` | `Serialize` and `Deserialize` for fences, names, tickets, slots, statuses, and the locks of threads |
 //! | `tracing`, `metrics` | spans, events and durations of leases, which [`remote`] lists |
 //!
@@ -160,6 +161,9 @@ pub use lockset_file::{self as file, FileGuard, FileLock};
 ///
 #[doc(inline)]
 pub use lockset_mutex::WaitTimeoutResult;
+#[cfg(feature = "diagnostics")]
+#[doc(inline)]
+pub use lockset_mutex::diagnostics;
 #[doc(inline)]
 pub use lockset_mutex::{
     self as mutex, Condvar, FairMutex, FairMutexGuard, MappedFairMutexGuard, MappedMutexGuard,

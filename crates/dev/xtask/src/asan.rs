@@ -14,6 +14,7 @@ use crate::mutants::Copy;
 use crate::process::{Ending, run_bounded, target_dir};
 use crate::programs::{self, Program};
 use crate::report::Tally;
+use crate::test::WITH_DIAGNOSTICS;
 use crate::{Result, tsan};
 
 pub(crate) const PACKAGES: &[&str] = &["lockset-mutex", "lockset-semaphore"];
@@ -35,17 +36,23 @@ const LIMIT: Duration = Duration::from_secs(600);
 const REPORT: &str = "ERROR: AddressSanitizer";
 
 pub(crate) fn run() -> Result<Tally> {
-    // Both builds are in the copy, so that they share their dependencies.
+    // All builds are in the copy, so that they share their dependencies.
     let copy = Copy::new(0)?;
     let mut tally = Tally::default();
-    for program in build(&copy)? {
-        let (ending, output) = watch(&program)?;
-        let is_clean = matches!(ending, Ending::Success) && !output.contains(" 0 passed");
-        tally += judge(&program, "as shipped, is clean", is_clean.then_some(()), &output);
+    let builds = [
+        ("as shipped, is clean", &[][..]),
+        ("with diagnostics, is clean", &[WITH_DIAGNOSTICS, &["--lib"]].concat()),
+    ];
+    for (claim, options) in builds {
+        for program in build(&copy, options)? {
+            let (ending, output) = watch(&program)?;
+            let is_clean = matches!(ending, Ending::Success) && !output.contains(" 0 passed");
+            tally += judge(&program, claim, is_clean.then_some(()), &output);
+        }
     }
     // The two crates do not use each other, so one build serves for both bugs.
     MUTANTS.iter().try_for_each(|mutant| copy.apply(Path::new(mutant), &[]))?;
-    for program in build(&copy)? {
+    for program in build(&copy, &[])? {
         let (_, output) = watch(&program)?;
         tally += judge(&program, "with a planted bug, is reported", output.find(REPORT), &output);
     }
@@ -53,9 +60,9 @@ pub(crate) fn run() -> Result<Tally> {
 }
 
 /// Builds for an explicit target, so that build scripts are built without the sanitizer.
-fn build(copy: &Copy) -> Result<Vec<Program>> {
+fn build(copy: &Copy, options: &[&str]) -> Result<Vec<Program>> {
     let mut cargo = Command::new("rustup");
-    cargo.args(["run", "nightly", "cargo", "test", "--test", "all"]);
+    cargo.args(["run", "nightly", "cargo", "test", "--test", "all"]).args(options);
     cargo.args(PACKAGES.iter().flat_map(|package| ["--package", package]));
     cargo.args(["--target", &tsan::nightly_host()?]);
     cargo.env("RUSTFLAGS", format!("-Zsanitizer=address {QUIET}"));

@@ -36,6 +36,8 @@ enum Part {
     Lease,
     /// Many leases, many tasks, hot locks, and small threaded programs.
     Load,
+    /// What the feature `diagnostics` costs.
+    Diagnostics,
     /// Deprecated: the same as `locks`.
     #[value(hide = true)]
     Goals,
@@ -150,6 +152,9 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
     if is_whole || is_asked(&Part::Load) {
         load(args)?;
     }
+    if is_whole || is_asked(&Part::Diagnostics) {
+        diagnostics(args)?;
+    }
     if is_whole || is_asked(&Part::Instructions) {
         let counted = instructions::count_all()?;
         if args.write {
@@ -221,12 +226,28 @@ fn compare(args: &Bench, only: &[Part]) -> Result<()> {
 fn load(args: &Bench) -> Result<()> {
     ensure(packages::SERVERS)?;
     let mut program =
-        cargo(&["run", "--release", "--package=lockset-bench-load", "--all-features"]);
+        cargo(&["run", "--release", "--package=lockset-bench-load", "--features=all"]);
     let out = out_dir(args)?;
     run_command(program.arg("--").arg(&out).args(&args.scenario))?;
     if args.write {
         fs::copy(out.join("load.json"), Path::new(FIGURES).with_file_name("load.json"))?;
         write(PAGE, &fs::read_to_string(out.join("load.md"))?)?;
+    }
+    Ok(())
+}
+
+/// Builds one program without the feature `diagnostics` and with it, and lets it compare the two.
+fn diagnostics(args: &Bench) -> Result<()> {
+    let program = ["--release", "--package=lockset-bench-load", "--bin=diagnostics"];
+    run_command(cargo(&["build", "--features=local"]).args(program))?;
+    let release = target_dir()?.join("release");
+    let [built, plain] = ["diagnostics", "no-diagnostics"]
+        .map(|name| release.join(name).with_extension(env::consts::EXE_EXTENSION));
+    fs::copy(built, &plain)?;
+    let out = out_dir(args)?;
+    run_command(cargo(&["run", "--features=diagnostics"]).args(program).args([&plain, &out]))?;
+    if args.write {
+        write(PAGE, &fs::read_to_string(out.join("diagnostics.md"))?)?;
     }
     Ok(())
 }

@@ -32,6 +32,9 @@ fn lints() -> Result<Tally> {
     let named = ["api", "stored", "old-and-new", "user", "built", "database"]
         .map(|target| ["--test", target]);
     tally += clippy(named.as_flattened())?;
+    // Without the feature `diagnostics`, the locks have other files.
+    let locks = ["--package=lockset-mutex", "--package=lockset-semaphore"];
+    tally += Tally::of_command(cargo(&["clippy"]).args(locks).args(["--", "-D", "warnings"]))?;
     Ok(tally)
 }
 

@@ -26,6 +26,7 @@ const NOT_OF_DEPENDENTS: &[&str] = &["tests", "examples", "README.md"];
 pub(crate) const RE_EXPORTED: &[&str] = &[
     "lockset-api",
     "lockset-checked",
+    "lockset-diagnostics",
     "lockset-file",
     "lockset-mutex",
     "lockset-remote",

@@ -34,11 +34,12 @@ pub(crate) const PUBLISHED: &[&str] = &[
     "lockset-semaphore",
     "lockset-sync",
     "lockset-trace",
+    "lockset-diagnostics",
     "lockset-cli",
 ];
 
-/// The published packages without the last one, the command.
-pub(crate) const LIBRARIES: &[&str] = PUBLISHED.split_at(PUBLISHED.len() - 1).0;
+/// The libraries that all [`RELEASES`] have: the published packages without the last two.
+pub(crate) const LIBRARIES: &[&str] = PUBLISHED.split_at(PUBLISHED.len() - 2).0;
 
 /// The features of [`RELEASES`] whose public items are compared. `zookeeper-tls` is left out,
 /// because it would build another cryptography library. It adds only one public method, which

@@ -95,8 +95,25 @@ fn without_servers(report: &Report) {
             scope.spawn(|| report.stage("doc tests", || doc_tests(libraries().arg("--doc"))));
             report.stage("tests", || run_programs(&programs, Selection::Quick));
         }
+        report.stage("tests with diagnostics", || {
+            let mut tally = with_diagnostics(Selection::Quick)?;
+            tally += doc_tests(&mut cargo_test(&["--package", "lockset-diagnostics", "--doc"]))?;
+            Ok(tally)
+        });
     });
     report.note(LEFT_OUT);
+}
+
+/// The tests of the feature `diagnostics`, and those of the locks that it changes.
+pub(crate) const WITH_DIAGNOSTICS: &[&str] = &[
+    "--features=diagnostics",
+    "--package=lockset-diagnostics",
+    "--package=lockset-mutex",
+    "--package=lockset-semaphore",
+];
+
+fn with_diagnostics(selection: Selection) -> Result<Tally> {
+    run_programs(&programs::build(cargo_test(WITH_DIAGNOSTICS).arg("--tests"))?, selection)
 }
 
 fn cargo_test(args: &[&str]) -> Command {

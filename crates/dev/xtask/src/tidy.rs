@@ -49,8 +49,9 @@ type Finding = String;
 const CRATES: &[(&str, &[&str])] = &[
     ("lockset-api", &["lockset-sync"]),
     ("lockset-sync", &[]),
-    ("lockset-mutex", &["lockset-api", "lockset-sync"]),
-    ("lockset-semaphore", &["lockset-api", "lockset-sync"]),
+    ("lockset-diagnostics", &[]),
+    ("lockset-mutex", &["lockset-api", "lockset-diagnostics", "lockset-sync"]),
+    ("lockset-semaphore", &["lockset-api", "lockset-diagnostics", "lockset-sync"]),
     ("lockset-file", &["lockset-api", "lockset-sync"]),
     ("lockset-remote", &["lockset-api", "lockset-sync"]),
     ("lockset-checked", &["lockset-api", "lockset-semaphore"]),
@@ -106,7 +107,8 @@ const CRATES: &[(&str, &[&str])] = &[
 ];
 
 /// The crates with the locks of one machine. They must not depend on any crate in [`HEAVY`].
-const LIGHT: &[&str] = &["lockset-mutex", "lockset-semaphore", "lockset-file"];
+const LIGHT: &[&str] =
+    &["lockset-mutex", "lockset-semaphore", "lockset-file", "lockset-diagnostics"];
 
 /// Runtimes, clients, TLS stacks and C code. The entry `tokio` also matches names like
 /// `tokio-util`.

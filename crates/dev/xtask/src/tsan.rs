@@ -1,7 +1,7 @@
 //! `cargo xtask prove --only tsan` runs the shipped locks on real threads, under ThreadSanitizer.
 //!
 //! A run without reports proves nothing by itself: perhaps the sanitizer would miss a race. So the
-//! tests are built twice. The first build, of the shipped code, must cause no report. The second
+//! shipped code must cause no report, with the feature `diagnostics` or without it. And a further
 //! build removes the Release orderings, and must cause a report in every test case.
 //!
 //! The sanitizer needs a nightly compiler. It does not understand std's own locks, since std is
@@ -46,12 +46,13 @@ pub(crate) fn run() -> Result<Tally> {
     let host = nightly_host()?;
     let mut tally = Tally::default();
     for package in PACKAGES {
-        let shipped = build(package, &host, Path::new("."), &target_dir()?)?;
-        tally +=
-            judge(package, &shipped, "as shipped", |verdict| matches!(verdict, Verdict::Clean))?;
+        for (what, features) in [("as shipped", ""), ("with diagnostics", "diagnostics")] {
+            let shipped = build(package, features, &host, Path::new("."), &target_dir()?)?;
+            tally += judge(package, &shipped, what, |verdict| matches!(verdict, Verdict::Clean))?;
+        }
         let copy = Copy::new(0)?;
         take_out_releases(package, &copy)?;
-        let planted = build(package, &host, &copy.tree, &copy.target_dir)?;
+        let planted = build(package, "", &host, &copy.tree, &copy.target_dir)?;
         tally += judge(package, &planted, "without any Release", |verdict| {
             matches!(verdict, Verdict::Race)
         })?;
@@ -70,10 +71,12 @@ pub(crate) fn nightly_host() -> Result<String> {
 }
 
 /// Builds for an explicit target, so that build scripts are built without the sanitizer.
-fn build(package: &str, host: &str, tree: &Path, dir: &Path) -> Result<Program> {
+fn build(package: &str, features: &str, host: &str, tree: &Path, dir: &Path) -> Result<Program> {
     let mut cargo = Command::new("rustup");
     cargo.args(["run", "nightly", "cargo", "test", "--package", package, "--test", "tsan"]);
-    cargo.args(["--target", host]).env("RUSTFLAGS", format!("{FLAGS} {QUIET}"));
+    cargo
+        .args(["--features", features, "--target", host])
+        .env("RUSTFLAGS", format!("{FLAGS} {QUIET}"));
     let mut programs = programs::build(cargo.current_dir(tree).env("CARGO_TARGET_DIR", dir))?;
     Ok(programs.pop().ok_or_else(|| format!("cargo built no `tsan` of {package}"))?)
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::{Mutex, RwLock};
 use crate::permit::sealed::{Seal, Sealed};
+use crate::sync::recording::Mode;
 use crate::{Fifo, Handle, Permit, Semaphore};
 
 /// How a guard refers to its [`Mutex`] or [`RwLock`]: by a reference or an `Arc`. This trait is
@@ -149,7 +150,7 @@ impl<T: ?Sized, H: DataHandle<Data = T> + Deref<Target = RwLock<T>>> WriteGuard<
     pub fn downgrade(self) -> ReadGuard<H::ForPart, T> {
         let Self(mut all) = self;
         let Some(one) = all.split(1) else { unreachable!("a writer holds at least one permit") };
-        ReadGuard::of(one.releasing(all))
+        ReadGuard::of(one.held_as(Mode::Shared).releasing(all))
     }
 
     /// Like [`downgrade`](Self::downgrade), and narrows the guard to a part of the data.

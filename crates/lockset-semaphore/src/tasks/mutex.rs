@@ -7,8 +7,11 @@ use std::sync::Arc;
 
 use lockset_api::{AsyncLock, Deadline};
 
-use super::{MutexGuard, OwnedMutexGuard, TryLockError, WriteGuard, take, take_blocking, try_take};
+use super::{
+    MutexGuard, OwnedMutexGuard, TryLockError, WriteGuard, take, take_blocking, try_take, until,
+};
 use crate::Semaphore;
+use crate::sync::recording::{Caller, Kind, Mode};
 
 /// A mutex and its data, for async tasks. Its guard may be held across an `.await`.
 ///
@@ -63,13 +66,17 @@ impl<T> Mutex<T> {
 impl<T: ?Sized> Mutex<T> {
     /// Waits until the mutex is granted. Cancel-safe.
     #[inline]
-    pub async fn lock(&self) -> MutexGuard<'_, T> {
-        WriteGuard(take(self, 1).await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn lock(&self) -> impl Future<Output = MutexGuard<'_, T>> {
+        let caller = caller();
+        async move { WriteGuard(take(self, 1, caller).await) }
     }
 
     /// Like [`lock`](Self::lock), with a guard that does not borrow the mutex.
-    pub async fn lock_owned(self: Arc<Self>) -> OwnedMutexGuard<T> {
-        WriteGuard(take(self, 1).await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn lock_owned(self: Arc<Self>) -> impl Future<Output = OwnedMutexGuard<T>> {
+        let caller = caller();
+        async move { WriteGuard(take(self, 1, caller).await) }
     }
 
     /// Like [`lock`](Self::lock), but returns `None` once `deadline` has passed.
@@ -84,12 +91,13 @@ impl<T: ?Sized> Mutex<T> {
     ///     assert!(log.lock_until(Deadline::after(Duration::from_millis(10))).await.is_none());
     /// });
     /// ```
-    pub async fn lock_until(&self, deadline: Deadline) -> Option<MutexGuard<'_, T>>
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn lock_until(&self, deadline: Deadline) -> impl Future<Output = Option<MutexGuard<'_, T>>>
     where
         T: Send,
     {
-        let Ok(guard) = self.lock_until_async(deadline).await;
-        guard
+        let caller = caller();
+        async move { until(deadline, || take(self, 1, caller)).await.map(WriteGuard) }
     }
 
     /// Takes the mutex if it is free.
@@ -98,8 +106,9 @@ impl<T: ?Sized> Mutex<T> {
     ///
     /// If the mutex is held.
     #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_lock(&self) -> Result<MutexGuard<'_, T>, TryLockError> {
-        try_take(self, 1).map(WriteGuard)
+        try_take(self, 1, caller()).map(WriteGuard)
     }
 
     /// Like [`try_lock`](Self::try_lock), with a guard that does not borrow the mutex.
@@ -107,19 +116,22 @@ impl<T: ?Sized> Mutex<T> {
     /// # Errors
     ///
     /// If the mutex is held.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_lock_owned(self: Arc<Self>) -> Result<OwnedMutexGuard<T>, TryLockError> {
-        try_take(self, 1).map(WriteGuard)
+        try_take(self, 1, caller()).map(WriteGuard)
     }
 
     /// Blocks the thread until the mutex is granted. In a task, this would stop the other tasks of
     /// the thread, perhaps including the holder.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_lock(&self) -> MutexGuard<'_, T> {
-        WriteGuard(take_blocking(self, 1))
+        WriteGuard(take_blocking(self, 1, caller()))
     }
 
     /// Like [`blocking_lock`](Self::blocking_lock), with a guard that does not borrow the mutex.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_lock_owned(self: Arc<Self>) -> OwnedMutexGuard<T> {
-        WriteGuard(take_blocking(self, 1))
+        WriteGuard(take_blocking(self, 1, caller()))
     }
 
     /// Returns the data without locking, since the caller has the only reference to the mutex.
@@ -137,12 +149,18 @@ impl<T: ?Sized + Send> AsyncLock for Mutex<T> {
         T: 'a;
     type Error = Infallible;
 
-    async fn lock_async(&self) -> Result<MutexGuard<'_, T>, Infallible> {
-        Ok(self.lock().await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn lock_async(&self) -> impl Future<Output = Result<MutexGuard<'_, T>, Infallible>> + Send {
+        let caller = caller();
+        async move { Ok(WriteGuard(take(self, 1, caller).await)) }
     }
 
-    async fn try_lock_async(&self) -> Result<Option<MutexGuard<'_, T>>, Infallible> {
-        Ok(self.try_lock().ok())
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn try_lock_async(
+        &self,
+    ) -> impl Future<Output = Result<Option<MutexGuard<'_, T>>, Infallible>> + Send {
+        let caller = caller();
+        async move { Ok(try_take(self, 1, caller).ok().map(WriteGuard)) }
     }
 }
 
@@ -165,4 +183,10 @@ impl<T: ?Sized + fmt::Debug> fmt::Debug for Mutex<T> {
             Err(_) => f.write_str("Mutex { data: <locked> }"),
         }
     }
+}
+
+#[inline]
+#[cfg_attr(feature = "diagnostics", track_caller)]
+fn caller() -> Caller {
+    Caller::here(Kind::AsyncMutex, Mode::Exclusive)
 }

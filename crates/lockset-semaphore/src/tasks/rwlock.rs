@@ -11,8 +11,9 @@ use lockset_api::{Admission, AsyncLock, AsyncSharedLock, Deadline};
 
 use super::{
     DataHandle, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, ReadGuard, RwLockReadGuard,
-    RwLockWriteGuard, TryLockError, WriteGuard, take, take_blocking, try_take,
+    RwLockWriteGuard, TryLockError, WriteGuard, take, take_blocking, try_take, until,
 };
+use crate::sync::recording::{Caller, Kind, Mode};
 use crate::{MAX_PERMITS, Permit, Semaphore};
 
 /// A lock and its data, which many async tasks may read at once, or one task may change.
@@ -94,22 +95,30 @@ impl<T> RwLock<T> {
 impl<T: ?Sized> RwLock<T> {
     /// Waits until the lock can be shared. Cancel-safe.
     #[inline]
-    pub async fn read(&self) -> RwLockReadGuard<'_, T> {
-        ReadGuard::of(take(self, 1).await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn read(&self) -> impl Future<Output = RwLockReadGuard<'_, T>> {
+        let caller = caller(Mode::Shared);
+        async move { ReadGuard::of(take(self, 1, caller).await) }
     }
 
     /// Like [`read`](Self::read), with a guard that does not borrow the lock.
-    pub async fn read_owned(self: Arc<Self>) -> OwnedRwLockReadGuard<T> {
-        ReadGuard::of(take(self, 1).await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn read_owned(self: Arc<Self>) -> impl Future<Output = OwnedRwLockReadGuard<T>> {
+        let caller = caller(Mode::Shared);
+        async move { ReadGuard::of(take(self, 1, caller).await) }
     }
 
     /// Like [`read`](Self::read), but returns `None` once `deadline` has passed.
-    pub async fn read_until(&self, deadline: Deadline) -> Option<RwLockReadGuard<'_, T>>
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn read_until(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Option<RwLockReadGuard<'_, T>>>
     where
         T: Send + Sync,
     {
-        let Ok(guard) = self.read_until_async(deadline).await;
-        guard
+        let caller = caller(Mode::Shared);
+        async move { until(deadline, || take(self, 1, caller)).await.map(ReadGuard::of) }
     }
 
     /// Shares the lock without waiting.
@@ -117,8 +126,9 @@ impl<T: ?Sized> RwLock<T> {
     /// # Errors
     ///
     /// If a writer holds the lock, or keeps readers out while it waits.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_read(&self) -> Result<RwLockReadGuard<'_, T>, TryLockError> {
-        try_take(self, 1).map(ReadGuard::of)
+        try_take(self, 1, caller(Mode::Shared)).map(ReadGuard::of)
     }
 
     /// Like [`try_read`](Self::try_read), with a guard that does not borrow the lock.
@@ -126,33 +136,43 @@ impl<T: ?Sized> RwLock<T> {
     /// # Errors
     ///
     /// If a writer holds the lock, or keeps readers out while it waits.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_read_owned(self: Arc<Self>) -> Result<OwnedRwLockReadGuard<T>, TryLockError> {
-        try_take(self, 1).map(ReadGuard::of)
+        try_take(self, 1, caller(Mode::Shared)).map(ReadGuard::of)
     }
 
     /// Blocks the thread until the lock can be shared. Do not call it in a task.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_read(&self) -> RwLockReadGuard<'_, T> {
-        ReadGuard::of(take_blocking(self, 1))
+        ReadGuard::of(take_blocking(self, 1, caller(Mode::Shared)))
     }
 
     /// Waits until the lock can be shared with plain readers, but with no other upgradable reader.
     /// Cancel-safe.
-    pub async fn upgradable_read(&self) -> RwLockUpgradableReadGuard<'_, T> {
-        let turn = take(&self.turn, MAX_PERMITS).await;
-        RwLockUpgradableReadGuard { share: take(self, 1).await, turn }
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn upgradable_read(&self) -> impl Future<Output = RwLockUpgradableReadGuard<'_, T>> {
+        let caller = caller(Mode::Upgradable);
+        async move {
+            let turn = take(&self.turn, MAX_PERMITS, self.at_turn(caller)).await;
+            RwLockUpgradableReadGuard { share: take(self, 1, caller).await, turn }
+        }
     }
 
     /// Waits until the lock is granted to this task alone. Cancel-safe.
     #[inline]
-    pub async fn write(&self) -> RwLockWriteGuard<'_, T> {
-        let turn = take(&self.turn, 1).await;
-        WriteGuard(take(self, self.readers).await.releasing(turn))
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn write(&self) -> impl Future<Output = RwLockWriteGuard<'_, T>> {
+        self.write_as(caller(Mode::Exclusive))
     }
 
     /// Like [`write`](Self::write), with a guard that does not borrow the lock.
-    pub async fn write_owned(self: Arc<Self>) -> OwnedRwLockWriteGuard<T> {
-        let WriteGuard(all) = self.write().await;
-        WriteGuard(all.move_to(Arc::clone(&self)))
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn write_owned(self: Arc<Self>) -> impl Future<Output = OwnedRwLockWriteGuard<T>> {
+        let caller = caller(Mode::Exclusive);
+        async move {
+            let WriteGuard(all) = self.write_as(caller).await;
+            WriteGuard(all.move_to(Arc::clone(&self)))
+        }
     }
 
     /// Like [`write`](Self::write), but returns `None` once `deadline` has passed.
@@ -168,12 +188,16 @@ impl<T: ?Sized> RwLock<T> {
     ///     assert!(names.write_until(soon).await.is_none());
     /// });
     /// ```
-    pub async fn write_until(&self, deadline: Deadline) -> Option<RwLockWriteGuard<'_, T>>
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn write_until(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Option<RwLockWriteGuard<'_, T>>>
     where
         T: Send + Sync,
     {
-        let Ok(guard) = self.lock_until_async(deadline).await;
-        guard
+        let caller = caller(Mode::Exclusive);
+        async move { until(deadline, || self.write_as(caller)).await }
     }
 
     /// Takes the lock alone, without waiting.
@@ -181,9 +205,9 @@ impl<T: ?Sized> RwLock<T> {
     /// # Errors
     ///
     /// If the lock is held, or another writer waits for it.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_write(&self) -> Result<RwLockWriteGuard<'_, T>, TryLockError> {
-        let turn = try_take(&self.turn, 1)?;
-        Ok(WriteGuard(try_take(self, self.readers)?.releasing(turn)))
+        self.try_write_as(caller(Mode::Exclusive))
     }
 
     /// Like [`try_write`](Self::try_write), with a guard that does not borrow the lock.
@@ -191,19 +215,38 @@ impl<T: ?Sized> RwLock<T> {
     /// # Errors
     ///
     /// If the lock is held, or another writer waits for it.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_write_owned(self: Arc<Self>) -> Result<OwnedRwLockWriteGuard<T>, TryLockError> {
         self.try_write().map(|WriteGuard(all)| WriteGuard(all.move_to(Arc::clone(&self))))
     }
 
     /// Blocks the thread until the lock is granted to it alone. Do not call it in a task.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_write(&self) -> RwLockWriteGuard<'_, T> {
-        let turn = take_blocking(&self.turn, 1);
-        WriteGuard(take_blocking(self, self.readers).releasing(turn))
+        let caller = caller(Mode::Exclusive);
+        let turn = take_blocking(&self.turn, 1, self.at_turn(caller));
+        WriteGuard(take_blocking(self, self.readers, caller).releasing(turn))
     }
 
     /// Returns the data without locking, since the caller has the only reference to the lock.
     pub const fn get_mut(&mut self) -> &mut T {
         self.data.get_mut()
+    }
+
+    #[inline]
+    async fn write_as(&self, caller: Caller) -> RwLockWriteGuard<'_, T> {
+        let turn = take(&self.turn, 1, self.at_turn(caller)).await;
+        WriteGuard(take(self, self.readers, caller).await.releasing(turn))
+    }
+
+    fn try_write_as(&self, caller: Caller) -> Result<RwLockWriteGuard<'_, T>, TryLockError> {
+        let turn = try_take(&self.turn, 1, self.at_turn(caller))?;
+        Ok(WriteGuard(try_take(self, self.readers, caller)?.releasing(turn)))
+    }
+
+    #[inline]
+    fn at_turn(&self, caller: Caller) -> Caller {
+        caller.passing(&self.turn, &self.permits)
     }
 }
 
@@ -217,18 +260,23 @@ pub struct RwLockUpgradableReadGuard<'a, T: ?Sized> {
 impl<'a, T: ?Sized> RwLockUpgradableReadGuard<'a, T> {
     /// Waits until the other readers have left. No writer gets the lock in between. Dropping the
     /// future releases the lock.
-    pub async fn upgrade(self) -> RwLockWriteGuard<'a, T> {
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn upgrade(self) -> impl Future<Output = RwLockWriteGuard<'a, T>> {
+        self.upgrade_as(caller(Mode::Upgrade))
+    }
+
+    async fn upgrade_as(self, caller: Caller) -> RwLockWriteGuard<'a, T> {
         let Self { mut share, turn } = self;
         let lock = *share.handle();
-        let rest = take(lock, lock.readers - 1).await;
+        let rest = take(lock, lock.readers - 1, caller).await;
         let merged = share.merge(rest);
         debug_assert!(merged.is_ok(), "both permits are of the same lock");
-        WriteGuard(share.releasing(turn))
+        WriteGuard(share.held_as(Mode::Exclusive).releasing(turn))
     }
 
     /// Becomes a plain reader, which lets the next upgradable reader in.
     pub fn downgrade(self) -> RwLockReadGuard<'a, T> {
-        ReadGuard::of(self.share.releasing(self.turn))
+        ReadGuard::of(self.share.held_as(Mode::Shared).releasing(self.turn))
     }
 }
 
@@ -254,12 +302,20 @@ impl<T: ?Sized + Send + Sync> AsyncLock for RwLock<T> {
         T: 'a;
     type Error = Infallible;
 
-    async fn lock_async(&self) -> Result<RwLockWriteGuard<'_, T>, Infallible> {
-        Ok(self.write().await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn lock_async(
+        &self,
+    ) -> impl Future<Output = Result<RwLockWriteGuard<'_, T>, Infallible>> + Send {
+        let caller = caller(Mode::Exclusive);
+        async move { Ok(self.write_as(caller).await) }
     }
 
-    async fn try_lock_async(&self) -> Result<Option<RwLockWriteGuard<'_, T>>, Infallible> {
-        Ok(self.try_write().ok())
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn try_lock_async(
+        &self,
+    ) -> impl Future<Output = Result<Option<RwLockWriteGuard<'_, T>>, Infallible>> + Send {
+        let caller = caller(Mode::Exclusive);
+        async move { Ok(self.try_write_as(caller).ok()) }
     }
 
     fn admission_rules(&self) -> Admission {
@@ -273,12 +329,20 @@ impl<T: ?Sized + Send + Sync> AsyncSharedLock for RwLock<T> {
     where
         T: 'a;
 
-    async fn read_async(&self) -> Result<RwLockReadGuard<'_, T>, Infallible> {
-        Ok(self.read().await)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn read_async(
+        &self,
+    ) -> impl Future<Output = Result<RwLockReadGuard<'_, T>, Infallible>> + Send {
+        let caller = caller(Mode::Shared);
+        async move { Ok(ReadGuard::of(take(self, 1, caller).await)) }
     }
 
-    async fn try_read_async(&self) -> Result<Option<RwLockReadGuard<'_, T>>, Infallible> {
-        Ok(self.try_read().ok())
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn try_read_async(
+        &self,
+    ) -> impl Future<Output = Result<Option<RwLockReadGuard<'_, T>>, Infallible>> + Send {
+        let caller = caller(Mode::Shared);
+        async move { Ok(try_take(self, 1, caller).ok().map(ReadGuard::of)) }
     }
 }
 
@@ -301,4 +365,10 @@ impl<T: ?Sized + fmt::Debug> fmt::Debug for RwLock<T> {
             Err(_) => f.write_str("RwLock { data: <locked> }"),
         }
     }
+}
+
+#[inline]
+#[cfg_attr(feature = "diagnostics", track_caller)]
+fn caller(mode: Mode) -> Caller {
+    Caller::here(Kind::AsyncRwLock, mode)
 }

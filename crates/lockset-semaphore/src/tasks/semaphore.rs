@@ -9,6 +9,7 @@ use super::{OwnedSemaphorePermit, SemaphorePermit};
 use crate::limit::Try;
 use crate::permit::Reach;
 use crate::permit::sealed::{Seal, Sealed};
+use crate::semaphore::caller;
 use crate::{Acquire, AcquireError, Deadline, Fifo, Handle, Permit, acquire};
 
 /// A semaphore with the methods of tokio's: `acquire` is async and takes one permit.
@@ -58,26 +59,37 @@ impl Semaphore {
     /// # Errors
     ///
     /// If the semaphore is closed.
-    pub async fn acquire(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
-        self.acquire_many(1).await
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn acquire(&self) -> impl Future<Output = Result<SemaphorePermit<'_>, AcquireError>> {
+        self.acquire_many(1)
     }
 
     /// Like [`acquire`](Self::acquire), for `n` permits at once.
-    pub async fn acquire_many(&self, n: u32) -> Result<SemaphorePermit<'_>, AcquireError> {
-        Acquire::new(self, n as usize).await.map(TaskPermit)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn acquire_many(
+        &self,
+        n: u32,
+    ) -> impl Future<Output = Result<SemaphorePermit<'_>, AcquireError>> {
+        let caller = caller();
+        async move { Acquire::new(self, n as usize, caller).await.map(TaskPermit) }
     }
 
     /// Like [`acquire`](Self::acquire), with a permit that does not borrow the semaphore.
-    pub async fn acquire_owned(self: Arc<Self>) -> Result<OwnedSemaphorePermit, AcquireError> {
-        self.acquire_many_owned(1).await
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn acquire_owned(
+        self: Arc<Self>,
+    ) -> impl Future<Output = Result<OwnedSemaphorePermit, AcquireError>> {
+        self.acquire_many_owned(1)
     }
 
     /// Like [`acquire_owned`](Self::acquire_owned), for `n` permits at once.
-    pub async fn acquire_many_owned(
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn acquire_many_owned(
         self: Arc<Self>,
         n: u32,
-    ) -> Result<OwnedSemaphorePermit, AcquireError> {
-        Acquire::new(self, n as usize).await.map(TaskPermit)
+    ) -> impl Future<Output = Result<OwnedSemaphorePermit, AcquireError>> {
+        let caller = caller();
+        async move { Acquire::new(self, n as usize, caller).await.map(TaskPermit) }
     }
 
     /// Takes a permit without waiting.
@@ -85,21 +97,25 @@ impl Semaphore {
     /// # Errors
     ///
     /// If the semaphore is closed, no permit is free, or other requests wait.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_acquire(&self) -> Result<SemaphorePermit<'_>, TryAcquireError> {
         try_acquire(self, 1)
     }
 
     /// Like [`try_acquire`](Self::try_acquire), for `n` permits at once.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_acquire_many(&self, n: u32) -> Result<SemaphorePermit<'_>, TryAcquireError> {
         try_acquire(self, n)
     }
 
     /// Like [`try_acquire`](Self::try_acquire), with a permit that does not borrow the semaphore.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_acquire_owned(self: Arc<Self>) -> Result<OwnedSemaphorePermit, TryAcquireError> {
         try_acquire(self, 1)
     }
 
     /// Like [`try_acquire_owned`](Self::try_acquire_owned), for `n` permits at once.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_acquire_many_owned(
         self: Arc<Self>,
         n: u32,
@@ -108,21 +124,25 @@ impl Semaphore {
     }
 
     /// Like [`acquire`](Self::acquire), but blocks the thread. Do not call it in a task.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_acquire(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
         block(self, 1)
     }
 
     /// Like [`acquire_many`](Self::acquire_many), but blocks the thread.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_acquire_many(&self, n: u32) -> Result<SemaphorePermit<'_>, AcquireError> {
         block(self, n)
     }
 
     /// Like [`acquire_owned`](Self::acquire_owned), but blocks the thread.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_acquire_owned(self: Arc<Self>) -> Result<OwnedSemaphorePermit, AcquireError> {
         block(self, 1)
     }
 
     /// Like [`acquire_many_owned`](Self::acquire_many_owned), but blocks the thread.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn blocking_acquire_many_owned(
         self: Arc<Self>,
         n: u32,
@@ -170,8 +190,13 @@ impl AsyncPermits for Semaphore {
     type Permit<'a> = SemaphorePermit<'a>;
     type Error = AcquireError;
 
-    async fn acquire_async(&self, n: usize) -> Result<SemaphorePermit<'_>, AcquireError> {
-        Acquire::new(self, n).await.map(TaskPermit)
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    fn acquire_async(
+        &self,
+        n: usize,
+    ) -> impl Future<Output = Result<SemaphorePermit<'_>, AcquireError>> + Send {
+        let caller = caller();
+        async move { Acquire::new(self, n, caller).await.map(TaskPermit) }
     }
 }
 
@@ -241,16 +266,18 @@ impl fmt::Display for TryAcquireError {
 
 impl core::error::Error for TryAcquireError {}
 
+#[cfg_attr(feature = "diagnostics", track_caller)]
 fn try_acquire<H: Handle>(semaphore: H, n: u32) -> Result<TaskPermit<H>, TryAcquireError> {
     match semaphore.semaphore().take_now(n as usize) {
-        Try::Taken => Ok(TaskPermit(Permit::new(semaphore, n as usize))),
+        Try::Taken => Ok(TaskPermit(Permit::new(semaphore, n as usize, caller()))),
         Try::Busy => Err(TryAcquireError::NoPermits),
         Try::Closed => Err(TryAcquireError::Closed),
     }
 }
 
+#[cfg_attr(feature = "diagnostics", track_caller)]
 fn block<H: Handle>(semaphore: H, n: u32) -> Result<TaskPermit<H>, AcquireError> {
-    let permit = acquire::acquire_until(semaphore, n as usize, Deadline::NEVER)?;
+    let permit = acquire::acquire_until(semaphore, n as usize, Deadline::NEVER, caller())?;
     Ok(TaskPermit(permit.expect("there is no deadline")))
 }
 

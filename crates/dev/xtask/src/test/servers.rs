@@ -11,7 +11,7 @@ use std::thread;
 use clap::ValueEnum;
 
 use super::schedule::{LIMIT, is_longest, run_in_real_time, run_programs, split};
-use super::{LOCAL, cargo_test, doc_tests};
+use super::{LOCAL, cargo_test, doc_tests, with_diagnostics};
 use crate::Result;
 use crate::packages::{self, Requirement};
 use crate::process::cargo;
@@ -101,6 +101,7 @@ pub(crate) fn run_slow() -> Result<Tally> {
     tally += run_in_real_time(&others, Selection::Slow)?;
     tally += run_in_real_time(&faults, Selection::Slow)?;
     tally += with_all_features()?;
+    tally += with_diagnostics(Selection::Slow)?;
     Ok(tally)
 }
 
@@ -115,13 +116,14 @@ pub(crate) fn check_each_server() -> Tally {
 }
 
 /// Workspace members that this command does not test: benchmarks, and the members that
-/// [`prove`](crate::prove) runs.
+/// [`prove`](crate::prove) runs. The tests of `lockset-diagnostics` would turn its feature on for all.
 const LEFT_OUT: &[&str] = &[
     "learn",
     "lockset-bench",
     "lockset-bench-instructions",
     "lockset-bench-leases",
     "lockset-bench-load",
+    "lockset-diagnostics",
     "protocols",
     "simulation",
 ];

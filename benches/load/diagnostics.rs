@@ -1,0 +1,199 @@
+//! What the feature `diagnostics` costs: in the small programs, for a pair, and for a snapshot.
+//!
+//! `diagnostics PLAIN DIR` is built with the feature, and compares itself with its build `PLAIN`,
+//! which lacks it. Each measurement is a process of its own, and the two builds take turns. The
+//! build with the feature writes a profile and watches for stalls meanwhile.
+
+#[allow(dead_code, reason = "this program has no rivals")]
+mod programs {
+    pub(crate) mod locks;
+    pub(crate) mod race;
+    pub(crate) mod condvar {
+        pub(crate) mod judging;
+        mod monitor;
+    }
+    pub(crate) mod mutex {
+        pub(crate) mod judging;
+    }
+    pub(crate) mod rwlock {
+        pub(crate) mod judging;
+    }
+}
+
+use std::hint::black_box;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::process::{Command, Stdio};
+use std::task::{Context, Waker};
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use lockset_compare::internal::{Table, block, digits};
+use lockset_compare::stats::{Ratio, geometric_mean, median};
+use lockset_compare::{Machine, Result};
+use lockset_mutex::{Bounded, FairMutex, Mutex, MutexWith, ReentrantMutex, RwLock, Sendable};
+use lockset_semaphore::{Keyed, Semaphore, tasks};
+use programs::locks::Lockset;
+use programs::race::Race;
+
+const ROUNDS: usize = 15;
+const THREADS: [usize; 3] = [2, 4, 16];
+/// A race covers a dozen samples, and many time slices of the scheduler.
+const SPAN: Duration = Duration::from_millis(60);
+
+/// Returns the nanoseconds for which one thread locks and unlocks.
+type Pair = fn() -> f64;
+
+const PAIRS: &[(&str, Pair)] = &[
+    ("`Mutex`", || time(Mutex::new(()), |it| drop(it.lock()))),
+    ("`FairMutex`", || time(FairMutex::new(()), |it| drop(it.lock()))),
+    ("`ReentrantMutex`", || time(ReentrantMutex::new(()), |it| drop(it.lock()))),
+    ("`Sendable`", || time(MutexWith::<Sendable<Bounded>, _>::new(()), |it| drop(it.lock()))),
+    ("`RwLock`, read", || time(RwLock::new(()), |it| drop(it.read()))),
+    ("`RwLock`, write", || time(RwLock::new(()), |it| drop(it.write()))),
+    ("`Semaphore`", || time(Semaphore::new(1), |it| drop(it.acquire(1)))),
+    ("`tasks::Semaphore`", || time(tasks::Semaphore::new(1), |it| ready(it.acquire()))),
+    ("`AsyncMutex`", || time(tasks::Mutex::new(()), |it| ready(it.lock()))),
+    ("`AsyncRwLock`, read", || time(tasks::RwLock::new(()), |it| ready(it.read()))),
+    ("`AsyncRwLock`, write", || time(tasks::RwLock::new(()), |it| ready(it.write()))),
+    ("`Keyed`", || time(Keyed::new(), |it| drop(it.lock(7)))),
+];
+
+fn main() -> Result<()> {
+    let words: Vec<String> = env::args().skip(1).collect();
+    let numbers: Vec<usize> = words.iter().skip(1).flat_map(|word| word.parse()).collect();
+    let figure = match (words.first().map(String::as_str), &numbers[..]) {
+        (Some("pair"), &[nth]) => PAIRS[nth].1(),
+        (Some("race"), &[subject, nth, threads, busy]) => {
+            subjects()[subject].1[nth].1(threads.try_into()?, busy.try_into()?, SPAN)?.rate()
+        }
+        (Some(plain), _) if words.len() == 2 => return compare(plain.into(), words[1].as_ref()),
+        _ => return Err("usage: diagnostics PLAIN DIR".into()),
+    };
+    println!("{figure}");
+    Ok(())
+}
+
+fn subjects() -> [(&'static str, Vec<(&'static str, Race)>); 3] {
+    [
+        ("`Mutex`", programs::mutex::judging::programs::<Lockset>().into()),
+        ("`RwLock`", programs::rwlock::judging::programs::<Lockset>().into()),
+        ("`Condvar`", programs::condvar::judging::programs::<Lockset>().into()),
+    ]
+}
+
+fn compare(plain: PathBuf, out: &Path) -> Result<()> {
+    fs::create_dir_all(out)?;
+    let builds = Builds { plain, profile: out.join("profile.txt") };
+    let mut text = format!("The machine had {}.\n", Machine::this());
+    for table in [
+        builds.programs()?,
+        builds.pairs()?,
+        #[cfg(feature = "diagnostics")]
+        snapshots(),
+    ] {
+        print!("\n{}", table.aligned());
+        text += &format!("\n{}", table.markdown());
+    }
+    Ok(fs::write(out.join("diagnostics.md"), block("diagnostics", &text))?)
+}
+
+struct Builds {
+    plain: PathBuf,
+    profile: PathBuf,
+}
+
+impl Builds {
+    fn programs(&self) -> Result<Table> {
+        let mut table = Table::new(&["small programs", "speed, of that without", "worst program"]);
+        for (subject, (name, programs)) in subjects().iter().enumerate() {
+            for (machine, busy) in [("idle", 0), ("busy", thread::available_parallelism()?.get())] {
+                eprintln!("measuring {name}, {machine}");
+                let mut all = vec![Vec::new(); programs.len()];
+                for round in 0..ROUNDS {
+                    for (nth, rounds) in all.iter_mut().enumerate() {
+                        let mut ratios = Vec::new();
+                        for threads in THREADS {
+                            let race = [subject, nth, threads, busy];
+                            let [without, with] = self.measure(round, "race", &race)?;
+                            ratios.push(with / without);
+                        }
+                        rounds.push(geometric_mean(&ratios));
+                    }
+                }
+                let of_round = |round: usize| all.iter().map(|it| it[round]).collect::<Vec<_>>();
+                let mean = Ratio::of_rounds((0..ROUNDS).map(|it| geometric_mean(&of_round(it))));
+                let worst = all.into_iter().map(median).fold(f64::INFINITY, f64::min);
+                table.push([format!("{name}, {machine}"), mean.to_string(), format!("{worst:.2}")]);
+            }
+        }
+        Ok(table)
+    }
+
+    fn pairs(&self) -> Result<Table> {
+        let mut table = Table::new(&["uncontended pair", "ns without", "ns with"]);
+        for (nth, (name, _)) in PAIRS.iter().enumerate() {
+            let rounds = (0..ROUNDS).map(|round| self.measure(round, "pair", &[nth]));
+            let rounds = rounds.collect::<Result<Vec<_>>>()?;
+            let cell = |build: usize| digits(median(rounds.iter().map(|round| round[build])));
+            table.push([(*name).to_owned(), cell(0), cell(1)]);
+        }
+        Ok(table)
+    }
+
+    /// Returns a figure without the feature, and with it. `round` decides which build is first.
+    fn measure(&self, round: usize, what: &str, numbers: &[usize]) -> Result<[f64; 2]> {
+        let programs = [self.plain.clone(), env::current_exe()?];
+        let mut figures = [0.0; 2];
+        for build in [round % 2, 1 - round % 2] {
+            let mut command = Command::new(&programs[build]);
+            command.arg(what).args(numbers.iter().map(usize::to_string)).stderr(Stdio::inherit());
+            let output = command
+                .env("LOCKSET_PROFILE", &self.profile)
+                .env("LOCKSET_STALL", "5s")
+                .output()?;
+            if !output.status.success() {
+                return Err(format!("{command:?} has failed: {}", output.status).into());
+            }
+            if fs::remove_file(&self.profile).is_ok() != (build == 1) {
+                return Err("this program needs the feature, and PLAIN must lack it".into());
+            }
+            figures[build] = String::from_utf8(output.stdout)?.trim().parse()?;
+        }
+        Ok(figures)
+    }
+}
+
+#[cfg(feature = "diagnostics")]
+fn snapshots() -> Table {
+    let mut table = Table::new(&["waiting tasks", "ms for a snapshot"]);
+    for count in [1_000, 10_000] {
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime can start");
+        let mutex = std::sync::Arc::new(tasks::Mutex::new(()));
+        let _held = mutex.blocking_lock();
+        (0..count).for_each(|_| drop(runtime.spawn(mutex.clone().lock_owned())));
+        let waiters = || lockset_mutex::diagnostics::snapshot().locks[0].waiters.len();
+        while waiters() < count {
+            thread::yield_now();
+        }
+        let times = (0..100).map(|_| {
+            let start = Instant::now();
+            assert_eq!(waiters(), count);
+            start.elapsed().as_secs_f64() * 1e3
+        });
+        table.push([count.to_string(), digits(median(times))]);
+    }
+    table
+}
+
+fn time<L>(lock: L, pair: impl Fn(&L)) -> f64 {
+    const TIMES: u32 = 1_000_000;
+    let start = Instant::now();
+    (0..TIMES).for_each(|_| pair(black_box(&lock)));
+    start.elapsed().as_secs_f64() * 1e9 / f64::from(TIMES)
+}
+
+fn ready(future: impl Future) {
+    let polled = pin!(future).poll(&mut Context::from_waker(Waker::noop()));
+    assert!(polled.is_ready(), "the lock is free");
+}

@@ -1,0 +1,294 @@
+//! The pages of entries, and the list of all pages.
+//!
+//! Invariants:
+//! 1. Only a page's owner fills its free entries, and only until it *retires* the page.
+//! 2. A page is freed only when it is retired, and all its entries are free.
+//! 3. Any thread may add a page at the head of the list. Only the holder of [`List`] follows or
+//!    changes the other links, and frees pages.
+//!
+//! # Notes about memory ordering
+//!
+//! Adding a page, retiring it and giving up [`List`] are Release, and their readers are Acquire. So
+//! a reader sees a whole page, and a page is freed after its last use. The counters and `life` are
+//! Relaxed, since they guard no data. So is `next`, which the head or `List` orders.
+
+use core::alloc::{GlobalAlloc, Layout};
+use core::ptr::{self, NonNull};
+use core::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
+use core::sync::atomic::{AtomicBool, AtomicPtr, AtomicU8, AtomicU64, AtomicUsize};
+use core::time::Duration;
+use core::{array, iter};
+use std::alloc::System;
+
+use super::entry::{Contents, Entry, HOLDS};
+use crate::{Thread, system};
+
+/// The number of entries in a page: one for each bit of a thread's mask of used entries.
+pub(super) const ENTRIES: usize = u64::BITS as usize;
+
+/// Aligned so that two threads' pages share no cache line.
+#[repr(C, align(128))]
+pub(super) struct Page {
+    pub(super) entries: [Entry; ENTRIES],
+    /// The owner's wait for a mutex, an `RwLock` or a `Condvar`.
+    pub(super) wait: Entry,
+    owner: Owner,
+    life: AtomicU8,
+    is_retired: AtomicBool,
+    next: AtomicPtr<Page>,
+}
+
+// The values of `life`.
+const RUNNING: u8 = 0;
+const ENDED: u8 = 1;
+/// The owner is a thread of the process from which this one was forked.
+const IN_PARENT: u8 = 2;
+
+static HEAD: AtomicPtr<Page> = AtomicPtr::new(ptr::null_mut());
+static IS_LIST_TAKEN: AtomicBool = AtomicBool::new(false);
+static PAGES: AtomicUsize = AtomicUsize::new(0);
+static UNRECORDED: AtomicU64 = AtomicU64::new(0);
+
+impl Page {
+    /// Adds a page to the list. Returns `None` if there is no memory.
+    pub(super) fn add(owner: Owner) -> Option<NonNull<Self>> {
+        // SAFETY: a page is not empty.
+        let page = NonNull::new(unsafe { System.alloc(Layout::new::<Self>()) })?.cast::<Self>();
+        let empty = Self {
+            entries: array::from_fn(|_| Entry::default()),
+            wait: Entry::default(),
+            owner,
+            life: AtomicU8::new(RUNNING),
+            is_retired: AtomicBool::new(false),
+            next: AtomicPtr::default(),
+        };
+        // SAFETY: the memory has a page's layout, and no other thread knows it yet.
+        let next = unsafe {
+            page.write(empty);
+            &page.as_ref().next
+        };
+        PAGES.fetch_add(1, Relaxed);
+        HEAD.update(Release, Relaxed, |head| {
+            next.store(head, Relaxed);
+            page.as_ptr()
+        });
+        Some(page)
+    }
+
+    /// Lets the page be freed once its entries are free.
+    ///
+    /// # Safety
+    ///
+    /// The caller owns the page. Afterwards, it touches only entries that are in use.
+    pub(super) unsafe fn retire(page: NonNull<Self>) {
+        // SAFETY: the page is not retired yet (invariant 2).
+        unsafe { &page.as_ref().is_retired }.store(true, Release);
+        // Retired pages then make up at most a quarter of the list before the next sweep.
+        pay_for_sweep(4);
+    }
+
+    pub(super) fn mark_ended(&self) {
+        self.life.store(ENDED, Relaxed);
+    }
+
+    fn is_garbage(&self) -> bool {
+        self.is_retired.load(Acquire) && self.entries.iter().all(Entry::is_free)
+    }
+}
+
+/// A [`Thread`] that needs no allocation.
+#[derive(Clone, Copy)]
+pub(super) struct Owner {
+    pub(super) number: u64,
+    name: [u8; LONGEST_NAME],
+    length: usize,
+}
+
+const LONGEST_NAME: usize = 128;
+
+impl Owner {
+    pub(super) fn new(number: u64, name: &str) -> Self {
+        let length = name.floor_char_boundary(LONGEST_NAME);
+        let mut owner = Self { number, name: [0; LONGEST_NAME], length };
+        owner.name[..length].copy_from_slice(&name.as_bytes()[..length]);
+        owner
+    }
+
+    fn to_thread(self) -> Thread {
+        let name = String::from_utf8_lossy(&self.name[..self.length]);
+        Thread { number: self.number, name: (self.length > 0).then(|| name.into()) }
+    }
+}
+
+/// A copy of an entry, with what its page says about it.
+#[derive(Debug)]
+pub(crate) struct Seen {
+    pub(crate) contents: Contents,
+    pub(crate) thread: Thread,
+    pub(crate) has_ended: bool,
+    /// Whether this is a page's `wait`, and stayed unchanged while all holds were copied.
+    pub(crate) is_steady: bool,
+}
+
+/// Copies all entries that are in use.
+pub(crate) fn copy_all() -> Vec<Seen> {
+    let mut list = List::take();
+    list.sweep();
+    let is_here = |page: &Page| page.life.load(Relaxed) != IN_PARENT;
+    let seen = |page: &Page, thread, contents| {
+        let has_ended = page.life.load(Relaxed) != RUNNING;
+        Seen { contents, thread, has_ended, is_steady: false }
+    };
+    let waiting = list.pages().filter(|page| is_here(page));
+    let waits: Vec<_> = waiting.filter_map(|page| Some((page, page.wait.read()?))).collect();
+    let mut all = Vec::new();
+    for page in list.pages() {
+        let mut thread = None;
+        let used = page.entries.iter().filter_map(Entry::read);
+        for contents in used.filter(|contents| contents.has(HOLDS) || is_here(page)) {
+            let thread = thread.get_or_insert_with(|| page.owner.to_thread());
+            all.push(seen(page, thread.clone(), contents));
+        }
+    }
+    for (page, contents) in waits {
+        let is_steady = page.wait.is_still(&contents);
+        all.push(Seen { is_steady, ..seen(page, page.owner.to_thread(), contents) });
+    }
+    all
+}
+
+/// Returns how many holds and waits have found no entry.
+pub(crate) fn unrecorded() -> u64 {
+    UNRECORDED.load(Relaxed)
+}
+
+#[cold]
+pub(super) fn count_unrecorded() {
+    UNRECORDED.fetch_add(1, Relaxed);
+}
+
+/// Pays for looking at this many pages, and sweeps the list once all its pages are paid for. So
+/// sweeping has a constant cost for each call, on average.
+#[cold]
+pub(super) fn pay_for_sweep(pages: usize) {
+    static PAID: AtomicUsize = AtomicUsize::new(0);
+    if PAID.fetch_add(pages, Relaxed).saturating_add(pages) >= PAGES.load(Relaxed)
+        && let Some(mut list) = List::try_take()
+    {
+        PAID.store(0, Relaxed);
+        list.sweep();
+    }
+}
+
+/// Retires the pages of all threads but the one with the number `survivor`.
+///
+/// # Safety
+///
+/// The process has just been forked, and that thread is its only one.
+#[cfg(unix)]
+pub(crate) unsafe fn after_fork(survivor: Option<u64>) {
+    // A thread of the parent may have held the list. Each of its changes is a single store.
+    let list = List;
+    for page in list.pages().filter(|page| Some(page.owner.number) != survivor) {
+        page.life.store(IN_PARENT, Relaxed);
+        page.is_retired.store(true, Release);
+    }
+}
+
+/// The right to walk the list. Unlike a mutex of std, it can be taken over after a fork.
+struct List;
+
+impl List {
+    fn try_take() -> Option<Self> {
+        if IS_LIST_TAKEN.swap(true, Acquire) { None } else { Some(Self) }
+    }
+
+    fn take() -> Self {
+        loop {
+            match Self::try_take() {
+                Some(list) => return list,
+                None => system::pause(Duration::from_micros(50)),
+            }
+        }
+    }
+
+    fn pages(&self) -> impl Iterator<Item = &Page> {
+        // SAFETY: no page of the list is freed while `self` is borrowed (invariant 3).
+        let follow = |link: &AtomicPtr<Page>| unsafe { link.load(Acquire).as_ref() };
+        iter::successors(follow(&HEAD), move |page| follow(&page.next))
+    }
+
+    /// Frees the pages that are retired and empty.
+    fn sweep(&mut self) {
+        let mut link = &HEAD;
+        loop {
+            let pointer = link.load(Acquire);
+            // SAFETY: only this thread frees pages (invariant 3), after it has unlinked them.
+            let Some(page) = (unsafe { pointer.as_ref() }) else { return };
+            let next = page.next.load(Relaxed);
+            if !page.is_garbage() {
+                link = &page.next;
+            } else if link.compare_exchange(pointer, next, AcqRel, Relaxed).is_ok() {
+                PAGES.fetch_sub(1, Relaxed);
+                // SAFETY: `add` allocated the page, and no thread uses it any more (invariant 1).
+                unsafe { System.dealloc(pointer.cast(), Layout::new::<Page>()) };
+            }
+        }
+    }
+}
+
+impl Drop for List {
+    fn drop(&mut self) {
+        IS_LIST_TAKEN.store(false, Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::Location;
+    use std::thread;
+
+    use super::*;
+    use crate::record::{self, Call, Record};
+    use crate::{Kind, Mode};
+
+    fn call(lock: usize) -> Call {
+        Call { lock, kind: Kind::Mutex, mode: Mode::Exclusive, site: Location::caller() }
+    }
+
+    fn lock_in_every_way(lock: usize) {
+        record::hold(call(lock));
+        assert!(record::release(lock, Mode::Exclusive).is_some());
+        record::hold_sendable(call(lock));
+        assert!(record::release_sendable(lock).is_some());
+        drop(record::Wait::idle(call(lock)));
+    }
+
+    #[test]
+    fn memory_follows_the_living_threads_and_guards() {
+        struct LocksLate;
+        impl Drop for LocksLate {
+            fn drop(&mut self) {
+                lock_in_every_way(8);
+            }
+        }
+        thread_local!(static LATE: LocksLate = const { LocksLate });
+        let many = if cfg!(miri) { 1_000 } else { 100_000 };
+        let assert_few = || assert!(PAGES.load(Relaxed) < 8, "{PAGES:?} pages");
+
+        (1..many).for_each(|lock| lock_in_every_way(8 * lock));
+        assert_few();
+
+        for _ in 0..many / 200 {
+            thread::spawn(|| LATE.with(|_| lock_in_every_way(8))).join().unwrap();
+        }
+        assert_few();
+
+        let burst = move || (0..many).map(|_| Record::hold(call(8), 1, None)).collect::<Vec<_>>();
+        let guards = thread::spawn(burst).join().unwrap();
+        assert_eq!(copy_all().len(), many);
+        drop(guards);
+        assert_few();
+        assert_eq!(unrecorded(), 0);
+    }
+}

@@ -1,0 +1,128 @@
+//! The variables and calls that turn reports on, with good and bad values.
+
+use std::sync::mpsc;
+use std::time::Duration;
+use std::{env, fs, panic, thread};
+
+use lockset::diagnostics::{on_stall, profile};
+use lockset::{Condvar, Mutex};
+
+use crate::child::{alone, running, stderr_of};
+use crate::{LONG, state_of};
+
+#[test]
+fn a_bad_limit_gives_one_message() {
+    let mut command = running(|| drop(Mutex::new(()).lock()));
+    for bad in ["5", "soon", "0s", "-1s", "99999999999999999999999s", "5s\n\u{1b}[31m"] {
+        let said = stderr_of(command.env("LOCKSET_STALL", bad));
+        assert!(said.starts_with(&format!("lockset: LOCKSET_STALL={bad:?} is ignored")), "{said}");
+        assert_eq!(said.lines().count(), 1, "{said}");
+    }
+    for good in ["", "5s", "1.5s", "250ms", "2m", " 5s\r"] {
+        assert_eq!(stderr_of(command.env("LOCKSET_STALL", good)), "");
+    }
+}
+
+#[test]
+fn an_unwritable_path_gives_one_message() {
+    let mut command = running(|| drop(Mutex::new(()).lock()));
+    let folder = tempfile::tempdir().unwrap();
+    for bad in [folder.path(), &folder.path().join("missing/locks")] {
+        let said = stderr_of(command.env("LOCKSET_PROFILE", bad));
+        assert!(said.starts_with(&format!("lockset: cannot write the profile {bad:?}")), "{said}");
+        assert_eq!(said.lines().count(), 1, "{said}");
+    }
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+}
+
+// Not on Windows: `process::exit` runs no exit handlers there.
+#[cfg(unix)]
+#[test]
+fn the_exit_writes_the_profile() {
+    let mut command = running(|| fs::remove_file("locks").unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    stderr_of(command.current_dir(&folder).env("LOCKSET_PROFILE", "locks"));
+    assert!(folder.path().join("locks").exists());
+}
+
+#[test]
+fn the_guard_writes_the_profile_where_it_began() {
+    alone(|| {
+        let folder = tempfile::tempdir().unwrap();
+        env::set_current_dir(&folder).unwrap();
+        let guard = profile("locks");
+        fs::remove_file("locks").unwrap();
+        env::set_current_dir("..").unwrap();
+        drop(guard);
+        let table = fs::read_to_string(folder.path().join("locks")).unwrap();
+        assert!(table.contains("None found a waiter"), "{table}");
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 2);
+    });
+}
+
+#[test]
+fn each_wait_is_reported_once_even_if_the_handler_panics() {
+    static HELD: Mutex<()> = Mutex::new(());
+    const LIMIT: Duration = Duration::from_millis(30);
+    alone(|| {
+        thread::spawn(|| Condvar::new().wait_while(&mut Mutex::new(()).lock(), |()| true));
+        let (send, stalls) = mpsc::channel();
+        on_stall(LIMIT, move |stall| {
+            send.send(stall.clone()).unwrap();
+            panic::resume_unwind(Box::new(()));
+        });
+        let _held = HELD.lock();
+        for name in ["deadlocked", "second", "third"] {
+            let is_deadlock = name == "deadlocked";
+            let hang = move || {
+                let own = Mutex::new(());
+                let _own = own.lock();
+                let _never = if is_deadlock { own.lock() } else { HELD.lock() };
+            };
+            thread::Builder::new().name(name.into()).spawn(hang).unwrap();
+            let stall = stalls.recv_timeout(LONG).unwrap();
+            let [waiter] = &stall.locks[0].waiters[..] else { panic!("{stall}") };
+            assert_eq!(waiter.request.thread.name.as_deref(), Some(name));
+            assert!(waiter.waited >= LIMIT);
+            assert_eq!(stall.is_deadlock, is_deadlock);
+        }
+        on_stall(LONG, |_| {});
+        assert!(stalls.recv().is_err(), "the first handler is dropped");
+    });
+}
+
+#[test]
+fn the_name_of_a_thread_stays_text() {
+    let name = format!("a\n\u{1b}[2J\u{202e}\"{}", "€".repeat(100));
+    let report = || {
+        let mutex = Mutex::new(());
+        let _held = mutex.lock();
+        state_of(&mutex).unwrap().to_string()
+    };
+    let text = thread::Builder::new().name(name).spawn(report).unwrap().join().unwrap();
+    assert!(text.contains(r#""a\n\u{1b}[2J\u{202e}\"€€"#), "{text}");
+    assert!(text.ends_with("€\""), "{text}");
+}
+
+// Not on Windows: the test reads /proc.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_thread_starts_only_if_it_is_asked_for_and_takes_no_signals() {
+    let mut command = running(|| {
+        let mutex = Mutex::new(());
+        let _held = (mutex.lock(), mutex.try_lock_for(Duration::ZERO), state_of(&mutex));
+        let threads = || fs::read_dir("/proc/self/task").unwrap();
+        eprint!("{}", threads().count());
+        if env::var_os("LOCKSET_STALL").is_some() {
+            let status = crate::until(|| {
+                let read = |it: fs::DirEntry| fs::read_to_string(it.path().join("status"));
+                threads().flatten().flat_map(read).find(|it| it.contains("lockset-stall"))
+            });
+            let blocked = status.lines().find_map(|line| line.strip_prefix("SigBlk:\t")).unwrap();
+            assert_ne!(u64::from_str_radix(blocked, 16).unwrap() & 1 << (libc::SIGTERM - 1), 0);
+        }
+    });
+    // The main thread, the test, and its guard against hangs.
+    assert_eq!(stderr_of(&mut command), "3");
+    assert_eq!(stderr_of(command.env("LOCKSET_STALL", "1m")), "4");
+}

@@ -1,0 +1,97 @@
+//! Tells `lockset-diagnostics` who holds and who waits. `no_recording.rs` has the same items for a
+//! build without the feature `diagnostics`.
+
+use core::panic::Location;
+use core::ptr;
+use std::time::Instant;
+
+use lockset_diagnostics::Kind;
+pub(crate) use lockset_diagnostics::Mode as Access;
+use lockset_diagnostics::record::{self, Call, Patience, Site, Wait};
+pub(crate) use lockset_diagnostics::record::{Blocked, bar_readers};
+
+use crate::policy::Guards;
+use crate::{Policy, RawMutex, RawRwLock};
+
+/// The place in the user's code that asks for a lock.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller(Site);
+
+impl Caller {
+    #[inline]
+    #[track_caller]
+    pub(crate) fn here() -> Self {
+        Self(Location::caller())
+    }
+
+    /// Records a hold. Call it after acquiring.
+    #[inline]
+    pub(crate) fn holds<L: Recorded>(self, lock: &L, access: Access) {
+        match L::GUARDS {
+            Guards::Bound => record::hold(self.call(lock, access)),
+            Guards::Sendable => record::hold_sendable(self.call(lock, access)),
+            Guards::Internal => {}
+        }
+    }
+
+    /// Records a wait until the result is dropped.
+    #[must_use]
+    pub(crate) fn waits<L: Recorded>(
+        self,
+        lock: &L,
+        access: Access,
+        deadline: Option<Instant>,
+    ) -> Option<Wait> {
+        let patience = deadline.map_or(Patience::Endless, |_| Patience::Limited);
+        (L::GUARDS != Guards::Internal).then(|| Wait::begin(self.call(lock, access), patience))?
+    }
+
+    /// Like [`waits`](Self::waits), for a wait that another thread can end.
+    #[must_use]
+    pub(crate) fn waits_unless_cancelled<L: Recorded>(self, mutex: &L) -> Option<Wait> {
+        Wait::begin(self.call(mutex, Access::Exclusive), Patience::Limited)
+    }
+
+    /// Runs `sleep`, and records that the thread waits on a condition variable meanwhile.
+    pub(crate) fn idles<L: Recorded, T>(self, mutex: &L, sleep: impl FnOnce() -> T) -> T {
+        let _idle = Wait::idle(self.call(mutex, Access::Exclusive));
+        sleep()
+    }
+
+    #[inline]
+    fn call<L: Recorded>(self, lock: &L, mode: Access) -> Call {
+        Call { lock: ptr::from_ref(lock).addr(), kind: L::KIND, mode, site: self.0 }
+    }
+}
+
+/// Ends the record of a hold, and returns its caller. Call it before releasing.
+#[inline]
+pub(crate) fn releases<L: Recorded>(lock: &L, access: Access) -> Caller {
+    let lock = ptr::from_ref(lock).addr();
+    let site = match L::GUARDS {
+        Guards::Bound => record::release(lock, access),
+        Guards::Sendable => record::release_sendable(lock),
+        Guards::Internal => None,
+    };
+    Caller(site.unwrap_or(Location::caller()))
+}
+
+/// Changes the record of a hold. Call it after an upgrade, and before a downgrade.
+pub(crate) fn changes(lock: &RawRwLock, from: Access, to: Access) {
+    record::change_mode(ptr::from_ref(lock).addr(), from, to);
+}
+
+pub(crate) trait Recorded {
+    const KIND: Kind;
+    const GUARDS: Guards;
+}
+
+impl<P: Policy> Recorded for RawMutex<P> {
+    const KIND: Kind = Kind::Mutex;
+    const GUARDS: Guards = P::GUARDS;
+}
+
+impl Recorded for RawRwLock {
+    const KIND: Kind = Kind::RwLock;
+    const GUARDS: Guards = Guards::Bound;
+}

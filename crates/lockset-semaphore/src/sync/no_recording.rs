@@ -1,0 +1,57 @@
+//! The items of `recording.rs`, for a build that records nothing. They compile to no code.
+
+use core::task::Waker;
+
+pub(crate) enum Kind {
+    Semaphore,
+    AsyncMutex,
+    AsyncRwLock,
+    Keyed,
+}
+
+pub(crate) enum Mode {
+    Exclusive,
+    Shared,
+    Upgradable,
+    Upgrade,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller;
+
+impl Caller {
+    #[inline]
+    pub(crate) fn here(_: Kind, _: Mode) -> Self {
+        Self
+    }
+
+    pub(crate) fn passing<S>(self, _: &S, _: &S) -> Self {
+        self
+    }
+
+    pub(crate) fn holds<S>(self, _: &S, _: usize, _: Option<&Waker>) -> Record {
+        Record {}
+    }
+
+    pub(crate) fn waits<S>(self, _: &S, _: usize, _: Option<&Waker>) -> Record {
+        Record {}
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Record {}
+
+impl Record {
+    pub(crate) fn grant(&mut self) {}
+
+    #[inline]
+    pub(crate) fn set_mode(&mut self, _: Mode) {}
+
+    #[inline]
+    pub(crate) fn split(&mut self, _: usize, _: usize) -> Self {
+        Self {}
+    }
+
+    #[inline]
+    pub(crate) fn merge(&mut self, _: Self, _: usize) {}
+}
