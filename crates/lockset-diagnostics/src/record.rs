@@ -2,7 +2,7 @@
 //!
 //! No call waits for another thread, or uses the global allocator.
 //!
-//! | the guard | is recorded by | and its entry is found again |
+//! | the guard | is recorded by | and its record is found again |
 //! |---|---|---|
 //! | stays on its thread | [`hold`] | by the lock's address, in the thread's page |
 //! | may move, and has room for a pointer | [`Record`] | by that pointer |
@@ -16,10 +16,12 @@ mod local;
 mod movable;
 pub(crate) mod pages;
 mod sendable;
+mod slot;
 
 pub use entry::{Call, Site};
 #[cfg(unix)]
 pub(crate) use local::own_number;
-pub use local::{Blocked, Patience, Wait, bar_readers, change_mode, hold, release};
+pub use local::{Blocked, Patience, Wait, bar_readers, change, hold, release, site_of};
 pub use movable::Record;
 pub use sendable::{hold_sendable, release_sendable};
+pub use slot::Key;

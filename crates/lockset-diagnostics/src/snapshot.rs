@@ -3,7 +3,7 @@
 use core::cmp::Reverse;
 use core::panic::Location;
 use core::time::Duration;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::deadlock;
@@ -27,7 +27,9 @@ pub fn snapshot() -> Snapshot {
     // A wait that is copied later has lasted at least until now.
     let now = entry::now();
     let all = pages::copy_all();
-    let waits = all.iter().filter(|seen| !seen.contents.has(HOLDS));
+    let holds = |seen: &&Seen| seen.contents.has(HOLDS);
+    let holders: BTreeSet<_> = all.iter().filter(holds).map(Actor::of).collect();
+    let waits = all.iter().filter(|seen| !holds(seen) && holders.contains(&Actor::of(seen)));
     let context = Context { now, waits: waits.map(|seen| (Actor::of(seen), seen)).collect() };
     let cycles = deadlock::cycles(&all).into_iter();
     Snapshot {
@@ -226,7 +228,7 @@ impl Seen {
     }
 }
 
-#[derive(PartialEq, Eq, Hash)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Actor {
     Thread(u64),
     Task(usize),
@@ -241,7 +243,8 @@ impl Actor {
 /// What the parts of one snapshot share.
 struct Context<'a> {
     now: u64,
-    waits: HashMap<Actor, &'a Seen>,
+    /// The waits of the threads and tasks that have taken a lock.
+    waits: BTreeMap<Actor, &'a Seen>,
 }
 
 impl<'a> Context<'a> {

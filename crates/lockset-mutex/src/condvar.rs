@@ -8,8 +8,7 @@ use lock_api::RawCondvarTimed;
 
 use crate::mutex::RawMutex;
 use crate::policy::Policy;
-use crate::sync::recording::{self, Access};
-use crate::sync::{Address, Waited, Word};
+use crate::sync::{Address, Waited, Word, recording};
 
 /// The state behind [`Condvar`](crate::Condvar), in 8 bytes, for mutexes with the policy `P`.
 ///
@@ -163,7 +162,7 @@ impl<P: Policy> RawCondvar<P> {
         guard: &mut P::Guard,
         deadline: Option<Instant>,
     ) -> Waited {
-        let caller = recording::releases(mutex, Access::Exclusive);
+        let caller = recording::suspends(mutex);
         // Relaxed: the Release increment below orders this load.
         let seen = self.sequence.load(Relaxed);
         // Release: see the notes on the type.

@@ -1,7 +1,7 @@
 //! Permits held by a caller, and how they refer to their semaphore.
 
 use core::fmt;
-use core::mem;
+use core::mem::{self, ManuallyDrop};
 use core::task::Waker;
 use std::sync::Arc;
 
@@ -27,7 +27,8 @@ use crate::{Policy, SemaphoreWith};
 pub struct Permit<S: Handle> {
     semaphore: S,
     count: usize,
-    record: Record,
+    /// Empty if `count` is 0. It ends before the release, and so needs no second drop after it.
+    record: ManuallyDrop<Record>,
 }
 
 impl<S: Handle> Permit<S> {
@@ -45,7 +46,7 @@ impl<S: Handle> Permit<S> {
         caller: Caller,
         waker: Option<&Waker>,
     ) -> Self {
-        let record = caller.holds(semaphore.semaphore(), count, waker);
+        let record = ManuallyDrop::new(caller.holds(semaphore.semaphore(), count, waker));
         Self { semaphore, count, record }
     }
 
@@ -104,7 +105,7 @@ impl<S: Handle> Permit<S> {
     /// ```
     pub fn split(&mut self, n: usize) -> Option<Self> {
         self.count = self.count.checked_sub(n)?;
-        let record = self.record.split(self.count, n);
+        let record = ManuallyDrop::new(self.record.split(self.count, n));
         Some(Self { semaphore: self.semaphore.clone(), count: n, record })
     }
 
@@ -153,6 +154,7 @@ impl<S: Handle> Permit<S> {
     /// ```
     pub fn forget(mut self) {
         let count = mem::take(&mut self.count);
+        *self.record = Record::default();
         self.semaphore.semaphore().forget(count);
     }
 }
@@ -161,7 +163,7 @@ impl<S: Handle> Drop for Permit<S> {
     #[inline]
     fn drop(&mut self) {
         if self.count > 0 {
-            self.record = Record::default();
+            *self.record = Record::default();
             self.semaphore.semaphore().release(self.count);
         }
     }

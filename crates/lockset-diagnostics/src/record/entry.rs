@@ -1,4 +1,5 @@
-//! One hold or wait, which one thread at a time writes, and any thread may read: a sequence lock.
+//! The record of a wait, or of a guard that may move. One thread at a time writes it, and any thread
+//! may read it: a sequence lock.
 //!
 //! # Notes about memory ordering
 //!
@@ -77,6 +78,11 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
+    /// Returns the contents for a guard that cannot leave its thread.
+    pub(super) fn bound(call: Call) -> Self {
+        Self { state: (HOLDS | BOUND).into(), call, since: 0, permits: 1, task: None }
+    }
+
     pub(crate) fn has(&self, flags: Flags) -> bool {
         self.state as Flags & flags == flags
     }
@@ -118,15 +124,6 @@ impl Entry {
 
     pub(super) fn change_flags(&self, clear: Flags, set: Flags) {
         self.change(clear.into(), set.into());
-    }
-
-    #[inline]
-    pub(super) fn lock(&self) -> usize {
-        self.lock.load(Relaxed)
-    }
-
-    pub(super) fn has_mode(&self, mode: Mode) -> bool {
-        (self.state.load(Relaxed) >> MODE_SHIFT) as u8 == mode as u8
     }
 
     #[inline]

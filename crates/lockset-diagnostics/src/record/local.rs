@@ -4,47 +4,43 @@
 //! lock. The thread then has a page only for as long as it uses one.
 
 use core::cell::Cell;
-use core::iter;
 use core::marker::PhantomData;
 use core::ptr::NonNull;
 use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::{panic, thread};
 
-use super::entry::{
-    BARS_READERS, BLOCKED, BOUND, Call, ENDLESS, Entry, Flags, HOLDS, IDLE, Site, WAITS,
-};
+use super::entry::{BARS_READERS, BLOCKED, Call, ENDLESS, Entry, Flags, IDLE, Site, WAITS};
 use super::pages::{self, ENTRIES, Owner, Page};
-use crate::Mode;
+use super::slot::{Key, Slot};
 
 /// Records that this thread holds a lock, by a guard that cannot leave the thread.
 #[inline]
-pub fn hold(call: Call) {
-    let Some(page) = own_page().or_else(add_own_page) else { return pages::count_unrecorded() };
-    let used = USED.get();
-    let Some(entry) = page.entries.get(used.trailing_ones() as usize) else {
-        return pages::count_unrecorded();
-    };
-    entry.fill(call, HOLDS | BOUND);
-    USED.set(used | (used + 1));
+pub fn hold(key: Key, site: Site) {
+    let [first, second] = first_slots();
+    match first.key() {
+        Key::FREE => first.fill(key, site),
+        other if other != key && second.key() == Key::FREE => second.fill(key, site),
+        _ => hold_slow(key, site),
+    }
 }
 
-/// Undoes [`hold`], and returns where the lock was taken.
+/// Undoes [`hold`].
 #[inline]
-pub fn release(lock: usize, mode: Mode) -> Option<Site> {
-    let first = &own_page()?.entries[0];
-    if USED.get() != 1 || first.lock() != lock || IS_ENDING.get() {
-        return release_slow(lock, mode);
+pub fn release(key: Key) {
+    match first_slots().iter().find(|slot| slot.key() == key) {
+        Some(slot) => slot.set_key(Key::FREE),
+        None => release_slow(key),
     }
-    first.free();
-    USED.set(0);
-    first.site()
 }
 
 /// Records an upgrade or a downgrade of this thread's guard.
-pub fn change_mode(lock: usize, from: Mode, to: Mode) {
-    if let Some((_, entry)) = holds_of(lock).find(|(_, entry)| entry.has_mode(from)) {
-        entry.set_mode(to);
-    }
+pub fn change(from: Key, to: Key) {
+    slot_of(from).inspect(|slot| slot.set_key(to));
+}
+
+/// Returns where this thread has taken a lock.
+pub fn site_of(key: Key) -> Option<Site> {
+    slot_of(key)?.site()
 }
 
 /// Whether anything but a grant can end a wait.
@@ -129,8 +125,9 @@ type NotSend = PhantomData<*const ()>;
 thread_local! {
     /// The page for the thread's wait, and for the guards that cannot leave the thread.
     static OWN: Cell<Option<NonNull<Page>>> = const { Cell::new(None) };
-    /// Has a bit for each entry of `OWN` that is in use.
-    static USED: Cell<u64> = const { Cell::new(0) };
+    /// The first slots of `OWN`, which serve most guards. Without a page, and while the thread is
+    /// ending, `NO_SLOTS` sends all calls to the slow path.
+    static FIRST: Cell<*const [Slot; 2]> = const { Cell::new(&NO_SLOTS) };
     /// The page for all other records. A new one replaces it when it is full.
     static MOVABLES: Cell<Option<NonNull<Page>>> = const { Cell::new(None) };
     /// The entry of `MOVABLES` that was filled last.
@@ -140,11 +137,14 @@ thread_local! {
     static END: End = const { End };
 }
 
+static NO_SLOTS: [Slot; 2] = [const { Slot::unusable() }; 2];
+
 struct End;
 
 impl Drop for End {
     fn drop(&mut self) {
         IS_ENDING.set(true);
+        FIRST.set(&NO_SLOTS);
         if let Some(page) = own_page() {
             page.mark_ended();
         }
@@ -165,12 +165,22 @@ fn page_for_movables<'a>() -> Option<&'a Page> {
     MOVABLES.get().map(|page| unsafe { page.as_ref() })
 }
 
+#[inline]
+fn first_slots<'a>() -> &'a [Slot; 2] {
+    // SAFETY: the slots are static, or those of `OWN`, which only an ending thread retires.
+    unsafe { &*FIRST.get() }
+}
+
 #[cold]
 fn add_own_page<'a>() -> Option<&'a Page> {
     // This may run a panic hook, which may lock.
     let owner = owner();
     OWN.set(OWN.get().or_else(|| Page::add(owner)));
-    own_page()
+    let page = own_page()?;
+    if !IS_ENDING.get() {
+        FIRST.set(page.slots.first_chunk()?);
+    }
+    Some(page)
 }
 
 fn owner() -> Owner {
@@ -189,34 +199,31 @@ fn owner() -> Owner {
     owner
 }
 
-/// Returns this thread's entries for `lock`, each with its bit of `USED`, from the highest.
-#[inline]
-fn holds_of<'a>(lock: usize) -> impl Iterator<Item = (u64, &'a Entry)> {
-    let page = own_page();
-    let mut rest = USED.get();
-    let used = iter::from_fn(move || {
-        let index = rest.checked_ilog2()?;
-        rest ^= 1 << index;
-        Some((1 << index, &page?.entries[index as usize]))
-    });
-    used.filter(move |(_, entry)| entry.lock() == lock)
+fn slot_of<'a>(key: Key) -> Option<&'a Slot> {
+    own_page()?.slots.iter().find(|slot| slot.key() == key)
 }
 
-fn release_slow(lock: usize, mode: Mode) -> Option<Site> {
-    let mut site = None;
-    for (bit, entry) in holds_of(lock) {
-        let is_released = site.is_none() && entry.has_mode(mode);
-        // An entry that contradicts this guard was leaked by an earlier lock at the same address.
-        if is_released || mode == Mode::Exclusive || entry.has_mode(Mode::Exclusive) {
-            entry.free();
-            USED.set(USED.get() & !bit);
-        }
-        if is_released {
-            site = entry.site();
+#[cold]
+fn hold_slow(key: Key, mut site: Site) {
+    for slot in own_page().or_else(add_own_page).into_iter().flat_map(|page| &page.slots) {
+        let found = slot.key();
+        if found == key && key.is_shared() {
+            // The latest read is usually dropped first, and a release frees the first slot.
+            let earlier = slot.site().unwrap_or(site);
+            slot.fill(key, site);
+            site = earlier;
+        } else if found == key || found == Key::FREE {
+            // The same key stems from an earlier lock at this address, which leaked its guard.
+            return slot.fill(key, site);
         }
     }
+    pages::count_unrecorded();
+}
+
+#[cold]
+fn release_slow(key: Key) {
+    change(key, Key::FREE);
     retire_if_ending();
-    site
 }
 
 /// Returns the entry for this thread's wait, unless a signal handler has interrupted another wait.
@@ -265,7 +272,7 @@ fn retire_if_ending() {
 
 #[cold]
 fn retire_unused_pages() {
-    let is_unused = USED.get() == 0 && own_page().is_some_and(|page| page.wait.is_free());
+    let is_unused = own_page().is_some_and(|page| page.wait.is_free() && page.is_empty());
     let own = if is_unused { OWN.take() } else { None };
     for page in own.into_iter().chain(MOVABLES.take()) {
         // SAFETY: this thread owned the page, and has forgotten it.

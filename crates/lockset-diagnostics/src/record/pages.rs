@@ -1,8 +1,8 @@
-//! The pages of entries, and the list of all pages.
+//! The pages of records, and the list of all pages.
 //!
 //! Invariants:
-//! 1. Only a page's owner fills its free entries, and only until it *retires* the page.
-//! 2. A page is freed only when it is retired, and all its entries are free.
+//! 1. Only a page's owner fills its free slots and entries, and only until it *retires* the page.
+//! 2. A page is freed only when it is retired, and all its slots and entries are free.
 //! 3. Any thread may add a page at the head of the list. Only the holder of [`List`] follows or
 //!    changes the other links, and frees pages.
 //!
@@ -21,14 +21,19 @@ use core::{array, iter};
 use std::alloc::System;
 
 use super::entry::{Contents, Entry, HOLDS};
+use super::slot::{Key, Slot};
 use crate::{Thread, system};
 
-/// The number of entries in a page: one for each bit of a thread's mask of used entries.
-pub(super) const ENTRIES: usize = u64::BITS as usize;
+/// How many guards a thread can record at a time, of those that cannot move. It is enough to lock all
+/// shards of a usual table.
+const SLOTS: usize = 64;
+/// With this many, a page has about 4 KiB.
+pub(super) const ENTRIES: usize = 64;
 
 /// Aligned so that two threads' pages share no cache line.
 #[repr(C, align(128))]
 pub(super) struct Page {
+    pub(super) slots: [Slot; SLOTS],
     pub(super) entries: [Entry; ENTRIES],
     /// The owner's wait for a mutex, an `RwLock` or a `Condvar`.
     pub(super) wait: Entry,
@@ -55,6 +60,7 @@ impl Page {
         // SAFETY: a page is not empty.
         let page = NonNull::new(unsafe { System.alloc(Layout::new::<Self>()) })?.cast::<Self>();
         let empty = Self {
+            slots: array::from_fn(|_| Slot::default()),
             entries: array::from_fn(|_| Entry::default()),
             wait: Entry::default(),
             owner,
@@ -91,8 +97,8 @@ impl Page {
         self.life.store(ENDED, Relaxed);
     }
 
-    fn is_garbage(&self) -> bool {
-        self.is_retired.load(Acquire) && self.entries.iter().all(Entry::is_free)
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.iter().all(Entry::is_free) && self.slots.iter().all(|it| it.key() == Key::FREE)
     }
 }
 
@@ -144,7 +150,8 @@ pub(crate) fn copy_all() -> Vec<Seen> {
     let mut all = Vec::new();
     for page in list.pages() {
         let mut thread = None;
-        let used = page.entries.iter().filter_map(Entry::read);
+        let bound = page.slots.iter().filter_map(Slot::read).map(Contents::bound);
+        let used = bound.chain(page.entries.iter().filter_map(Entry::read));
         for contents in used.filter(|contents| contents.has(HOLDS) || is_here(page)) {
             let thread = thread.get_or_insert_with(|| page.owner.to_thread());
             all.push(seen(page, thread.clone(), contents));
@@ -226,7 +233,7 @@ impl List {
             // SAFETY: only this thread frees pages (invariant 3), after it has unlinked them.
             let Some(page) = (unsafe { pointer.as_ref() }) else { return };
             let next = page.next.load(Relaxed);
-            if !page.is_garbage() {
+            if !(page.is_retired.load(Acquire) && page.is_empty()) {
                 link = &page.next;
             } else if link.compare_exchange(pointer, next, AcqRel, Relaxed).is_ok() {
                 PAGES.fetch_sub(1, Relaxed);
@@ -257,8 +264,10 @@ mod tests {
     }
 
     fn lock_in_every_way(lock: usize) {
-        record::hold(call(lock));
-        assert!(record::release(lock, Mode::Exclusive).is_some());
+        let key = Key::new(&lock, Kind::Mutex, Mode::Exclusive);
+        record::hold(key, Location::caller());
+        assert!(record::site_of(key).is_some());
+        record::release(key);
         record::hold_sendable(call(lock));
         assert!(record::release_sendable(lock).is_some());
         drop(record::Wait::idle(call(lock)));

@@ -2,7 +2,7 @@
 //!
 //! # Notes about memory ordering
 //!
-//! Only the holder of a mutex uses that mutex's slot. Giving up a slot is Release, and claiming it
+//! Only the holder of a mutex uses that mutex's row. Giving up a row is Release, and claiming it
 //! is Acquire. The other accesses are Relaxed, because the move of the guard orders them.
 
 use core::mem::ManuallyDrop;
@@ -17,34 +17,34 @@ use super::{Record, pages};
 pub fn hold_sendable(call: Call) {
     // An earlier mutex at this address may have leaked its guard.
     release_sendable(call.lock);
-    let claim = |slot: &&Slot| slot.lock.compare_exchange(0, call.lock, Acquire, Relaxed).is_ok();
-    let Some(slot) = bucket(call.lock).iter().find(claim) else { return pages::count_unrecorded() };
+    let claim = |row: &&Row| row.lock.compare_exchange(0, call.lock, Acquire, Relaxed).is_ok();
+    let Some(row) = bucket(call.lock).iter().find(claim) else { return pages::count_unrecorded() };
     let record = ManuallyDrop::new(Record::hold(call, 1, None));
-    slot.entry.store(record.0.map_or(ptr::null_mut(), NonNull::as_ptr), Relaxed);
+    row.entry.store(record.0.map_or(ptr::null_mut(), NonNull::as_ptr), Relaxed);
 }
 
 /// Undoes [`hold_sendable`], and returns where the mutex was taken.
 pub fn release_sendable(lock: usize) -> Option<Site> {
-    let slot = bucket(lock).iter().find(|slot| slot.lock.load(Relaxed) == lock)?;
-    let record = Record(NonNull::new(slot.entry.swap(ptr::null_mut(), Relaxed)));
-    slot.lock.store(0, Release);
+    let row = bucket(lock).iter().find(|row| row.lock.load(Relaxed) == lock)?;
+    let record = Record(NonNull::new(row.entry.swap(ptr::null_mut(), Relaxed)));
+    row.lock.store(0, Release);
     record.entry()?.site()
 }
 
-struct Slot {
+struct Row {
     /// The address of the mutex, or 0.
     lock: AtomicUsize,
     entry: AtomicPtr<Entry>,
 }
 
 const BUCKETS: usize = 1024;
-const SLOTS: usize = 8;
+const ROWS: usize = 8;
 
-fn bucket(lock: usize) -> &'static [Slot; SLOTS] {
-    const fn free() -> Slot {
-        Slot { lock: AtomicUsize::new(0), entry: AtomicPtr::new(ptr::null_mut()) }
+fn bucket(lock: usize) -> &'static [Row; ROWS] {
+    const fn free() -> Row {
+        Row { lock: AtomicUsize::new(0), entry: AtomicPtr::new(ptr::null_mut()) }
     }
-    static TABLE: [[Slot; SLOTS]; BUCKETS] = [const { [const { free() }; SLOTS] }; BUCKETS];
+    static TABLE: [[Row; ROWS]; BUCKETS] = [const { [const { free() }; ROWS] }; BUCKETS];
     // Fibonacci hashing spreads the mutexes of an array evenly.
     let hash = (lock as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     &TABLE[(hash >> (u64::BITS - BUCKETS.ilog2())) as usize]

@@ -44,7 +44,9 @@ impl Blocked {
     }
 }
 
-pub(crate) fn releases<L>(_: &L, _: Access) -> Caller {
+pub(crate) fn releases<L>(_: &L, _: Access) {}
+
+pub(crate) fn suspends<L>(_: &L) -> Caller {
     Caller
 }
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use lockset_diagnostics::Kind;
 pub(crate) use lockset_diagnostics::Mode as Access;
-use lockset_diagnostics::record::{self, Call, Patience, Site, Wait};
+use lockset_diagnostics::record::{self, Call, Key, Patience, Site, Wait};
 pub(crate) use lockset_diagnostics::record::{Blocked, bar_readers};
 
 use crate::policy::Guards;
@@ -28,7 +28,7 @@ impl Caller {
     #[inline]
     pub(crate) fn holds<L: Recorded>(self, lock: &L, access: Access) {
         match L::GUARDS {
-            Guards::Bound => record::hold(self.call(lock, access)),
+            Guards::Bound => record::hold(Key::new(lock, L::KIND, access), self.0),
             Guards::Sendable => record::hold_sendable(self.call(lock, access)),
             Guards::Internal => {}
         }
@@ -64,13 +64,22 @@ impl Caller {
     }
 }
 
-/// Ends the record of a hold, and returns its caller. Call it before releasing.
+/// Ends the record of a hold. Call it before releasing.
 #[inline]
-pub(crate) fn releases<L: Recorded>(lock: &L, access: Access) -> Caller {
-    let lock = ptr::from_ref(lock).addr();
+pub(crate) fn releases<L: Recorded>(lock: &L, access: Access) {
+    match L::GUARDS {
+        Guards::Bound => record::release(Key::new(lock, L::KIND, access)),
+        Guards::Sendable => _ = record::release_sendable(ptr::from_ref(lock).addr()),
+        Guards::Internal => {}
+    }
+}
+
+/// Like [`releases`], for a mutex that will be locked again for the returned caller.
+pub(crate) fn suspends<L: Recorded>(mutex: &L) -> Caller {
+    let key = Key::new(mutex, L::KIND, Access::Exclusive);
     let site = match L::GUARDS {
-        Guards::Bound => record::release(lock, access),
-        Guards::Sendable => record::release_sendable(lock),
+        Guards::Bound => record::site_of(key).inspect(|_| record::release(key)),
+        Guards::Sendable => record::release_sendable(ptr::from_ref(mutex).addr()),
         Guards::Internal => None,
     };
     Caller(site.unwrap_or(Location::caller()))
@@ -78,7 +87,7 @@ pub(crate) fn releases<L: Recorded>(lock: &L, access: Access) -> Caller {
 
 /// Changes the record of a hold. Call it after an upgrade, and before a downgrade.
 pub(crate) fn changes(lock: &RawRwLock, from: Access, to: Access) {
-    record::change_mode(ptr::from_ref(lock).addr(), from, to);
+    record::change(Key::new(lock, Kind::RwLock, from), Key::new(lock, Kind::RwLock, to));
 }
 
 pub(crate) trait Recorded {
