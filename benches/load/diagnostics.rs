@@ -38,8 +38,11 @@ use programs::race::Race;
 
 const ROUNDS: usize = 15;
 const THREADS: [usize; 3] = [2, 4, 16];
-/// A race covers a dozen samples, and many time slices of the scheduler.
-const SPAN: Duration = Duration::from_millis(60);
+/// A race covers about twenty samples, and many time slices of the scheduler.
+const SPAN: Duration = Duration::from_millis(120);
+/// A first race is discarded. In a new process, even a thread that only sleeps changes where the
+/// system puts the next threads.
+const WARM_UP: Duration = Duration::from_millis(40);
 
 /// Returns the nanoseconds for which one thread locks and unlocks.
 type Pair = fn() -> f64;
@@ -65,7 +68,10 @@ fn main() -> Result<()> {
     let figure = match (words.first().map(String::as_str), &numbers[..]) {
         (Some("pair"), &[nth]) => PAIRS[nth].1(),
         (Some("race"), &[subject, nth, threads, busy]) => {
-            subjects()[subject].1[nth].1(threads.try_into()?, busy.try_into()?, SPAN)?.rate()
+            let (_, race) = subjects()[subject].1[nth];
+            let run = |span| race(threads.try_into()?, busy.try_into()?, span);
+            run(WARM_UP)?;
+            run(SPAN)?.rate()
         }
         (Some(plain), _) if words.len() == 2 => return compare(plain.into(), words[1].as_ref()),
         _ => return Err("usage: diagnostics PLAIN DIR".into()),

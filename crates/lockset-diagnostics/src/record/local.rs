@@ -73,6 +73,7 @@ impl Wait {
 }
 
 impl Drop for Wait {
+    #[inline]
     fn drop(&mut self) {
         if let Some(page) = own_page() {
             page.wait.free();
