@@ -63,10 +63,14 @@ impl Blame {
 
 impl Display for Blame {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.samples == 0 {
+            return writeln!(f, "No sample has been saved yet.");
+        }
         let total: Duration = self.causes.values().map(|cause| cause.total.time).sum();
         write!(f, "{} in {:.1?}. ", counted(self.samples, "sample"), self.elapsed)?;
         if total.is_zero() {
-            return writeln!(f, "None found a waiter.{}", text::unrecorded(self.unrecorded));
+            write!(f, "None found a waiter. Waits on a Condvar are not counted.")?;
+            return writeln!(f, "{}", text::unrecorded(self.unrecorded));
         }
         write!(f, "Threads and tasks waited for about {total:.1?} in all.")?;
         writeln!(f, "{}\n\nshare   waiting  samples", text::unrecorded(self.unrecorded))?;
@@ -183,6 +187,6 @@ fn wait_of<'a>(
 fn name(cause: Option<Hold>) -> impl Display {
     fmt::from_fn(move |f| match cause {
         Some(hold) => hold.fmt(f),
-        None => f.write_str("no holder (a waiter was waking up, or no permit existed)"),
+        None => f.write_str("no holder (between two holders, or permits were forgotten)"),
     })
 }

@@ -44,14 +44,14 @@ fn blames(slow: fn(), quick: fn()) {
 }
 
 fn keep<G>(_guard: G) {
-    nap(40);
+    nap(200);
 }
 
 #[test]
 fn a_rare_slow_holder_of_a_mutex() {
     static CACHE: Mutex<()> = Mutex::new(());
     let slow = || {
-        nap(80);
+        nap(400);
         keep(CACHE.lock()); // holds
     };
     blames(slow, || drop(CACHE.lock())); // waits

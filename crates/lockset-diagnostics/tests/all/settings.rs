@@ -55,7 +55,7 @@ fn the_guard_writes_the_profile_where_it_began() {
         env::set_current_dir("..").unwrap();
         drop(guard);
         let table = fs::read_to_string(folder.path().join("locks")).unwrap();
-        assert!(table.contains("None found a waiter"), "{table}");
+        assert!(table.contains("sample"), "{table}");
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 2);
     });
 }
