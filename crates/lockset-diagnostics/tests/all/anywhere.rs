@@ -139,7 +139,8 @@ fn a_forked_child_forgets_its_parents_waiters_and_profile() {
         let folder = tempfile::tempdir().unwrap();
         let profile = lockset::diagnostics::profile(folder.path().join("locks"));
         let held = HELD.lock();
-        thread::spawn(|| drop(HELD.lock()));
+        // The child keeps the records of a thread that holds a lock.
+        thread::spawn(|| drop((Mutex::new(()).lock(), HELD.lock())));
         until_waiters(&HELD, 1);
         // Most forks are in the middle of a snapshot.
         thread::spawn(|| while snapshot().deadlocks.is_empty() {});

@@ -1,7 +1,7 @@
 //! Planted slow holders. With `LOCKSET_PROFILE`, the table has to begin with the marked lines.
 
 use std::sync::LazyLock;
-use std::{env, fs, thread};
+use std::{fs, thread};
 
 use lockset::{AsyncMutex, Keyed, Mutex, RwLock, Semaphore, block_on};
 
@@ -20,9 +20,9 @@ fn blames(slow: fn(), quick: fn()) {
             });
         }
         until(|| {
-            let table = fs::read_to_string(env::var_os("LOCKSET_PROFILE")?).ok()?;
+            let table = fs::read_to_string("locks").ok()?;
             let samples: u32 = table.lines().nth(3)?.split_whitespace().nth(2)?.parse().ok()?;
-            (samples >= 40).then_some(())
+            (samples >= 40 && fs::metadata("locks.folded").ok()?.len() > 0).then_some(())
         });
     });
     let folder = tempfile::tempdir().unwrap();
