@@ -11,8 +11,10 @@ pub(crate) use lockset_diagnostics::{Kind, Mode};
 
 use crate::{Policy, Semaphore, SemaphoreWith};
 
-/// The place in the user's code that asks for permits, and what these permits stand for.
+/// The place in the user's code that asks for permits, and what these permits stand for. It is
+/// packed so that it shares a word with the stage of an `Acquire`.
 #[derive(Clone, Copy, Debug)]
+#[repr(C, packed(4))]
 pub(crate) struct Caller {
     site: Site,
     kind: Kind,
