@@ -191,7 +191,7 @@ impl Drop for Unfinished {
 
 /// Starts work on the current runtime. If that runtime is the driver's, the process waits for the
 /// work before it exits.
-#[cfg(feature = "redlock")]
+#[cfg(any(feature = "postgres", feature = "redlock"))]
 pub(crate) fn spawn_unfinished(work: impl Future<Output = ()> + Send + 'static) {
     let unfinished = IS_DRIVER.get().then(Unfinished::begin);
     tokio::spawn(async move {

@@ -62,8 +62,8 @@
 //!
 //! # Exchanges
 //!
-//! Acquiring and releasing a free lock take one round trip each. A request sends its statements
-//! together: one tries the lock, one waits for it, and one computes the fence. If another holder has
+//! Acquiring and releasing a free lock take one round trip each. A request sends one transaction:
+//! one statement tries the lock, one waits for it, and one computes the fence. If another holder has
 //! the lock, the waiting statement blocks in the server's own queue, first come, first served. So a
 //! hand-over is one round trip, too.
 //!
@@ -156,9 +156,10 @@
 //!
 //! # Waiters that are gone
 //!
-//! When a waiter gives up, `LeaseStore::release` cancels the waiter's statement. The call returns
-//! only once the waiter's session holds nothing. If the lock becomes free before the cancellation
-//! arrives, the session holds it for that moment, and the server may show it as a holder.
+//! When a waiter gives up, `LeaseStore::release` closes the waiter's connection, and ends its session
+//! from another one. The server logs that end. The call returns once the session is gone. If the
+//! lock becomes free just before, the session holds it for that moment, and the server may show it
+//! as a holder. The store sends no cancel requests, at which some poolers crash.
 //!
 //! When a client dies, the server notices within 0.5 s, even while the client waits for a lock
 //! (`client_connection_check_interval`). When the client's whole machine vanishes, TCP reports that

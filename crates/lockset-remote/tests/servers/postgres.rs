@@ -12,6 +12,7 @@ mod library;
 mod limit;
 mod neighbours;
 mod passwords;
+mod pooler;
 mod queue;
 mod repeats;
 pub(crate) mod rows;

@@ -143,6 +143,12 @@ impl Hosts {
         }
     }
 
+    /// Keeps watching the other hosts while the last session is replaced. The new session then need
+    /// not wait for a host that hangs.
+    pub(super) fn keep_watching(&self) -> Option<Arc<Task>> {
+        self.promotion_watch.lock().upgrade()
+    }
+
     /// Returns the host that worked last, if a promotion of another host would have been noticed.
     fn watched_host(&self) -> Option<usize> {
         let is_watched = self.promotion_watch.lock().strong_count() > 0;

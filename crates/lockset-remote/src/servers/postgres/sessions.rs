@@ -1,6 +1,7 @@
 //! Leases as advisory locks, each in a session of its own. `postgres.rs` describes them for users.
 
 mod acquire;
+mod closed;
 mod connection;
 mod promotion;
 mod requests;

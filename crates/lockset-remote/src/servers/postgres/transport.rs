@@ -8,14 +8,14 @@ use lockset_api::Error;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
-use tokio_postgres::{AsyncMessage, CancelToken, Client, Config, NoTls, Row, Socket};
+use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket};
 
 use super::config::TlsSettings;
 use super::error::{POOLED, failed, not_connected};
 use crate::servers::credentials::with_password_hint;
 use crate::store::StoreError;
 
-/// Makes all connections to a server, including those that cancel statements.
+/// Makes all connections to a server.
 #[derive(Clone)]
 pub(super) enum Transport {
     Plain,
@@ -73,17 +73,6 @@ impl Transport {
             Self::NoRoots(why) => return Err(StoreError::refused(why.clone())),
         };
         connected.map_err(|error| with_password_hint(not_connected(error), config.get_password()))
-    }
-
-    /// Asks the server to cancel what a session is doing. The server may do so after this returns.
-    pub(super) async fn cancel(&self, token: CancelToken) {
-        match self {
-            Self::Plain => drop(token.cancel_query(NoTls).await),
-            #[cfg(feature = "postgres-tls")]
-            Self::Tls(tls, _) => drop(token.cancel_query(tls.clone()).await),
-            #[cfg(feature = "postgres-tls")]
-            Self::NoRoots(_) => {}
-        }
     }
 }
 

@@ -15,8 +15,20 @@ use crate::server::{
     LONG, drain, granted, held_and_waiting, job, locks, refused, release, runtime, soon, wired,
 };
 
-/// Bug to avoid: if a request to cancel a wait arrived late, it would cancel the session's next
-/// statement. To prevent that, the session has to end after a cancelled wait.
+/// Bug to avoid: a transaction that began before the wait could still write the fence.
+#[test]
+fn server_that_has_become_read_only_grants_nothing_to_a_waiter() {
+    let server = server();
+    // With this TTL, the waiter would get its lease without a renewal.
+    let waiter = job(&server.url(), crate::server::HOUR);
+    let (held, _waiting) = held_and_waiting(&server.url(), &waiter);
+    server.make_read_only().unwrap();
+    let fence = held.fence().value().to_string();
+    release(held);
+    eventually("the waiter has let go", || granted_and_awaited(&server) == (0, 0));
+    assert_eq!(server.query("SELECT fence FROM lockset.granted").unwrap(), [[fence]]);
+}
+
 #[test]
 fn cancelled_wait_ends_its_session() {
     let server = server();

@@ -11,16 +11,16 @@ use tokio_postgres::{Error, Row};
 use super::connection::{SIDE_TIMEOUT, Session};
 use super::promotion::held_back;
 use super::requests::State;
-use super::statements::{END_SESSIONS, FORGET_TTL, RENEW, Statements};
+use super::statements::{FORGET_TTL, RENEW, Statements};
 use super::wait::Place;
-use super::{SessionLeases, reserved, status, sweep};
+use super::{SessionLeases, closed, reserved, status, sweep};
 use crate::clock::now;
 use crate::servers::pool::{Need, Pooled, unseated};
 use crate::servers::postgres::error::{ReadOnly, failed};
 use crate::servers::postgres::transport::{Pending, one, send};
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 use crate::transaction::Strength;
-use crate::{Mode, Request, RequestId};
+use crate::{Mode, Request};
 
 /// The release of an exclusive lease with a longer TTL removes that TTL from the lock's row, so that
 /// a later failover does not delay the free lock. For shorter TTLs that is not worth its cost: the
@@ -81,6 +81,9 @@ enum Outcome {
 /// One statement tries to take the lock, a second one waits for it unless `time_left` is zero, and
 /// a third one computes the fence. All are sent together, so the server starts each as soon as it
 /// has answered the one before.
+///
+/// A transaction is open until the last answer. Otherwise a pooler would take the session for idle
+/// after the first one. If the client then died, the pooler would keep the waiting session.
 async fn attempt_in(
     store: &SessionLeases,
     session: Arc<Session>,
@@ -88,7 +91,7 @@ async fn attempt_in(
     time_left: Duration,
 ) -> Result<Outcome, StoreError> {
     if let Some(known_as) = store.requests.abandon(request.id) {
-        end_sessions(&session, known_as).await?;
+        closed::end_from(&session, known_as).await?;
     }
     if let Err(error) = session.promotion.check() {
         store.server.keep(session);
@@ -102,6 +105,7 @@ async fn attempt_in(
     let application = status::application(request);
     let ttl = request.ttl.as_millis().to_string();
     let parameters: [Parameter<'_>; 4] = [&key, &id, &application, &ttl];
+    drop(send(session.client.batch_execute("BEGIN")));
     let tried = send(session.client.query(&statements.attempt, &parameters));
     let waited = (!time_left.is_zero()).then(|| {
         let session = Arc::clone(&session);
@@ -112,6 +116,11 @@ async fn attempt_in(
             session.client.query(&wait, &[&key, id, application, ttl]).await
         })
     });
+    if waited.is_some() {
+        // Only a new transaction notices that the server has become read-only during the wait.
+        let next = format!("COMMIT; BEGIN; SET LOCAL idle_in_transaction_session_timeout = {ttl}");
+        drop(send(session.client.batch_execute(&next)));
+    }
     let counted = count(&session, statements, request, key);
     let got: Option<bool> = one(tried.await)?.try_get(0).map_err(StoreError::refused)?;
     match (got, waited) {
@@ -138,7 +147,7 @@ async fn attempt_in(
     }
 }
 
-/// Sends the statement that computes the fence.
+/// Sends the statement that computes the fence, and commits the attempt.
 fn count(
     session: &Arc<Session>,
     statements: &Statements,
@@ -152,9 +161,13 @@ fn count(
     let who = [&request.holder, "\n", request.note.as_deref().unwrap_or_default()].concat();
     let ttl = reserved::tenths(request.ttl);
     let age = session.promotion.age();
-    send(
-        async move { session.client.query(&statement, &[&key, &id, &name, &who, &ttl, &age]).await },
-    )
+    send(async move {
+        let parameters: [Parameter<'_>; 6] = [&key, &id, &name, &who, &ttl, &age];
+        let counted = send(session.client.query(&statement, &parameters));
+        let committed = send(session.client.batch_execute("COMMIT"));
+        let rows = counted.await?;
+        committed.await.map(|()| rows)
+    })
 }
 
 /// Reads the answer to the statement that computes the fence.
@@ -193,12 +206,12 @@ pub(super) async fn release(
         // If the request had a session, that session has ended, or holds nothing.
         None => return Ok(Withdrawn::NotHeld),
         Some(State::Waits(place)) => {
-            store.requests.doubt(request.id, place.id);
-            // `clean` asks the server to cancel the waiting statement. That cancellation may take
-            // effect late, on the session's next statement. So this session is not used again.
-            let session = Arc::clone(&place.session);
+            let known_as = place.id;
+            store.requests.doubt(request.id, known_as);
+            let _watch = store.server.hosts.keep_watching();
+            // This closes the waiter's connection.
             drop(place);
-            session.clean(&store.server).await?;
+            closed::end(store, known_as).await?;
             Withdrawn::NotHeld
         }
         Some(State::Holds(session)) => {
@@ -213,12 +226,7 @@ pub(super) async fn release(
         }
         // This is tried only once, and briefly, so that a server that is gone delays no exit.
         Some(State::InDoubt(known_as, _)) => {
-            let exchange = |session: Arc<Session>| async move {
-                end_sessions(&session, known_as).await?;
-                store.server.keep(session);
-                Ok(())
-            };
-            let ended = store.in_session(Need::Urgent, SIDE_TIMEOUT, exchange);
+            let ended = closed::end(store, known_as);
             timeout(SIDE_TIMEOUT, ended).await.map_err(StoreError::interrupted)??;
             Withdrawn::NotHeld
         }
@@ -253,16 +261,6 @@ fn forget_ttl(session: &Session, request: &Request, key: i64) {
     let id = request.id.to_string();
     let forget = session.tables.qualify(FORGET_TTL);
     drop(send(session.client.query_typed(&forget, &[(&key, Type::INT8), (&id, Type::TEXT)])));
-}
-
-/// Ends the sessions that the server still has for a request, although the client has closed them.
-/// If the server does not allow that, such a session ends after its TTL.
-async fn end_sessions(session: &Session, id: RequestId) -> Result<(), StoreError> {
-    let id = id.to_string();
-    match session.client.query_typed(END_SESSIONS, &[(&id, Type::TEXT)]).await.map_err(failed) {
-        Err(error) if !error.is_refusal() => Err(error),
-        _ => Ok(()),
-    }
 }
 
 type Parameter<'a> = &'a (dyn ToSql + Sync);

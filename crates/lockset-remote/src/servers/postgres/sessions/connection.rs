@@ -18,7 +18,7 @@ use crate::mutex::Mutex;
 use crate::servers::net::{Connection, longest_silence};
 use crate::servers::pool::{Found, Need, Permit, Pool, Pooled};
 use crate::servers::postgres::config::Settings;
-use crate::servers::postgres::error::{NO_SESSION, ReadOnly, failed, is_end_of_wait};
+use crate::servers::postgres::error::{NO_SESSION, ReadOnly, failed};
 use crate::servers::postgres::hosts::Hosts;
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::{Link, Task, one};
@@ -34,7 +34,7 @@ const MAX_IDLE: Duration = Duration::from_secs(30);
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The time limit for a second connection to cancel a wait, or to query the state of that wait.
+/// The time limit for a second connection to end a session, or to query the state of a wait.
 pub(super) const SIDE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A statement that waits for a lock delays `CREATE INDEX CONCURRENTLY` in other sessions. Once a
@@ -267,24 +267,6 @@ impl Session {
         };
         let prepare = || Statements::prepare(&self.client, &self.tables, strength);
         prepared.get_or_try_init(prepare).await.map_err(failed)
-    }
-
-    /// Cancels a wait, if there is one, and releases all locks of the session.
-    pub(super) async fn clean(&self, server: &Server) -> Result<(), StoreError> {
-        let cancelled = async {
-            let _permit = server.pool.room(Need::Urgent).await;
-            server.hosts.transport.cancel(self.client.cancel_token()).await;
-        };
-        drop(timeout(SIDE_TIMEOUT, cancelled).await);
-        // The server answers this query only after the waiting statement has ended. If the cancel
-        // request has failed, the query takes longer, or fails as well.
-        loop {
-            match self.client.query_typed("SELECT pg_advisory_unlock_all()", &[]).await {
-                // The wait had ended already, so the cancellation has hit this query.
-                Err(error) if is_end_of_wait(&error) => {}
-                unlocked => return unlocked.map(drop).map_err(failed),
-            }
-        }
     }
 }
 

@@ -63,6 +63,7 @@ const SETTINGS: &str = "SELECT set_config('lockset.session', $1, false),
         set_config('lockset.request', '', false),
         set_config('application_name', 'lockset', false),
         set_config('idle_session_timeout', $2, false),
+        set_config('idle_in_transaction_session_timeout', $2, false),
         set_config('statement_timeout', '0', false),
         CASE WHEN current_setting('transaction_timeout', true) IS NOT NULL
             THEN set_config('transaction_timeout', '0', false) END,

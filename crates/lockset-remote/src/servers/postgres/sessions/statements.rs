@@ -49,16 +49,6 @@ impl Statements {
 pub(super) const RENEW: &str = "SELECT coalesce(current_setting('lockset.request', true), ''),
     current_setting('transaction_read_only')::bool";
 
-/// Ends the sessions that hold or wait for a lock for the request `$1`.
-///
-/// The user may end its own sessions, but a role as which it acts may not. So the statement first
-/// leaves that role.
-pub(super) const END_SESSIONS: &str =
-    "SELECT CASE WHEN set_config('role', 'none', true) IS NOT NULL
-        THEN pg_terminate_backend(pid, 1000) END
-    FROM pg_stat_activity
-    WHERE starts_with(application_name, $1) AND usename = session_user";
-
 /// Removes the TTL from the row of the lock `$1`, which the request `$2` is about to release. The
 /// commit does not wait for the disk: if it is lost, the TTL only stays.
 pub(super) const FORGET_TTL: &str = "WITH ours AS MATERIALIZED (
@@ -74,7 +64,8 @@ pub(super) const FORGET_TTL: &str = "WITH ours AS MATERIALIZED (
 const LONGEST_WAIT: &str = "600000";
 
 /// Takes the lock if it is free, and returns whether it did. Returns NULL if the server is
-/// read-only, and no row if the session holds a lock already.
+/// read-only, and no row if the session holds a lock already. In any case, the session has the
+/// request's name and TTL until the attempt's transaction ends.
 ///
 /// Parameters: `$1` key, `$2` request, `$3` application name, `$4` TTL.
 fn attempt(suffix: &str) -> String {
@@ -86,7 +77,9 @@ fn attempt(suffix: &str) -> String {
         )
         SELECT got, CASE WHEN got THEN set_config('lockset.request', $2, false)
             || set_config('application_name', $3, false)
-            || set_config('idle_session_timeout', $4, false) END
+            || set_config('idle_session_timeout', $4, false)
+            ELSE set_config('application_name', $3, true) END,
+            set_config('idle_in_transaction_session_timeout', $4, true)
         FROM locked"
     )
 }

@@ -10,6 +10,7 @@ use tokio_postgres::types::Type;
 use super::connection::{SIDE_TIMEOUT, Server, Session};
 use super::reserved::{CLOCK, FLOOR, LAST_SPECIAL, TENTHS, value};
 use crate::mutex::Mutex;
+use crate::process::spawn_unfinished;
 use crate::servers::pool::Need;
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::{Pending, one, send};
@@ -81,7 +82,11 @@ pub(super) fn after_release(server: &Arc<Server>, session: &Arc<Session>) {
     drop(counts);
     let swept = sweep(Arc::clone(session));
     let server = Arc::downgrade(server);
-    tokio::spawn(async move { go_on(&server, swept.await?).await });
+    // An exit waits for the answer, which a pooler could otherwise pass to its next client.
+    spawn_unfinished(async move {
+        let count = swept.await;
+        tokio::spawn(async move { go_on(&server, count?).await });
+    });
 }
 
 /// Does what is left after a sweep has removed `count` rows: more sweeps if the tables are long, and
