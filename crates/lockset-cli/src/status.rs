@@ -6,13 +6,13 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 
-use lockset::{Error, ErrorKind, block_on};
+use lockset::{Error, ErrorKind, RemoteLock, block_on};
 use lockset_cli::error::{printable, tell};
 use serde_json::{Value, json};
 
 use crate::history::report::{self, Entry};
 use crate::history::store::Store;
-use crate::lock;
+use crate::lock::{self, AnyLock};
 use crate::state::{State, User, roughly};
 use crate::target::{Access, Target};
 
@@ -69,6 +69,15 @@ pub(crate) fn status(options: &Status) -> Result<u8, Error> {
                 }
             }
         }
+        if let (None, Some(AnyLock::Lease(lock))) = (&shown, &target.lock)
+            && target.label.starts_with("redlock:")
+        {
+            if options.watch {
+                watch_servers(lock.clone())?;
+            } else {
+                report_servers(lock, &mut Vec::new());
+            }
+        }
         if !options.watch {
             return Ok(0);
         }
@@ -80,6 +89,38 @@ pub(crate) fn status(options: &Status) -> Result<u8, Error> {
             target = Target::open(&options.lock, Access::Read)?;
         }
     }
+}
+
+/// Names the servers of a quorum that cannot vote, unless `were_up` already has their states.
+fn report_servers(lock: &RemoteLock, were_up: &mut Vec<bool>) {
+    let Ok(servers) = lock.locks().check_servers(lock.name()) else { return };
+    let are_up: Vec<_> = servers.iter().map(Result::is_ok).collect();
+    were_up.resize(servers.len(), true);
+    if are_up == *were_up {
+        return;
+    }
+    *were_up = are_up;
+    let all = servers.len();
+    let errors: Vec<_> = servers.into_iter().filter_map(Result::err).collect();
+    if errors.is_empty() {
+        tell(&format!("all {all} servers work again"));
+    }
+    for error in &errors {
+        tell(&format!("only {} of {all} servers work: {error}", all - errors.len()));
+    }
+}
+
+/// Reports each change of the servers from another thread, so that one that hangs delays no poll.
+fn watch_servers(lock: RemoteLock) -> Result<(), Error> {
+    let watch = move || {
+        let mut were_up = Vec::new();
+        loop {
+            report_servers(&lock, &mut were_up);
+            thread::sleep(PAUSE * 4);
+        }
+    };
+    let failed = |error| Error::new(ErrorKind::Other, "cannot start a thread").with_source(error);
+    thread::Builder::new().spawn(watch).map(drop).map_err(failed)
 }
 
 /// Returns the latest slots of `lockset once`, or `None` if they cannot be read.

@@ -406,6 +406,16 @@ impl Locks {
         self.engine.on_driver(async move { engine?.inspect(&name?).await })
     }
 
+    /// For `lockset status`: see [`LeaseStore::check_servers`].
+    #[doc(hidden)]
+    pub fn check_servers(&self, name: &Name) -> Result<Vec<Result<(), Error>>, Error> {
+        let engine = self.engine.for_this_process()?;
+        let name = name.clone();
+        self.engine.driver.block_on(self.engine.on_driver(async move {
+            engine.ask(&name, "check its servers", engine.store.check_servers(&name)).await
+        }))
+    }
+
     /// Returns the held locks whose names begin with `prefix`, with their holders and waiters. An
     /// empty prefix lists all of them. Nothing is sent until the listing is iterated.
     ///

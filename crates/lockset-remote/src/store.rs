@@ -242,6 +242,14 @@ pub trait LeaseStore: Send + Sync + 'static {
         Box::pin(async { Err(StoreError::refused("it keeps no record of holders and waiters")) })
     }
 
+    /// For `lockset status`: asks each server of a quorum about a lock. Returns an entry for each of
+    /// them, which is an error if the server cannot vote. By default, there are no entries.
+    #[doc(hidden)]
+    fn check_servers<'a>(&'a self, name: &'a Name) -> Op<'a, Vec<Result<(), Error>>> {
+        let _ = name;
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Returns one page of the held locks whose names begin with `prefix`. `cursor` is `None` for
     /// the first page, and otherwise the [`next`](Page::next) of the previous page.
     ///

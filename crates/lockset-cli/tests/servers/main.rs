@@ -132,6 +132,35 @@ fn script(name: &str, server: &str, more: &[&str]) {
 }
 
 #[test]
+fn status_names_each_failing_server_of_a_quorum() {
+    let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
+    let mut servers = [(); 3].map(|()| Redis::start().unwrap());
+    let lock = quorum(&servers) + "#job";
+    let warnings = |lock: &str| {
+        let done = lockset(&["status", "--json", lock]);
+        assert!(done.status.success(), "{done:?}");
+        serde_json::from_slice::<serde_json::Value>(&done.stdout).unwrap();
+        String::from_utf8(done.stderr).unwrap()
+    };
+    assert_eq!(warnings(&lock), "");
+    let first = servers[0].url();
+    let is_named = |lock: &str, cause: &str| {
+        let said = warnings(lock);
+        assert_eq!(said.lines().count(), 1, "{said}");
+        assert!(said.contains(&first), "{said}");
+        assert!(said.contains(cause), "{said}");
+        assert!(!said.contains("hunter2"), "{said}");
+    };
+    is_named(&lock.replacen("://", "://app:hunter2@", 1), "refused");
+    servers[0].pause().unwrap();
+    is_named(&lock, "vote");
+    servers[0].kill().unwrap();
+    is_named(&lock, "cannot be reached");
+    servers[0].restart().unwrap();
+    is_named(&lock, "restart");
+}
+
+#[test]
 fn files_work_as_with_flock() {
     script("files.py", "file", &[]);
 }

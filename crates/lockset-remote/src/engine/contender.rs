@@ -203,9 +203,11 @@ impl Contender {
         // A grant is useless if it arrives after its lease has expired, so stop waiting by then.
         let until = self.config.deadline(asked).min(since + self.config.time_limit());
         let time_left = self.wait_mode.time_left();
-        // With no time left, the store takes the attempt for a try, which may block the caller. But
-        // a caller that has reached its deadline must not be blocked.
+        // A caller that has reached its deadline must not be blocked.
         let may_block = !time_left.is_zero() || self.wait_mode.is_try();
+        // With no time left, the store would take the attempt for a try. A try may wait long for a
+        // clear answer, and the caller's next request would wait behind it.
+        let time_left = if may_block { time_left } else { Duration::from_millis(1) };
         let attempt = match self.engine.direct(self.runner) {
             Some(store) if may_block => store.attempt_blocking(&self.request, time_left),
             _ => self.engine.store.attempt(&self.request, time_left),

@@ -30,7 +30,9 @@
 
 mod acquire;
 mod ballot;
+mod batch;
 mod bid;
+mod health;
 mod held;
 mod list;
 mod node;
@@ -45,7 +47,8 @@ use std::time::{Duration, SystemTime};
 use lockset_api::{Error, ErrorKind, Name};
 
 use crate::store::{
-    Attempt, Cursor, LeaseStore, Op, Page, Passed, Renewed, SlotState, Status, Wake, Withdrawn,
+    Attempt, Cursor, LeaseStore, Op, Page, Passed, Renewed, SlotState, Status, StoreError, Wake,
+    Withdrawn,
 };
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 use node::{Node, Round};
@@ -102,6 +105,10 @@ use quorum::{Quorum, Verdict};
 /// after 2 s if that is shorter. The first attempt also has to connect, and gets up to half the TTL
 /// within those 2 s. If the fences of the votes differ, for example after a failure, a
 /// second round of messages raises the lower fences.
+///
+/// After three failed calls in a row, a node gets only ten calls a second, until it answers one. That
+/// applies only while a majority answers. The features `tracing` and `metrics` report a node that
+/// stops voting.
 ///
 /// # Waiting
 ///
@@ -227,7 +234,7 @@ impl Redlock {
             ));
         }
         let label = format!("redlock:{}", labels.join(","));
-        let nodes = stores.into_iter().map(|store| Arc::new(Node::new(store))).collect();
+        let nodes = Node::all(&label, stores);
         Ok(Self { label, quorum: Arc::new(Quorum::new(nodes, Arc::new(System))) })
     }
 
@@ -297,6 +304,17 @@ impl LeaseStore for Redlock {
         Box::pin(held::renew(&self.quorum, request))
     }
 
+    fn renew_many<'a>(
+        &'a self,
+        requests: &'a [&'a Request],
+    ) -> Op<'a, Vec<Result<Renewed, StoreError>>> {
+        Box::pin(async move { Ok(batch::renew(&self.quorum, requests).await) })
+    }
+
+    fn renewals_per_call(&self) -> usize {
+        self.quorum.nodes.iter().map(|node| node.store.renewals_per_call()).min().unwrap_or(1)
+    }
+
     fn detach(&self, request: &Request) {
         self.quorum.remove_lease(request.id);
         self.quorum.nodes.iter().for_each(|node| node.store.detach(request));
@@ -315,7 +333,7 @@ impl LeaseStore for Redlock {
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {
-        let Some(quorum) = self.quorum.reopen()? else { return Ok(None) };
+        let Some(quorum) = self.quorum.reopen(&self.label)? else { return Ok(None) };
         Ok(Some(Arc::new(Self { label: self.label.clone(), quorum: Arc::new(quorum) })))
     }
 
@@ -333,6 +351,10 @@ impl LeaseStore for Redlock {
 
     fn inspect<'a>(&'a self, name: &'a Name) -> Op<'a, Status> {
         Box::pin(status::inspect(&self.quorum, name, READ_TIME_LIMIT))
+    }
+
+    fn check_servers<'a>(&'a self, name: &'a Name) -> Op<'a, Vec<Result<(), Error>>> {
+        Box::pin(async move { Ok(status::check_nodes(&self.quorum, name).await) })
     }
 
     fn list<'a>(&'a self, prefix: &'a str, cursor: Option<&'a Cursor>) -> Op<'a, Page> {

@@ -75,14 +75,14 @@ impl StoreError {
 
     /// Returns a copy of this error for a second request, which could not be sent because the first
     /// request failed.
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    #[cfg(any(feature = "mysql", feature = "postgres", feature = "redlock"))]
     pub(crate) fn for_another(&self) -> Self {
         let fault = if self.may_have_acted() { Fault::Unreachable } else { self.fault };
         Self { fault, ..self.copy() }
     }
 
     /// Returns an error of the same kind, with the same text.
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    #[cfg(any(feature = "mysql", feature = "postgres", feature = "redlock"))]
     pub(crate) fn copy(&self) -> Self {
         Self { fault: self.fault, source: with_causes(String::new(), Some(&*self.source)).into() }
     }

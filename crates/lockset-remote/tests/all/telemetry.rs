@@ -1,18 +1,11 @@
 //! What the crate reports through `tracing` and `metrics`.
 
-use std::fmt::{Debug, Write};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lockset_api::{Deadline, Released};
 use lockset_remote::{Locks, Renewal, sqlite::Sqlite};
-use metrics::{
-    Counter, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
-    SharedString, Unit,
-};
-use tracing::field::{Field, Visit};
-use tracing::span::{Attributes, Id, Record};
-use tracing::{Event, Subscriber};
+
+use crate::common::notes::Notes;
 
 /// Lockset does its work on another thread, so the subscriber of `tracing` and the recorder of
 /// `metrics` have to be global. A process can set its global subscriber and its global recorder
@@ -63,91 +56,4 @@ fn check_every_step() {
         testbed::eventually("it is measured", || metrics.has(told));
     }
     assert!(!metrics.has(&["job"]), "a metric has the name of a lock");
-}
-
-/// Records each span, event and measurement as a line of text.
-#[derive(Clone, Default)]
-struct Notes(Arc<Mutex<Vec<String>>>);
-
-impl Notes {
-    fn write(&self, line: String) {
-        self.0.lock().unwrap().push(line);
-    }
-
-    fn has(&self, parts: &[&str]) -> bool {
-        self.0.lock().unwrap().iter().any(|line| parts.iter().all(|part| line.contains(part)))
-    }
-}
-
-struct Fields(String);
-
-impl Visit for Fields {
-    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        write!(self.0, " {field}={value:?}").unwrap();
-    }
-}
-
-impl Subscriber for Notes {
-    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-        metadata.target() == "lockset"
-    }
-
-    fn new_span(&self, span: &Attributes<'_>) -> Id {
-        let mut fields = Fields(format!("span {}", span.metadata().name()));
-        span.record(&mut fields);
-        self.write(fields.0);
-        Id::from_u64(1)
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        let mut fields = Fields("event".into());
-        event.record(&mut fields);
-        self.write(fields.0);
-    }
-
-    fn record(&self, _: &Id, _: &Record<'_>) {}
-    fn record_follows_from(&self, _: &Id, _: &Id) {}
-    fn enter(&self, _: &Id) {}
-    fn exit(&self, _: &Id) {}
-}
-
-struct Metric(Notes, String);
-
-impl GaugeFn for Metric {
-    fn increment(&self, value: f64) {
-        self.0.write(format!("{} +{value}", self.1));
-    }
-
-    fn decrement(&self, value: f64) {
-        self.0.write(format!("{} -{value}", self.1));
-    }
-
-    fn set(&self, value: f64) {
-        self.0.write(format!("{} ={value}", self.1));
-    }
-}
-
-impl HistogramFn for Metric {
-    fn record(&self, value: f64) {
-        assert!((0.0..60.0).contains(&value), "{} took {value} seconds", self.1);
-        self.0.write(self.1.clone());
-    }
-}
-
-impl Recorder for Notes {
-    fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-    fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-    fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-
-    fn register_counter(&self, _: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::noop()
-    }
-
-    fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(Arc::new(Metric(self.clone(), key.to_string())))
-    }
-
-    fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::from_arc(Arc::new(Metric(self.clone(), key.to_string())))
-    }
 }

@@ -4,6 +4,8 @@
 
 pub(crate) mod crowd;
 pub(crate) mod list;
+#[cfg(all(feature = "metrics", feature = "tracing"))]
+pub(crate) mod notes;
 pub(crate) mod process;
 pub(crate) mod queue;
 pub(crate) mod store;

@@ -7,10 +7,12 @@
 //! holder.
 
 mod faults;
+mod health;
 mod leader;
 mod list;
 pub(crate) mod minority;
 mod plain;
+mod renewals;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -146,9 +146,7 @@ impl Ballot {
         let request = Arc::clone(&self.bid.request);
         let exchange: Exchange<News> = Box::pin(async move {
             let asked = now();
-            let attempt =
-                node_of.ask(&request, move |store, request| store.attempt(request, time_left));
-            News::Answer(asked, attempt.await)
+            News::Answer(asked, node_of.attempt(&request, time_left).await)
         });
         self.bid.ask(node);
         self.news.push(node, exchange);

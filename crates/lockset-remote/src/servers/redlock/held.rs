@@ -36,13 +36,13 @@ use crate::{Request, holder};
 const MOST_ATTEMPTS: u32 = 10;
 
 pub(super) async fn renew(quorum: &Arc<Quorum>, request: &Request) -> Result<Renewed, StoreError> {
-    let held = quorum.lease(request.id).unwrap_or_else(|| Held::new(quorum, request.clone()));
-    Renewal::start(quorum, held, |store, request| store.renew(request)).decide().await
+    let held = Held::of(quorum, request);
+    Renewal::alone(quorum, held, |store, request| store.renew(request)).decide().await
 }
 
 pub(super) async fn resume(quorum: &Arc<Quorum>, request: &Request) -> Result<Renewed, StoreError> {
     let held = Held::new(quorum, request.clone());
-    let renewal = Renewal::start(quorum, Arc::clone(&held), |store, request| store.resume(request));
+    let renewal = Renewal::alone(quorum, Arc::clone(&held), |store, request| store.resume(request));
     let renewed = renewal.decide().await?;
     if renewed == Renewed::Yes {
         quorum.add_lease(held);
@@ -59,7 +59,9 @@ pub(super) async fn release(
     let is_own = own.is_some();
     let held = own.unwrap_or_else(|| Held::new(quorum, request.clone()));
     held.state.lock().is_released = true;
-    let bid = quorum.forget(request.id).unwrap_or_else(|| {
+    let bid = quorum.forget(request.id);
+    let is_waiter = !is_own && bid.is_some();
+    let bid = bid.unwrap_or_else(|| {
         // No attempt is in progress. This bid only names the request to release.
         Arc::new(Bid::new(request.clone(), quorum.nodes.len()))
     });
@@ -72,7 +74,8 @@ pub(super) async fn release(
         if tally.confirms(&held) {
             break Ok(Withdrawn::Freed);
         }
-        if tally.refutes(&held) {
+        // A waiter with some votes must not wait for a node that hangs: later requests wait for it.
+        if tally.refutes(&held) || (is_waiter && tally.is_answered()) {
             break Ok(Withdrawn::NotHeld);
         }
         match tally.next(&mut round).await {
@@ -114,6 +117,11 @@ impl Held {
         votes.for_each(|(node, since)| held.record_vote(node, since));
         held.record_majority(grant.since);
         held
+    }
+
+    /// Returns the lease of this request. If the process has no such lease, it knows of no votes.
+    pub(super) fn of(quorum: &Quorum, request: &Request) -> Arc<Self> {
+        quorum.lease(request.id).unwrap_or_else(|| Self::new(quorum, request.clone()))
     }
 
     fn new(quorum: &Quorum, mut request: Request) -> Arc<Self> {
@@ -175,10 +183,7 @@ impl Held {
             if asked >= until || quorum.lease(self.request.id).is_none() {
                 break;
             }
-            let time_left = until - asked;
-            let attempt =
-                server.ask(&self.request, move |store, request| store.attempt(request, time_left));
-            let answer = attempt.await;
+            let answer = server.attempt(&self.request, until - asked).await;
             if self.state.lock().is_released {
                 // The release may have overtaken the attempt. `Node::release` deals with a failure.
                 drop(server.release(&self.request).await);
@@ -220,7 +225,7 @@ enum Vote {
 }
 
 /// One renewal on all nodes.
-struct Renewal {
+pub(super) struct Renewal {
     quorum: Arc<Quorum>,
     held: Arc<Held>,
     began: Instant,
@@ -231,10 +236,28 @@ struct Renewal {
 }
 
 impl Renewal {
-    fn start(quorum: &Arc<Quorum>, held: Arc<Held>, exchange: impl Asked<Renewed> + Copy) -> Self {
+    fn alone(quorum: &Arc<Quorum>, held: Arc<Held>, exchange: impl Asked<Renewed> + Copy) -> Self {
+        Self::start(quorum, held, |node, request| quorum.nodes[node].ask(request, exchange))
+    }
+
+    /// `ask` returns the answer of the node with an index. Nothing may be sent before this returns.
+    pub(super) fn start(
+        quorum: &Arc<Quorum>,
+        held: Arc<Held>,
+        mut ask: impl FnMut(usize, &Arc<Request>) -> Exchange<Result<Renewed, StoreError>>,
+    ) -> Self {
         let mut round = Round::new();
         for (number, node) in quorum.nodes.iter().enumerate() {
-            let renewal = node.ask(&held.request, exchange);
+            let node = Arc::clone(node);
+            let answer = ask(number, &held.request);
+            let renewal = Box::pin(async move {
+                let answer = answer.await;
+                // A node that lacks the vote is asked for it next.
+                if !matches!(answer, Ok(Renewed::Gone)) {
+                    node.record_vote(answer.as_ref().err());
+                }
+                answer
+            });
             round.push(number, held.check(quorum, number, renewal, Renewed::Yes));
         }
         let tally = Tally::new(quorum);
@@ -242,7 +265,7 @@ impl Renewal {
     }
 
     /// Returns as soon as the outcome is known. The other nodes are handled in the background.
-    async fn decide(mut self) -> Result<Renewed, StoreError> {
+    pub(super) async fn decide(mut self) -> Result<Renewed, StoreError> {
         while self.step().await.is_some() && !self.tally.refutes(&self.held) {
             let votes = self.tally.present + self.tally.added;
             if votes >= self.tally.majority && self.tally.confirms(&self.held) {

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::READ_TIME_LIMIT;
+use super::health::Health;
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
 use crate::process::spawn_unfinished;
-use crate::store::{LeaseStore, StoreError, Withdrawn};
+use crate::store::{Attempt, LeaseStore, StoreError, Withdrawn};
 use crate::{Op, Request};
 
 /// The greatest number of unconfirmed releases that are kept for a node. This bounds the memory if
@@ -31,35 +32,78 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// One server, and the releases that it has not confirmed.
 pub(super) struct Node {
     pub(super) store: Arc<dyn LeaseStore>,
+    health: Health,
     pending: Mutex<PendingReleases>,
     /// When the first request was sent.
     first_asked: OnceLock<Instant>,
 }
 
 impl Node {
-    pub(super) fn new(store: Arc<dyn LeaseStore>) -> Self {
-        Self { store, pending: Mutex::default(), first_asked: OnceLock::new() }
+    /// Returns the nodes of the quorum with this label.
+    pub(super) fn all(label: &str, stores: Vec<Arc<dyn LeaseStore>>) -> Vec<Arc<Self>> {
+        let node = |(health, store)| {
+            Arc::new(Self {
+                store,
+                health,
+                pending: Mutex::default(),
+                first_asked: OnceLock::new(),
+            })
+        };
+        Health::of_all(label, stores.len()).zip(stores).map(node).collect()
+    }
+
+    /// Runs an exchange with this node, unless the node [rests](Health::admit).
+    pub(super) async fn call<'a, T>(
+        &'a self,
+        until: Instant,
+        exchange: impl FnOnce(&'a dyn LeaseStore) -> Op<'a, T>,
+    ) -> Result<T, StoreError> {
+        self.health.admit()?;
+        let asked = now();
+        let answer = limited(until, exchange(&*self.store)).await;
+        self.health.record_call(asked, answer.as_ref().err());
+        answer
+    }
+
+    /// Records that the node can vote, or why it cannot.
+    pub(super) fn record_vote(&self, error: Option<&StoreError>) {
+        self.health.record_vote(&*self.store, error);
+    }
+
+    /// Asks for the node's vote.
+    pub(super) async fn attempt(
+        self: &Arc<Self>,
+        request: &Arc<Request>,
+        time_left: Duration,
+    ) -> Result<Attempt, StoreError> {
+        let answer =
+            self.ask(request, move |store, request| store.attempt(request, time_left)).await;
+        // Only its enrolment shows whether a stranger has restarted, or belongs to a new quorum.
+        if !matches!(answer, Ok(Attempt::Stranger)) {
+            self.record_vote(answer.as_ref().err());
+        }
+        answer
     }
 
     /// Runs an exchange with this node on behalf of a request. The time limit depends on the
     /// request's TTL.
     pub(super) fn ask<T: Send + 'static>(
-        &self,
+        self: &Arc<Self>,
         request: &Arc<Request>,
         exchange: impl Asked<T>,
     ) -> Exchange<Result<T, StoreError>> {
-        let store = Arc::clone(&self.store);
+        let node = Arc::clone(self);
         let request = Arc::clone(request);
         // The first exchanges also have to connect.
         let connected = *self.first_asked.get_or_init(now) + (request.ttl / 2).min(READ_TIME_LIMIT);
         Box::pin(async move {
-            limited(until(&request).max(connected), exchange(&*store, &request)).await
+            node.call(until(&request).max(connected), |store| exchange(store, &request)).await
         })
     }
 
     /// Asks whether the node is a member of the quorum.
     pub(super) async fn is_member(&self) -> Result<bool, StoreError> {
-        match limited(now() + READ_TIME_LIMIT, self.store.recall()).await {
+        match self.call(now() + READ_TIME_LIMIT, |store| store.recall()).await {
             Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
             // A node that cannot lose its data has no membership. Any other refusal comes again.
             Err(error) if error.is_refusal() => Ok(true),
@@ -73,7 +117,7 @@ impl Node {
         let node = Arc::clone(self);
         let request = Arc::clone(request);
         Box::pin(async move {
-            let released = limited(until(&request), node.store.release(&request)).await;
+            let released = node.call(until(&request), |store| store.release(&request)).await;
             if released.is_err() {
                 node.release_later(&request);
             }
@@ -97,7 +141,7 @@ impl Node {
         }
     }
 
-    async fn release_pending(&self) {
+    async fn release_pending(self: &Arc<Self>) {
         while let Some(request) = self.next_pending() {
             let freed = self.ask(&request, |store, request| store.release(request)).await;
             if freed.is_ok() {

@@ -56,13 +56,13 @@ impl Quorum {
     }
 
     /// Returns the same quorum for a forked child, as `LeaseStore::reopen` does.
-    pub(super) fn reopen(&self) -> Result<Option<Self>, Error> {
-        let mut nodes = Vec::new();
+    pub(super) fn reopen(&self, label: &str) -> Result<Option<Self>, Error> {
+        let mut stores = Vec::new();
         for node in &self.nodes {
             let Some(store) = node.store.reopen()? else { return Ok(None) };
-            nodes.push(Arc::new(Node::new(store)));
+            stores.push(store);
         }
-        Ok(Some(Self::new(nodes, Arc::clone(&self.surroundings))))
+        Ok(Some(Self::new(Node::all(label, stores), Arc::clone(&self.surroundings))))
     }
 
     pub(super) fn majority(&self) -> usize {
@@ -296,7 +296,11 @@ impl Quorum {
             }
         }
         let mut left = None;
-        while let Some((_, answer)) = enrolling.next().await {
+        while let Some((node, answer)) = enrolling.next().await {
+            match &answer {
+                Ok(Enrolled::In(_)) => self.nodes[node].record_vote(Some(&restarted())),
+                answer => self.nodes[node].record_vote(answer.as_ref().err()),
+            }
             left = left.max(match answer {
                 Ok(Enrolled::Yes) => Some(Duration::ZERO),
                 Ok(Enrolled::In(time)) => Some(time),
@@ -334,6 +338,13 @@ pub(super) fn rejoining(left: Option<Duration>) -> StoreError {
     StoreError::not_now(format!(
         "no majority: servers are rejoining the quorum after a restart, and vote again {when}"
     ))
+}
+
+/// Returns the error for one node that is not a member of its quorum.
+pub(super) fn restarted() -> StoreError {
+    StoreError::not_now(
+        "it is new or has restarted; requests let it join the quorum after the longest TTL",
+    )
 }
 
 /// A bid in progress. Its ballot is stored here while no call uses the ballot.

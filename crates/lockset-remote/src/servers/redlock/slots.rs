@@ -44,9 +44,9 @@ pub(super) async fn record(
     limited(until, Box::pin(gather_members(quorum))).await?;
     let mut round = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
-        let store = Arc::clone(&node.store);
+        let node = Arc::clone(node);
         let name = name.clone();
-        let vote = async move { limited(until, store.vote_on_slot(&name, slot)).await };
+        let vote = async move { node.call(until, |store| store.vote_on_slot(&name, slot)).await };
         round.push(number, Box::pin(vote));
     }
     let mut tally = Tally::default();
@@ -99,7 +99,9 @@ async fn ask_all<T: Send + 'static>(
     let until = began + CALL_TIME_LIMIT;
     let mut round = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
-        round.push(number, Box::pin(limited(until, ask(Arc::clone(&node.store)))));
+        let node = Arc::clone(node);
+        let exchange = ask(Arc::clone(&node.store));
+        round.push(number, Box::pin(async move { node.call(until, |_| exchange).await }));
     }
     let mut answers = Vec::new();
     let mut errors = Vec::new();

@@ -1,15 +1,16 @@
-//! Who holds a lock of a quorum, and who waits for it.
+//! Who holds a lock of a quorum, and who waits for it. Also which nodes cannot vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Fence, Name};
+use lockset_api::{Error, Fence, Name};
 
+use super::READ_TIME_LIMIT;
 use super::node::Round;
-use super::quorum::Quorum;
+use super::quorum::{Quorum, restarted};
 use crate::clock::{limited, now};
-use crate::store::{Party, Status, StoreError};
+use crate::store::{Memory, Party, Status, StoreError};
 use crate::{RequestId, holder};
 
 /// Asks all nodes. Does not wait for the others once a majority agrees on the holder and its fence.
@@ -20,10 +21,11 @@ pub(super) async fn inspect(
 ) -> Result<Status, StoreError> {
     let mut asking = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
-        let store = Arc::clone(&node.store);
+        let node = Arc::clone(node);
         let name = name.clone();
         let until = now() + limit;
-        asking.push(number, Box::pin(async move { limited(until, store.inspect(&name)).await }));
+        let status = async move { node.call(until, |store| store.inspect(&name)).await };
+        asking.push(number, Box::pin(status));
     }
     let mut answers = Answers::default();
     let mut errors = Vec::new();
@@ -37,6 +39,37 @@ pub(super) async fn inspect(
     }
     tokio::spawn(asking.all());
     Ok(answers.merge(quorum))
+}
+
+/// Waits for all nodes, and returns for each whether it answers and is a member. Changes nothing.
+pub(super) async fn check_nodes(quorum: &Quorum, name: &Name) -> Vec<Result<(), Error>> {
+    let until = now() + READ_TIME_LIMIT;
+    let mut asking = Round::new();
+    for (number, node) in quorum.nodes.iter().enumerate() {
+        let store = Arc::clone(&node.store);
+        let name = name.clone();
+        let memory = async move {
+            limited(until, store.inspect(&name)).await?;
+            // A node that cannot lose its data has no membership.
+            Ok(limited(until, store.recall()).await.ok())
+        };
+        asking.push(number, Box::pin(memory));
+    }
+    let mut answers = BTreeMap::new();
+    while let Some((node, answer)) = asking.next().await {
+        answers.insert(node, answer);
+    }
+    let is_new = !answers.values().any(|answer| matches!(answer, Ok(Some(Some(_)))));
+    let verdict = |(node, answer): (usize, Result<Option<Option<Memory>>, _>)| {
+        let error = match answer {
+            Ok(Some(None)) if !is_new => restarted(),
+            Ok(Some(Some(memory))) if memory.is_outdated => restarted(),
+            Ok(_) => return Ok(()),
+            Err(error) => error,
+        };
+        Err(error.explain(&*quorum.nodes[node].store, "vote"))
+    };
+    answers.into_iter().map(verdict).collect()
 }
 
 /// What some nodes have answered about one lock.

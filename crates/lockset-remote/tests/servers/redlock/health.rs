@@ -1,0 +1,73 @@
+//! A master that fails is reported, and is not dialled for each call.
+
+use std::time::Instant;
+
+use testbed::eventually;
+
+use super::Masters;
+use crate::server::{HOUR, LONG, job, release};
+
+#[test]
+fn failing_masters_are_not_dialled_for_each_call() {
+    let masters = Masters::enrolled(HOUR).behind([Default::default(); 5]);
+    let lock = job(&masters.url().replacen("://", "://app:hunter2@", 1), LONG);
+    let began = Instant::now();
+    (0..200).for_each(|_| release(lock.lock().unwrap()));
+    let logins = masters.wires[0].traffic().len() as u128;
+    assert!(logins <= 100 + began.elapsed().as_millis() / 100, "{logins} in {:?}", began.elapsed());
+
+    masters.server(0).add_user("app", "hunter2", &["~*", "&*", "+@all"]).unwrap();
+    let lease = lock.lock().unwrap();
+    eventually("the master votes again", || {
+        lease.renew().unwrap();
+        masters.entries(0) == 1
+    });
+    release(lease);
+}
+
+#[test]
+fn first_call_after_an_outage_of_all_masters_succeeds() {
+    let masters = Masters::enrolled(HOUR);
+    let lock = masters.lock();
+    masters.wires.iter().for_each(testbed::Proxy::sever);
+    (0..10).for_each(|_| drop(lock.try_lock().unwrap_err()));
+    masters.wires.iter().for_each(testbed::Proxy::heal);
+    release(lock.lock().unwrap());
+}
+
+#[cfg(all(feature = "metrics", feature = "tracing"))]
+#[test]
+fn each_change_of_a_master_is_reported_once() {
+    use crate::common::notes::Notes;
+
+    lockset_conformance::alone("redlock::health::each_change_of_a_master_is_reported_once", || {
+        let masters = Masters::enrolled(HOUR).behind([Default::default(); 5]);
+        let notes = Notes::default();
+        tracing::subscriber::set_global_default(notes.clone()).unwrap();
+        assert!(metrics::set_global_recorder(notes.clone()).is_ok());
+        let lock = job(&masters.url().replacen("://", "://app:hunter2@", 1), LONG);
+        let is_reported = |node: usize, event: &str, gauge: &str| {
+            let server = format!("redis://{}", masters.wires[node].addr());
+            let event = ["what=\"server\"", &format!("server=\"{server}\""), event];
+            eventually(&event.join(" "), || {
+                release(lock.lock().unwrap());
+                notes.has(&event)
+            });
+            (0..20).for_each(|_| release(lock.lock().unwrap()));
+            assert_eq!(notes.count(&event), 1, "{event:?}");
+            assert!(notes.has(&["lockset_server_up", &format!("server = {server}]"), gauge]));
+        };
+        is_reported(0, "outcome=\"down\"", " =0");
+        masters.server(0).add_user("app", "hunter2", &["~*", "&*", "+@all"]).unwrap();
+        is_reported(0, "outcome=\"up\"", " =1");
+        masters.ask(1, &["CONFIG", "SET", "maxmemory", "1"]);
+        is_reported(1, "maxmemory", " =0");
+        masters.ask(1, &["CONFIG", "SET", "maxmemory", "0"]);
+        is_reported(1, "outcome=\"up\"", " =1");
+        masters.server(2).restart().unwrap();
+        is_reported(2, "outcome=\"down\"", " =0");
+        masters.server(3).pause().unwrap();
+        is_reported(3, "outcome=\"down\"", " =0");
+        assert!(!notes.has(&["hunter2"]));
+    });
+}
