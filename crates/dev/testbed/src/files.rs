@@ -79,6 +79,16 @@ impl<S> Tls<S> {
         Ok(dir.join(format!("{owner}.crt")))
     }
 
+    /// Replaces the authority, all certificates and their keys. The server uses the new ones after a
+    /// restart.
+    ///
+    /// # Errors
+    ///
+    /// If `openssl` fails.
+    pub fn replace_certificates(&self) -> Result<(), Error> {
+        make_certificates(&self.authority.with_file_name(""))
+    }
+
     /// Returns the server. Except for etcd, the server also accepts connections without TLS, at its
     /// ordinary address and URL.
     #[must_use]
@@ -102,7 +112,12 @@ pub(crate) fn make_certificates(dir: &Path) -> Result<(), Error> {
     let signed = ["-CA", "authority.crt", "-CAkey", "authority.key"];
     certificate(dir, "server", &signed)?;
     certificate(dir, "nameless", &signed)?;
-    certificate(dir, "client", &signed)
+    certificate(dir, "client", &signed)?;
+    // ZooKeeper reads its key and certificate from one file, whose extension tells it the format.
+    let both = [fs::read(dir.join("server.key"))?, fs::read(dir.join("server.crt"))?];
+    fs::write(dir.join("server.pem"), both.concat())?;
+    fs::copy(dir.join("authority.crt"), dir.join("authority.pem"))?;
+    Ok(())
 }
 
 /// Creates the directory `to`, by calling `make` or by copying what an earlier call has made.

@@ -168,13 +168,8 @@ impl ZooKeeperTls {
         on_free_ports(|[plain, addr]: [SocketAddr; 2]| {
             let server = ZooKeeper::launch(plain, &["standalone"], |dir| {
                 make_certificates(dir)?;
-                // The server reads its key and certificate from one file. The file's extension
-                // tells the server the format.
                 let store = dir.join("server.pem");
-                let key = fs::read_to_string(dir.join("server.key"))?;
-                fs::write(&store, key + &fs::read_to_string(dir.join("server.crt"))?)?;
                 let trusted = dir.join("authority.pem");
-                fs::copy(dir.join("authority.crt"), &trusted)?;
                 Ok(format!(
                     "secureClientPort={}\nsecureClientPortAddress={}\n\
                      ssl.clientAuth={client_auth}\nssl.trustStore.location={}\n\

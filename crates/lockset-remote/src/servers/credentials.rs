@@ -1,17 +1,25 @@
 //! Reads the passwords and certificates that a URL names as files, and explains their faults.
 //!
 //! All servers take the same parameters, each under the names that the servers' own tools use.
-//! The files are read once, when the store is created.
+//! The files must be usable when the store is created. Each new connection reads them again.
+
+mod rotating;
 
 use core::error::Error as _;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::sync::Arc;
 
 use lockset_api::{Error, ErrorKind};
 
 use crate::store::{StoreError, with_causes};
 use crate::url::Url;
+use rotating::Source;
+
+pub(crate) use rotating::Rotating;
+
+pub(crate) type Password = Rotating<String>;
 
 /// The file with the certificates of the authorities that the client trusts.
 pub(crate) const ROOTS: &[&str] =
@@ -43,34 +51,44 @@ pub(crate) fn names_certificates(url: &Url) -> bool {
 }
 
 /// Certificates for TLS, in PEM format.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct Certificates {
     /// The only authorities to trust. Without them, the client trusts its usual ones.
     pub(crate) roots: Option<Vec<u8>>,
     pub(crate) identity: Option<Identity>,
+    roots_file: Source,
+    certificate_file: Source,
+    key_file: Source,
+}
+
+/// A client's settings for TLS, which follow the files of their certificates.
+#[derive(Clone)]
+pub(crate) struct Secured<T>(Rotating<Arc<(Certificates, T)>>);
+
+impl<T: Clone> Secured<T> {
+    /// Reads the files, and returns the settings for a new connection.
+    pub(crate) fn current(&self) -> T {
+        self.0.current().1.clone()
+    }
 }
 
 /// A client's certificate and its key, in PEM format.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct Identity {
     pub(crate) certificate: Vec<u8>,
     pub(crate) key: Vec<u8>,
-}
-
-impl Identity {
-    pub(crate) fn new(certificate: &[u8], key: &[u8]) -> Self {
-        Self { certificate: pem(certificate), key: pem(key) }
-    }
 }
 
 impl Certificates {
     /// Reads the files that the parameters of `url` name. The certificate's file may also have the
     /// key. As in `libpq`, `sslrootcert=system` names no file, but the system's authorities.
     pub(crate) fn of(url: &Url) -> Result<Self, Error> {
+        let path = |keys| {
+            let path = single(url, keys)?.filter(|&path| keys != ROOTS || path != "system");
+            Ok::<_, Error>(path.map(Path::new))
+        };
         let file = |keys, what| {
-            let path = single(url, keys)?;
-            let path = path.filter(|&path| keys != ROOTS || path != "system");
-            path.map(|path| read(Path::new(path), what).map(|text| pem(&text))).transpose()
+            path(keys)?.map(|path| read(path, what).map(|text| pem(&text))).transpose()
         };
         let roots = file(ROOTS, "the root certificates")?;
         let certificate = file(CERTIFICATE, "the client certificate")?;
@@ -90,11 +108,55 @@ impl Certificates {
                 return Err(refuse("the key needs its client certificate: add `sslcert=FILE`"));
             }
         };
-        Ok(Self { roots, identity })
+        let source = |path: Option<&Path>| path.map(Source::new).unwrap_or_default();
+        Ok(Self {
+            roots,
+            identity,
+            roots_file: source(path(ROOTS)?),
+            certificate_file: source(path(CERTIFICATE)?),
+            key_file: source(path(KEY)?.or(path(CERTIFICATE)?)),
+        })
+    }
+
+    pub(crate) fn set_roots(&mut self, roots: &[u8]) {
+        self.roots = Some(pem(roots));
+        self.roots_file = Source::default();
+    }
+
+    pub(crate) fn set_identity(&mut self, certificate: &[u8], key: &[u8]) {
+        self.identity = Some(Identity { certificate: pem(certificate), key: pem(key) });
+        self.certificate_file = Source::default();
+        self.key_file = Source::default();
+    }
+
+    /// Builds a client's settings now, and again when the files have changed. If that fails later,
+    /// the last settings stay: a new certificate may still lack its key.
+    pub(crate) fn secure<T>(
+        &self,
+        build: impl Fn(&Self) -> Result<T, Error> + Send + Sync + 'static,
+    ) -> Result<Secured<T>, Error> {
+        let first = Arc::new((self.clone(), build(self)?));
+        Ok(Secured(Rotating::new(first, move |last| {
+            let changed = Some(last.0.read_again()).filter(|now| *now != last.0)?;
+            build(&changed).ok().map(|settings| Arc::new((changed, settings)))
+        })))
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
         self.roots.is_none() && self.identity.is_none()
+    }
+
+    fn read_again(&self) -> Self {
+        let again = |source: &Source, last: &Vec<u8>| {
+            let text = source.path().and_then(|path| read(path, "a certificate").ok());
+            text.filter(|text| !text.is_empty()).map_or_else(|| last.clone(), |text| pem(&text))
+        };
+        let roots = self.roots.as_ref().map(|last| again(&self.roots_file, last));
+        let identity = self.identity.as_ref().map(|last| Identity {
+            certificate: again(&self.certificate_file, &last.certificate),
+            key: again(&self.key_file, &last.key),
+        });
+        Self { roots, identity, ..self.clone() }
     }
 }
 
@@ -162,10 +224,10 @@ pub(crate) fn with_password_hint(
 }
 
 /// Returns the user and the password of `url`. The password may come from `password_file`.
-pub(crate) fn login(url: &Url) -> Result<(Option<String>, Option<String>), Error> {
+pub(crate) fn login(url: &Url) -> Result<(Option<String>, Option<Password>), Error> {
     let (user, password) = url.login().map_err(refuse)?;
     match (password, single(url, PASSWORD)?) {
-        (password, None) => Ok((user, password)),
+        (password, None) => Ok((user, password.map(Password::fixed))),
         (None, Some(path)) => Ok((user, Some(password_in(Path::new(path))?))),
         (Some(_), Some(_)) => {
             Err(refuse("the URL has both a password and `password_file`; remove one of them"))
@@ -173,9 +235,14 @@ pub(crate) fn login(url: &Url) -> Result<(Option<String>, Option<String>), Error
     }
 }
 
+/// Returns the password that follows this file.
+pub(crate) fn password_in(path: &Path) -> Result<Password, Error> {
+    Ok(Password::of_file(read_password(path)?, path, |path| read_password(path).ok()))
+}
+
 /// Reads a password from a file that has nothing else. A byte order mark before it and line ends
 /// after it do not count, because editors and `echo` add them.
-pub(crate) fn password_in(path: &Path) -> Result<String, Error> {
+fn read_password(path: &Path) -> Result<String, Error> {
     let unusable = |why| refuse(&format!("cannot read the password from {path:?}: {why}"));
     let text = String::from_utf8(read(path, "the password")?);
     // The cause is left out, because it has the bytes of the password.

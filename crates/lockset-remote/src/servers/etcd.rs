@@ -126,6 +126,8 @@
 //!   as valid only if another exchange shows that the leader had not been replaced.
 //! - **The speed of the server's clock.** The TTL is measured on the leader's machine, by a
 //!   monotonic clock, which cannot be set. A new leader starts the TTL of each lease anew.
+//! - **The version.** Before 3.4.31 and 3.5.13, a leader that wakes from a pause of more than a TTL
+//!   may revoke leases that were renewed elsewhere. The holder then learns of its loss too late.
 //! - **The session.** If it ends, its locks are lost, and its waiters go to the end of the queue.
 //! - **The key.** If a user deletes a holder's key by hand, the holder loses the lock. A waiter
 //!   without its key gets a new place at the end of the queue.
@@ -196,7 +198,6 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
-use crate::secrets::Secrets;
 use crate::servers::prefix;
 use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, Wake, Withdrawn,
@@ -231,7 +232,10 @@ impl Etcd {
     /// | `cacert=FILE`, also `sslrootcert` or `ssl-ca` | `with_root_certificates` |
     /// | `cert=FILE&key=FILE`, also `sslcert` and `sslkey`, or `ssl-cert` and `ssl-key` | `with_client_certificate` |
     ///
-    /// This call reads the files. Any other parameter is refused.
+    /// This call reads the files, and so does each new connection. If a file is unusable by then, its
+    /// last value stays.
+    ///
+    /// Any other parameter is refused.
     ///
     /// # Errors
     ///
@@ -277,8 +281,8 @@ impl Etcd {
         Self::of(Config { prefix: prefix::of_keys(prefix)?, ..self.config().clone() })
     }
 
-    /// Reads the password of the URL's user from a file, once. It replaces a password in the URL.
-    /// Line ends after the password do not count.
+    /// Reads the password of the URL's user from a file, now and for each new connection. It replaces a
+    /// password in the URL. Line ends after the password do not count.
     ///
     /// # Errors
     ///
@@ -298,7 +302,7 @@ impl Etcd {
     #[cfg(feature = "etcd-store-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
-        config.certificates.roots = Some(super::credentials::pem(roots));
+        config.certificates.set_roots(roots);
         Self::of(config)
     }
 
@@ -311,10 +315,8 @@ impl Etcd {
     /// arguments are not a certificate and its key.
     #[cfg(feature = "etcd-store-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
-        use crate::servers::credentials::Identity;
-
         let mut config = self.config().clone();
-        config.certificates.identity = Some(Identity::new(certificate, key));
+        config.certificates.set_identity(certificate, key);
         Self::of(config)
     }
 
@@ -375,7 +377,7 @@ impl LeaseStore for Etcd {
     }
 
     fn redact(&self, text: &mut String) {
-        Secrets::new(self.config().login.password()).redact(text);
+        self.config().login.secrets().redact(text);
     }
 
     fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {

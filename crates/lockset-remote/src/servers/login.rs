@@ -4,7 +4,8 @@ use std::path::Path;
 
 use lockset_api::{Error, ErrorKind};
 
-use super::credentials;
+use super::credentials::{self, Password};
+use crate::secrets::Secrets;
 use crate::url::{self, Url};
 
 /// A user and a password, or neither.
@@ -14,7 +15,7 @@ use crate::url::{self, Url};
 #[derive(Clone)]
 pub(crate) struct Login {
     user: Option<String>,
-    password: Option<String>,
+    password: Option<Password>,
 }
 
 impl Login {
@@ -34,7 +35,8 @@ impl Login {
         if has_colon && written.is_empty() && password.is_some() {
             return Err(refuse("with `password_file`, write the user without a colon: USER@HOST"));
         }
-        Ok(Self { user: Some(user), password: password.or(has_colon.then_some(written)) })
+        let written = has_colon.then(|| Password::fixed(written));
+        Ok(Self { user: Some(user), password: password.or(written) })
     }
 
     /// Returns the same user with the password in this file.
@@ -46,7 +48,7 @@ impl Login {
     }
 
     /// Returns the user and the password. Fails if the user has no password.
-    pub(crate) fn complete(&self) -> Result<Option<(&str, &str)>, Error> {
+    pub(crate) fn complete(&self) -> Result<Option<(&str, &Password)>, Error> {
         let Some(user) = self.user.as_deref() else { return Ok(None) };
         let why = "a user needs a password: USER:PASSWORD@HOST, or USER@HOST?password_file=FILE";
         let password = self.password().ok_or_else(|| Error::new(ErrorKind::Config, why))?;
@@ -58,8 +60,12 @@ impl Login {
         self.user.as_deref()
     }
 
-    pub(crate) fn password(&self) -> Option<&str> {
-        self.password.as_deref()
+    pub(crate) fn password(&self) -> Option<&Password> {
+        self.password.as_ref()
+    }
+
+    pub(crate) fn secrets(&self) -> Secrets {
+        Secrets::new(self.password.iter().flat_map(Password::recent))
     }
 }
 

@@ -252,7 +252,10 @@ impl Mysql {
     /// | `ssl-ca=FILE`, also `sslrootcert` or `cacert` | `with_root_certificates` |
     /// | `ssl-cert=FILE&ssl-key=FILE`, also `sslcert` and `sslkey`, or `cert` and `key` | `with_client_certificate` |
     ///
-    /// This call reads the files. As in MySQL's own clients, certificates turn TLS on if the URL has
+    /// This call reads the files, and so does each new connection. If a file is unusable by then, its
+    /// last value stays.
+    ///
+    /// As in MySQL's own clients, certificates turn TLS on if the URL has
     /// no `ssl-mode` or only `PREFERRED`. Root certificates then mean `VERIFY_CA`. A client
     /// certificate alone means `REQUIRED`, which trusts any server.
     ///
@@ -290,15 +293,15 @@ impl Mysql {
         Ok(Self::of(config))
     }
 
-    /// Reads the password from a file, once. It replaces a password in the URL. Line ends after the
-    /// password do not count.
+    /// Reads the password from a file, now and for each new connection. It replaces a password in the
+    /// URL. Line ends after the password do not count.
     ///
     /// # Errors
     ///
     /// [`ErrorKind::Config`] if the file cannot be read or does not have exactly one line.
     pub fn with_password_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
         let password = credentials::password_in(path.as_ref())?;
-        Ok(Self::of(self.config().clone().with_hosts(|opts| opts.pass(Some(&password)))))
+        Ok(Self::of(Config { password: Some(password), ..self.config().clone() }))
     }
 
     /// Sets how many connections the store may have, in place of a share of the server's limit. See
@@ -320,7 +323,7 @@ impl Mysql {
     #[cfg(feature = "mysql-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
-        config.tls.certificates.roots = Some(credentials::pem(roots));
+        config.tls.certificates.set_roots(roots);
         config.secured().map(Self::of)
     }
 
@@ -335,7 +338,7 @@ impl Mysql {
     #[cfg(feature = "mysql-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
-        config.tls.certificates.identity = Some(credentials::Identity::new(certificate, key));
+        config.tls.certificates.set_identity(certificate, key);
         config.secured().map(Self::of)
     }
 
@@ -414,7 +417,8 @@ impl LeaseStore for Mysql {
     }
 
     fn redact(&self, text: &mut String) {
-        Secrets::new(self.config().hosts[0].pass()).redact(text);
+        Secrets::new(self.config().password.iter().flat_map(credentials::Password::recent))
+            .redact(text);
     }
 
     fn reopen(&self) -> Result<Option<Arc<dyn LeaseStore>>, Error> {

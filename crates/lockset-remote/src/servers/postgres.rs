@@ -62,8 +62,8 @@
 //!
 //! # Exchanges
 //!
-//! Acquiring and releasing a free lock take one round trip each. A request sends one transaction:
-//! one statement tries the lock, one waits for it, and one computes the fence. If another holder has
+//! Acquiring and releasing a free lock take one round trip each. A request sends its statements
+//! together: one tries the lock, one waits for it, and one computes the fence. If another holder has
 //! the lock, the waiting statement blocks in the server's own queue, first come, first served. So a
 //! hand-over is one round trip, too.
 //!
@@ -283,13 +283,16 @@
 //!
 //! # Passwords
 //!
-//! The store takes the first password that it finds, when it is created:
+//! The store takes the first password that it finds:
 //!
 //! 1. in the URL, or in the file that `password_file` in the URL names;
 //! 2. in the variable `PGPASSWORD`;
 //! 3. in a password file of `libpq`: the one that `passfile` in the URL or `PGPASSFILE` names, or else
 //!    `~/.pgpass` (on Windows, `%APPDATA%\postgresql\pgpass.conf`). Like `psql`, Lockset ignores such
 //!    a file if other users have access to it.
+//!
+//! Each new connection reads that file again, and the files of certificates. If a file is unusable
+//! by then, its last value stays.
 //!
 //! # Settings for `psql`
 //!
@@ -479,15 +482,15 @@ impl Postgres {
         Self::of(self.settings)
     }
 
-    /// Reads the password from a file now, as `password_file` in the URL does. It replaces any other
-    /// password.
+    /// Reads the password from a file, now and for each new connection, as `password_file` in the URL
+    /// does. It replaces any other password.
     ///
     /// # Errors
     ///
     /// [`Config`](lockset_api::ErrorKind::Config) if the file cannot be read, or does not have one
     /// line.
     pub fn with_password_file(mut self, path: impl AsRef<Path>) -> Result<Self, Error> {
-        self.settings.config.password(password_in(path.as_ref())?);
+        self.settings.passwords = password::Passwords::One(password_in(path.as_ref())?);
         Ok(Self::of(self.settings))
     }
 
@@ -504,7 +507,8 @@ impl Postgres {
     #[cfg(feature = "postgres-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut tls = self.settings.tls.clone();
-        tls.roots = config::Roots::Given(super::credentials::pem(roots));
+        tls.certificates.set_roots(roots);
+        tls.roots = config::Roots::Given;
         self.settings.with_tls(tls).map(Self::of)
     }
 
@@ -517,10 +521,8 @@ impl Postgres {
     /// belong to the certificate.
     #[cfg(feature = "postgres-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
-        use crate::servers::credentials::Identity;
-
         let mut tls = self.settings.tls.clone();
-        tls.identity = Some(Identity::new(certificate, key));
+        tls.certificates.set_identity(certificate, key);
         self.settings.with_tls(tls).map(Self::of)
     }
 
@@ -569,8 +571,8 @@ impl LeaseStore for Postgres {
 
     fn redact(&self, text: &mut String) {
         let hosts = self.settings.hosts();
-        let passwords = hosts.iter().filter_map(|host| host.get_password());
-        Secrets::new(passwords.map(String::from_utf8_lossy)).redact(text);
+        let passwords = hosts.iter().flat_map(|host| self.settings.passwords.recent(host));
+        Secrets::new(passwords).redact(text);
     }
 
     fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {

@@ -20,8 +20,6 @@ use lockset_api::ErrorKind;
 use lockset_api::{Error, Fence, Name};
 
 use crate::mutex::Mutex;
-#[cfg(feature = "redis-tls")]
-use crate::servers::credentials::Identity;
 use crate::store::{
     Attempt, Cursor, Direct, Enrolled, LeaseStore, Limits, Memory, Op, Page, Passed, Raised, Relay,
     Renewed, SlotState, SlotVote, Status, StoreError, Wake, Withdrawn,
@@ -77,7 +75,8 @@ impl Redis {
     /// | `sslcert=FILE`, or `ssl_certfile`, `cert` | the client's certificate |
     /// | `sslkey=FILE`, or `ssl_keyfile`, `key` | its key, unless the certificate's file has it |
     ///
-    /// Files are read once, by this function. Parameters with which other clients tune their
+    /// This call reads the files, and so does each new connection. If a file is unusable by then, its
+    /// last value stays. Parameters with which other clients tune their
     /// timeouts, pools, retries and the like are ignored. Any other parameter is refused, because
     /// it may change which lock is meant.
     ///
@@ -199,9 +198,7 @@ impl Redis {
     /// if `roots` contains no valid certificates.
     #[cfg(feature = "redis-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
-        self.config
-            .with_certificates(|all| all.roots = Some(super::credentials::pem(roots)))
-            .map(Self::of)
+        self.config.with_certificates(|all| all.set_roots(roots)).map(Self::of)
     }
 
     /// Sets the certificate and its key (both PEM) that the store shows to servers and sentinels.
@@ -214,11 +211,10 @@ impl Redis {
     /// if `key` is not the unencrypted key of `certificate`.
     #[cfg(feature = "redis-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
-        let identity = Identity::new(certificate, key);
-        self.config.with_certificates(|all| all.identity = Some(identity)).map(Self::of)
+        self.config.with_certificates(|all| all.set_identity(certificate, key)).map(Self::of)
     }
 
-    /// Logs in with the password in this file, in place of any other. The file is read once, now.
+    /// Logs in with the password in this file, in place of any other. Each new connection reads it.
     /// Line ends after the password do not count. In a URL, `?password_file=FILE` does the same.
     /// The password is not for sentinels, which have `?sentinel_password_file=FILE`.
     ///

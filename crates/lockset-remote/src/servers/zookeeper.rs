@@ -171,6 +171,9 @@
 //! containers included. So clients that share locks must log in as the same user, and different
 //! users need different paths. A client certificate alone does not restrict the nodes.
 //!
+//! Nodes belong to a user and a password together. If the password's file changes, each new
+//! connection adds the new login, and keeps the store's first one. New nodes belong to both.
+//!
 //! A user needs the permission `c` on CHROOT, or on its nearest parent that exists. Alternatively,
 //! an administrator creates `CHROOT/lockset` and `CHROOT/lockset-slots`, and grants `cdrw` on them.
 //!
@@ -190,6 +193,7 @@ mod join;
 mod list;
 mod probe;
 mod queue;
+mod rotation;
 mod sessions;
 mod slots;
 mod status;
@@ -204,7 +208,6 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind, Name};
 
 use crate::mutex::Mutex;
-use crate::secrets::Secrets;
 use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
     Wake, Withdrawn,
@@ -241,7 +244,10 @@ impl ZooKeeper {
     /// | `sslrootcert=FILE`, also `ssl-ca` or `cacert` | `with_root_certificates` |
     /// | `sslcert=FILE&sslkey=FILE`, also `ssl-cert` and `ssl-key`, or `cert` and `key` | `with_client_certificate` |
     ///
-    /// This call reads the files. Any other parameter is refused, also `prefix`: the path does that
+    /// This call reads the files, and so does each new connection. If a file is unusable by then, its
+    /// last value stays.
+    ///
+    /// Any other parameter is refused, also `prefix`: the path does that
     /// job. See also [Beside version 0.1.0](self#beside-version-010).
     ///
     /// # Errors
@@ -255,8 +261,8 @@ impl ZooKeeper {
         Self::at(config::parse(url)?)
     }
 
-    /// Reads the password of the URL's user from a file, once. It replaces a password in the URL.
-    /// Line ends after the password do not count.
+    /// Reads the password of the URL's user from a file, now and for each new connection. It replaces a
+    /// password in the URL. Line ends after the password do not count.
     ///
     /// # Errors
     ///
@@ -277,7 +283,7 @@ impl ZooKeeper {
     #[cfg(feature = "zookeeper-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut ensemble = self.sessions.ensemble;
-        ensemble.certificates.roots = Some(super::credentials::pem(roots));
+        ensemble.certificates.set_roots(roots);
         Self::at(ensemble)
     }
 
@@ -290,10 +296,8 @@ impl ZooKeeper {
     /// and its key.
     #[cfg(feature = "zookeeper-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
-        use crate::servers::credentials::Identity;
-
         let mut ensemble = self.sessions.ensemble;
-        ensemble.certificates.identity = Some(Identity::new(certificate, key));
+        ensemble.certificates.set_identity(certificate, key);
         Self::at(ensemble)
     }
 
@@ -347,7 +351,7 @@ impl LeaseStore for ZooKeeper {
     }
 
     fn redact(&self, text: &mut String) {
-        Secrets::new(self.sessions.ensemble.login.password()).redact(text);
+        self.sessions.ensemble.login.secrets().redact(text);
     }
 
     fn check(&self, names: &[Name], _: Mode) -> Result<(), Error> {

@@ -44,6 +44,7 @@ mod redis;
 mod redlock;
 mod repeats;
 mod rewriting;
+mod rotation;
 mod round_trips;
 mod rules;
 mod server;

@@ -311,7 +311,7 @@ fn until_next(server: &MariaDb) {
 
 /// Runs the query `text` as the server's administrator, and returns the numbers in the first
 /// column.
-fn ask(server: &MariaDb, text: &str) -> Vec<u64> {
+pub(crate) fn ask(server: &MariaDb, text: &str) -> Vec<u64> {
     rows(&server.url_of("root"), text).unwrap().into_iter().map(mysql_async::from_row).collect()
 }
 

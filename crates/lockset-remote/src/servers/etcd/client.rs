@@ -20,6 +20,7 @@ use super::messages::{
     LeaseResponse, Range, RangeResponse, Txn, TxnResponse, WatchRequest, WatchResponse,
 };
 use crate::mutex::Mutex;
+use crate::servers::credentials::Password;
 use crate::store::StoreError;
 
 /// The size limit of an answer, in bytes. It is gRPC's default.
@@ -36,7 +37,8 @@ pub(super) struct Client {
 }
 
 struct Login {
-    credentials: Authenticate,
+    user: String,
+    password: Password,
     /// `None` while the server has its logins turned off.
     token: Mutex<Option<Token>>,
     /// Held during a new login, so that the calls that meet the same expired token share one.
@@ -56,14 +58,16 @@ impl Client {
     /// Creates a client, and logs in if `login` has a user and a password.
     pub(super) async fn new(
         channel: Channel,
-        login: Option<(&str, &str)>,
+        login: Option<(&str, &Password)>,
     ) -> Result<Self, StoreError> {
         let mut client = Self { channel, login: None };
-        if let Some((name, password)) = login {
-            let credentials = Authenticate { name: name.into(), password: password.into() };
-            let token = Mutex::new(client.authenticate(&credentials).await?);
-            let renewing = AsyncMutex::default();
-            client.login = Some(Arc::new(Login { credentials, token, renewing }));
+        if let Some((user, password)) = login {
+            client.login = Some(Arc::new(Login {
+                user: user.to_owned(),
+                password: password.clone(),
+                token: Mutex::new(client.authenticate(user, password).await?),
+                renewing: AsyncMutex::default(),
+            }));
         }
         Ok(client)
     }
@@ -171,15 +175,20 @@ impl Client {
     ) -> Result<Option<Token>, StoreError> {
         let _alone = login.renewing.lock().await;
         if *login.token.lock() == refused {
-            let token = self.authenticate(&login.credentials).await?;
+            let token = self.authenticate(&login.user, &login.password).await?;
             *login.token.lock() = token;
         }
         Ok(login.token.lock().clone())
     }
 
-    async fn authenticate(&self, credentials: &Authenticate) -> Result<Option<Token>, StoreError> {
+    async fn authenticate(
+        &self,
+        user: &str,
+        password: &Password,
+    ) -> Result<Option<Token>, StoreError> {
+        let credentials = Authenticate { name: user.into(), password: password.current() };
         let path = "/etcdserverpb.Auth/Authenticate";
-        let login = unary(&self.channel, path, request(credentials.clone(), None), LARGEST_ANSWER);
+        let login = unary(&self.channel, path, request(credentials, None), LARGEST_ANSWER);
         match login.await {
             Ok(AuthenticateResponse { token }) => {
                 token.parse().map(Some).map_err(StoreError::interrupted)

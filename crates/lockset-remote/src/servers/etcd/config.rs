@@ -7,7 +7,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tonic::transport::Endpoint;
 
 use super::keys::Keys;
-use crate::servers::credentials::{self, Certificates};
+use crate::servers::credentials::{self, Certificates, Secured};
 use crate::servers::login::Login;
 use crate::servers::net::KEEPALIVE;
 use crate::servers::prefix;
@@ -31,11 +31,15 @@ impl Config {
     }
 
     /// Returns the connection settings of all servers, in the order of the URL.
-    pub(super) fn endpoints(&self) -> Result<Vec<Endpoint>, Error> {
+    pub(super) fn endpoints(&self) -> Result<Secured<Vec<Endpoint>>, Error> {
         if !self.is_tls && !self.certificates.is_empty() {
             return Err(needs_tls());
         }
-        self.hosts.iter().map(|host| endpoint(self, host)).collect()
+        let config = self.clone();
+        self.certificates.secure(move |certificates| {
+            let config = Self { certificates: certificates.clone(), ..config.clone() };
+            config.hosts.iter().map(|host| endpoint(&config, host)).collect()
+        })
     }
 }
 

@@ -25,6 +25,7 @@ use super::error::{
 use super::watch::Watches;
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::servers::credentials::Secured;
 use crate::servers::net::{Connection, Shared, Silence, Tries};
 use crate::store::{Op, StoreError};
 
@@ -51,7 +52,7 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 /// The servers of one etcd, and the connection to one of them.
 pub(super) struct Cluster {
     pub(super) config: Config,
-    endpoints: Vec<Endpoint>,
+    endpoints: Secured<Vec<Endpoint>>,
     /// The index of the server for the next connection, modulo the number of servers.
     next: Mutex<usize>,
     link: Shared<Arc<Link>>,
@@ -84,7 +85,7 @@ impl Cluster {
         Self::of(self.config.clone(), self.endpoints.clone())
     }
 
-    fn of(config: Config, endpoints: Vec<Endpoint>) -> Result<Self, lockset_api::Error> {
+    fn of(config: Config, endpoints: Secured<Vec<Endpoint>>) -> Result<Self, lockset_api::Error> {
         // Start at a random server, so that the clients of a cluster are spread over its servers.
         let mut random = [0];
         getrandom::fill(&mut random).map_err(|error| {
@@ -150,7 +151,7 @@ impl Cluster {
         failures: &mut Failures,
     ) -> Result<T, StoreError> {
         // The first server is asked twice, because its connection may have broken unnoticed.
-        let servers = self.endpoints.len();
+        let servers = self.config.hosts.len();
         let most = (servers + 1).max(LEAST_TRIES);
         let mut refusal = None;
         let mut tried = 0;
@@ -208,7 +209,7 @@ impl Cluster {
 
     async fn link_within(&self, limit: Duration) -> Result<Arc<Link>, StoreError> {
         let open = async {
-            let link = timeout(limit, self.connect(self.next_endpoint())).await;
+            let link = timeout(limit, self.connect(&self.next_endpoint())).await;
             link.map_err(StoreError::unreachable)?.map(Arc::new)
         };
         self.link.get_or_open(open).await
@@ -216,11 +217,12 @@ impl Cluster {
 
     /// Returns the server for the next connection. The servers take turns, so if one fails, the
     /// next call returns another.
-    fn next_endpoint(&self) -> &Endpoint {
+    fn next_endpoint(&self) -> Endpoint {
+        let mut endpoints = self.endpoints.current();
         let mut next = self.next.lock();
-        let turn = *next % self.endpoints.len();
+        let turn = *next % self.config.hosts.len();
         *next = turn + 1;
-        &self.endpoints[turn]
+        endpoints.swap_remove(turn)
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Link, StoreError> {

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind};
-use mysql_async::{Opts, OptsBuilder, UrlError};
+use mysql_async::{Opts, OptsBuilder, SslOpts, UrlError};
 
 use super::session::KEPT;
 use super::tables::Tables;
 use super::tls::{self, Tls};
+use crate::servers::credentials::{self, Password, Secured};
 use crate::servers::pool::limit_of;
-use crate::servers::{credentials, prefix};
+use crate::servers::prefix;
 use crate::url::{Url, encode, file, is_in, part, with_parameter};
 
 /// How long a connection may be idle before the system sends a TCP keep-alive probe.
@@ -37,10 +38,12 @@ pub(super) struct Config {
     pub(super) connection_limit: Option<usize>,
     pub(super) replicas: Replicas,
     pub(super) tables: Tables,
-    /// [`secured`](Self::secured) applies it to `hosts`.
+    pub(super) password: Option<Password>,
+    /// [`secured`](Self::secured) makes `ssl` of it.
     pub(super) tls: Tls,
+    pub(super) ssl: Secured<Option<SslOpts>>,
     /// `HOST:PORT,HOST:PORT`.
-    addresses: String,
+    pub(super) addresses: String,
 }
 
 impl Config {
@@ -57,14 +60,13 @@ impl Config {
 
     /// Applies the settings for TLS to all hosts.
     pub(super) fn secured(self) -> Result<Self, Error> {
-        let ssl = self.tls.settings(&self.hosts[0])?;
-        Ok(self.with_hosts(|opts| opts.ssl_opts(ssl.clone())))
+        Ok(Self { ssl: self.tls.secure(&self.hosts[0])?, ..self })
     }
 
-    /// Changes the client's settings for all hosts.
-    pub(super) fn with_hosts(self, change: impl Fn(OptsBuilder) -> OptsBuilder) -> Self {
-        let hosts = self.hosts.into_iter().map(|opts| change(OptsBuilder::from_opts(opts)).into());
-        Self { hosts: hosts.collect(), ..self }
+    /// Returns the settings for a new connection, with the current password and certificates.
+    pub(super) fn current(&self, host: usize) -> Opts {
+        let opts = OptsBuilder::from_opts(self.hosts[host].clone());
+        opts.pass(self.password.as_ref().map(Password::current)).ssl_opts(self.ssl.current()).into()
     }
 }
 
@@ -120,8 +122,10 @@ pub(super) fn parse(url: &str) -> Result<Config, Error> {
     let tls = Tls::of(&url, &hosts[0])?;
     let (user, password) = credentials::login(&url)?;
     let addresses = addresses.join(",");
-    let config = Config { hosts, connection_limit, replicas, tables, tls, addresses };
-    config.with_hosts(|opts| opts.user(user.clone()).pass(password.clone())).secured()
+    let ssl = tls.secure(&hosts[0])?;
+    let with_user = |opts| OptsBuilder::from_opts(opts).user(user.clone()).into();
+    let hosts = hosts.into_iter().map(with_user).collect();
+    Ok(Config { hosts, connection_limit, replicas, tables, password, tls, ssl, addresses })
 }
 
 /// Returns the client's settings for one host of `url`. `plain` is the URL of that host in the

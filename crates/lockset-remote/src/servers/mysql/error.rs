@@ -64,7 +64,7 @@ pub(super) fn failed(error: Error, tables: &Tables) -> StoreError {
 /// protocol, the error is a refusal, because the server was reached.
 pub(super) fn not_connected(error: Error, config: &Config) -> StoreError {
     const CERTIFICATE: &str = "for a client certificate, add ssl-cert=FILE&ssl-key=FILE to the URL";
-    let has_tls = config.hosts[0].ssl_opts().is_some();
+    let has_tls = config.hosts[0].ssl_opts().is_some() || !config.tls.certificates.is_empty();
     match &error {
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),
         _ if is_passing(&error) => StoreError::not_now(error),

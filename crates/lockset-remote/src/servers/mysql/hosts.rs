@@ -102,12 +102,12 @@ impl Hosts {
     }
 
     fn open(&self, host: usize) -> impl Future<Output = Result<Session, StoreError>> + use<> {
-        let opts = self.config.hosts[host].clone();
+        let opts = self.config.current(host);
         let config = Arc::clone(&self.config);
-        let open = Session::open(opts, config.replicas);
+        let open = Session::open(opts.clone(), config.replicas);
         async move {
             let opened = open.await.map_err(|error| not_connected(error, &config));
-            opened.map_err(|error| with_password_hint(error, config.hosts[host].pass()))
+            opened.map_err(|error| with_password_hint(error, opts.pass()))
         }
     }
 

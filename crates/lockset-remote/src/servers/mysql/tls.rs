@@ -3,7 +3,7 @@
 use lockset_api::{Error, ErrorKind};
 use mysql_async::{Conn, Opts, OptsBuilder, SslOpts};
 
-use crate::servers::credentials::{self, Certificates};
+use crate::servers::credentials::{self, Certificates, Secured};
 use crate::url::{Url, built_without};
 
 /// What the URL and the store's methods say about TLS.
@@ -72,9 +72,18 @@ impl Tls {
         Ok(Self { mode, certificates: Certificates::of(url)? })
     }
 
+    /// Returns [`settings`](Self::settings) that follow the files of the certificates.
+    pub(super) fn secure(&self, opts: &Opts) -> Result<Secured<Option<SslOpts>>, Error> {
+        let mode = self.mode.clone();
+        let opts = opts.clone();
+        self.certificates.secure(move |certificates| {
+            Self { mode: mode.clone(), certificates: certificates.clone() }.settings(&opts)
+        })
+    }
+
     /// Returns the client's settings for TLS to the server of `opts`, or `None` for no TLS. Refuses
     /// certificates that would not be used.
-    pub(super) fn settings(&self, opts: &Opts) -> Result<Option<SslOpts>, Error> {
+    fn settings(&self, opts: &Opts) -> Result<Option<SslOpts>, Error> {
         let has_roots = self.certificates.roots.is_some();
         if opts.socket().is_some() && !self.certificates.is_empty() {
             return Err(refuse("certificates need TLS, which is not used with `socket`"));

@@ -11,7 +11,7 @@ use super::environment::Environment;
 use super::password::Passwords;
 use super::tables::{Keys, Tables};
 use super::transport::{Fallback, Transport};
-use crate::servers::credentials::{self, CERTIFICATE, Certificates, Identity, ROOTS};
+use crate::servers::credentials::{self, CERTIFICATE, Certificates, Password, ROOTS, Secured};
 use crate::servers::pool::limit_of;
 use crate::url::{Url, built_without, encode, is_in, part};
 
@@ -58,11 +58,10 @@ const IGNORED: &str = "
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) config: Config,
-    /// For the case that `config` has no password.
-    passwords: Passwords,
+    pub(super) passwords: Passwords,
     #[cfg(feature = "postgres-tls")]
     pub(super) tls: TlsSettings,
-    pub(super) transport: Transport,
+    pub(super) transport: Secured<Transport>,
     pub(super) connection_limit: Option<usize>,
     pub(super) leases: Leases,
     pub(super) keys: Keys,
@@ -77,15 +76,10 @@ pub(super) enum Leases {
 }
 
 impl Settings {
-    /// Returns the client's settings for each host.
+    /// Returns the client's settings for each host, without the password.
     pub(super) fn hosts(&self) -> Vec<Config> {
         let mut hosts = each_host(&self.config);
         for host in &mut hosts {
-            if host.get_password().is_none()
-                && let Some(password) = self.passwords.of(host)
-            {
-                host.password(password);
-            }
             if self.leases == Leases::Rows && host.get_application_name().is_none() {
                 host.application_name("lockset");
             }
@@ -120,7 +114,7 @@ impl Settings {
     #[cfg(feature = "postgres-tls")]
     pub(super) fn with_tls(self, tls: TlsSettings) -> Result<Self, Error> {
         let tls = tls.checked()?;
-        Ok(Self { transport: Transport::new(&tls, Fallback::None)?, tls, ..self })
+        Ok(Self { transport: tls.transport(Fallback::None)?, tls, ..self })
     }
 }
 
@@ -197,11 +191,6 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
     {
         config.user(user);
     }
-    if config.get_password().is_none()
-        && let Some(password) = password
-    {
-        config.password(password);
-    }
     config.ssl_mode(match tls.mode {
         TlsMode::Disable => SslMode::Disable,
         TlsMode::Prefer => SslMode::Prefer,
@@ -219,8 +208,9 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
     let (idle, interval, retries) = CLIENT_KEEPALIVE;
     config.keepalives_idle(idle).keepalives_interval(interval).keepalives_retries(retries);
     config.tcp_user_timeout(USER_TIMEOUT);
-    let passwords = match config.get_password() {
-        Some(_) => Passwords::default(),
+    let parameter = config.get_password().map(|it| String::from_utf8_lossy(it).into_owned());
+    let passwords = match parameter.map(Password::fixed).or(password) {
+        Some(password) => Passwords::One(password),
         None => Passwords::read(url.parameter(&["passfile"]))?,
     };
     let only = |key| url.only(key).map_err(|why| not_a_url(&why));
@@ -244,7 +234,7 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
     let settings = Settings {
         config,
         passwords,
-        transport: Transport::new(&tls, fallback)?,
+        transport: tls.transport(fallback)?,
         #[cfg(feature = "postgres-tls")]
         tls,
         connection_limit,
@@ -298,7 +288,6 @@ fn without_hosts(config: &Config) -> Config {
         .keepalives(config.get_keepalives())
         .keepalives_idle(config.get_keepalives_idle());
     config.get_user().map(|user| copy.user(user));
-    config.get_password().map(|password| copy.password(password));
     config.get_dbname().map(|name| copy.dbname(name));
     config.get_options().map(|options| copy.options(options));
     config.get_application_name().map(|name| copy.application_name(name));
@@ -334,7 +323,7 @@ pub(super) fn label(config: &Config) -> String {
 pub(super) struct TlsSettings {
     pub(super) mode: TlsMode,
     pub(super) roots: Roots,
-    pub(super) identity: Option<Identity>,
+    pub(super) certificates: Certificates,
     /// Whether TLS 1.2 is refused.
     #[cfg(feature = "postgres-tls")]
     pub(super) needs_tls13: bool,
@@ -343,13 +332,13 @@ pub(super) struct TlsSettings {
 impl TlsSettings {
     /// `mode` is `None` if the URL has no `sslmode`.
     fn new(mode: Option<TlsMode>, url: &Url) -> Result<Self, Error> {
-        let Certificates { roots, identity } = Certificates::of(url)?;
-        let roots = match roots {
-            Some(pem) => Roots::Given(pem),
+        let certificates = Certificates::of(url)?;
+        let roots = match certificates.roots {
+            Some(_) => Roots::Given,
             None if url.parameter(&["sslrootcert"]) == Some("system") => Roots::System,
             None => Roots::Unspecified,
         };
-        if identity.is_some() || !matches!(roots, Roots::Unspecified) {
+        if certificates.identity.is_some() || !matches!(roots, Roots::Unspecified) {
             require_feature()?;
         }
         let mode = mode.unwrap_or(match roots {
@@ -361,13 +350,20 @@ impl TlsSettings {
         let settings = Self {
             mode,
             roots,
-            identity,
+            certificates,
             #[cfg(feature = "postgres-tls")]
             needs_tls13: url
                 .parameter(&["ssl_min_protocol_version"])
                 .is_some_and(|version| version.eq_ignore_ascii_case("TLSv1.3")),
         };
         settings.checked()
+    }
+
+    fn transport(&self, fallback: Fallback) -> Result<Secured<Transport>, Error> {
+        let tls = self.clone();
+        self.certificates.secure(move |certificates| {
+            Transport::new(&Self { certificates: certificates.clone(), ..tls.clone() }, fallback)
+        })
     }
 
     fn checked(self) -> Result<Self, Error> {
@@ -380,9 +376,7 @@ impl TlsSettings {
             (Roots::System, mode) if mode < TlsMode::VerifyFull => {
                 refuse("sslrootcert=system requires sslmode=verify-full")
             }
-            (roots, TlsMode::Disable)
-                if matches!(roots, Roots::Given(_)) || self.identity.is_some() =>
-            {
+            (_, TlsMode::Disable) if !self.certificates.is_empty() => {
                 refuse("certificates need TLS: add ?sslmode=verify-full to the URL")
             }
             _ => Ok(self),
@@ -404,12 +398,7 @@ pub(super) enum TlsMode {
 pub(super) enum Roots {
     Unspecified,
     System,
-    /// In PEM format.
-    #[cfg_attr(
-        not(feature = "postgres-tls"),
-        expect(dead_code, reason = "only TLS reads the certificates")
-    )]
-    Given(Vec<u8>),
+    Given,
 }
 
 const MODES: [(&str, TlsMode); 6] = [

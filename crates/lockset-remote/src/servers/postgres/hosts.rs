@@ -11,10 +11,12 @@ use tokio_postgres::{Client, Config};
 
 use super::config::{self, Settings};
 use super::error::{NO_SESSION, ReadOnly};
+use super::password::Passwords;
 use super::server_checks::{FIRST_ANSWER, Facts};
 use super::transport::{Link, Task, Transport, number, send};
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::servers::credentials::Secured;
 use crate::store::{StoreError, with_causes};
 
 /// How often the other hosts are asked whether they have been promoted.
@@ -33,7 +35,8 @@ const DEPOSED_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Hosts {
     /// The settings for each host.
     configs: Vec<Config>,
-    pub(super) transport: Transport,
+    passwords: Passwords,
+    transport: Secured<Transport>,
     /// The primary that was reached last. Each session watches this, and ends if it is deposed.
     latest: watch::Sender<Option<Latest>>,
     /// The task that asks the other hosts. The sessions own it, so it ends with the last one.
@@ -70,6 +73,7 @@ impl Hosts {
         let transport = settings.transport.clone();
         Self {
             configs,
+            passwords: settings.passwords.clone(),
             transport,
             latest: watch::Sender::new(None),
             promotion_watch: Mutex::default(),
@@ -83,7 +87,7 @@ impl Hosts {
 
     pub(super) async fn connect(&self, host: usize) -> Result<Link, StoreError> {
         let config = &self.configs[host];
-        let connected = self.transport.connect(config);
+        let connected = self.log_in(config);
         match config.get_connect_timeout() {
             // The client's own limit does not include the login.
             Some(limit) if self.configs.len() > 1 => timeout(*limit, connected)
@@ -153,6 +157,15 @@ impl Hosts {
     fn watched_host(&self) -> Option<usize> {
         let is_watched = self.promotion_watch.lock().strong_count() > 0;
         self.latest.borrow().filter(|_| is_watched).map(|latest| latest.host)
+    }
+
+    /// Connects with the current password and certificates.
+    async fn log_in(&self, config: &Config) -> Result<Link, StoreError> {
+        let mut config = config.clone();
+        if let Some(password) = self.passwords.current(&config) {
+            config.password(password);
+        }
+        self.transport.current().connect(&config).await
     }
 
     async fn dial(&self, host: usize) -> Result<Primary, StoreError> {
@@ -267,7 +280,7 @@ impl Hosts {
             let asked = async {
                 let link = match link {
                     Some(link) => link,
-                    None => self.transport.connect(&config).await?,
+                    None => self.log_in(&config).await?,
                 };
                 Ok::<_, StoreError>((Lineage::ask(&link.client).await?, link))
             };

@@ -8,15 +8,15 @@ use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 
 use super::environment::{own_file, variable};
-use crate::servers::credentials::read;
+use crate::servers::credentials::{Password, Rotating, read};
 
-/// The passwords that the environment has.
-#[derive(Clone, Default)]
-pub(super) struct Passwords {
-    /// The value of `PGPASSWORD`.
-    variable: Option<String>,
-    /// The content of the password file.
-    file: String,
+/// Where the passwords of a store's hosts come from.
+#[derive(Clone)]
+pub(super) enum Passwords {
+    /// From the URL, its `password_file`, or `PGPASSWORD`.
+    One(Password),
+    /// The content of a password file of `libpq`.
+    Lines(Rotating<String>),
 }
 
 /// What the error for a missing password advises.
@@ -28,49 +28,73 @@ impl Passwords {
     /// names has to be readable.
     pub(super) fn read(passfile: Option<&str>) -> Result<Self, Error> {
         let variable = env::var("PGPASSWORD").ok().filter(|password| !password.is_empty());
-        let content = |path: &Path| {
-            let content = read(path, "the passwords")?;
-            Ok::<_, Error>(if is_private(path) { content } else { Vec::new() })
+        let follow = |first, path: &Path| {
+            let again = |path: &Path| content(path).ok().filter(|text| !text.trim().is_empty());
+            Rotating::of_file(first, path, again)
         };
-        let file = match passfile {
-            Some(path) => content(Path::new(path))?,
-            None => usual_file().and_then(|path| content(&path).ok()).unwrap_or_default(),
+        let lines = match (passfile.map(Path::new), usual_file()) {
+            (Some(path), _) => follow(content(path)?, path),
+            (None, Some(path)) => follow(content(&path).unwrap_or_default(), &path),
+            (None, None) => Rotating::fixed(String::new()),
         };
-        Ok(Self { variable, file: String::from_utf8_lossy(&file).into_owned() })
+        Ok(variable.map_or(Self::Lines(lines), |password| Self::One(Password::fixed(password))))
     }
 
-    /// Returns the password for the only host of `config`.
-    pub(super) fn of(&self, config: &Config) -> Option<String> {
-        if self.variable.is_some() {
-            return self.variable.clone();
+    /// Returns the password for a new connection to the only host of `config`.
+    pub(super) fn current(&self, config: &Config) -> Option<String> {
+        match self {
+            Self::One(password) => Some(password.current()),
+            Self::Lines(file) => password(&file.current(), config),
         }
-        let hosts = match config.get_hosts().first()? {
-            Host::Tcp(name) => vec![name.clone()],
-            #[cfg(unix)]
-            Host::Unix(path) => {
-                let path = path.display().to_string();
-                let is_usual = ["/run/postgresql", "/var/run/postgresql", "/tmp"].contains(&&*path);
-                is_usual.then(|| "localhost".to_owned()).into_iter().chain([path]).collect()
-            }
-        };
-        let port = config.get_ports().first().unwrap_or(&5432).to_string();
-        let user = config.get_user().map(str::to_owned).or_else(own_name).unwrap_or_default();
-        let database = config.get_dbname().unwrap_or(&user);
-        let lines = self.file.trim_start_matches('\u{feff}').lines();
-        let lines = lines.map(|line| line.trim_end_matches('\r'));
-        lines.filter(|line| !line.starts_with('#')).find_map(|line| {
-            let [host, its_port, its_database, its_user, password, ..] = &fields(line)[..] else {
-                return None;
-            };
-            let is_meant = |field: &Field, text: &str| field.is_any || field.text == text;
-            let is_ours = (host.is_any
-                || hosts.iter().any(|it| it.eq_ignore_ascii_case(&host.text)))
-                && is_meant(its_port, &port)
-                && is_meant(its_database, database)
-                && is_meant(its_user, &user);
-            is_ours.then(|| password.text.clone())
-        })
     }
+
+    /// Returns the passwords that this host may still quote in an error.
+    pub(super) fn recent(&self, config: &Config) -> Vec<String> {
+        match self {
+            Self::One(password) => password.recent(),
+            Self::Lines(file) => {
+                file.recent().iter().filter_map(|it| password(it, config)).collect()
+            }
+        }
+    }
+}
+
+fn content(path: &Path) -> Result<String, Error> {
+    let content = read(path, "the passwords")?;
+    Ok(if is_private(path) {
+        String::from_utf8_lossy(&content).into_owned()
+    } else {
+        String::new()
+    })
+}
+
+/// Returns the password that `file` has for the only host of `config`.
+fn password(file: &str, config: &Config) -> Option<String> {
+    let hosts = match config.get_hosts().first()? {
+        Host::Tcp(name) => vec![name.clone()],
+        #[cfg(unix)]
+        Host::Unix(path) => {
+            let path = path.display().to_string();
+            let is_usual = ["/run/postgresql", "/var/run/postgresql", "/tmp"].contains(&&*path);
+            is_usual.then(|| "localhost".to_owned()).into_iter().chain([path]).collect()
+        }
+    };
+    let port = config.get_ports().first().unwrap_or(&5432).to_string();
+    let user = config.get_user().map(str::to_owned).or_else(own_name).unwrap_or_default();
+    let database = config.get_dbname().unwrap_or(&user);
+    let lines = file.trim_start_matches('\u{feff}').lines();
+    let lines = lines.map(|line| line.trim_end_matches('\r'));
+    lines.filter(|line| !line.starts_with('#')).find_map(|line| {
+        let [host, its_port, its_database, its_user, password, ..] = &fields(line)[..] else {
+            return None;
+        };
+        let is_meant = |field: &Field, text: &str| field.is_any || field.text == text;
+        let is_ours = (host.is_any || hosts.iter().any(|it| it.eq_ignore_ascii_case(&host.text)))
+            && is_meant(its_port, &port)
+            && is_meant(its_database, database)
+            && is_meant(its_user, &user);
+        is_ours.then(|| password.text.clone())
+    })
 }
 
 /// A field of a line `HOST:PORT:DATABASE:USER:PASSWORD`.
@@ -139,10 +163,6 @@ fn is_private(_: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn password(file: &str, config: &Config) -> Option<String> {
-        Passwords { variable: None, file: file.to_owned() }.of(config)
-    }
 
     #[test]
     fn first_matching_line_counts() {

@@ -19,10 +19,10 @@ const PROTOCOL: &[u8] = b"postgresql";
 
 pub(super) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Error> {
     let cryptography = choose_cryptography();
-    let roots = match &settings.roots {
-        Roots::Unspecified if settings.mode < TlsMode::VerifyFull => None,
-        Roots::Unspecified | Roots::System => Some(system_roots()?),
-        Roots::Given(pem) => Some(crate::servers::tls::roots(pem)?),
+    let roots = match (&settings.certificates.roots, &settings.roots) {
+        (Some(pem), _) => Some(crate::servers::tls::roots(pem)?),
+        (None, Roots::Unspecified) if settings.mode < TlsMode::VerifyFull => None,
+        (None, _) => Some(system_roots()?),
     };
     let versions = match settings.needs_tls13 {
         true => &[&rustls::version::TLS13],
@@ -44,7 +44,7 @@ pub(super) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Err
             builder.dangerous().with_custom_certificate_verifier(any_name)
         }
     };
-    let mut config = match settings.identity.as_ref().map(identity).transpose()? {
+    let mut config = match settings.certificates.identity.as_ref().map(identity).transpose()? {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
             Error::new(ErrorKind::Config, "the client certificate cannot be used")

@@ -43,10 +43,10 @@ impl Transport {
         if tls.mode == TlsMode::Disable {
             return Ok(Self::Plain);
         }
-        tls.identity.as_ref().map(crate::servers::tls::identity).transpose()?;
+        tls.certificates.identity.as_ref().map(crate::servers::tls::identity).transpose()?;
         match (super::tls::connector(tls), &tls.roots) {
             (Ok(connector), _) => Ok(Self::Tls(connector, fallback)),
-            (Err(error), Roots::Given(_)) => Err(error),
+            (Err(error), Roots::Given) => Err(error),
             (Err(error), Roots::Unspecified | Roots::System) => {
                 Ok(Self::NoRoots(format!("{error:?}")))
             }

@@ -9,11 +9,12 @@ use lockset_api::{Error, ErrorKind};
 use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion};
 
+use super::connection::Address;
 use super::topology::sentinel::Sentinels;
 use crate::secrets::Secrets;
 #[cfg(feature = "redis-tls")]
 use crate::servers::credentials::Certificates;
-use crate::servers::credentials::{is_for_tls, login, password_in};
+use crate::servers::credentials::{Password, is_for_tls, login, password_in};
 use crate::servers::net::KEEPALIVE;
 #[cfg(feature = "redis-tls")]
 use crate::servers::tls;
@@ -52,7 +53,7 @@ impl Config {
         let Servers::One(target) = &self.servers else { return label };
         let (Target::Address(server) | Target::Master(Sentinels { master: server, .. })) =
             &**target;
-        match (server.redis_settings().db(), server.addr()) {
+        match (server.settings.redis_settings().db(), server.settings.addr()) {
             (0, _) => label,
             (db, ConnectionAddr::Unix(_)) => with_parameter(&label, "db", &db.to_string()),
             (db, _) => format!("{}/{db}{}", self.address, self.options.keys.query()),
@@ -130,12 +131,14 @@ impl Config {
     }
 
     pub(super) fn of_client(client: &Client) -> Self {
-        let server = client.get_connection_info().clone();
+        let settings = client.get_connection_info();
+        let password = settings.redis_settings().password().map(|it| Password::fixed(it.into()));
+        let server = Address::named(for_locks(settings.clone()), password);
         #[cfg(feature = "redis-tls")]
         if has_tls(&server) {
             tls::choose_cryptography();
         }
-        Self::of_server(for_locks(server))
+        Self::of_server(server)
     }
 
     #[cfg(feature = "redis-connection-manager")]
@@ -143,22 +146,22 @@ impl Config {
         Self::of("the connection manager's Redis".to_owned(), Servers::Managed(manager))
     }
 
-    fn of_server(server: ConnectionInfo) -> Self {
+    fn of_server(server: Address) -> Self {
         let label = format!("{}://{}", scheme_of(&server), place(&server));
         Self::of(label, Servers::One(Box::new(Target::Address(server))))
     }
 
-    fn of_cluster(nodes: Vec<ConnectionInfo>) -> Result<Self, Error> {
-        if nodes.iter().any(|node| node.redis_settings().db() != 0) {
+    fn of_cluster(nodes: Vec<Address>) -> Result<Self, Error> {
+        if nodes.iter().any(|node| node.settings.redis_settings().db() != 0) {
             return Err(refuse("a cluster of Redis servers has only database 0"));
         }
         let label = format!("{}+cluster://{}", scheme_of(&nodes[0]), addresses(&nodes));
         Ok(Self::of(label, Servers::Cluster(nodes)))
     }
 
-    fn of_sentinels(sentinels: Vec<ConnectionInfo>, master: ConnectionInfo) -> Result<Self, Error> {
+    fn of_sentinels(sentinels: Vec<Address>, master: Address) -> Result<Self, Error> {
         let scheme = scheme_of(&master);
-        let name = host(&master);
+        let name = host(&master.settings);
         if name.is_empty() {
             return Err(refuse(
                 "the URL of sentinels must name the master: redis+sentinel://HOST,HOST/MASTER",
@@ -183,7 +186,7 @@ impl Config {
             #[cfg(feature = "redis-connection-manager")]
             Servers::Managed(_) => Vec::new(),
         };
-        Secrets::new(servers.iter().filter_map(|server| server.redis_settings().password()))
+        Secrets::new(servers.iter().flat_map(|server| &server.password).flat_map(Password::recent))
     }
 
     /// Makes every connection to a server log in with the password in this file. Sentinels keep
@@ -192,8 +195,7 @@ impl Config {
         let (servers, _) = self.servers.settings("the password")?;
         let password = password_in(path)?;
         for server in servers {
-            let settings = server.redis_settings().clone().set_password(&password);
-            *server = server.clone().set_redis_settings(settings);
+            server.password = Some(password.clone());
         }
         Ok(self)
     }
@@ -219,19 +221,19 @@ impl Config {
         if self.certificates.is_empty() {
             return Ok(());
         }
-        let Certificates { roots, identity } = self.certificates.clone();
-        roots.as_deref().map(tls::roots).transpose()?;
-        identity.as_ref().map(tls::identity).transpose()?;
-        let client_tls = identity.map(|identity| redis::ClientTlsConfig {
-            client_cert: identity.certificate,
-            client_key: identity.key,
-        });
-        let certificates = redis::TlsCertificates { client_tls, root_cert: roots };
+        let certificates =
+            self.certificates.secure(|Certificates { roots, identity, .. }| {
+                roots.as_deref().map(tls::roots).transpose()?;
+                identity.as_ref().map(tls::identity).transpose()?;
+                let client_tls = identity.clone().map(|identity| redis::ClientTlsConfig {
+                    client_cert: identity.certificate,
+                    client_key: identity.key,
+                });
+                Ok(redis::TlsCertificates { client_tls, root_cert: roots.clone() })
+            })?;
         let (servers, sentinels) = self.servers.settings("certificates")?;
         for server in servers.iter_mut().chain(sentinels).filter(|server| has_tls(server)) {
-            let client = Client::build_with_tls(server.clone(), certificates.clone())
-                .map_err(|error| refuse("the certificates cannot be used").with_source(error))?;
-            *server = client.get_connection_info().clone();
+            server.certificates = Some(certificates.clone());
         }
         Ok(())
     }
@@ -241,7 +243,7 @@ impl Config {
 pub(super) enum Servers {
     One(Box<Target>),
     /// One or more nodes of a cluster. The client asks these nodes for the addresses of the others.
-    Cluster(Vec<ConnectionInfo>),
+    Cluster(Vec<Address>),
     /// The server behind the user's connection manager.
     #[cfg(feature = "redis-connection-manager")]
     Managed(redis::aio::ConnectionManager),
@@ -251,10 +253,7 @@ impl Servers {
     /// Returns the settings of the servers, and those of their sentinels. Fails for a connection
     /// manager, on which the store cannot set `what`.
     #[allow(clippy::unnecessary_wraps, unused_variables, reason = "only a manager fails")]
-    fn settings(
-        &mut self,
-        what: &str,
-    ) -> Result<(&mut [ConnectionInfo], &mut [ConnectionInfo]), Error> {
+    fn settings(&mut self, what: &str) -> Result<(&mut [Address], &mut [Address]), Error> {
         match self {
             Self::One(target) => Ok(match &mut **target {
                 Target::Address(server) => (slice::from_mut(server), &mut []),
@@ -272,7 +271,7 @@ impl Servers {
 /// A single server.
 #[derive(Clone)]
 pub(super) enum Target {
-    Address(ConnectionInfo),
+    Address(Address),
     /// The master that these sentinels name.
     Master(Sentinels),
 }
@@ -299,7 +298,7 @@ fn read_all(urls: &[impl AsRef<str>]) -> Result<Vec<Url>, Error> {
 fn infos_of_all(
     urls: &[Url],
     login: impl Fn(&Url) -> Result<Login, Error>,
-) -> Result<Vec<ConnectionInfo>, Error> {
+) -> Result<Vec<Address>, Error> {
     let mut all = Vec::new();
     for url in urls {
         let db = number(url, url.path.trim_start_matches('/'))?;
@@ -311,7 +310,7 @@ fn infos_of_all(
 fn sentinel_login(url: &Url) -> Result<Login, Error> {
     let parameter = |key| url.parameter(&[key]).map(str::to_owned);
     let password = match (parameter("sentinel_password"), parameter("sentinel_password_file")) {
-        (password, None) => password,
+        (password, None) => password.map(Password::fixed),
         (None, Some(path)) => Some(password_in(Path::new(&path))?),
         (Some(_), Some(_)) => {
             return Err(refuse(
@@ -353,20 +352,20 @@ fn is_tls(url: &Url) -> bool {
 }
 
 #[cfg(feature = "redis-tls")]
-fn has_tls(server: &ConnectionInfo) -> bool {
-    matches!(server.addr(), ConnectionAddr::TcpTls { .. })
+fn has_tls(server: &Address) -> bool {
+    matches!(server.settings.addr(), ConnectionAddr::TcpTls { .. })
 }
 
 /// A user and a password.
-type Login = (Option<String>, Option<String>);
+type Login = (Option<String>, Option<Password>);
 
-fn infos(url: &Url, port: u16, login: &Login, db: i64) -> Result<Vec<ConnectionInfo>, Error> {
+fn infos(url: &Url, port: u16, login: &Login, db: i64) -> Result<Vec<Address>, Error> {
     let hosts = url.addresses(port).map_err(not_a_url)?;
     hosts.iter().map(|host| info(address(url, host), login, db)).collect()
 }
 
 /// Returns the settings of the master behind [`Sentinels`].
-fn master(url: &Url, name: &str, db: &str) -> Result<ConnectionInfo, Error> {
+fn master(url: &Url, name: &str, db: &str) -> Result<Address, Error> {
     info(address(url, &format!("{name}:{PORT}")), &login(url)?, number(url, db)?)
 }
 
@@ -393,7 +392,7 @@ fn number(url: &Url, db: &str) -> Result<i64, Error> {
     Ok(number)
 }
 
-fn info(addr: ConnectionAddr, login: &Login, db: i64) -> Result<ConnectionInfo, Error> {
+fn info(addr: ConnectionAddr, login: &Login, db: i64) -> Result<Address, Error> {
     let (user, password) = login;
     let info = addr
         .into_connection_info()
@@ -403,10 +402,7 @@ fn info(addr: ConnectionAddr, login: &Login, db: i64) -> Result<ConnectionInfo, 
     if let Some(user) = user {
         settings = settings.set_username(user);
     }
-    if let Some(password) = password {
-        settings = settings.set_password(password);
-    }
-    Ok(for_locks(info.set_redis_settings(settings)))
+    Ok(Address::named(for_locks(info.set_redis_settings(settings)), password.clone()))
 }
 
 /// Adds the settings that a connection for locks needs. Keeps the user's own TCP keep-alive.
@@ -452,13 +448,13 @@ pub(super) fn split(address: &str) -> Option<(&str, u16)> {
     Some((host, port.parse().ok()?))
 }
 
-fn addresses(infos: &[ConnectionInfo]) -> String {
+fn addresses(infos: &[Address]) -> String {
     infos.iter().map(place).collect::<Vec<_>>().join(",")
 }
 
 /// Returns the address of a server as it stands in a URL.
-fn place(info: &ConnectionInfo) -> String {
-    match info.addr() {
+fn place(server: &Address) -> String {
+    match server.settings.addr() {
         ConnectionAddr::Unix(path) => file(path),
         ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }
             if host.contains(':') =>
@@ -469,8 +465,8 @@ fn place(info: &ConnectionInfo) -> String {
     }
 }
 
-fn scheme_of(info: &ConnectionInfo) -> &'static str {
-    match info.addr() {
+fn scheme_of(server: &Address) -> &'static str {
+    match server.settings.addr() {
         ConnectionAddr::TcpTls { .. } => "rediss",
         ConnectionAddr::Unix(_) => "redis+unix",
         _ => "redis",
@@ -484,12 +480,12 @@ mod tests {
     /// The settings of the first server that the URL names. They are printed without the password.
     fn settings(url: &str) -> String {
         match Config::parse(url).unwrap_or_else(|error| panic!("{url}: {error}")).servers {
-            Servers::Cluster(nodes) => format!("{:?}", nodes[0]),
+            Servers::Cluster(nodes) => format!("{:?}", nodes[0].settings),
             #[cfg(feature = "redis-connection-manager")]
             Servers::Managed(_) => unreachable!("a URL has no manager"),
             Servers::One(target) => match *target {
-                Target::Address(server) => format!("{server:?}"),
-                Target::Master(sentinels) => format!("{:?}", sentinels.master),
+                Target::Address(server) => format!("{:?}", server.settings),
+                Target::Master(sentinels) => format!("{:?}", sentinels.master.settings),
             },
         }
     }

@@ -268,14 +268,12 @@ impl Server {
                 Ok(())
             }
         };
-        let server = &self.address.settings;
-        let explain = match server.addr() {
+        let explain = match self.address.settings.addr() {
             ConnectionAddr::Tcp(..) => not_connected_without_tls,
             ConnectionAddr::TcpTls { .. } => not_connected_with_tls,
             _ => not_connected,
         };
-        let explain =
-            |error| with_password_hint(explain(error), server.redis_settings().password());
+        let explain = |error| with_password_hint(explain(error), self.address.last_password());
         let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
         let mut client = connecting.await.map_err(explain)?;
         let checked = check_policy(client.clone(), &self.options);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use redis::FromRedisValue;
 
 use super::config::{Config, Servers, Target};
-use super::connection::{Address, Answer, Server};
+use super::connection::{Answer, Server};
 use super::error::from_single_server;
 use super::ops::wait::Waiting;
 use super::protocol::call::Call;
@@ -40,8 +40,8 @@ impl Topology {
         let options = &config.options;
         match &config.servers {
             Servers::One(target) => match (**target).clone() {
-                Target::Address(settings) => {
-                    let server = Server::new(Address::named(settings), options, waiting);
+                Target::Address(address) => {
+                    let server = Server::new(address, options, waiting);
                     Self::One(Box::new(Endpoint::new(server)))
                 }
                 Target::Master(sentinels) => {

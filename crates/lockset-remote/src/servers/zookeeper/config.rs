@@ -119,36 +119,36 @@ pub(super) mod tls {
     use base64::engine::general_purpose::STANDARD;
     use lockset_api::{Error, ErrorKind};
     use rustls::pki_types::ServerName;
-    use zookeeper_client::TlsOptions;
+    use zookeeper_client::{TlsCa, TlsCerts, TlsIdentity};
 
-    use crate::servers::credentials::Identity;
+    use crate::servers::credentials::Certificates;
     use crate::servers::tls::{self, choose_cryptography, native_roots, roots};
 
-    pub(crate) fn trusting(pem: &[u8]) -> Result<TlsOptions, Error> {
-        roots(pem)?;
+    /// Returns the client's settings. `usual` are the authorities if `certificates` has none.
+    pub(crate) fn settings(certificates: &Certificates, usual: &str) -> Result<TlsCerts, Error> {
+        choose_cryptography();
+        certificates.roots.as_deref().map(roots).transpose()?;
         // Only text outside of the certificates can be invalid UTF-8, and PEM ignores that text.
-        options(&String::from_utf8_lossy(pem))
+        let trusted = certificates.roots.as_deref().map_or(usual.into(), String::from_utf8_lossy);
+        let mut settings =
+            TlsCerts::builder().with_ca(TlsCa::from_pem(&trusted).map_err(unusable)?);
+        if let Some(identity) = &certificates.identity {
+            tls::identity(identity)?;
+            let certificate = String::from_utf8_lossy(&identity.certificate);
+            let key = String::from_utf8_lossy(&identity.key);
+            let identity = TlsIdentity::from_pem(&certificate, &key).map_err(unusable)?;
+            settings = settings.with_identity(identity);
+        }
+        settings.build().map_err(unusable)
     }
 
-    pub(crate) fn system_roots() -> Result<TlsOptions, Error> {
+    /// Returns the system's root certificates in PEM format.
+    pub(crate) fn system_roots() -> Result<String, Error> {
         let pem = |certificate: &[u8]| {
             let text = STANDARD.encode(certificate);
             format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
         };
-        options(&native_roots()?.iter().map(|certificate| pem(certificate)).collect::<String>())
-    }
-
-    fn options(pem: &str) -> Result<TlsOptions, Error> {
-        choose_cryptography();
-        TlsOptions::new().with_pem_ca(pem).map_err(unusable)
-    }
-
-    /// Adds the client's own certificate.
-    pub(crate) fn showing(options: TlsOptions, identity: &Identity) -> Result<TlsOptions, Error> {
-        tls::identity(identity)?;
-        let certificate = String::from_utf8_lossy(&identity.certificate);
-        let key = String::from_utf8_lossy(&identity.key);
-        options.with_pem_identity(&certificate, &key).map_err(unusable)
+        Ok(native_roots()?.iter().map(|certificate| pem(certificate)).collect())
     }
 
     fn unusable(error: zookeeper_client::Error) -> Error {

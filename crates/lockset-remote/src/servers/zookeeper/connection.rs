@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use lockset_api::ErrorKind;
 use once_cell::race::OnceBox;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 use zookeeper_client::{
     Acls, CheckWriteError, Client, Connector, Error, EventType, OneshotWatcher, SessionState,
@@ -13,6 +14,7 @@ use zookeeper_client::{
 
 use super::budget::Budget;
 use super::config::Ensemble;
+use super::rotation::{self, Logins};
 use crate::process::Process;
 use crate::store::{Pauses, StoreError, Withdrawn};
 
@@ -56,6 +58,7 @@ pub(super) struct Session {
     /// The session's timeout: how long the servers keep it without hearing from this process.
     pub(super) lasts: Duration,
     pub(super) budget: Budget,
+    _rotation: JoinSet<()>,
 }
 
 /// Returns how long a server may be silent before the client gives up the connection.
@@ -86,17 +89,20 @@ impl Session {
         let mut connector = Client::connector()
             .with_session_timeout(wanted)
             .with_connection_timeout(silence(wanted));
-        let login = ensemble.login.complete().map_err(StoreError::refused)?;
-        if let Some((user, password)) = login {
-            connector = connector.with_auth("digest", format!("{user}:{password}").as_bytes());
+        let logins = ensemble.login.complete().map_err(StoreError::refused)?.map(Logins::new);
+        if let Some(logins) = &logins {
+            connector = logins.add_to(connector);
         }
+        transport.refresh();
         CONNECTED.get_or_init(|| Box::new(Process::current()));
         let client = transport.connect(connector, &ensemble.hosts).await?;
         if let Some(chroot) = &ensemble.mistaken_chroot {
             check_unused(&client, chroot).await?;
         }
-        let acls = if login.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
-        Ok(Self { lasts: client.session_timeout(), client, acls, budget: Budget::default() })
+        let acls = if logins.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
+        let _rotation = rotation::follow(client.clone(), transport.clone(), logins);
+        let lasts = client.session_timeout();
+        Ok(Self { lasts, client, acls, budget: Budget::default(), _rotation })
     }
 
     /// Fails if the session's timeout is too short for leases of this TTL.
@@ -292,7 +298,11 @@ async fn check_unused(client: &Client, chroot: &str) -> Result<(), StoreError> {
 pub(super) enum Transport {
     Plain,
     #[cfg(feature = "zookeeper-tls")]
-    Tls(zookeeper_client::TlsOptions),
+    Tls {
+        files: crate::servers::credentials::Secured<zookeeper_client::TlsCerts>,
+        /// What the clients of all sessions use for their next connection.
+        in_use: zookeeper_client::TlsDynamicCerts,
+    },
     /// TLS was requested, but no root certificates are available.
     #[cfg(feature = "zookeeper-tls")]
     NoRoots(String),
@@ -309,17 +319,13 @@ impl Transport {
             return Ok(Self::Plain);
         }
         tls::check_names(&ensemble.hosts)?;
-        let options = match &ensemble.certificates.roots {
-            Some(roots) => tls::trusting(roots)?,
-            None => match tls::system_roots() {
-                Ok(options) => options,
-                Err(error) => return Ok(Self::NoRoots(format!("{error:?}"))),
-            },
+        let usual = match ensemble.certificates.roots.is_none().then(tls::system_roots).transpose()
+        {
+            Ok(usual) => usual.unwrap_or_default(),
+            Err(error) => return Ok(Self::NoRoots(format!("{error:?}"))),
         };
-        Ok(Self::Tls(match &ensemble.certificates.identity {
-            Some(identity) => tls::showing(options, identity)?,
-            None => options,
-        }))
+        let files = ensemble.certificates.secure(move |all| tls::settings(all, &usual))?;
+        Ok(Self::Tls { in_use: zookeeper_client::TlsDynamicCerts::new(files.current()), files })
     }
 
     #[cfg(not(feature = "zookeeper-tls"))]
@@ -328,12 +334,21 @@ impl Transport {
         Ok(Self::Plain)
     }
 
+    /// Reads the files of the certificates again.
+    pub(super) fn refresh(&self) {
+        #[cfg(feature = "zookeeper-tls")]
+        if let Self::Tls { files, in_use } = self {
+            in_use.update(files.current());
+        }
+    }
+
     async fn connect(&self, connector: Connector, hosts: &str) -> Result<Client, StoreError> {
         match self {
             Self::Plain => connector.connect(hosts).await.map_err(not_connected),
             #[cfg(feature = "zookeeper-tls")]
-            Self::Tls(options) => {
-                let connecting = connector.with_tls(options.clone()).secure_connect(hosts);
+            Self::Tls { in_use, .. } => {
+                let options = zookeeper_client::TlsOptions::new().with_certs(in_use.clone());
+                let connecting = connector.with_tls(options).secure_connect(hosts);
                 connecting.await.map_err(not_connected)
             }
             #[cfg(feature = "zookeeper-tls")]
@@ -349,7 +364,7 @@ impl Transport {
                     .to_owned()
             }
             #[cfg(feature = "zookeeper-tls")]
-            Self::Tls(_) | Self::NoRoots(_) => format!(
+            Self::Tls { .. } | Self::NoRoots(_) => format!(
                 "no server answers in time with TLS and a trusted certificate; to trust a private \
                  authority, add `sslrootcert=FILE` to the URL; if the servers want a client \
                  certificate, add `sslcert=FILE&sslkey=FILE`, from an authority that they trust; {}",

@@ -12,12 +12,20 @@ use redis::{
 };
 
 use super::CONNECT_TIMEOUT;
-use crate::servers::credentials::WRONG_NAME;
+#[cfg(feature = "redis-tls")]
+use crate::servers::credentials::Secured;
+use crate::servers::credentials::{Password, WRONG_NAME};
 use crate::servers::redis::config;
 
-/// Where a server is, and which certificates it may show.
+/// Where a server is, how to log in there, and which certificates it may show.
+#[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) settings: ConnectionInfo,
+    /// Replaces the password in `settings`.
+    pub(crate) password: Option<Password>,
+    /// Replace the certificates in `settings`.
+    #[cfg(feature = "redis-tls")]
+    pub(crate) certificates: Option<Secured<redis::TlsCertificates>>,
     /// The hosts of the URL. A server that is listed by its IP address may have a certificate for one
     /// of these instead: Redis lists addresses by default, and certificates rarely have them.
     aliases: Vec<String>,
@@ -25,15 +33,27 @@ pub(crate) struct Address {
 
 impl Address {
     /// Returns the address of a server that the URL names.
-    pub(crate) const fn named(settings: ConnectionInfo) -> Self {
-        Self { settings, aliases: Vec::new() }
+    pub(crate) const fn named(settings: ConnectionInfo, password: Option<Password>) -> Self {
+        Self {
+            settings,
+            password,
+            #[cfg(feature = "redis-tls")]
+            certificates: None,
+            aliases: Vec::new(),
+        }
     }
 
-    /// Returns the address of a server that one of the servers `by` has listed.
-    pub(crate) fn listed(settings: ConnectionInfo, by: &[ConnectionInfo]) -> Self {
-        let mut aliases: Vec<_> = by.iter().map(|it| config::host(it).to_owned()).collect();
+    /// Returns these settings for a server that one of the servers `by` has listed.
+    pub(crate) fn listed(&self, host: &str, port: u16, by: &[Self]) -> Self {
+        let mut aliases: Vec<_> =
+            by.iter().map(|it| config::host(&it.settings).to_owned()).collect();
         aliases.dedup();
-        Self { settings, aliases }
+        Self { settings: config::at(&self.settings, host, port), aliases, ..self.clone() }
+    }
+
+    /// Returns the password of the latest connection.
+    pub(crate) fn last_password(&self) -> Option<String> {
+        self.password.as_ref().map(Password::last)
     }
 
     /// Connects and logs in. Nothing is sent before a certificate is accepted.
@@ -45,7 +65,8 @@ impl Address {
         // discard answers that are merely late.
         let options =
             options.set_connection_timeout(Some(CONNECT_TIMEOUT)).set_response_timeout(None);
-        let mismatch = match connect(self.settings.clone(), &options).await {
+        let settings = self.current()?;
+        let mismatch = match connect(settings.clone(), &options).await {
             Err(error) if is_wrong_name(&error) => error,
             connected => return connected,
         };
@@ -55,13 +76,28 @@ impl Address {
             // The `redis` crate checks the certificate against the host that it resolves.
             let options = options.set_dns_resolver(Always(address));
             for alias in &self.aliases {
-                match connect(config::at(&self.settings, alias, *port), &options).await {
+                match connect(config::at(&settings, alias, *port), &options).await {
                     Err(error) if is_wrong_name(&error) => {}
                     connected => return connected,
                 }
             }
         }
         Err(mismatch)
+    }
+
+    /// Returns the settings with the current password and certificates.
+    fn current(&self) -> RedisResult<ConnectionInfo> {
+        let mut login = self.settings.redis_settings().clone();
+        if let Some(password) = &self.password {
+            login = login.set_password(password.current());
+        }
+        let settings = self.settings.clone().set_redis_settings(login);
+        #[cfg(feature = "redis-tls")]
+        if let Some(certificates) = &self.certificates {
+            let client = Client::build_with_tls(settings, certificates.current())?;
+            return Ok(client.get_connection_info().clone());
+        }
+        Ok(settings)
     }
 }
 

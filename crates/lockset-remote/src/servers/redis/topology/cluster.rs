@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use redis::{Cmd, ConnectionInfo, FromRedisValue, Value};
+use redis::{Cmd, FromRedisValue, Value};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::{sleep, timeout};
 
@@ -59,7 +59,7 @@ const ALIVE: Duration = Duration::from_secs(2);
 pub(crate) struct Cluster {
     /// The nodes that were given by URL. There is at least one. The settings of the first node also
     /// apply to all nodes that are not listed.
-    seeds: Vec<ConnectionInfo>,
+    seeds: Vec<Address>,
     options: Options,
     waiting: Arc<Waiting>,
     known: Mutex<Known>,
@@ -72,11 +72,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(
-        seeds: Vec<ConnectionInfo>,
-        options: &Options,
-        waiting: &Arc<Waiting>,
-    ) -> Self {
+    pub(crate) fn new(seeds: Vec<Address>, options: &Options, waiting: &Arc<Waiting>) -> Self {
         Self {
             seeds,
             options: options.clone(),
@@ -307,18 +303,16 @@ impl Cluster {
         let mut known = self.known.lock();
         let server = known.servers.entry(Arc::clone(node)).or_insert_with(|| {
             let server = match (self.seed(node), config::split(node)) {
-                (None, Some((host, port))) => {
-                    Address::listed(config::at(&self.seeds[0], host, port), &self.seeds)
-                }
-                (seed, _) => Address::named(seed.unwrap_or(&self.seeds[0]).clone()),
+                (None, Some((host, port))) => self.seeds[0].listed(host, port, &self.seeds),
+                (seed, _) => seed.unwrap_or(&self.seeds[0]).clone(),
             };
             Arc::new(Server::new(server, &self.options, &self.waiting))
         });
         Arc::clone(server)
     }
 
-    fn seed(&self, node: &str) -> Option<&ConnectionInfo> {
-        self.seeds.iter().find(|seed| seed.addr().to_string() == node)
+    fn seed(&self, node: &str) -> Option<&Address> {
+        self.seeds.iter().find(|seed| seed.settings.addr().to_string() == node)
     }
 
     /// Records that a slot has moved from one node to another. Usually other slots have moved, too,
@@ -380,7 +374,7 @@ impl Cluster {
 
     /// Returns the addresses of all known nodes.
     fn nodes(&self, slots: Option<&Slots>) -> Vec<Arc<str>> {
-        let seeds = self.seeds.iter().map(|seed| seed.addr().to_string().into());
+        let seeds = self.seeds.iter().map(|seed| seed.settings.addr().to_string().into());
         let owners = slots.into_iter().flat_map(Slots::owners).cloned();
         let mut nodes: Vec<Arc<str>> = seeds.chain(owners).collect();
         nodes.sort();

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use redis::ConnectionInfo;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, mpsc};
 use tokio::time::timeout_at;
 
@@ -32,10 +31,10 @@ const REMEMBERED: Duration = Duration::from_secs(10);
 /// Sentinels that watch over the same master.
 #[derive(Clone)]
 pub(crate) struct Sentinels {
-    pub(crate) sentinels: Vec<ConnectionInfo>,
+    pub(crate) sentinels: Vec<Address>,
     /// The master's connection settings. In place of the host, the settings contain the name by
     /// which the sentinels know the master.
-    pub(crate) master: ConnectionInfo,
+    pub(crate) master: Address,
 }
 
 /// A server's host and port.
@@ -95,10 +94,7 @@ type Surveying = OwnedMutexGuard<Vec<Arc<Sentinel>>>;
 impl Watch {
     pub(crate) fn new(settings: Sentinels) -> Self {
         let has_news = Arc::default();
-        let listed = settings
-            .sentinels
-            .iter()
-            .map(|it| Sentinel::new(Address::named(it.clone()), &has_news));
+        let listed = settings.sentinels.iter().map(|it| Sentinel::new(it.clone(), &has_news));
         let sentinels = Arc::new(AsyncMutex::new(listed.collect()));
         Self { settings, latest: Mutex::default(), sentinels, has_news }
     }
@@ -139,7 +135,7 @@ impl Watch {
 
     /// Returns the address of a master at this place.
     pub(crate) fn address_at(&self, (host, port): &Place) -> Address {
-        Address::listed(config::at(&self.settings.master, host, *port), &self.settings.sentinels)
+        self.settings.master.listed(host, *port, &self.settings.sentinels)
     }
 
     fn recent(&self, at: Instant, age: Duration) -> Option<Arc<View>> {
@@ -163,7 +159,7 @@ impl Watch {
         let mut expected = 0;
         for sentinel in sentinels {
             let is_expected = sentinel.has_answered();
-            let name = config::host(&self.settings.master);
+            let name = config::host(&self.settings.master.settings);
             if let Some(report) = sentinel.ask(name, survey.listed) {
                 expected += usize::from(is_expected);
                 let answer = answer.clone();
@@ -204,8 +200,8 @@ impl Watch {
         let before = sentinels.len();
         for place in known {
             if !sentinels.iter().any(|it| it.is_at(place)) {
-                let settings = config::at(&self.settings.sentinels[0], &place.0, place.1);
-                let address = Address::listed(settings, &self.settings.sentinels);
+                let named = &self.settings.sentinels;
+                let address = named[0].listed(&place.0, place.1, named);
                 sentinels.push(Sentinel::new(address, &self.has_news));
             }
         }

@@ -176,10 +176,9 @@ impl Sentinel {
             Ok(())
         };
         let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
-        let password = self.address.settings.redis_settings().password();
-        connecting
-            .await
-            .map_err(|error| with_password_hint(not_connected_to_sentinel(error), password))
+        connecting.await.map_err(|error| {
+            with_password_hint(not_connected_to_sentinel(error), self.address.last_password())
+        })
     }
 
     async fn report(
