@@ -33,6 +33,7 @@ mod etcd;
 mod failovers;
 mod faults;
 mod fitting;
+mod giving_up;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod obstacles;
