@@ -132,6 +132,9 @@ impl RemoteLock {
     /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
     /// passed already, makes one attempt.
     ///
+    /// The time to connect counts. So with a short deadline or a silent server, `Ok(None)` does not
+    /// prove that the lock is taken. [`try_lock`](Self::try_lock) waits for the server's answer.
+    ///
     /// ```
     /// use lockset::{Deadline, Locks};
     /// use std::time::Duration;

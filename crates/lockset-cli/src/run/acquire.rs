@@ -4,7 +4,7 @@ use std::fs;
 use std::future::pending;
 use std::io::Read;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use lockset::{Deadline, Error, ErrorKind, FileGuard, FileLock, RemoteLease, RemoteLock};
 use serde_json::{Value, json};
@@ -96,11 +96,15 @@ impl Wrapper<'_> {
                 if self.job.is_verbose() {
                     self.announce(deadline).await;
                 }
-                self.request(share, deadline).await
+                match self.request(share, deadline).await? {
+                    // The time may have passed before the server was even asked.
+                    None if matches!(self.lock, AnyLock::Lease(_)) => self.last_try(share).await,
+                    granted => Ok(granted),
+                }
             };
             tokio::select! {
                 biased;
-                granted = self.unless_silent(deadline, request) => granted,
+                granted = request => granted,
                 error = self.waits_for_itself(share) => Err(error),
                 () = needless => Ok(None),
             }
@@ -109,6 +113,13 @@ impl Wrapper<'_> {
             Ok(granted) => Ok(granted?.map_or(Waited::Busy, Waited::Granted)),
             Err(signal) => Ok(Waited::Interrupted(signal)),
         }
+    }
+
+    /// Tries the lock after a wait has expired, so that only the server can call it busy.
+    async fn last_try(&self, share: Share) -> Result<Option<Held>, Error> {
+        let tried = self.request(share, Deadline::after(Duration::ZERO));
+        // The try follows the withdrawal of the wait, and either may need a new connection.
+        within(SILENCE * 2, tried).await.unwrap_or_else(|| Err(self.silence()))
     }
 
     /// Reports the holders of the lock, if it has any. Leaves half of the time to the request.

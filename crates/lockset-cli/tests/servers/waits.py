@@ -205,6 +205,20 @@ def rejected_certificate_is_not_awaited(b):
             assert b"--wait-for-server" not in done.stderr, done
 
 
+@case()
+def short_wait_skips_only_a_busy_lock(b):
+    assert b.is_free()
+    far, _ = b.behind_a_wire(lambda _: time.sleep(0.01))
+    options = ["-w", "0.01", "--skip-ok", far, "echo", "ran"]
+    holder = b.hold()
+    done = b.call([LOCKSET, "run", *options])
+    equal((done.returncode, done.stdout, done.stderr), (0, b"", b""))
+    equal(end(holder), 0)
+    for verb in ["run"], ["once", "--every", "1d"]:
+        done = b.call([LOCKSET, *verb, *options])
+        equal((done.returncode, done.stdout), (0, b"ran\n"))
+
+
 @case(HAS_SERVER)
 def silent_server_holds_up_no_deadline_and_no_signal(b):
     url, ports = behind_closed_ports(b)
