@@ -426,6 +426,15 @@ def prompt_that_cannot_wait_for_the_terminal_works_in_a_script(b):
 
 
 @case(like_flock=True)
+def prompt_that_cannot_wait_for_the_terminal_works_between_two_files(b):
+    words = shlex.join(b.words([], ["openssl", "enc", "-aes-128-cbc", "-pbkdf2"]))
+    terminal = Terminal(b)
+    terminal.type(f"{words} </dev/null >out; echo code-$?\n", "password")
+    terminal.type("secret\n", "Verifying|bad password")
+    equal(terminal.type("secret\n", r"code-(\d+)\s")[1], "0")
+
+
+@case(like_flock=True)
 def prompt_works_after_bg_and_fg(b):
     os.mkfifo(b.dir / "go")
     command = ["sh", "-c", "echo pid-$$.; read go <go; read word; echo got-$word"]

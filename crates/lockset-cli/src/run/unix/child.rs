@@ -245,7 +245,8 @@ impl<'a> Child<'a> {
             let advice = if is_cut_short {
                 "--kill-after limits this wait"
             } else if is_leader {
-                "ending the rest of the job, so that a standby can take over"
+                "ending the rest of the job, so that a standby can take over; keep the service in \
+                 the foreground"
             } else {
                 "with -o, the lock is released when the command ends"
             };
