@@ -4,7 +4,8 @@
 //! [`sqlx::Transaction`] implements [`TransactionLocks`](crate::transaction::TransactionLocks). It
 //! takes the same locks as a transaction of `tokio-postgres` or `mysql_async`, and reports the same
 //! kinds of errors. So programs that use different clients exclude each other. In PostgreSQL, the
-//! lock of a name also excludes the leases of that name. MySQL can lock only rows in a transaction.
+//! lock of a name also excludes the leases of that name, except with `leases=rows`. MySQL can lock
+//! only rows in a transaction.
 //!
 //! ```
 //! # #[cfg(feature = "sqlx-postgres")]

@@ -79,7 +79,7 @@ pub trait TransactionLocks: Send {
     type Value<'v>: Send + Sync;
 
     /// Waits for the lock of a name. Lockset's leases in the same database use the same lock, so
-    /// this method also waits for a lease of that name.
+    /// this method also waits for a lease of that name, except with `leases=rows`.
     ///
     /// # Errors
     ///
