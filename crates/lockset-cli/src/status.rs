@@ -1,5 +1,6 @@
 //! `lockset status` shows who holds a lock, and who waits for it.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -91,31 +92,32 @@ pub(crate) fn status(options: &Status) -> Result<u8, Error> {
     }
 }
 
-/// Names the servers of a quorum that cannot vote, unless `were_up` already has their states.
-fn report_servers(lock: &RemoteLock, were_up: &mut Vec<bool>) {
+/// Names the servers of a quorum that do not vote. `told` has what was said about each server since
+/// it last worked.
+fn report_servers(lock: &RemoteLock, told: &mut Vec<HashSet<String>>) {
     let Ok(servers) = lock.locks().check_servers(lock.name()) else { return };
-    let are_up: Vec<_> = servers.iter().map(Result::is_ok).collect();
-    were_up.resize(servers.len(), true);
-    if are_up == *were_up {
-        return;
-    }
-    *were_up = are_up;
     let all = servers.len();
-    let errors: Vec<_> = servers.into_iter().filter_map(Result::err).collect();
-    if errors.is_empty() {
-        tell(&format!("all {all} servers work again"));
-    }
-    for error in &errors {
-        tell(&format!("only {} of {all} servers work: {error}", all - errors.len()));
+    told.resize(all, HashSet::new());
+    for (number, (server, told)) in (1..).zip(servers.into_iter().zip(told)) {
+        match server {
+            Err(error) if told.insert(error.to_string()) => {
+                tell(&format!("server {number} of {all}: {error}"));
+            }
+            Ok(()) if !told.is_empty() => {
+                told.clear();
+                tell(&format!("server {number} of {all} works again"));
+            }
+            _ => {}
+        }
     }
 }
 
 /// Reports each change of the servers from another thread, so that one that hangs delays no poll.
 fn watch_servers(lock: RemoteLock) -> Result<(), Error> {
     let watch = move || {
-        let mut were_up = Vec::new();
+        let mut told = Vec::new();
         loop {
-            report_servers(&lock, &mut were_up);
+            report_servers(&lock, &mut told);
             thread::sleep(PAUSE * 4);
         }
     };

@@ -97,8 +97,11 @@ impl Wrapper<'_> {
                     self.announce(deadline).await;
                 }
                 match self.request(share, deadline).await? {
-                    // The time may have passed before the server was even asked.
-                    None if matches!(self.lock, AnyLock::Lease(_)) => self.last_try(share).await,
+                    // The time may have passed before the server was even asked. A try waits for
+                    // its answer.
+                    None if matches!(self.lock, AnyLock::Lease(_)) => {
+                        self.request(share, Deadline::after(Duration::ZERO)).await
+                    }
                     granted => Ok(granted),
                 }
             };
@@ -113,13 +116,6 @@ impl Wrapper<'_> {
             Ok(granted) => Ok(granted?.map_or(Waited::Busy, Waited::Granted)),
             Err(signal) => Ok(Waited::Interrupted(signal)),
         }
-    }
-
-    /// Tries the lock after a wait has expired, so that only the server can call it busy.
-    async fn last_try(&self, share: Share) -> Result<Option<Held>, Error> {
-        let tried = self.request(share, Deadline::after(Duration::ZERO));
-        // The try follows the withdrawal of the wait, and either may need a new connection.
-        within(SILENCE * 2, tried).await.unwrap_or_else(|| Err(self.silence()))
     }
 
     /// Reports the holders of the lock, if it has any. Leaves half of the time to the request.

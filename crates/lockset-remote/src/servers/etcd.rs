@@ -281,8 +281,8 @@ impl Etcd {
         Self::of(Config { prefix: prefix::of_keys(prefix)?, ..self.config().clone() })
     }
 
-    /// Reads the password of the URL's user from a file, now and for each new connection. It replaces a
-    /// password in the URL. Line ends after the password do not count.
+    /// Reads the password of the URL's user from a file, now and for each new connection. It
+    /// replaces a password in the URL. Line ends after the password do not count.
     ///
     /// # Errors
     ///

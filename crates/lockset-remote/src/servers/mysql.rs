@@ -255,9 +255,9 @@ impl Mysql {
     /// This call reads the files, and so does each new connection. If a file is unusable by then, its
     /// last value stays.
     ///
-    /// As in MySQL's own clients, certificates turn TLS on if the URL has
-    /// no `ssl-mode` or only `PREFERRED`. Root certificates then mean `VERIFY_CA`. A client
-    /// certificate alone means `REQUIRED`, which trusts any server.
+    /// As in MySQL's own clients, certificates turn TLS on if the URL has no `ssl-mode` or only
+    /// `PREFERRED`. Root certificates then mean `VERIFY_CA`. A client certificate alone means
+    /// `REQUIRED`, which trusts any server.
     ///
     /// # Errors
     ///

@@ -75,10 +75,10 @@ impl Redis {
     /// | `sslcert=FILE`, or `ssl_certfile`, `cert` | the client's certificate |
     /// | `sslkey=FILE`, or `ssl_keyfile`, `key` | its key, unless the certificate's file has it |
     ///
-    /// This call reads the files, and so does each new connection. If a file is unusable by then, its
-    /// last value stays. Parameters with which other clients tune their
-    /// timeouts, pools, retries and the like are ignored. Any other parameter is refused, because
-    /// it may change which lock is meant.
+    /// This call reads the files, and so does each new connection. If a file is unusable by then,
+    /// its last value stays. Parameters with which other clients tune their timeouts, pools,
+    /// retries and the like are ignored. Any other parameter is refused, because it may change
+    /// which lock is meant.
     ///
     /// # Errors
     ///

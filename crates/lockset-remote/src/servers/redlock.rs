@@ -106,9 +106,9 @@ use quorum::{Quorum, Verdict};
 /// within those 2 s. If the fences of the votes differ, for example after a failure, a
 /// second round of messages raises the lower fences.
 ///
-/// After three failed calls in a row, a node gets only ten calls a second, until it answers one. That
-/// applies only while a majority answers. The features `tracing` and `metrics` report a node that
-/// stops voting.
+/// After three failed calls in a row, a node gets only ten new calls a second, until it answers
+/// one. That applies only while a majority answers. The features `tracing` and `metrics` report a
+/// node that stops voting.
 ///
 /// # Waiting
 ///

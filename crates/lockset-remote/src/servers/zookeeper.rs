@@ -247,8 +247,8 @@ impl ZooKeeper {
     /// This call reads the files, and so does each new connection. If a file is unusable by then, its
     /// last value stays.
     ///
-    /// Any other parameter is refused, also `prefix`: the path does that
-    /// job. See also [Beside version 0.1.0](self#beside-version-010).
+    /// Any other parameter is refused, also `prefix`: the path does that job. See also [Beside
+    /// version 0.1.0](self#beside-version-010).
     ///
     /// # Errors
     ///
@@ -261,8 +261,8 @@ impl ZooKeeper {
         Self::at(config::parse(url)?)
     }
 
-    /// Reads the password of the URL's user from a file, now and for each new connection. It replaces a
-    /// password in the URL. Line ends after the password do not count.
+    /// Reads the password of the URL's user from a file, now and for each new connection. It
+    /// replaces a password in the URL. Line ends after the password do not count.
     ///
     /// # Errors
     ///

@@ -22,6 +22,7 @@ fn beside_a_master_of_a_quorum() {
 
 #[cfg(feature = "redis")]
 #[test]
+#[ignore = "slow: cargo xtask prove"]
 fn beside_a_node_of_a_cluster() {
     let cluster = warm::<testbed::RedisCluster>();
     for node in 0..3 {

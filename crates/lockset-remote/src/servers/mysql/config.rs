@@ -39,8 +39,8 @@ pub(super) struct Config {
     pub(super) replicas: Replicas,
     pub(super) tables: Tables,
     pub(super) password: Option<Password>,
-    /// [`secured`](Self::secured) makes `ssl` of it.
     pub(super) tls: Tls,
+    /// The client's form of `tls`.
     pub(super) ssl: Secured<Option<SslOpts>>,
     /// `HOST:PORT,HOST:PORT`.
     pub(super) addresses: String,
@@ -58,7 +58,8 @@ impl Config {
         }
     }
 
-    /// Applies the settings for TLS to all hosts.
+    /// Applies a change of `tls`.
+    #[cfg(feature = "mysql-tls")]
     pub(super) fn secured(self) -> Result<Self, Error> {
         Ok(Self { ssl: self.tls.secure(&self.hosts[0])?, ..self })
     }

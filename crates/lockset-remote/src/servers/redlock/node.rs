@@ -141,9 +141,10 @@ impl Node {
         }
     }
 
-    async fn release_pending(self: &Arc<Self>) {
+    async fn release_pending(&self) {
         while let Some(request) = self.next_pending() {
-            let freed = self.ask(&request, |store, request| store.release(request)).await;
+            // Not by `call`: a release that is always refused would keep a healthy node at rest.
+            let freed = limited(until(&request), self.store.release(&request)).await;
             if freed.is_ok() {
                 self.pending.lock().list.pop_front_if(|release| release.request.id == request.id);
             } else {

@@ -298,7 +298,10 @@ impl Quorum {
         let mut left = None;
         while let Some((node, answer)) = enrolling.next().await {
             match &answer {
-                Ok(Enrolled::In(_)) => self.nodes[node].record_vote(Some(&restarted())),
+                Ok(Enrolled::In(_)) => {
+                    let why = StoreError::not_now("it is rejoining the quorum after a restart");
+                    self.nodes[node].record_vote(Some(&why));
+                }
                 answer => self.nodes[node].record_vote(answer.as_ref().err()),
             }
             left = left.max(match answer {
@@ -338,13 +341,6 @@ pub(super) fn rejoining(left: Option<Duration>) -> StoreError {
     StoreError::not_now(format!(
         "no majority: servers are rejoining the quorum after a restart, and vote again {when}"
     ))
-}
-
-/// Returns the error for one node that is not a member of its quorum.
-pub(super) fn restarted() -> StoreError {
-    StoreError::not_now(
-        "it is new or has restarted; requests let it join the quorum after the longest TTL",
-    )
 }
 
 /// A bid in progress. Its ballot is stored here while no call uses the ballot.

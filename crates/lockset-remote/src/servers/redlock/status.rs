@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Error, Fence, Name};
+use lockset_api::{Error, ErrorKind, Fence, Name};
 
 use super::READ_TIME_LIMIT;
 use super::node::Round;
-use super::quorum::{Quorum, restarted};
+use super::quorum::Quorum;
 use crate::clock::{limited, now};
 use crate::store::{Memory, Party, Status, StoreError};
 use crate::{RequestId, holder};
@@ -61,13 +61,14 @@ pub(super) async fn check_nodes(quorum: &Quorum, name: &Name) -> Vec<Result<(), 
     }
     let is_new = !answers.values().any(|answer| matches!(answer, Ok(Some(Some(_)))));
     let verdict = |(node, answer): (usize, Result<Option<Option<Memory>>, _>)| {
-        let error = match answer {
-            Ok(Some(None)) if !is_new => restarted(),
-            Ok(Some(Some(memory))) if memory.is_outdated => restarted(),
-            Ok(_) => return Ok(()),
-            Err(error) => error,
-        };
-        Err(error.explain(&*quorum.nodes[node].store, "vote"))
+        let store = &*quorum.nodes[node].store;
+        let memory = answer.map_err(|error: StoreError| error.explain(store, "vote"))?;
+        if memory.is_none_or(|memory| memory.map_or(is_new, |it| !it.is_outdated)) {
+            return Ok(());
+        }
+        let why =
+            "has not rejoined since its restart; it does so at a request, after a waiting time";
+        Err(Error::new(ErrorKind::Unavailable, format!("{} {why}", store.label())))
     };
     answers.into_iter().map(verdict).collect()
 }

@@ -9,12 +9,12 @@ use crate::server::{HOUR, LONG, job, release};
 
 #[test]
 fn failing_masters_are_not_dialled_for_each_call() {
-    let masters = Masters::enrolled(HOUR).behind([Default::default(); 5]);
+    let masters = Masters::enrolled(HOUR);
     let lock = job(&masters.url().replacen("://", "://app:hunter2@", 1), LONG);
     let began = Instant::now();
     (0..200).for_each(|_| release(lock.lock().unwrap()));
     let logins = masters.wires[0].traffic().len() as u128;
-    assert!(logins <= 100 + began.elapsed().as_millis() / 100, "{logins} in {:?}", began.elapsed());
+    assert!(logins <= 100 + began.elapsed().as_millis() / 50, "{logins} in {:?}", began.elapsed());
 
     masters.server(0).add_user("app", "hunter2", &["~*", "&*", "+@all"]).unwrap();
     let lease = lock.lock().unwrap();
@@ -41,7 +41,7 @@ fn each_change_of_a_master_is_reported_once() {
     use crate::common::notes::Notes;
 
     lockset_conformance::alone("redlock::health::each_change_of_a_master_is_reported_once", || {
-        let masters = Masters::enrolled(HOUR).behind([Default::default(); 5]);
+        let masters = Masters::enrolled(HOUR);
         let notes = Notes::default();
         tracing::subscriber::set_global_default(notes.clone()).unwrap();
         assert!(metrics::set_global_recorder(notes.clone()).is_ok());
