@@ -292,7 +292,6 @@ impl PostgresTls {
 /// dropped or this process ends.
 #[derive(Debug)]
 pub struct PgBouncer {
-    #[expect(dead_code, reason = "the pooler ends with it")]
     process: Supervised,
     addr: SocketAddr,
 }
@@ -343,6 +342,12 @@ impl PgBouncer {
             process.wait_ready(|| ask(addr, "SHOW data_directory").is_ok_and(is_ours))?;
             Ok(Self { process, addr })
         })
+    }
+
+    /// Returns the pooler's directory, which has its log.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        self.process.dir()
     }
 
     /// Returns the address of the pooler.

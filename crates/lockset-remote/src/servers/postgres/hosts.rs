@@ -12,8 +12,8 @@ use tokio_postgres::{Client, Config};
 use super::config::{self, Settings};
 use super::error::{NO_SESSION, ReadOnly};
 use super::password::Passwords;
-use super::server_checks::{FIRST_ANSWER, Facts};
-use super::transport::{Link, Task, Transport, number, send};
+use super::server_checks::{FACTS, FIRST_ANSWER, Facts};
+use super::transport::{Link, Task, Transport, number, one};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::credentials::Secured;
@@ -170,12 +170,7 @@ impl Hosts {
 
     async fn dial(&self, host: usize) -> Result<Primary, StoreError> {
         let link = self.connect(host).await?;
-        let asked = async {
-            let facts = send(Facts::ask(&link.client));
-            let lineage = send(Lineage::ask(&link.client));
-            Ok::<_, StoreError>((facts.await?, lineage.await?))
-        };
-        let answered = timeout(FIRST_ANSWER, asked).await;
+        let answered = timeout(FIRST_ANSWER, examine(&link.client)).await;
         let (facts, lineage) = answered.map_err(|_| StoreError::not_now(NO_SESSION))??;
         if facts.is_standby || facts.is_read_only {
             return Err(StoreError::not_now(ReadOnly));
@@ -293,16 +288,37 @@ impl Hosts {
     }
 }
 
+const SYSTEM: &str = "SELECT system_identifier FROM pg_control_system()";
+
+/// The control file has the new timeline only after the next checkpoint.
+const TIMELINE: &str =
+    "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint
+    WHERE NOT pg_is_in_recovery()";
+
+/// Asks a new connection about its server. A pooler may allow no transaction, and without one,
+/// statements must not be sent together: see `sessions/pipeline.rs`.
+async fn examine(client: &Client) -> Result<(Facts, Lineage), StoreError> {
+    let all = format!("{FACTS}, ({SYSTEM}) AS system, ({TIMELINE}) AS timeline");
+    match one(client.query_typed(&all, &[]).await) {
+        Ok(row) => {
+            let [system, timeline] = ["system", "timeline"].map(|it| row.try_get(it).ok());
+            Ok((Facts::read(&row)?, Lineage { system, timeline }))
+        }
+        // Managed servers lack some of these functions, or forbid them.
+        Err(error) if error.is_refusal() => {
+            let facts = Facts::read(&one(client.query_typed(FACTS, &[]).await)?)?;
+            Ok((facts, Lineage::ask(client).await?))
+        }
+        Err(error) => Err(error),
+    }
+}
+
 impl Lineage {
     async fn ask(client: &Client) -> Result<Self, StoreError> {
-        const SYSTEM: &str = "SELECT system_identifier FROM pg_control_system()";
-        // The control file has the new timeline only after the next checkpoint.
-        const TIMELINE: &str =
-            "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint
-            WHERE NOT pg_is_in_recovery()";
-        let system = send(number(client, SYSTEM));
-        let timeline = send(number(client, TIMELINE));
-        Ok(Self { system: system.await?, timeline: timeline.await? })
+        Ok(Self {
+            system: number(client, SYSTEM).await?,
+            timeline: number(client, TIMELINE).await?,
+        })
     }
 
     fn succeeds(self, other: Self) -> bool {

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use tokio_postgres::{Client, Row};
+use tokio_postgres::Row;
 
-use super::transport::one;
 use crate::store::StoreError;
 
 /// The time limit for the first answer in a new session. It is shorter than an attempt's time
@@ -24,10 +23,10 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    pub(super) async fn ask(client: &Client) -> Result<Self, StoreError> {
-        let row = one(client.query_typed(FACTS, &[]).await)?;
-        refuse_other_servers(&row)?;
-        Self::of(&row).map_err(StoreError::refused)
+    /// Reads the answer to [`FACTS`].
+    pub(super) fn read(row: &Row) -> Result<Self, StoreError> {
+        refuse_other_servers(row)?;
+        Self::of(row).map_err(StoreError::refused)
     }
 
     fn of(row: &Row) -> Result<Self, tokio_postgres::Error> {
@@ -44,7 +43,7 @@ impl Facts {
 /// during a wait.
 const OLDEST: i32 = 140_000;
 
-const FACTS: &str = "SELECT version() AS version,
+pub(super) const FACTS: &str = "SELECT version() AS version,
         current_setting('server_version_num')::int AS number,
         pg_is_in_recovery() AS is_standby,
         pg_backend_pid() AS process,

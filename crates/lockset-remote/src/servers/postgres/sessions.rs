@@ -3,6 +3,7 @@
 mod acquire;
 mod closed;
 mod connection;
+mod pipeline;
 mod promotion;
 mod requests;
 mod reserved;

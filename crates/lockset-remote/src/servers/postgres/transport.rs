@@ -110,7 +110,8 @@ pub(super) type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Sends a statement now, so that several statements take one round trip together.
 ///
 /// The server answers in order, and an answer that is neither awaited nor dropped can hold up the
-/// later ones. Dropping an answer does not undo its statement.
+/// later ones. Dropping an answer does not undo its statement. Such statements need a transaction
+/// around them: see `sessions/pipeline.rs`.
 pub(super) fn send<'a, T: Send + 'a>(
     statement: impl Future<Output = T> + Send + 'a,
 ) -> Pending<'a, T> {

@@ -108,6 +108,15 @@ fn transaction_pooler_is_refused() {
 }
 
 #[test]
+fn server_may_forbid_the_functions_that_show_a_failover() {
+    let server = server();
+    let rights = "CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO app; \
+        REVOKE EXECUTE ON FUNCTION pg_control_system, pg_walfile_name FROM PUBLIC";
+    server.query(rights).unwrap();
+    release(job(&server.url().replace("postgres@", "app@"), LONG).lock().unwrap());
+}
+
+#[test]
 fn session_pooler_works() {
     let server = server();
     let pooler = PgBouncer::start(&server, "session").unwrap_or_else(|error| panic!("{error}"));

@@ -1,14 +1,14 @@
 //! Waiters do not harm a pooler in session mode, or the application that shares it.
 
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use lockset_api::Deadline;
-use testbed::{PgBouncer, Proxy, eventually};
+use testbed::{Direction, PgBouncer, Proxy, eventually};
 use tokio::time::timeout;
 
 use super::{Server, client, granted_and_awaited, server};
-use crate::server::{LONG, Server as _, held_and_waiting, job, release, runtime};
+use crate::server::{HOUR, LONG, Server as _, held_and_waiting, job, release, runtime};
 
 /// Two holders and the waiter have all sessions of the pool.
 #[test]
@@ -41,6 +41,26 @@ fn killed_waiter_leaves_the_pooler_no_busy_session() {
     application_is_served(&pooler);
     eventually("the waiter has left the queue", || granted_and_awaited(&server) == (1, 0));
     release(held);
+}
+
+/// The pooler would pass a late answer on to its next client. It logs one for which it has none.
+#[test]
+fn client_that_ends_at_any_moment_leaves_the_pooler_no_answer() {
+    let server = server();
+    release(job(&server.url(), LONG).lock().unwrap());
+    let pooler = PgBouncer::start(&server, "session").unwrap();
+    for bytes in (0..).step_by(60) {
+        let wire = Proxy::start(pooler.addr()).unwrap();
+        wire.cut_once_after(bytes, Direction::Replies);
+        // With this TTL, the release has the most statements.
+        drop(job(&Server::url_at(&[wire.addr()]), HOUR).lock().map(|lease| lease.release()));
+        if wire.is_cut_pending() {
+            break;
+        }
+    }
+    (0..10).for_each(|_| release(job(&pooler.url(), HOUR).lock().unwrap()));
+    let log = fs::read_to_string(pooler.dir().join("log")).unwrap();
+    assert_eq!(log.matches("when not linked").count(), 0);
 }
 
 /// Some waiters give up at the moment of their grant, while the application waits for a session.

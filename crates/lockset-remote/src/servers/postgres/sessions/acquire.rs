@@ -13,7 +13,7 @@ use super::promotion::held_back;
 use super::requests::State;
 use super::statements::{FORGET_TTL, RENEW, Statements};
 use super::wait::Place;
-use super::{SessionLeases, closed, reserved, status, sweep};
+use super::{SessionLeases, closed, pipeline, reserved, status, sweep};
 use crate::clock::now;
 use crate::servers::pool::{Need, Pooled, unseated};
 use crate::servers::postgres::error::{ReadOnly, failed};
@@ -81,9 +81,6 @@ enum Outcome {
 /// One statement tries to take the lock, a second one waits for it unless `time_left` is zero, and
 /// a third one computes the fence. All are sent together, so the server starts each as soon as it
 /// has answered the one before.
-///
-/// A transaction is open until the last answer. Otherwise a pooler would take the session for idle
-/// after the first one. If the client then died, the pooler would keep the waiting session.
 async fn attempt_in(
     store: &SessionLeases,
     session: Arc<Session>,
@@ -105,7 +102,7 @@ async fn attempt_in(
     let application = status::application(request);
     let ttl = request.ttl.as_millis().to_string();
     let parameters: [Parameter<'_>; 4] = [&key, &id, &application, &ttl];
-    drop(send(session.client.batch_execute("BEGIN")));
+    pipeline::begin(&session.client, request.ttl);
     let tried = send(session.client.query(&statements.attempt, &parameters));
     let waited = (!time_left.is_zero()).then(|| {
         let session = Arc::clone(&session);
@@ -118,8 +115,7 @@ async fn attempt_in(
     });
     if waited.is_some() {
         // Only a new transaction notices that the server has become read-only during the wait.
-        let next = format!("COMMIT; BEGIN; SET LOCAL idle_in_transaction_session_timeout = {ttl}");
-        drop(send(session.client.batch_execute(&next)));
+        pipeline::separate(&session.client, request.ttl);
     }
     let counted = count(&session, statements, request, key);
     let got: Option<bool> = one(tried.await)?.try_get(0).map_err(StoreError::refused)?;
@@ -139,7 +135,9 @@ async fn attempt_in(
                 Ok(fence) => Ok(Outcome::Granted(session, fence)),
                 Err(error) => {
                     // The request is repeated until the lock can be granted, so keep the session.
-                    unlock(store, &session, request).await?;
+                    if unlock(store, &session, request).await? == Withdrawn::Freed {
+                        store.server.keep(session);
+                    }
                     Err(error)
                 }
             }
@@ -164,7 +162,7 @@ fn count(
     send(async move {
         let parameters: [Parameter<'_>; 6] = [&key, &id, &name, &who, &ttl, &age];
         let counted = send(session.client.query(&statement, &parameters));
-        let committed = send(session.client.batch_execute("COMMIT"));
+        let committed = pipeline::commit(&session.client);
         let rows = counted.await?;
         committed.await.map(|()| rows)
     })
@@ -217,12 +215,11 @@ pub(super) async fn release(
         Some(State::Holds(session)) => {
             store.requests.doubt(request.id, request.id);
             session.unwatch();
-            if request.ttl > LONG_TTL && request.mode == Mode::Exclusive {
-                forget_ttl(&session, request, store.key(&request.names[0])?);
+            let withdrawn = unlock_and_tidy(store, &session, request).await?;
+            if withdrawn == Withdrawn::Freed {
+                store.server.keep(session);
             }
-            let unlocked = send(unlock(store, &session, request));
-            sweep::after_release(&store.server, &session);
-            unlocked.await?
+            withdrawn
         }
         // This is tried only once, and briefly, so that a server that is gone delays no exit.
         Some(State::InDoubt(known_as, _)) => {
@@ -235,7 +232,34 @@ pub(super) async fn release(
     Ok(withdrawn)
 }
 
-/// Releases the lock that `session` holds, and keeps the session for the next request.
+/// Like [`unlock`]. In the same round trip, forgets a long TTL, and sweeps if that is due.
+async fn unlock_and_tidy(
+    store: &SessionLeases,
+    session: &Arc<Session>,
+    request: &Request,
+) -> Result<Withdrawn, StoreError> {
+    let forgets = request.ttl > LONG_TTL && request.mode == Mode::Exclusive;
+    let sweeps = session.rights.may_delete && store.server.sweeper.take_turn();
+    if !forgets && !sweeps {
+        return unlock(store, session, request).await;
+    }
+    let key = store.key(&request.names[0])?;
+    pipeline::begin(&session.client, request.ttl);
+    if forgets {
+        forget_ttl(session, request, key);
+        pipeline::separate(&session.client, request.ttl);
+    }
+    let unlocked = send(unlock(store, session, request));
+    if sweeps {
+        pipeline::separate(&session.client, request.ttl);
+        sweep::and_commit(&store.server, session);
+    } else {
+        drop(pipeline::commit(&session.client));
+    }
+    unlocked.await
+}
+
+/// Releases the lock that `session` holds. If it was freed, the caller can keep the session.
 async fn unlock(
     store: &SessionLeases,
     session: &Arc<Session>,
@@ -252,7 +276,6 @@ async fn unlock(
     if rows.first().and_then(|row| row.try_get(0).ok()) != Some(true) {
         return Ok(Withdrawn::NotHeld);
     }
-    store.server.keep(Arc::clone(session));
     Ok(Withdrawn::Freed)
 }
 

@@ -32,7 +32,7 @@ pub(super) const KEEP: &str = "60000";
 /// `KEEP`, so that the server does not end the session just before its next use.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 
-const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The time limit for a second connection to end a session, or to query the state of a wait.
 pub(super) const SIDE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -12,7 +12,7 @@ use crate::servers::postgres::hosts::Primary;
 use crate::servers::postgres::server_checks::FIRST_ANSWER;
 use crate::servers::postgres::slots::ONE_AT_A_TIME;
 use crate::servers::postgres::tables::Tables;
-use crate::servers::postgres::transport::{one, send};
+use crate::servers::postgres::transport::one;
 use crate::store::StoreError;
 
 /// Prepares a session, and checks that the connection keeps that session.
@@ -21,20 +21,16 @@ pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), St
     let name = RequestId::random().map_err(StoreError::refused)?.to_string();
     let texts = [&*name, KEEP];
     let tables = &server.tables;
-    let exist = format!(
-        "SELECT to_regnamespace('{}') IS NOT NULL,
-            num_nulls(to_regclass('{tables}granted'), to_regclass('{tables}reserved')) = 0",
+    let set_and_find = format!(
+        "{SETTINGS}, to_regnamespace('{}') IS NOT NULL AS schema,
+            num_nulls(to_regclass('{tables}granted'), to_regclass('{tables}reserved')) = 0 AS tables",
         tables.schema(),
     );
-    let parameters = typed(&texts);
-    let set = send(client.query_typed(SETTINGS, &parameters));
-    let found = send(client.query_typed(&exist, &[]));
-    set.await.map_err(failed)?;
-    let found = one(found.await)?;
-    let has = |index: usize| found.try_get::<_, bool>(index).map_err(StoreError::refused);
+    let found = one(client.query_typed(&set_and_find, &typed(&texts)).await)?;
+    let has = |column: &str| found.try_get::<_, bool>(column).map_err(StoreError::refused);
     detect_lost_clients(client).await?;
-    if !has(1)? {
-        create_tables(client, tables, has(0)?).await?;
+    if !has("tables")? {
+        create_tables(client, tables, has("schema")?).await?;
     }
     server.has_no_pooler.get_or_try_init(|| refuse_poolers(primary, &name, server)).await?;
     if session_name(client).await? != name {
@@ -63,7 +59,6 @@ const SETTINGS: &str = "SELECT set_config('lockset.session', $1, false),
         set_config('lockset.request', '', false),
         set_config('application_name', 'lockset', false),
         set_config('idle_session_timeout', $2, false),
-        set_config('idle_in_transaction_session_timeout', $2, false),
         set_config('statement_timeout', '0', false),
         CASE WHEN current_setting('transaction_timeout', true) IS NOT NULL
             THEN set_config('transaction_timeout', '0', false) END,

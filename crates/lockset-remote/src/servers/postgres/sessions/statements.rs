@@ -10,7 +10,8 @@
 
 use tokio_postgres::{Client, Error, Statement};
 
-use super::connection::KEEP;
+use super::connection::{KEEP, OPEN_TIMEOUT};
+use super::pipeline;
 use super::reserved::{FLOOR, TENTHS};
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::send;
@@ -34,13 +35,16 @@ impl Statements {
         let suffix = suffix(strength);
         let texts =
             [attempt(suffix), wait(suffix), tables.qualify(&count(strength)), unlock(suffix)];
+        pipeline::begin(client, OPEN_TIMEOUT);
         let [attempt, wait, count, unlock] = texts.each_ref().map(|sql| send(client.prepare(sql)));
-        Ok(Self {
+        let committed = pipeline::commit(client);
+        let statements = Self {
             attempt: attempt.await?,
             wait: wait.await?,
             count: count.await?,
             unlock: unlock.await?,
-        })
+        };
+        committed.await.map(|()| statements)
     }
 }
 
@@ -65,7 +69,7 @@ const LONGEST_WAIT: &str = "600000";
 
 /// Takes the lock if it is free, and returns whether it did. Returns NULL if the server is
 /// read-only, and no row if the session holds a lock already. In any case, the session has the
-/// request's name and TTL until the attempt's transaction ends.
+/// request's name until the attempt's transaction ends.
 ///
 /// Parameters: `$1` key, `$2` request, `$3` application name, `$4` TTL.
 fn attempt(suffix: &str) -> String {
@@ -78,8 +82,7 @@ fn attempt(suffix: &str) -> String {
         SELECT got, CASE WHEN got THEN set_config('lockset.request', $2, false)
             || set_config('application_name', $3, false)
             || set_config('idle_session_timeout', $4, false)
-            ELSE set_config('application_name', $3, true) END,
-            set_config('idle_in_transaction_session_timeout', $4, true)
+            ELSE set_config('application_name', $3, true) END
         FROM locked"
     )
 }

@@ -8,6 +8,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use super::connection::{SIDE_TIMEOUT, Server, Session};
+use super::pipeline;
 use super::reserved::{CLOCK, FLOOR, LAST_SPECIAL, TENTHS, value};
 use crate::mutex::Mutex;
 use crate::process::spawn_unfinished;
@@ -52,11 +53,21 @@ impl Sweeper {
         let mut counts = self.0.lock();
         counts.until_sweep = counts.until_sweep.saturating_sub(1);
     }
+
+    /// Returns whether a sweep is due. The caller then has to make it.
+    pub(super) fn take_turn(&self) -> bool {
+        let mut counts = self.0.lock();
+        let is_due = counts.until_sweep == 0;
+        if is_due {
+            counts.until_sweep = EVERY;
+        }
+        is_due
+    }
 }
 
 /// What a session's user may do with the tables.
 pub(super) struct Rights {
-    may_delete: bool,
+    pub(super) may_delete: bool,
     may_vacuum: bool,
 }
 
@@ -71,20 +82,18 @@ impl Rights {
     }
 }
 
-/// Sweeps if that is due. `session` has just sent a release, so the sweep takes no round trip of its
-/// own, and runs even if the process ends right after the release.
-pub(super) fn after_release(server: &Arc<Server>, session: &Arc<Session>) {
-    let mut counts = server.sweeper.0.lock();
-    if counts.until_sweep > 0 || !session.rights.may_delete {
-        return;
-    }
-    counts.until_sweep = EVERY;
-    drop(counts);
+/// Sweeps, and ends the pipeline of a release. So the sweep takes no round trip of its own.
+pub(super) fn and_commit(server: &Arc<Server>, session: &Arc<Session>) {
     let swept = sweep(Arc::clone(session));
-    let server = Arc::downgrade(server);
-    // An exit waits for the answer, which a pooler could otherwise pass to its next client.
+    let session = Arc::clone(session);
+    let committed =
+        send(async move { timeout(SIDE_TIMEOUT, pipeline::commit(&session.client)).await });
+    // Neither an exit nor the store's drop may close the connection before the commit.
+    let server = Arc::clone(server);
     spawn_unfinished(async move {
         let count = swept.await;
+        drop(committed.await);
+        let server = Arc::downgrade(&server);
         tokio::spawn(async move { go_on(&server, count?).await });
     });
 }
