@@ -16,6 +16,10 @@ use super::{Run, Wrapper, leftovers};
 use crate::lock::{AnyLock, refuse};
 use crate::state::{State, roughly, seconds};
 
+/// The time limit of the try after an expired wait. It is that of any try, but includes the
+/// withdrawal of the wait.
+const LAST_TRY: Duration = Duration::from_secs(5);
+
 /// How much of a lock the wrapper asks for.
 #[derive(Clone, Copy)]
 pub(super) enum Share {
@@ -100,7 +104,8 @@ impl Wrapper<'_> {
                     // The time may have passed before the server was even asked. A try waits for
                     // its answer.
                     None if matches!(self.lock, AnyLock::Lease(_)) => {
-                        self.request(share, Deadline::after(Duration::ZERO)).await
+                        let tried = self.request(share, Deadline::after(Duration::ZERO));
+                        within(LAST_TRY, tried).await.unwrap_or_else(|| Err(self.silence()))
                     }
                     granted => Ok(granted),
                 }

@@ -59,6 +59,12 @@ impl Wrapper<'_> {
         answer.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Other, "cannot start a thread")))
     }
 
+    /// Returns the error for a server that has not answered in time.
+    pub(super) fn silence(&self) -> Error {
+        Error::new(ErrorKind::Unavailable, "the server does not answer")
+            .with_lock(self.lock.label())
+    }
+
     async fn until_it_answers(&self, deadline: Deadline) -> Result<(), Error> {
         let mut is_first = true;
         loop {
@@ -83,8 +89,7 @@ impl Wrapper<'_> {
         match state {
             Some(Err(error)) if self.is_outage(&error) => Err(error),
             Some(_) => Ok(()),
-            None => Err(Error::new(ErrorKind::Unavailable, "the server does not answer")
-                .with_lock(self.lock.label())),
+            None => Err(self.silence()),
         }
     }
 }
