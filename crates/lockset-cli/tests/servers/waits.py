@@ -231,7 +231,7 @@ def silent_server_holds_up_no_deadline_and_no_signal(b):
     equal(waiter.wait(PATIENCE), 128 + SIGTERM)
     equal(b.call([LOCKSET, "run", "-v", "-w", "1", url, "true"]).returncode, 69)
     # An exchange times out after five seconds, and only the last try waits for that.
-    assert time.monotonic() - began < 10
+    assert time.monotonic() - began < 8
     connection[0].close()
 
 
