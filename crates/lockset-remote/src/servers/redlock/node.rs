@@ -103,7 +103,8 @@ impl Node {
 
     /// Asks whether the node is a member of the quorum.
     pub(super) async fn is_member(&self) -> Result<bool, StoreError> {
-        match self.call(now() + READ_TIME_LIMIT, |store| store.recall()).await {
+        // Not by `call`: a healthy node may always refuse this.
+        match limited(now() + READ_TIME_LIMIT, self.store.recall()).await {
             Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
             // A node that cannot lose its data has no membership. Any other refusal comes again.
             Err(error) if error.is_refusal() => Ok(true),
