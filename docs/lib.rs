@@ -97,10 +97,6 @@ mod the_trait_family {}
 mod the_mutex_to_use {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/coming-from.md")]
-mod coming_from {}
-
-#[cfg(doctest)]
 #[doc = include_str!("src/the-semaphore-ladder.md")]
 mod the_semaphore_ladder {}
 
@@ -121,16 +117,8 @@ mod testing {}
 mod lock_order {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/file-locks.md")]
-mod file_locks {}
-
-#[cfg(doctest)]
 #[doc = include_str!("src/a-lock-you-can-lose.md")]
 mod a_lock_you_can_lose {}
-
-#[cfg(doctest)]
-#[doc = include_str!("src/fencing.md")]
-mod fencing {}
 
 #[cfg(doctest)]
 #[doc = include_str!("src/redlock.md")]

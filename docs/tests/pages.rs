@@ -32,6 +32,17 @@ fn evidence() -> Vec<(String, String)> {
     pages_in(&workspace(), "crates/dev/evidence/")
 }
 
+/// Returns the README of the workspace, and those of the published crates.
+fn readmes() -> Vec<(String, String)> {
+    let mut names = vec!["README.md".to_owned()];
+    for entry in fs::read_dir(workspace().join("crates")).expect("a folder of crates") {
+        let folder = entry.expect("a readable folder").file_name();
+        names.push(format!("crates/{}/README.md", folder.display()));
+    }
+    names.retain(|name| workspace().join(name).exists());
+    names.into_iter().map(|name| (name.clone(), read(&workspace().join(name)))).collect()
+}
+
 fn pages_in(base: &Path, folder: &str) -> Vec<(String, String)> {
     let mut pages = Vec::new();
     let entries = fs::read_dir(base.join(folder)).expect("a folder of pages");
@@ -87,6 +98,26 @@ fn no_snippet_is_ignored() {
     }
 }
 
+/// rustdoc and mdBook hide a line that begins with `# `. A code host shows it, and a reader who
+/// pastes the snippet gets a syntax error.
+#[test]
+fn no_snippet_has_a_hidden_line() {
+    let mut hidden = Vec::new();
+    for (name, page) in [pages(), readmes()].concat() {
+        let mut language = None;
+        for (number, line) in (1..).zip(page.lines().map(str::trim)) {
+            if let Some(label) = line.strip_prefix("```") {
+                language = if language.is_none() { label.split(',').next() } else { None };
+            }
+            let is_rust = matches!(language, Some("" | "rust" | "rs"));
+            if is_rust && (line == "#" || line.starts_with("# ")) {
+                hidden.push(format!("{name}:{number}"));
+            }
+        }
+    }
+    assert!(hidden.is_empty(), "show these lines, or quote from tests/guides.rs: {hidden:#?}");
+}
+
 #[test]
 fn every_quote_is_in_the_code() {
     let mut quotes = 0;
@@ -100,7 +131,9 @@ fn every_quote_is_in_the_code() {
                 .expect("the block has a language that is only for quotes");
             let (quote, _) = rest.split_once("```").expect("the block ends");
             let code = read(&workspace().join(file));
-            assert!(code.contains(quote), "{name} has a quote that is not in {file}:\n{quote}");
+            // A quote from an inline module leaves out the module's indentation.
+            let is_there = code.contains(quote) || code.replace("\n    ", "\n").contains(quote);
+            assert!(is_there, "{name} has a quote that is not in {file}:\n{quote}");
             quotes += 1;
         }
         let blocks = languages(&page).into_iter().filter(|language| is_quote(language)).count();
