@@ -96,11 +96,14 @@ impl Wrapper<'_> {
             if deadline.has_passed() {
                 return self.request(share, deadline).await;
             }
-            let request = async {
+            let wait = async {
                 if self.job.is_verbose() {
                     self.announce(deadline).await;
                 }
-                match self.request(share, deadline).await? {
+                self.request(share, deadline).await
+            };
+            let request = async {
+                match self.unless_silent(deadline, wait).await? {
                     // The time may have passed before the server was even asked. A try waits for
                     // its answer.
                     None if matches!(self.lock, AnyLock::Lease(_)) => {

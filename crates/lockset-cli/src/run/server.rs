@@ -1,5 +1,6 @@
 //! How the wrapper deals with a server that is not there yet, or does not answer.
 
+use std::pin::pin;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,8 @@ use crate::state::State;
 pub(super) const SILENCE: Duration = Duration::from_secs(2);
 /// The pause between two attempts to reach a server.
 const PAUSE: Duration = Duration::from_millis(250);
+/// Most requests are granted within this time, and then need no check of their server.
+const HEAD_START: Duration = Duration::from_millis(100);
 
 impl Wrapper<'_> {
     /// With `--wait-for-server`, returns when the server answers. A refusal, as of a password, is an
@@ -57,6 +60,36 @@ impl Wrapper<'_> {
         // If the thread cannot start, `reply` is dropped, which ends the wait.
         drop(thread::Builder::new().spawn(move || drop(reply.send(question(&lock)))));
         answer.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Other, "cannot start a thread")))
+    }
+
+    /// Returns the result of `request`, which ends at `deadline`. Fails if the request has timed out
+    /// and the server does not answer, because the lock may then be free.
+    pub(super) async fn unless_silent<T>(
+        &self,
+        deadline: Deadline,
+        request: impl Future<Output = Result<Option<T>, Error>>,
+    ) -> Result<Option<T>, Error> {
+        let Some(left) = deadline.remaining().filter(|_| matches!(self.lock, AnyLock::Lease(_)))
+        else {
+            return request.await;
+        };
+        let mut request = pin!(request);
+        // The check runs during the last part of the wait, so that it does not prolong the wait.
+        let mut check = pin!(async {
+            pause(left.saturating_sub(SILENCE).max(HEAD_START.min(left))).await;
+            self.answers(Some(SILENCE)).await
+        });
+        tokio::select! {
+            biased;
+            granted = &mut request => match granted? {
+                None => check.await.map(|()| None),
+                granted => Ok(granted),
+            },
+            checked = &mut check => match request.await? {
+                None => checked.map(|()| None),
+                granted => Ok(granted),
+            },
+        }
     }
 
     /// Returns the error for a server that has not answered in time.

@@ -230,8 +230,8 @@ def silent_server_holds_up_no_deadline_and_no_signal(b):
     began = time.monotonic()
     equal(waiter.wait(PATIENCE), 128 + SIGTERM)
     equal(b.call([LOCKSET, "run", "-v", "-w", "1", url, "true"]).returncode, 69)
-    # An exchange times out after five seconds, and only the last try waits for that.
-    assert time.monotonic() - began < 8
+    # An exchange times out after five seconds, and neither call may wait for that.
+    assert time.monotonic() - began < 6
     connection[0].close()
 
 
