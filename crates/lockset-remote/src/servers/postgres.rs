@@ -159,7 +159,9 @@
 //! When a waiter gives up, `LeaseStore::release` closes the waiter's connection, and ends its session
 //! from another one. The server logs that end. The call returns once the session is gone. If the
 //! lock becomes free just before, the session holds it for that moment, and the server may show it
-//! as a holder. The store sends no cancel requests, at which some poolers crash.
+//! as a holder. The store sends no cancel requests, at which some poolers crash. If the user may
+//! not use `pg_stat_activity`, `pg_blocking_pids` or `pg_terminate_backend`, the call returns at
+//! once, and the session ends like that of a dead client.
 //!
 //! When a client dies, the server notices within 0.5 s, even while the client waits for a lock
 //! (`client_connection_check_interval`). When the client's whole machine vanishes, TCP reports that

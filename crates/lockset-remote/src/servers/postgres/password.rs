@@ -44,7 +44,10 @@ impl Passwords {
     pub(super) fn current(&self, config: &Config) -> Option<String> {
         match self {
             Self::One(password) => Some(password.current()),
-            Self::Lines(file) => password(&file.current(), config),
+            // Another program may have rewritten the file without this host's line.
+            Self::Lines(file) => {
+                password(&file.current(), config).or_else(|| self.recent(config).pop())
+            }
         }
     }
 
@@ -175,6 +178,13 @@ mod tests {
         ] {
             assert_eq!(password(file, &config).as_deref(), expected, "{file}");
         }
+    }
+
+    #[test]
+    fn password_stays_when_its_line_is_removed() {
+        let config = "postgres://me@db.example/app".parse().unwrap();
+        let file = Rotating::new("*:*:*:me:mine".to_owned(), |_| Some("*:*:*:you:yours".into()));
+        assert_eq!(Passwords::Lines(file).current(&config).as_deref(), Some("mine"));
     }
 
     /// Tries all texts of up to four of the characters that have a meaning in the file.
