@@ -160,7 +160,7 @@ impl HeldEntry {
     pub(crate) fn check_relock(&self, site: Site) {
         let Some(hold) = self.holder.remove(self.ticket) else { return };
         let lock = Arc::clone(&hold.lock);
-        // The hold returns even if the report is a panic.
+        // Records the hold again when it is dropped, even if the check panics.
         let _away = Away { holder: &self.holder, hold: Some(hold) };
         check::check(&lock, Claim::Exclusive, site, Waiter::Thread);
     }

@@ -101,7 +101,8 @@ impl Inode {
     /// Does the deferred work: starts or notifies the helper, and wakes waiters. The caller must
     /// have unlocked the state.
     pub(crate) fn run(self: &Arc<Self>, mut deferred: Deferred) {
-        // If a thread cannot start, the waiter that needs it fails. The next one may need a thread.
+        // If a thread cannot start, the first waiter gets the error. The next waiter may then ask
+        // for a thread, so this is a loop.
         while deferred.start_helper || deferred.start_scout {
             if mem::take(&mut deferred.start_helper)
                 && let Err(error) = self.start(Self::help)

@@ -248,6 +248,7 @@ pub(super) struct Acquisition {
     turn: Turn,
     runner: Runner,
     member: Option<Member>,
+    /// Delays the exit of the process until the request is answered or undone.
     unfinished: Option<Unfinished>,
 }
 
@@ -256,104 +257,106 @@ impl Acquisition {
         let Self { waiter, turn, runner, member, unfinished } = self;
         let Waiter { engine, request, config, wait_mode, began, reply, span } = waiter;
         let deadline = wait_mode.deadline();
-        let client =
-            Client { reply, deadline, began, engine: engine.clone(), request: request.clone() };
+        let requester =
+            Requester { reply, deadline, began, engine: engine.clone(), request: request.clone() };
         let contender = Contender::new(engine, request, config, wait_mode, runner, turn);
-        span.around(Task { contender, member, unfinished }.run(client))
+        span.around(serve(unfinished, member, contender, requester))
     }
-}
-
-/// One acquisition, as the driver or the caller runs it.
-struct Task {
-    contender: Contender,
-    member: Option<Member>,
-    /// Delays the exit of the process until the request is answered or undone.
-    unfinished: Option<Unfinished>,
 }
 
 /// How long a waiter pauses once its process has begun to exit. Normally the process is gone by
 /// then. If not, an exit handler may be waiting for the waiter's thread.
 const EXIT_PAUSE: Duration = Duration::from_secs(1);
 
-impl Task {
-    async fn run(mut self, mut client: Client) {
-        // A driver that is behind catches up only if it skips the callers that have gone.
-        if client.reply.sender.is_closed() {
-            return client.refuse(None);
-        }
-        let withdrawal = Arc::clone(&client.reply.withdrawal);
-        loop {
-            match self.contend(client).await {
-                Ending::Won(client, won) => return self.grant(client, &won),
-                Ending::Refused(client, error) => {
-                    if self.contender.needs_undo() {
-                        withdrawal.begin();
-                    }
-                    break client.refuse(error);
+/// Answers the caller, and undoes a request that was not granted.
+///
+/// Parameters are dropped from last to first, so `unfinished` outlasts the others.
+async fn serve(
+    mut unfinished: Option<Unfinished>,
+    member: Option<Member>,
+    mut contender: Contender,
+    mut requester: Requester,
+) {
+    // A driver that is behind catches up only if it skips the callers that have gone.
+    if requester.reply.sender.is_closed() {
+        return requester.refuse(None);
+    }
+    let withdrawal = Arc::clone(&requester.reply.withdrawal);
+    loop {
+        match contend(&mut contender, requester, unfinished.as_ref()).await {
+            Ending::Won(requester, won) => return grant(contender, member, requester, &won),
+            Ending::Refused(requester, error) => {
+                if contender.needs_undo() {
+                    withdrawal.begin();
                 }
-                Ending::GivenUp => break,
-                Ending::Exiting(unanswered) => client = unanswered,
+                break requester.refuse(error);
             }
-            // Boxed, because it is rare and would enlarge the future of every acquisition.
-            tokio::select! {
-                biased;
-                () = Box::pin(self.pause_for_exit()) => {}
-                () = client.gives_up() => break client.refuse(None),
-            }
-            if let Err(error) = self.contender.change_id() {
-                return client.refuse(Some(error));
-            }
+            Ending::GivenUp => break,
+            Ending::Exiting(unanswered) => requester = unanswered,
         }
-        self.contender.undo(withdrawal).await;
-    }
-
-    /// Runs the contender until it has a result, the caller gives up, or the process begins to exit.
-    async fn contend(&mut self, mut client: Client) -> Ending {
-        let progress = Progress::new(self.contender.request.id);
-        let mut pursuit = pin!(self.contender.pursue(&progress));
-        let ending = tokio::select! {
+        // Boxed, because it is rare and would enlarge the future of every acquisition.
+        tokio::select! {
             biased;
-            result = &mut pursuit => return match result {
-                Ok(Some(won)) => Ending::Won(client, won),
-                refusal => Ending::Refused(client, refusal.err()),
-            },
-            () = client.gives_up() => {
-                let error = progress.take_failure().or_else(|| client.obstacle(&progress));
-                client.refuse(error);
-                Ending::GivenUp
-            }
-            () = process_ends(self.unfinished.as_ref()) => Ending::Exiting(client),
-        };
-        progress.stop();
-        drop(pursuit.await);
-        ending
-    }
-
-    /// Undoes the request, lets the process exit, and returns if the process still runs later.
-    async fn pause_for_exit(&mut self) {
-        self.contender.undo(()).await;
-        self.unfinished = None;
-        sleep(EXIT_PAUSE).await;
-    }
-
-    fn grant(self, client: Client, won: &Won) {
-        let Contender { engine, request, config, .. } = self.contender;
-        let held = Held::start(engine, request, config, won.fence, won.since, won.suspended);
-        if let Some(member) = self.member {
-            held.carry(ReservedFences::new(member, won));
+            () = Box::pin(pause_for_exit(&mut contender, &mut unfinished)) => {}
+            () = requester.gives_up() => break requester.refuse(None),
         }
-        client.answer("granted", Ok(Some(RemoteLease::of(held))));
+        if let Err(error) = contender.change_id() {
+            return requester.refuse(Some(error));
+        }
     }
+    contender.undo(withdrawal).await;
+}
+
+/// Runs the contender until it has a result, the caller gives up, or the process begins to exit.
+async fn contend(
+    contender: &mut Contender,
+    mut requester: Requester,
+    unfinished: Option<&Unfinished>,
+) -> Ending {
+    let progress = Progress::new(contender.request.id);
+    let mut pursuit = pin!(contender.pursue(&progress));
+    let ending = tokio::select! {
+        biased;
+        result = &mut pursuit => return match result {
+            Ok(Some(won)) => Ending::Won(requester, won),
+            refusal => Ending::Refused(requester, refusal.err()),
+        },
+        () = requester.gives_up() => {
+            let error = progress.take_failure().or_else(|| requester.obstacle(&progress));
+            requester.refuse(error);
+            Ending::GivenUp
+        }
+        () = process_ends(unfinished) => Ending::Exiting(requester),
+    };
+    progress.stop();
+    drop(pursuit.await);
+    ending
+}
+
+/// Undoes the request, lets the process exit, and returns if the process still runs later.
+async fn pause_for_exit(contender: &mut Contender, unfinished: &mut Option<Unfinished>) {
+    contender.undo(()).await;
+    *unfinished = None;
+    sleep(EXIT_PAUSE).await;
+}
+
+fn grant(contender: Contender, member: Option<Member>, requester: Requester, won: &Won) {
+    let Contender { engine, request, config, .. } = contender;
+    let held = Held::start(engine, request, config, won.fence, won.since, won.suspended);
+    if let Some(member) = member {
+        held.carry(ReservedFences::new(member, won));
+    }
+    requester.answer("granted", Ok(Some(RemoteLease::of(held))));
 }
 
 enum Ending {
-    Won(Client, Won),
+    Won(Requester, Won),
     /// The lock is taken, or this error ends the wait.
-    Refused(Client, Option<StoreError>),
+    Refused(Requester, Option<StoreError>),
     /// The caller has gone, or has been told that its deadline has passed.
     GivenUp,
     /// The process has begun to exit. The caller has no answer yet.
-    Exiting(Client),
+    Exiting(Requester),
 }
 
 async fn process_ends(unfinished: Option<&Unfinished>) {
@@ -364,7 +367,7 @@ async fn process_ends(unfinished: Option<&Unfinished>) {
 }
 
 /// The caller of an acquisition, as its task sees it.
-struct Client {
+struct Requester {
     reply: Reply,
     deadline: Option<Instant>,
     began: Instant,
@@ -372,7 +375,7 @@ struct Client {
     request: Request,
 }
 
-impl Client {
+impl Requester {
     /// Resolves when the caller has gone or its deadline has passed. The withdrawal has begun then.
     async fn gives_up(&mut self) {
         let Some(deadline) = self.deadline else { return self.reply.sender.closed().await };

@@ -127,8 +127,13 @@ impl Release {
                 Err(error)
             }
         };
-        let entry = self.entry.filter(|_| freed.is_err());
-        let retry = freed.is_err().then(|| entry.unwrap_or_else(|| engine.order.release(request)));
+        // A failed release is retried, so it needs a place in the order until then.
+        let retry = if freed.is_err() {
+            Some(self.entry.unwrap_or_else(|| engine.order.release(request)))
+        } else {
+            drop(self.entry);
+            None
+        };
         let answer = match (lost_before, freed) {
             (Some(_), _) => Ok(term.end(End::Released)),
             (None, Ok(Withdrawn::NotHeld)) => Ok(term.end(End::Lost(Loss::Revoked))),

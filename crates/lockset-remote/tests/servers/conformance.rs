@@ -70,20 +70,6 @@ only_with! { "zookeeper":
 mod also {
     use super::*;
 
-    /// Tests each server's lock in three ways: through its async API, with deadlock detection, and
-    /// with both together.
-    macro_rules! fronts {
-        ($($name:ident: $server:ident),+) => { $(
-            mod $name {
-                use super::*;
-
-                slow!(tasks: Tasks(key::<$server>()) => lock);
-                slow!(watched: Watched::new(key::<$server>()) => lock, process, lease);
-                slow!(watched_tasks: WatchedTasks(key::<$server>()) => lock);
-            }
-        )+ };
-    }
-
     /// Clusters of three servers.
     macro_rules! clusters {
         ($($name:ident: $server:ident),+) => { $(
@@ -117,19 +103,13 @@ mod also {
 
     only_with! { "etcd":
         slow!(etcd_writer: book::<Etcd>() => lock, lease);
-        fronts!(etcd: Etcd);
         clusters!(three_etcd: EtcdCluster);
         slow!(three_etcd_hurt: Hurt::new(EtcdCluster::own()) => faults);
-    }
-
-    only_with! { "mysql":
-        fronts!(mysql: MariaDb);
     }
 
     only_with! { "postgres":
         slow!(postgres_writer: book::<Postgres>() => lock, lease);
         slow!(rows_writer: book::<Rows>() => lock, lease);
-        fronts!(postgres: Postgres, rows: Rows);
         // Without a pooler, waiters are notified.
         slow!(notified_rows: key::<Rows>() => lock, process, lease, fifo);
         slow!(notified_rows_shared: book::<Rows>() => shared, shared_lease);
@@ -140,10 +120,10 @@ mod also {
 
     only_with! { "redis":
         slow!(redis_writer: book::<Redis>() => lock, lease);
-        fronts!(redis: Redis);
-        slow!(redlock_async: Tasks(quorum()) => lock);
-        slow!(redlock_watched: Watched::new(quorum()) => lock, lease);
-        slow!(redlock_watched_async: WatchedTasks(quorum()) => lock);
+        // The wrappers for tasks and for deadlock detection know no server, so one is enough.
+        slow!(redis_tasks: Tasks(key::<Redis>()) => lock);
+        slow!(redis_watched: Watched::new(key::<Redis>()) => lock, process, lease);
+        slow!(redis_watched_tasks: WatchedTasks(key::<Redis>()) => lock);
         clusters!(three_redis: RedisCluster);
         own!(redis_client: "client+");
         #[cfg(feature = "redis-connection-manager")]
@@ -158,7 +138,6 @@ mod also {
 
     only_with! { "zookeeper":
         slow!(zookeeper_writer: book::<ZooKeeper>() => lock, lease);
-        fronts!(zookeeper: ZooKeeper);
         clusters!(three_zookeeper: ZooKeeperCluster);
     }
 }

@@ -229,7 +229,7 @@ impl Survey {
     fn add(&mut self, report: Result<Report, StoreError>) {
         match report {
             Ok(report) => self.reports.push(report),
-            // What a sentinel has said explains more than that another one cannot be reached.
+            // Keeps the earlier error, which may name a cause, such as a wrong password.
             Err(error) if error.is_unreachable() && self.failure.is_some() => {}
             Err(error) => self.failure = Some(error),
         }
