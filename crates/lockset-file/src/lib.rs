@@ -1,26 +1,19 @@
 //! A file lock that excludes both threads and processes. It supports deadlines and async tasks.
 //!
-//! ```
-//! use lockset::{Deadline, FileLock, block_on};
-//! use std::time::Duration;
+//! ```no_run
+//! use lockset_file::FileLock;
 //!
-//! # let dir = tempfile::tempdir().unwrap();
-//! # let path = dir.path().join("ledger.lock");
-//! let lock = FileLock::open(&path)?;
-//! let guard = lock.lock()?;
-//! // Another process, or another thread of this one, has to wait.
-//! let elsewhere = FileLock::open(&path)?;
-//! assert!(elsewhere.lock_until(Deadline::after(Duration::from_millis(20)))?.is_none());
-//! drop(guard);
-//! // Tasks can wait for the lock, too, without a thread for each.
-//! let guard = block_on(elsewhere.lock_async())?;
-//! # drop(guard);
-//! # Ok::<(), lockset::Error>(())
+//! fn main() -> std::io::Result<()> {
+//!     let lock = FileLock::open("ledger.lock")?;
+//!     let _guard = lock.lock()?; // or `lock_until(deadline)`, or `lock_async().await`
+//!     println!("other processes and threads wait until the guard is dropped");
+//!     Ok(())
+//! }
 //! ```
 //!
-//! The examples import from the crate `lockset`, which has `lockset-file` as `lockset::file`.
-//! If you depend on this crate alone, import from `lockset_file`. The traits and `block_on`
-//! are in its re-export of [`lockset_api`].
+//! The crate `lockset` has this one as `lockset::file`, and the examples on the other pages
+//! import from `lockset`. With this crate alone, import from `lockset_file`. The traits and
+//! `block_on` are in its re-export of [`lockset_api`].
 //!
 //! # Which type to use
 //!

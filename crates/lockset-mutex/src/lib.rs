@@ -1,7 +1,7 @@
 //! A mutex of 8 bytes and a reader-writer lock, which let no thread starve.
 //!
 //! ```
-//! use lockset::Mutex;
+//! use lockset_mutex::Mutex;
 //!
 //! static BALANCE: Mutex<i64> = Mutex::new(100);
 //!
@@ -16,9 +16,9 @@
 //! [`Mutex`] is lock_api's generic mutex over [`RawMutex`], so it has the same methods as every
 //! mutex of `lock_api`. It also implements [`lockset_api::Lock`].
 //!
-//! The examples import from the crate `lockset`, which has `lockset-mutex` as `lockset::mutex`.
-//! If you depend on this crate alone, import from `lockset_mutex`. The traits and `block_on`
-//! are in its re-export of [`lockset_api`].
+//! The crate `lockset` has this one as `lockset::mutex`, and the examples on the other pages
+//! import from `lockset`. With this crate alone, import from `lockset_mutex`. The traits and
+//! `block_on` are in its re-export of [`lockset_api`].
 //!
 //! # The choices
 //!

@@ -75,7 +75,7 @@ pub enum Fifo {}
 pub struct Sendable<P>(PhantomData<P>);
 
 /// The policy `P`, with a store instead of an exchange in each unlock. Without contention, that
-/// halves the time that locking and unlocking take.
+/// can halve the time that locking and unlocking take.
 ///
 /// In return, a waiter may have to make a system call before it sleeps. That call interrupts every
 /// processor that runs this program (membarrier(2)). So this policy is for locks that are rarely

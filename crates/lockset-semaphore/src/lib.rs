@@ -3,7 +3,7 @@
 //! In this example, a gateway admits three calls at a time:
 //!
 //! ```
-//! use lockset::Semaphore;
+//! use lockset_semaphore::Semaphore;
 //!
 //! static GATEWAY: Semaphore = Semaphore::new(3);
 //!
@@ -22,18 +22,18 @@
 //! A task waits in the same queue as threads, on any async runtime or without a runtime:
 //!
 //! ```
-//! use lockset::Semaphore;
+//! use lockset_semaphore::Semaphore;
+//! use lockset_semaphore::lockset_api::block_on;
 //!
 //! let gateway = Semaphore::new(3);
-//! let permit = lockset::block_on(async { gateway.acquire_async(2).await }).unwrap();
+//! let permit = block_on(async { gateway.acquire_async(2).await }).unwrap();
 //! assert_eq!(permit.count(), 2);
 //! assert_eq!(gateway.available(), 1);
 //! ```
 //!
-//! The examples import from the crate `lockset`, which has `lockset-semaphore` as
-//! `lockset::semaphore`.
-//! If you depend on this crate alone, import from `lockset_semaphore`. The traits and `block_on`
-//! are in its re-export of [`lockset_api`].
+//! The crate `lockset` has this one as `lockset::semaphore`, and the examples on the other pages
+//! import from `lockset`. With this crate alone, import from `lockset_semaphore`. The traits and
+//! `block_on` are in its re-export of [`lockset_api`].
 //!
 //! # The choices
 //!

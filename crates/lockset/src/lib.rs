@@ -33,6 +33,28 @@
 //! The page of each lock says what it guarantees. `docs/src/guarantees.md` in the sources compares
 //! all locks, servers and systems.
 //!
+//! # Code for any lock
+//!
+//! Generic code asks for a [`Lock`], a [`SharedLock`] or [`Permits`], or for their async
+//! counterparts. Code that relies on a fence asks for a [`LeaseLock`].
+//!
+//! ```
+//! fn once<L: lockset::Lock>(lock: &L) -> Result<&'static str, L::Error> {
+//!     let _guard = lock.lock()?;
+//!     Ok("alone in here")
+//! }
+//!
+//! # let dir = tempfile::tempdir().unwrap();
+//! # std::env::set_current_dir(&dir).unwrap();
+//! once(&lockset::Mutex::new(()))?;
+//! // With `open`, a setting chooses the lock.
+//! once(&lockset::open("file:nightly.lock")?)?;
+//! # Ok::<(), lockset::Error>(())
+//! ```
+//!
+//! [`Checked`] wraps any lock, and reports a lock order that could deadlock. [`Locks::in_memory`]
+//! has leases without a server, for tests. [`remote::backend`] has what a new kind of server needs.
+//!
 //! # Ways to wait with a limit
 //!
 //! Make a deadline with [`Deadline::after`] or [`Deadline::at`]. Unless the table says otherwise, a
@@ -57,28 +79,6 @@
 //! `Ok(None)`.
 //!
 //! Every async wait is cancel-safe, so your runtime's `timeout` and `select!` work as well.
-//!
-//! # Code for any lock
-//!
-//! Generic code asks for a [`Lock`], a [`SharedLock`] or [`Permits`], or for their async
-//! counterparts. Code that relies on a fence asks for a [`LeaseLock`].
-//!
-//! ```
-//! fn once<L: lockset::Lock>(lock: &L) -> Result<&'static str, L::Error> {
-//!     let _guard = lock.lock()?;
-//!     Ok("alone in here")
-//! }
-//!
-//! # let dir = tempfile::tempdir().unwrap();
-//! # std::env::set_current_dir(&dir).unwrap();
-//! once(&lockset::Mutex::new(()))?;
-//! // With `open`, a setting chooses the lock.
-//! once(&lockset::open("file:nightly.lock")?)?;
-//! # Ok::<(), lockset::Error>(())
-//! ```
-//!
-//! [`Checked`] wraps any lock, and reports a lock order that could deadlock. [`Locks::in_memory`]
-//! has leases without a server, for tests. [`remote::backend`] has what a new kind of server needs.
 //!
 //! # Features
 //!

@@ -13,8 +13,11 @@ use crate::report::Tally;
 /// Begins the HTML of an example.
 const EXAMPLE: &str = "rust-example-rendered\">";
 
+/// The front pages of the crates that users add alone. Their examples import only that crate.
+const FRONT_PAGES: [&str; 3] = ["mutex/index.html", "semaphore/index.html", "file/index.html"];
+
 /// Checks the pages in `folder`: each item at the root has an example, and no example imports a
-/// crate that `lockset` re-exports.
+/// crate that `lockset` re-exports, except on the [`FRONT_PAGES`].
 pub(crate) fn check(folder: &Path) -> Result<Tally> {
     let mut tally = Tally::default();
     let mut folders = vec![folder.to_owned()];
@@ -27,9 +30,12 @@ pub(crate) fn check(folder: &Path) -> Result<Tally> {
             }
             let page = fs::read_to_string(&path)?;
             let is_item = page.contains("item-decl");
+            let is_front = FRONT_PAGES.iter().any(|name| path == folder.join(name));
             let advice = if current == folder && is_item && examples(summary(&page)).count() == 0 {
                 "give this item an example"
-            } else if examples(&page).any(names_a_sibling) {
+            } else if is_front && examples(&page).any(|example| example.contains("lockset::")) {
+                "let the examples import only from their own crate"
+            } else if !is_front && examples(&page).any(names_a_sibling) {
                 "let the examples import from `lockset`"
             } else {
                 tally += Tally::PASSED;
