@@ -46,8 +46,8 @@ fn compare(store: &str, open: impl Fn() -> Result<Locks>) -> Result<Vec<Figures>
     })?;
     let speed = rounds.iter().map(|[shared, apart, _]| apart / shared).collect();
     let cells = vec![
-        ("speed with one `Locks`, of one each", Value::Ratios(speed)),
-        ("an outsider's turns, of a fair share", Value::Ratios(shares.split_off(1))),
+        ("speed-up from sharing one `Locks`", Value::Ratios(speed)),
+        ("turns of a thread with its own (1 is fair)", Value::Ratios(shares.split_off(1))),
     ];
     Ok(vec![Figures::new(TABLE, store, cells)])
 }

@@ -61,7 +61,7 @@ const KINDS: [Part; 7] = [
 /// Compares every lock with its rivals.
 #[derive(Args)]
 pub(crate) struct Bench {
-    /// Compares the locks in about five minutes: in fewer rounds and scenarios, with Redis as the
+    /// Compares the locks in about seven minutes: in fewer rounds and scenarios, with Redis as the
     /// only server.
     #[arg(long)]
     quick: bool,
@@ -230,7 +230,6 @@ fn load(args: &Bench) -> Result<()> {
     let out = out_dir(args)?;
     run_command(program.arg("--").arg(&out).args(&args.scenario))?;
     if args.write {
-        fs::copy(out.join("load.json"), Path::new(FIGURES).with_file_name("load.json"))?;
         write(PAGE, &fs::read_to_string(out.join("load.md"))?)?;
     }
     Ok(())
