@@ -7,6 +7,7 @@
 use std::fmt::Write;
 
 use crate::agreement::Agreement;
+use crate::entry::Origin;
 use crate::report::{LockReport, Machine, Report, Row};
 use crate::scenario::{ALONE, CROWD, Group, HANDED_OVER, Scenario};
 use crate::stats::Ratio;
@@ -67,12 +68,14 @@ impl Changes {
     pub fn in_words(&self) -> String {
         let mut text = String::from("\nAgainst the baseline\n");
         text.extend(self.warning.map(|warning| format!("  {warning}\n")));
-        for Change { lock, scenario, metric, ratio, interval, .. } in self.significant() {
+        let shown = || self.all.iter().filter_map(|it| Some((it.shown_as.as_ref()?, it)));
+        let significant = || shown().filter(|(_, change)| change.is_significant);
+        for (lock, Change { scenario, metric, ratio, interval, .. }) in significant() {
             let word = if *ratio < 1.0 { "WORSE " } else { "better" };
             let _ = writeln!(text, "  {word} {interval}  {}, {scenario}: {metric}", one_line(lock));
         }
-        let changed = self.significant().count();
-        let all = self.all.len();
+        let changed = significant().count();
+        let all = shown().count();
         let _ = writeln!(text, "  {changed} of {all} figures changed by more than noise.");
         text
     }
@@ -97,6 +100,8 @@ pub struct Change {
     pub is_significant: bool,
     /// `ratio` with its interval.
     pub interval: Ratio,
+    /// `None` for a twin, which is not shown.
+    shown_as: Option<String>,
 }
 
 /// Returns the most similar scenario that the control can run.
@@ -107,10 +112,13 @@ pub(crate) fn control_scenario(scenario: &Scenario) -> Scenario {
         Group::Contended | Group::Mixed | Group::ContendedProcesses => {
             Scenario { threads, section, think, busy, ..CROWD }
         }
-        Group::Real => *scenario,
-        Group::Handover | Group::Processes | Group::Timed | Group::Many | Group::Hung => {
-            HANDED_OVER
-        }
+        Group::Real | Group::MostlyHeld | Group::HeldOverIo => *scenario,
+        Group::Handover
+        | Group::Processes
+        | Group::TimedProcesses
+        | Group::Timed
+        | Group::Many
+        | Group::Hung => HANDED_OVER,
         Group::Uncontended | Group::Reading | Group::Awaited | Group::Cancelled => ALONE,
     }
 }
@@ -160,6 +168,7 @@ fn change(
     let is_sure = at_least > explained || relative_at_least > 1.0;
     Some(Change {
         lock: lock.1.id(),
+        shown_as: (lock.1.origin != Origin::Twin).then(|| lock.1.shown_id()),
         scenario: scenario.to_string(),
         metric,
         ratio: interval.value,

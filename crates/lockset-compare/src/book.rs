@@ -2,9 +2,13 @@
 //! can be replaced separately.
 
 use crate::entry::{Origin, Primitive};
+use crate::headlines::headlines;
 use crate::ranking::Ranking;
 use crate::report::{LockReport, Report};
-use crate::scenario::{ALONE, CROWD, HANDED_OVER, HUNG};
+use crate::scenario::{
+    ALONE, CROWD, ELSEWHERE, HANDED_OVER, HELD_OVER_IO, HUNG, MANY_THREADS, MOSTLY_HELD,
+    TIMED_ELSEWHERE,
+};
 use crate::text::{Table, digits, escaped, time};
 use crate::verdict::{Standing, distance, round_trip, subjects};
 
@@ -16,6 +20,8 @@ pub fn results(report: &Report) -> Vec<(&'static str, String)> {
         ("headlines", headlines(report)),
         ("leases-far", far_leases(report)),
         ("hung-masters", hung_masters(report)),
+        ("stalls", stalls(report)),
+        ("file-times", file_times(report)),
     ];
     let measured = all.into_iter().filter(|(_, table)| !table.is_empty());
     let ranking = |it: &Ranking<'_>| {
@@ -25,27 +31,40 @@ pub fn results(report: &Report) -> Vec<(&'static str, String)> {
     measured.map(|(name, table)| (name, table.markdown())).chain([rankings]).collect()
 }
 
-/// Has the range of each of the four locks against the best rival of its kind.
-fn headlines(report: &Report) -> Table {
-    let mut table = Table::new(&["lock", "worst scenario", "best scenario"]);
-    for lock in subjects(report) {
-        let name = match (lock.primitive, lock.name.as_str()) {
-            (Primitive::Mutex, "Mutex") => "`Mutex`",
-            (Primitive::Semaphore, "Semaphore") => "`Semaphore`, with `.await`",
-            (Primitive::File, "FileLock") => "`FileLock`",
-            (Primitive::Lease, "redis, 1 ms away") => "a lease in Redis, 1 ms away",
-            (Primitive::Lease, "redis") => "a lease in Redis, on the same machine",
-            _ => continue,
-        };
-        let range = Standing::range(report, lock);
-        if let Some((worst, best)) = range.first().zip(range.last()) {
-            table.push([name.to_owned(), worst.in_words(), best.in_words()]);
-        }
+/// Has the longest wait at some mutexes: in the median round, and in the worst.
+fn stalls(report: &Report) -> Table {
+    let mut table = Table::new(&["mutex", "held over I/O", "mostly held", "32 threads, 1 µs"]);
+    let names = ["Mutex", "Fifo", "std", "parking_lot", "parking_lot 0.12", "usync"];
+    for lock in names.iter().filter_map(|name| report.lock(Primitive::Mutex, name)) {
+        let cells = [HELD_OVER_IO, MOSTLY_HELD, MANY_THREADS].map(|scenario| {
+            let row = lock.row(&scenario)?;
+            Some(format!("{} ({})", row.longest(), time(*row.longest_ns.iter().max()? as f64)))
+        });
+        push_measured(&mut table, lock, cells);
     }
     table
 }
 
-/// Counts the round trips of Lockset's leases on distant servers, and those of the best rivals.
+/// Has the times of `FileLock`, and of three ways to use std's file lock.
+fn file_times(report: &Report) -> Table {
+    let mut table = Table::new(&["lock", "pair", "hand-over to a process", "… with a deadline"]);
+    let names = ["FileLock", "std", "std, path checked", "std, polled"];
+    for lock in names.iter().filter_map(|name| report.lock(Primitive::File, name)) {
+        let cells =
+            [ALONE, ELSEWHERE, TIMED_ELSEWHERE].map(|it| Some(time(lock.row(&it)?.time_ns())));
+        push_measured(&mut table, lock, cells);
+    }
+    table
+}
+
+/// Adds the row of a lock, unless it has no figure.
+fn push_measured(table: &mut Table, lock: &LockReport, cells: [Option<String>; 3]) {
+    if cells.iter().any(Option::is_some) {
+        table.push([lock.title()].into_iter().chain(cells.map(Option::unwrap_or_default)));
+    }
+}
+
+/// Has the times of Lockset's leases on distant servers and of the best rivals, in round trips.
 fn far_leases(report: &Report) -> Table {
     let mut table = Table::new(&["server", "pair", "hand-over", "section, 8 threads"]);
     for lock in subjects(report) {

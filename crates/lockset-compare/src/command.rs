@@ -9,7 +9,7 @@ use clap::Parser;
 
 use crate::report::Report;
 use crate::run::{Entries, Progress, round, run};
-use crate::text::{block, one_line};
+use crate::text::block;
 use crate::{Agreement, Changes, Options, Result, Server, page, plots, results, table};
 
 /// The whole `main` function of a program that compares these locks. The program takes the options
@@ -150,14 +150,12 @@ impl ProgressLine {
     fn show(&mut self, progress: &Progress<'_>) {
         let (done, all) = progress.done;
         let left = progress.elapsed.mul_f64(all.saturating_sub(done) as f64 / done.max(1) as f64);
-        let (lock, scenario) = progress.last;
         let percent = done * 100 / all.max(1);
-        let line = format!("{percent:>3} %, {:>3} s left: {lock}, {scenario}", left.as_secs());
-        let line = one_line(&line);
+        let line = format!("{percent:>3} %, {:>3} s left", left.as_secs());
         let mut stderr = io::stderr();
         // An error is ignored, since the progress is only informative.
         let _ = if stderr.is_terminal() {
-            write!(stderr, "\r\x1b[K{line:.79}").and_then(|()| stderr.flush())
+            write!(stderr, "\r\x1b[K{line}").and_then(|()| stderr.flush())
         } else if percent / 10 > self.tenth {
             self.tenth = percent / 10;
             writeln!(stderr, "{line}")

@@ -116,7 +116,8 @@ pub struct Entry {
     pub(crate) is_for_tasks: bool,
     pace: Pace,
     is_in_quick_runs: bool,
-    pub(crate) open: fn(&Place) -> Contender,
+    open: Opener,
+    open_timed: Option<Opener>,
     pairs: fn(&Place) -> Pairs,
     /// The measures of the scenarios `Contended` and `Real`, if threads can wait for the lock.
     waiting: Option<(Measure, Measure)>,
@@ -129,6 +130,7 @@ pub struct Entry {
     spawned: Option<Measure>,
 }
 
+type Opener = fn(&Place) -> Contender;
 type Measure = fn(&Task) -> Outcome;
 
 impl Entry {
@@ -161,6 +163,7 @@ impl Entry {
             pace,
             is_in_quick_runs: true,
             open: Contender::open::<R>,
+            open_timed: None,
             pairs: measure::pairs::<R>,
             waiting: None,
             readers: None,
@@ -176,6 +179,7 @@ impl Entry {
     #[must_use]
     pub fn timed<R: Timed>(mut self) -> Self {
         self.timed = Some(measure::timed::<R>);
+        self.open_timed = Some(Contender::open_timed::<R>);
         self
     }
 
@@ -319,7 +323,7 @@ impl Entry {
         let fits = match scenario.group {
             Group::Processes => self.pace != Pace::Memory && self.server.is_none(),
             Group::Tasks => self.pace == Pace::Memory && (scenario.permits == 1 || is_semaphore),
-            Group::ContendedProcesses => self.pace == Pace::Kernel,
+            Group::ContendedProcesses | Group::TimedProcesses => self.pace == Pace::Kernel,
             Group::Awaited => is_semaphore,
             Group::Many => self.pace == Pace::Server,
             // A majority of the servers must keep running.
@@ -337,8 +341,10 @@ impl Entry {
             Group::Uncontended => Some(measure::alone),
             Group::Awaited => self.awaited,
             Group::Contended | Group::Mixed => shared.or(exclusive),
+            Group::MostlyHeld | Group::HeldOverIo => exclusive,
             Group::Handover => if_it_waits(measure::handover),
             Group::Processes => if_it_waits(measure::to_process),
+            Group::TimedProcesses => self.open_timed.and(if_it_waits(measure::to_process)),
             Group::ContendedProcesses => if_it_waits(measure::processes),
             Group::Real => self.waiting.map(|(_, real)| real),
             Group::Reading => self.readers.map(|(reading, _)| reading),
@@ -389,7 +395,8 @@ impl Entry {
     /// Returns whether [`Entry::run`] can measure the lock in this scenario.
     #[must_use]
     pub fn supports(&self, scenario: &Scenario) -> bool {
-        ![Group::Processes, Group::ContendedProcesses].contains(&scenario.group)
+        ![Group::Processes, Group::TimedProcesses, Group::ContendedProcesses]
+            .contains(&scenario.group)
             && self.fits(scenario)
     }
 
@@ -400,11 +407,16 @@ impl Entry {
         Some(measure::with_time_limit(self.measure(&task.scenario)?, task))
     }
 
+    /// Returns the function that opens a contender for this scenario.
+    pub(crate) fn opener(&self, scenario: &Scenario) -> Opener {
+        self.open_timed.filter(|_| scenario.group == Group::TimedProcesses).unwrap_or(self.open)
+    }
+
     /// Returns the shortest useful measurement of all figures.
     pub(crate) fn task(&self, scenario: &Scenario, dir: &Path, name: String) -> Task {
         let server = self.server.as_ref();
         Task {
-            open: self.open,
+            open: self.opener(scenario),
             pairs: self.pairs,
             lock: self.id(),
             scenario: *scenario,
@@ -442,6 +454,18 @@ impl fmt::Debug for Entry {
             .field("id", &self.id())
             .field("origin", &self.origin)
             .finish_non_exhaustive()
+    }
+}
+
+/// Returns the name under which a lock is shown. Stored figures name some of Lockset's locks by
+/// their policy, but users know them by their type.
+pub(crate) fn shown_name(origin: Origin, primitive: Primitive, name: &str) -> &str {
+    match (origin, primitive, name) {
+        (Origin::Ours, Primitive::Mutex, "Fifo") => "FairMutex",
+        (Origin::Ours, Primitive::Mutex, "Barging") => "MutexWith<Barging>",
+        (Origin::Ours, Primitive::Mutex, "Asymmetric") => "MutexWith<Asymmetric>",
+        (Origin::Ours, Primitive::Semaphore, "Barging") => "UnfairSemaphore",
+        _ => name,
     }
 }
 

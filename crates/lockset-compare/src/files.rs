@@ -1,6 +1,9 @@
 //! The file locks to compare. Each lock is used as its documentation recommends. Every contender
 //! opens the file itself.
 
+#[cfg(unix)]
+mod path_checked;
+
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -24,6 +27,8 @@ pub fn files() -> Vec<Entry> {
         entry::<OursAsync>("FileLock, async", Origin::Ours),
         entry::<Std>("std", Origin::Rival),
         entry::<Polled>("std, polled", Origin::Rival).timed::<Polled>(),
+        #[cfg(unix)]
+        entry::<path_checked::PathChecked>("std, path checked", Origin::Rival),
         entry::<Fs4>("fs4", Origin::Rival),
         entry::<FdLock>("fd-lock", Origin::Rival),
         entry::<Fslock>("fslock", Origin::Rival),

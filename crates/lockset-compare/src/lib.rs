@@ -99,6 +99,7 @@ mod verdict;
 
 // Showing.
 mod book;
+mod headlines;
 mod page;
 mod plot;
 mod ranking;

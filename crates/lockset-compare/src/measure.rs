@@ -119,6 +119,10 @@ impl Contender {
     pub(crate) fn open<R: Rival>(place: &Place) -> Self {
         Self(Box::new(R::open(place)))
     }
+    /// Opens a contender whose waits have a distant deadline.
+    pub(crate) fn open_timed<R: Timed>(place: &Place) -> Self {
+        Self::open::<WithDeadline<R>>(place)
+    }
     fn another(&self) -> Self {
         self.0.next()
     }
@@ -126,6 +130,20 @@ impl Contender {
         let (mut inside, mut done) = (Some(inside), None);
         self.0.hold(&mut || done = inside.take().map(|inside| inside()));
         done.expect("`Rival::section` runs its closure")
+    }
+}
+
+struct WithDeadline<R>(R);
+
+impl<R: Timed> Rival for WithDeadline<R> {
+    fn open(place: &Place) -> Self {
+        Self(R::open(place))
+    }
+    fn another(&self) -> Self {
+        Self(self.0.another())
+    }
+    fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+        self.0.section_within(SOON, inside).expect("a released lock is granted before the deadline")
     }
 }
 

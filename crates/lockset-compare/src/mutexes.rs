@@ -33,6 +33,7 @@ pub fn mutexes() -> Vec<Entry> {
         entry::<Raw<parking_lot::RawFairMutex>>("parking_lot, fair", Origin::Rival)
             .timed::<Raw<parking_lot::RawFairMutex>>()
             .ordered(),
+        entry::<ParkingLot012>("parking_lot 0.12", Origin::Rival),
         entry::<Usync>("usync", Origin::Rival),
         entry::<Spin>("spin", Origin::Rival),
         entry::<Tokio>("tokio", Origin::Rival)
@@ -125,6 +126,7 @@ macro_rules! shared {
 
 // Includes the check for poisoning, which every user of std pays for.
 shared!(Std(std::sync::Mutex<()>), mutex => mutex.lock().expect("no section panics"));
+shared!(ParkingLot012(parking_lot_012::Mutex<()>), mutex => mutex.lock());
 shared!(Usync(usync::Mutex<()>), mutex => mutex.lock());
 shared!(Spin(spin::Mutex<()>), mutex => mutex.lock());
 shared!(AsyncLock(async_lock::Mutex<()>), mutex => mutex.lock_blocking());

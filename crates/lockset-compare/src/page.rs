@@ -7,8 +7,8 @@ use std::fmt::Write;
 use crate::plot::{self, Svg};
 use crate::ranking::{Ranking, best};
 use crate::report::Report;
-use crate::table::{KEY, warnings};
-use crate::text::escaped;
+use crate::table::{KEY, RANGES, ranges, warnings};
+use crate::text::{Table, escaped};
 
 const STYLE: &str = include_str!("../assets/page.css");
 
@@ -23,39 +23,40 @@ pub fn page(report: &Report, against: Option<&str>) -> String {
          <meta name=\"color-scheme\" content=\"light dark\">\n\
          <title>Lockset: the comparison</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n\
          <main>\n<h1>Locks beside their rivals</h1>\n\
-         <p class=\"about\">{rounds} rounds in {seconds:.0} s, seed {seed}, on {}, with a load of {} \
-         at the start.</p>\n",
+         <p class=\"about\">Medians of {rounds} rounds in {seconds:.0} s, seed {seed}, on {}.</p>\n",
         escaped(&machine.to_string()),
-        machine.load
     );
     for warning in warnings(report) {
         let _ = writeln!(text, "<p class=\"fault\">{}</p>", escaped(&warning));
     }
-    if let Some(sentence) = best(report, &report.workloads) {
-        let _ = writeln!(text, "<p><strong>{}</strong></p>", escaped(&sentence));
-    }
     let rankings = Ranking::all(report);
     let tables = |kind| -> String {
-        let table = |ranking: &Ranking<'_>| {
-            let title = escaped(&ranking.title());
-            let table = ranking.table(against).html();
-            format!("<figure>\n<figcaption>{title}</figcaption>\n{table}</figure>\n")
-        };
-        let tables = rankings.iter().filter(|ranking| ranking.kind == kind).map(table);
-        format!("<p class=\"about\">{KEY}</p>\n{}", tables.collect::<String>())
+        let rankings = rankings.iter().filter(|ranking| ranking.kind == kind);
+        rankings.map(|ranking| titled(&ranking.title(), &ranking.table(against))).collect()
     };
+    let key = format!("<p class=\"about\">{}</p>\n", KEY.replace('\n', "<br>\n"));
+    if report.workloads.is_empty() {
+        text += &titled(RANGES, &ranges(report));
+    } else {
+        text += &tables(None);
+        if let Some(verdict) = best(report, &report.workloads) {
+            let _ = writeln!(text, "<p><strong>{}</strong></p>", escaped(&verdict));
+        }
+        text += &key;
+    }
     text += &figures(plot::overview(report));
     for kind in report.primitives() {
-        let _ = writeln!(text, "<section id=\"{kind}\">\n<h2>{}</h2>", kind.plural());
-        text += &figures(plot::of_kind(report, kind));
+        let mut body = figures(plot::of_kind(report, kind));
         if report.workloads.is_empty() {
+            let open = if report.scenarios().len() == 1 { " open" } else { "" };
             let summary = "<summary>The ranking in each scenario</summary>";
-            let _ = writeln!(text, "<details>{summary}\n{}</details>", tables(Some(kind)));
+            body =
+                format!("<details{open}>{summary}\n{}{key}</details>\n{body}", tables(Some(kind)));
         }
-        text += "</section>\n";
-    }
-    if !report.workloads.is_empty() {
-        let _ = write!(text, "<h2>Rankings</h2>\n{}", tables(None));
+        if !body.is_empty() {
+            let heading = kind.plural();
+            let _ = writeln!(text, "<section id=\"{kind}\">\n<h2>{heading}</h2>\n{body}</section>");
+        }
     }
     let _ = write!(
         text,
@@ -66,7 +67,14 @@ pub fn page(report: &Report, against: Option<&str>) -> String {
     text
 }
 
+fn titled(title: &str, table: &Table) -> String {
+    if table.is_empty() {
+        return String::new();
+    }
+    format!("<figure>\n<figcaption>{}</figcaption>\n{}</figure>\n", escaped(title), table.html())
+}
+
 fn figures(plots: Vec<(&str, Svg)>) -> String {
-    let drawn = plots.iter().filter(|(_, svg)| !svg.is_empty());
+    let drawn = plots.iter().filter(|(_, svg)| !svg.is_empty() && !svg.is_single_point);
     drawn.map(|(name, svg)| format!("<figure>\n{}</figure>\n", svg.finish(name))).collect()
 }

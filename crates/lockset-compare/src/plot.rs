@@ -75,6 +75,9 @@ pub(crate) struct Svg {
     body: String,
     /// The bottom of what has been drawn.
     y: f64,
+    /// Whether each series has only one point. The page leaves such a plot out, since a table says
+    /// the same. Its file is still written, for scripts that expect it.
+    pub(crate) is_single_point: bool,
 }
 
 impl Svg {

@@ -15,7 +15,7 @@ pub(crate) struct Ranking<'r> {
 }
 
 impl<'r> Ranking<'r> {
-    /// Returns rankings that have each measured row once.
+    /// Returns rankings that have each measured row once, except for those of twins.
     pub(crate) fn all(report: &'r Report) -> Vec<Self> {
         let key = |lock: &'r LockReport| {
             report.workloads.is_empty().then_some((lock.primitive, &lock.server))
@@ -29,7 +29,10 @@ impl<'r> Ranking<'r> {
         let mut all = Vec::new();
         for wanted in keys {
             for scenario in report.scenarios() {
-                let locks = report.locks.iter().filter(|lock| key(lock) == wanted);
+                let locks = report
+                    .locks
+                    .iter()
+                    .filter(|lock| key(lock) == wanted && lock.origin != Origin::Twin);
                 let mut locks: Vec<_> =
                     locks.filter_map(|it| Some((it, it.row(&scenario)?))).collect();
                 locks.sort_by(|one, other| other.1.median_rate().total_cmp(&one.1.median_rate()));
@@ -64,7 +67,7 @@ impl<'r> Ranking<'r> {
         for is_ordered in [false, true] {
             let locks = || self.locks.iter().filter(|(lock, _)| lock.is_ordered == is_ordered);
             let base = locks().min_by_key(|(lock, _)| match (against, lock.origin) {
-                (Some(name), _) if lock.name == name => 0,
+                (Some(name), _) if lock.shown_name() == name => 0,
                 (Some(name), _) if is_called(&lock.name, name) => 1,
                 (_, Origin::Rival) => 2,
                 (_, Origin::Ours | Origin::Yours) => 3,
@@ -75,7 +78,7 @@ impl<'r> Ranking<'r> {
                 table.push(["in order:".to_owned()]);
             }
             for (lock, row) in locks() {
-                let is_own = matches!(lock.origin, Origin::Ours | Origin::Twin);
+                let is_own = lock.origin == Origin::Ours;
                 let name = label(lock, &everyone, &self.scenario);
                 let mut cells = vec![
                     format!("{} {name}", if is_own { '*' } else { ' ' }),
@@ -97,9 +100,11 @@ impl<'r> Ranking<'r> {
     }
 }
 
-/// Returns the name of a lock. It includes the kind if `all` has several kinds.
+/// Returns the name of a lock. If `all` has several kinds, it includes the kind, unless the name
+/// is a type of Lockset.
 pub(crate) fn label(lock: &LockReport, all: &[&LockReport], scenario: &Scenario) -> String {
-    if all.iter().all(|other| other.primitive == lock.primitive) {
+    let is_type = lock.origin == Origin::Ours && lock.primitive != Primitive::Lease;
+    if is_type || all.iter().all(|other| other.primitive == lock.primitive) {
         return lock.label(scenario);
     }
     format!("{} ({})", lock.label(scenario), lock.primitive)
@@ -110,8 +115,8 @@ pub(crate) fn is_candidate(lock: &LockReport) -> bool {
     matches!(lock.origin, Origin::Ours | Origin::Rival | Origin::Yours)
 }
 
-/// Returns one sentence that names the lock with the highest throughput, and the locks that may be as
-/// fast. Several scenarios count by the geometric mean of each round.
+/// Names the locks with the highest throughput, and the first lock that is clearly slower. Several
+/// scenarios count by the geometric mean of each round.
 pub(crate) fn best(report: &Report, scenarios: &[Scenario]) -> Option<String> {
     let rates = |lock: &LockReport| -> Option<Vec<f64>> {
         let rows: Vec<&Row> = scenarios.iter().map(|it| lock.row(it)).collect::<Option<_>>()?;
@@ -123,34 +128,26 @@ pub(crate) fn best(report: &Report, scenarios: &[Scenario]) -> Option<String> {
     let mut locks: Vec<_> =
         everyone.iter().filter_map(|lock| Some((*lock, rates(lock)?))).collect();
     locks.sort_by(|one, other| median(other.1.clone()).total_cmp(&median(one.1.clone())));
-    let name = |lock: &LockReport| match lock.origin {
-        Origin::Ours => format!("Lockset's {}", label(lock, &everyone, &scenarios[0])),
-        _ => label(lock, &everyone, &scenarios[0]),
+    let name = |lock: &LockReport| one_line(&label(lock, &everyone, &scenarios[0]));
+    let ((first, highest), others) = locks.split_first()?;
+    let scope = match scenarios.len() {
+        1 => String::new(),
+        count => format!(" over all {count} workloads"),
     };
-    let ((first, fastest), others) = locks.split_first()?;
-    let lead = |rates: &[f64]| Ratio::between(fastest, rates);
-    let is_behind = |rates: &[f64]| lead(rates).is_decided() && lead(rates).value > 1.0;
-    let close: Vec<_> = others.iter().filter(|it| !is_behind(&it.1)).map(|it| name(it.0)).collect();
-    let place = match scenarios.len() {
-        1 => "here".to_owned(),
-        count => format!("over all {count} workloads"),
-    };
-    let mut best = name(first);
-    if first.primitive != Primitive::Lease && first.title() != first.name {
-        best += &format!(" (the type {})", first.title());
+    if others.is_empty() {
+        return Some(format!("Only {} has figures{scope}.", name(first)));
     }
-    let sentence = match (&close[..], others.first()) {
-        (_, None) => format!("Only {best} has figures {place}."),
-        ([], Some((next, rates))) => format!(
-            "The best throughput {place} is that of {best}, {} times that of {}.",
-            lead(rates),
-            name(next)
-        ),
-        (_, Some(_)) => format!(
-            "The best throughput {place} is undecided: {best} has the highest median, but no clear \
-             lead over {}.",
-            close.join("; ")
-        ),
-    };
-    Some(one_line(&sentence))
+    let mut fastest = vec![name(first)];
+    let mut next = String::new();
+    for (lock, rates) in others {
+        let ratio = Ratio::between(rates, highest);
+        if ratio.is_decided() && ratio.value < 1.0 {
+            next = format!(" Next: {}, at {}.", name(lock), digits(ratio.value));
+            break;
+        }
+        fastest.push(name(lock));
+    }
+    let tie = if fastest.len() > 1 { ", with no clear difference" } else { "" };
+    let separator = if fastest.iter().any(|name| name.contains(',')) { "; " } else { ", " };
+    Some(format!("Fastest{scope}{tie}: {}.{next}", fastest.join(separator)))
 }

@@ -8,7 +8,7 @@ use std::{fmt, fs, thread};
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
-use crate::entry::{Entry, Origin, Primitive};
+use crate::entry::{Entry, Origin, Primitive, shown_name};
 use crate::scenario::{Scenario, TABLE};
 use crate::stats::{Histogram, median};
 use crate::text::time;
@@ -38,6 +38,10 @@ pub struct Report {
     /// 0.1.3 have none.
     #[serde(default)]
     pub(crate) control: Option<LockReport>,
+    /// The median number of other threads that ran between two rounds, or 0 if that is unknown.
+    /// Files of versions before 0.1.4 have none.
+    #[serde(default)]
+    pub(crate) other_load: Option<f64>,
 }
 
 /// The version of the file format. Other versions are rejected.
@@ -56,6 +60,7 @@ impl Report {
             locks: entries.iter().map(LockReport::new).collect(),
             workloads,
             control: Some(LockReport::new(&crate::mutexes::control())),
+            other_load: None,
         }
     }
 
@@ -147,6 +152,15 @@ impl LockReport {
         format!("{}/{}", self.primitive, self.name)
     }
 
+    pub(crate) fn shown_name(&self) -> &str {
+        shown_name(self.origin, self.primitive, &self.name)
+    }
+
+    /// Like [`id`](Self::id), with the name that users see.
+    pub(crate) fn shown_id(&self) -> String {
+        format!("{}/{}", self.primitive, self.shown_name())
+    }
+
     /// See [`Entry::blocks_in`].
     pub(crate) fn blocks_in(&self, scenario: &Scenario) -> bool {
         self.is_for_tasks && !scenario.group.is_async()
@@ -155,21 +169,15 @@ impl LockReport {
     /// Returns the lock's name without that of its server, and says if threads block on it.
     pub(crate) fn label(&self, scenario: &Scenario) -> String {
         let server = format!(", {}", self.server.as_deref().unwrap_or("sqlite"));
-        let name = self.name.strip_suffix(&server).unwrap_or(&self.name);
+        let name = self.name.strip_suffix(&server).unwrap_or(self.shown_name());
         format!("{name}{}", if self.blocks_in(scenario) { " (blocking)" } else { "" })
     }
 
-    /// Returns what users call the lock: for Lockset's locks, the name of their type.
+    /// Returns the lock's name for a list that has all kinds of lock.
     pub(crate) fn title(&self) -> String {
-        match (self.origin, self.primitive, self.name.as_str()) {
-            (Origin::Ours, Primitive::Mutex, "Fifo") => "FairMutex".into(),
-            (Origin::Ours, Primitive::Mutex, "Barging") => "MutexWith<Barging, _>".into(),
-            (Origin::Ours, Primitive::Mutex, "Asymmetric") => {
-                "MutexWith<Asymmetric<Bounded>, _>".into()
-            }
-            (Origin::Ours, Primitive::Semaphore, "Barging") => "UnfairSemaphore".into(),
-            (Origin::Ours, Primitive::Lease, name) => format!("lease: {name}"),
-            (.., name) => name.into(),
+        match (self.origin, self.primitive) {
+            (Origin::Ours, Primitive::Lease) => format!("lease: {}", self.name),
+            _ => self.shown_name().into(),
         }
     }
 

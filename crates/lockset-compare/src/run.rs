@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use std::{env, panic, process};
+use std::{env, fs, panic, process};
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ use crate::mutexes::control;
 use crate::options::{FEWEST_ROUNDS, Options};
 use crate::report::{Outcome, Report};
 use crate::scenario::Scenario;
-use crate::stats::Random;
+use crate::stats::{Random, median};
 use crate::{Result, Server};
 
 /// A function that returns the locks to compare. Its argument lists the servers that can keep
@@ -68,6 +68,7 @@ pub fn run(
     let has_budget = !report.workloads.is_empty() && !options.full && options.duration.is_none();
     let budget = BUDGET * report.workloads.len() as u32;
     let mut done = 0;
+    let mut loads = Vec::new();
     while let Some(mut steps) = rounds.pop_front() {
         for faulty in report.locks.iter().filter(|lock| lock.fault.is_some()) {
             steps.retain(|(lock, _)| *lock != Some(faulty.id()));
@@ -86,6 +87,7 @@ pub fn run(
             round: report.rounds,
             servers: servers.to_vec(),
         };
+        loads.extend(other_running_threads());
         run_round(command()?, &plan, |answer| {
             done += 1;
             let lock = match answer.lock {
@@ -103,6 +105,7 @@ pub fn run(
             break;
         }
     }
+    report.other_load = Some(median(loads));
     report.seconds = started.elapsed().as_secs_f64();
     Ok(report)
 }
@@ -122,7 +125,7 @@ pub fn round(mut plan: impl Read, mut answers: impl Write, entries: Entries) -> 
     let role = serde_json::Deserializer::from_reader(&mut plan).into_iter().next();
     let plan = match role.ok_or("no instructions arrived")?? {
         Role::Round(plan) => plan,
-        Role::Peer(peer) => return peer.run(find(&entries(&[]), &peer.lock)?.open, plan, answers),
+        Role::Peer(peer) => return peer.run(find(&entries(&[]), &peer.lock)?, plan, answers),
     };
     // If a lock panics, the result tables show the message. So the panic hook need not print it.
     panic::set_hook(Box::new(|_| {}));
@@ -246,6 +249,14 @@ fn order(options: &Options, entries: &[Entry], report: &Report, round: u32) -> V
     random.shuffle(&mut cells);
     cells.iter_mut().for_each(|cell| random.shuffle(cell));
     cells.concat()
+}
+
+/// Returns how many threads besides the caller run or wait for a processor now; only on Linux. The
+/// load average would also count a build or a comparison that has just ended.
+fn other_running_threads() -> Option<f64> {
+    let text = fs::read_to_string("/proc/loadavg").ok()?;
+    let (running, _all) = text.split(' ').nth(3)?.split_once('/')?;
+    Some(running.parse::<u32>().ok()?.saturating_sub(1).into())
 }
 
 /// Returns `/var/tmp` if it exists, since it is usually on a disk. The default directory for

@@ -40,6 +40,12 @@ pub enum Group {
     Awaited,
     /// Several processes lock repeatedly.
     ContendedProcesses,
+    /// Like `Contended`, but the lock is hardly ever free. A wait includes the time of its unlock.
+    MostlyHeld,
+    /// Like `MostlyHeld`, but the holder sleeps, as it does while it waits for a disk or a network.
+    HeldOverIo,
+    /// Like `Processes`, but the waiter has a deadline.
+    TimedProcesses,
 }
 
 /// One row of the table. Times are in nanoseconds.
@@ -123,7 +129,7 @@ pub const TABLE: &[Scenario] = &[
     mixed(32, 0),
     mixed(32, 10),
     mixed(32, 50),
-    row(Group::Awaited, 1, 0, Extent::Always),
+    AWAITED,
     spawned(100, 1_000, Extent::Always),
     Scenario { permits: 10, ..spawned(100, 1_000, Extent::Full) },
     row(Group::ContendedProcesses, 4, 20_000, Extent::Always),
@@ -133,7 +139,7 @@ pub const TABLE: &[Scenario] = &[
     Scenario { busy: 2, ..row(Group::Contended, 8, 1_000, Extent::Variant) },
     row(Group::Contended, 2, 1_000, Extent::Map),
     row(Group::Contended, 4, 1_000, Extent::Map),
-    row(Group::Contended, 32, 1_000, Extent::Map),
+    MANY_THREADS,
     row(Group::Contended, 2, 20_000, Extent::Near),
     row(Group::Contended, 4, 20_000, Extent::Map),
     row(Group::Contended, 32, 20_000, Extent::Map),
@@ -142,6 +148,9 @@ pub const TABLE: &[Scenario] = &[
     spawned(4, 20_000, Extent::Map),
     spawned(100, 50, Extent::Map),
     spawned(100, 20_000, Extent::Map),
+    MOSTLY_HELD,
+    HELD_OVER_IO,
+    TIMED_ELSEWHERE,
 ];
 
 /// One thread alone, which shows the cost of the lock itself.
@@ -156,7 +165,16 @@ pub const HANDED_OVER: Scenario =
 const LONG: Scenario = row(Group::Contended, 8, 20_000, Extent::Near);
 const REAL: Scenario = row(Group::Real, 8, 0, Extent::Near);
 /// A hand-over to a waiter in another process.
-const ELSEWHERE: Scenario = Scenario { waiters: 1, ..row(Group::Processes, 1, 0, Extent::Always) };
+pub(crate) const ELSEWHERE: Scenario =
+    Scenario { waiters: 1, ..row(Group::Processes, 1, 0, Extent::Always) };
+pub(crate) const TIMED_ELSEWHERE: Scenario = Scenario { group: Group::TimedProcesses, ..ELSEWHERE };
+pub(crate) const AWAITED: Scenario = row(Group::Awaited, 1, 0, Extent::Always);
+pub(crate) const MANY_THREADS: Scenario = row(Group::Contended, 32, 1_000, Extent::Map);
+/// The last holder asks again before a sleeping waiter has woken up, so a waiter may starve.
+pub(crate) const MOSTLY_HELD: Scenario =
+    Scenario { think: 1_000, ..row(Group::MostlyHeld, 8, 20_000, Extent::Near) };
+pub(crate) const HELD_OVER_IO: Scenario =
+    Scenario { group: Group::HeldOverIo, section: 100_000, ..MOSTLY_HELD };
 /// Several permits, and more threads than permits.
 const SEVERAL: Scenario = Scenario { permits: 4, ..row(Group::Contended, 8, 50, Extent::Near) };
 const TASKS: Scenario = row(Group::Tasks, 100, 0, Extent::Always);
@@ -220,6 +238,9 @@ impl Group {
             Self::Mixed => "readers and writers",
             Self::Awaited => "uncontended, awaited",
             Self::ContendedProcesses => "contended between processes",
+            Self::MostlyHeld => "mostly held",
+            Self::HeldOverIo => "held over I/O",
+            Self::TimedProcesses => "handover between processes, timed",
         }
     }
 
@@ -227,6 +248,12 @@ impl Group {
     pub(crate) fn is_race(self) -> bool {
         use Group::{Contended, ContendedProcesses, Many, Mixed, Real, Tasks};
         matches!(self, Contended | Mixed | Real | Tasks | Many | ContendedProcesses)
+            || self.is_mostly_held()
+    }
+
+    /// Returns whether the lock is hardly ever free.
+    pub(crate) fn is_mostly_held(self) -> bool {
+        matches!(self, Self::MostlyHeld | Self::HeldOverIo)
     }
 
     /// Returns whether the figure is the number of sections in a second, with or without contention.
@@ -278,7 +305,7 @@ impl fmt::Display for Scenario {
             Group::Contended | Group::ContendedProcesses => true,
             Group::Mixed => (self.section, self.think) != (50, 50),
             Group::Tasks => (self.section, self.think) != (0, 0),
-            _ => false,
+            group => group.is_mostly_held(),
         };
         if names_times {
             write!(f, ", section {}, think {}", Short(self.section), Short(self.think))?;

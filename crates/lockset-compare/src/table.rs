@@ -9,8 +9,8 @@ use crate::text::{Table, one_line, rate};
 use crate::verdict::{Standing, subjects};
 
 /// Returns a ranking for each scenario that was measured, and a summary. For the user's workloads,
-/// the summary is a plot and the name of the best lock. Otherwise, it has the range of each lock
-/// against its best rival.
+/// the summary names the fastest locks, and a sweep also gets a plot. Otherwise, it has the range of
+/// each lock against its best rival.
 ///
 /// A rival is a lock of another project. Ratios are relative to the rival that `against` names, or
 /// else to the fastest rival. Where there is no rival, they are relative to the fastest of Lockset's
@@ -18,7 +18,7 @@ use crate::verdict::{Standing, subjects};
 #[must_use]
 pub fn table(report: &Report, against: Option<&str>) -> String {
     let Report { rounds, machine, .. } = report;
-    let mut text = format!("\n{rounds} rounds on {machine}, load {}.\n{KEY}\n", machine.load);
+    let mut text = format!("\nMedians of {rounds} rounds on {machine}.\n");
     for ranking in Ranking::all(report) {
         let _ = write!(text, "\n{}\n{}", ranking.title(), ranking.table(against).aligned());
         if report.workloads.len() > 1 {
@@ -28,38 +28,55 @@ pub fn table(report: &Report, against: Option<&str>) -> String {
     if report.workloads.is_empty() {
         let ranges = ranges(report);
         if !ranges.is_empty() {
-            let _ = write!(
-                text,
-                "\nThroughput against the best rival that took part\n{}",
-                ranges.aligned()
-            );
+            let _ = write!(text, "\n{RANGES}\n{}", ranges.aligned());
         }
     } else {
-        text.extend(Scaling::all(report, |_| true).iter().map(bars));
+        text.extend(
+            Scaling::all(report, |_| true).iter().filter(|it| it.steps.len() > 1).map(bars),
+        );
         text.extend(best(report, &report.workloads).map(|sentence| format!("\n{sentence}\n")));
     }
+    let _ = write!(text, "\n{KEY}\n");
     text.extend(warnings(report).iter().map(|warning| format!("\n{warning}\n")));
     text
 }
 
 /// Explains the rankings.
 pub(crate) const KEY: &str = "\
-* marks Lockset's locks, and (again) a second measurement of one. Speed is a
-multiple of the base's, and undecided if its interval comes within 2 % of 1.
-Locks that serve in order have their own base. A wait with ≥ may grow with
---duration. CPU time is that of one turn, with its work. Jain's index is 1 if
-all contenders get equal turns.";
+* marks Lockset's locks. Locks that serve in order have their own base.
+speed: a multiple of the base's; undecided if there is no clear difference.
+longest wait: the median of the rounds' longest waits, so some were longer.
+  With ≥, it lasted about as long as a round, and may grow with --duration.
+CPU time: that of one turn, with its work.
+Jain: 1 if all contenders get equal turns. Short rounds lower it; see --duration.";
+
+/// The title of [`ranges`].
+pub(crate) const RANGES: &str = "Throughput against the best rival that took part";
 
 /// Returns the faults of locks, and what else makes figures useless.
 pub(crate) fn warnings(report: &Report) -> Vec<String> {
     let faults = report.locks.iter().filter_map(|lock| {
-        Some(one_line(&format!("{} has no figures: {}", lock.id(), lock.fault.as_ref()?)))
+        Some(one_line(&format!("{} has no figures: {}", lock.shown_id(), lock.fault.as_ref()?)))
     });
     let unoptimised = "Built without optimisations: these figures are meaningless. Use --release.";
-    faults.chain((!report.machine.is_optimised).then(|| unoptimised.to_owned())).collect()
+    let unoptimised = (!report.machine.is_optimised).then(|| unoptimised.to_owned());
+    faults.chain(unoptimised).chain(load_warning(report)).collect()
 }
 
-fn ranges(report: &Report) -> Table {
+/// Warns if other programs wanted at least half of the processors.
+fn load_warning(report: &Report) -> Option<String> {
+    let load = report.other_load.unwrap_or(report.machine.load);
+    let processors = report.machine.processors;
+    (2.0 * load >= processors as f64).then(|| {
+        format!(
+            "Warning: other programs put a load of {load:.0} on the {processors} processors. On an \
+             idle machine, the ranking may differ."
+        )
+    })
+}
+
+/// Has the worst and the best scenario of each lock.
+pub(crate) fn ranges(report: &Report) -> Table {
     let mut table = Table::new(&["", "worst scenario", "best scenario"]);
     for lock in subjects(report) {
         let range = Standing::range(report, lock);

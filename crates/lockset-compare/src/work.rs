@@ -10,10 +10,11 @@
 use std::hint::black_box;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::report::Fault;
-use crate::scenario::Scenario;
+use crate::scenario::{Group, Scenario};
 use crate::stats::Random;
 
 /// Does `turns` multiplications, each of which needs the previous result.
@@ -69,6 +70,8 @@ pub(crate) trait Job: Sync {
 pub(crate) struct Work {
     section: u32,
     think: u32,
+    /// How long a section sleeps, if it does so instead of computing.
+    sleep: Option<Duration>,
     /// What the sections do. Each contender repeats this list, from a place of its own.
     modes: [Mode; MODES],
     witness: Witness,
@@ -89,7 +92,15 @@ impl Work {
         modes[..MODES * scenario.writers.min(100) as usize / 100].fill(Mode::Write);
         Random::new(0).shuffle(&mut modes);
         let witness = Witness::of(scenario.permits);
-        Self { section: turns(scenario.section), think: turns(scenario.think), modes, witness }
+        let sleep = (scenario.group == Group::HeldOverIo)
+            .then(|| Duration::from_nanos(scenario.section.into()));
+        Self {
+            section: turns(scenario.section),
+            think: turns(scenario.think),
+            sleep,
+            modes,
+            witness,
+        }
     }
 
     fn mode(&self, contender: usize, turn: u64) -> Mode {
@@ -114,7 +125,11 @@ impl Job for Work {
 
     #[inline(never)]
     fn inside(&self, contender: usize, mode: Mode) {
-        let work = |value| work(value, self.section);
+        let work = |value| {
+            let Some(time) = self.sleep else { return work(value, self.section) };
+            thread::sleep(time);
+            value
+        };
         match mode {
             Mode::Read => self.witness.read_section(work),
             Mode::Write => self.witness.section(contender, work),

@@ -48,7 +48,10 @@ fn a_comparison_can_be_the_baseline_of_the_next() {
         assert!(rows.iter().all(|row| row["rate"].as_array().unwrap().len() == rounds));
     }
     let page = fs::read_to_string(first.join("index.html")).unwrap();
-    assert!(page.contains("data-plot=\"progression\"") && page.ends_with("</html>\n"));
+    assert!(page.contains("<figcaption>File locks: uncontended"));
+    assert!(page.ends_with("</html>\n"));
+    let plot = fs::read_to_string(first.join("progression.svg")).unwrap();
+    assert!(plot.contains(">FileLock<"));
 
     let baseline = first.join("figures.json");
     let (table, _) = compare(&second, &["--baseline", baseline.to_str().unwrap()]);

@@ -79,12 +79,13 @@ fn race<R: Rival, A: Access<R>, J: Job, const TIMED: bool>(
     let epoch = Instant::now();
     let mut runs: Vec<Run<'_, Times>> = Vec::new();
     for (me, Apart(rival)) in contenders.iter_mut().enumerate() {
-        runs.push(Box::new(move || contend::<R, A, J, TIMED>(race, me, rival, job, epoch)));
+        runs.push(Box::new(move || contend::<R, A, J, TIMED>(task, race, me, rival, job, epoch)));
     }
     run_and_check(task, race, runs, &|turns| job.verdict(turns))
 }
 
 fn contend<R: Rival, A: Access<R>, J: Job, const TIMED: bool>(
+    task: &Task,
     race: &Race,
     me: usize,
     rival: &mut R,
@@ -92,6 +93,8 @@ fn contend<R: Rival, A: Access<R>, J: Job, const TIMED: bool>(
     epoch: Instant,
 ) -> Times {
     let now = || if TIMED { since(epoch) } else { 0 };
+    // A lock may shorten the waits of others by yielding in its unlock, which stalls the caller.
+    let counts_unlock = task.scenario.group.is_mostly_held();
     let mut waits = Histogram::new();
     let mut holds = Vec::with_capacity(HOLDS);
     let mut turns = 0;
@@ -106,7 +109,8 @@ fn contend<R: Rival, A: Access<R>, J: Job, const TIMED: bool>(
         let wanted = now();
         let hold = if shares { A::read(rival, inside) } else { rival.section(inside) };
         if TIMED {
-            waits.add(hold.acquired - wanted);
+            let unlock = if counts_unlock { now() - hold.released } else { 0 };
+            waits.add(hold.acquired - wanted + unlock);
             if !shares && holds.len() < HOLDS {
                 holds.push(hold);
             }

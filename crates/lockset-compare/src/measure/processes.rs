@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Contender, Task, failed, handover};
 use crate::Result;
+use crate::entry::Entry;
 use crate::report::{Fault, Outcome, Sample};
 use crate::rival::Place;
 use crate::scenario::{Group, Scenario};
@@ -39,14 +40,12 @@ pub(crate) struct Peer {
 
 impl Peer {
     /// Runs in the other process, until `orders` ends.
-    pub(crate) fn run(
-        &self,
-        open: fn(&Place) -> Contender,
-        orders: impl Read,
-        answers: impl Write,
-    ) -> Result<()> {
+    pub(crate) fn run(&self, entry: &Entry, orders: impl Read, answers: impl Write) -> Result<()> {
+        let open = entry.opener(&self.scenario);
         match self.scenario.group {
-            Group::Processes => handover::wait(open(&self.place), orders, answers),
+            Group::Processes | Group::TimedProcesses => {
+                handover::wait(open(&self.place), orders, answers)
+            }
             _ => contend(open(&self.place), &self.scenario, orders, answers),
         }
     }

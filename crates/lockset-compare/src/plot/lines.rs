@@ -11,7 +11,8 @@ const LABEL: f64 = 16.0;
 
 /// Draws a panel for each plot.
 pub(super) fn draw(plots: &[Scaling<'_>]) -> Svg {
-    let mut svg = Svg::default();
+    let is_single_point = plots.iter().all(|plot| plot.steps.len() == 1);
+    let mut svg = Svg { is_single_point, ..Svg::default() };
     for plot in plots {
         svg.heading("Scaling: sections in a second", &plot.title);
         panel(&mut svg, plot);

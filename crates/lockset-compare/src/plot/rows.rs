@@ -1,7 +1,7 @@
 //! The plots that have rows of dots on a logarithmic axis.
 
 use super::{Axis, MARGIN, Svg, class_of_origin, class_of_ratio, without_decimals};
-use crate::entry::{Origin, Primitive};
+use crate::entry::Primitive;
 use crate::ranking::Ranking;
 use crate::report::Report;
 use crate::scenario::{ALONE, CROWD, Group, MOSTLY_READ};
@@ -15,8 +15,11 @@ const KEY: &str = "Blue: faster. Orange: slower. Hollow: undecided.";
 pub(super) fn ranges(report: &Report) -> Svg {
     let rows = subjects(report).into_iter().filter_map(|lock| {
         let range = Standing::range(report, lock);
-        let words =
-            format!("{} to {}", range.first()?.ratio.figures(), range.last()?.ratio.figures());
+        let words = match &range[..] {
+            [] => return None,
+            [only] => only.ratio.figures(),
+            [worst, .., best] => format!("{} to {}", worst.ratio.figures(), best.ratio.figures()),
+        };
         let dots = range.iter().map(|it| (it.ratio.value, class_of_ratio(&it.ratio))).collect();
         Some(Row { label: lock.title(), dots, interval: None, cells: vec![words] })
     });
@@ -27,7 +30,8 @@ pub(super) fn ranges(report: &Report) -> Svg {
         rows: rows.collect(),
     };
     let note = format!("Each dot is a scenario. {KEY}");
-    plot.draw("Throughput, as a multiple of the best rival of the same kind", &note)
+    let svg = plot.draw("Throughput, as a multiple of the best rival of the same kind", &note);
+    Svg { is_single_point: plot.rows.iter().all(|row| row.dots.len() == 1), ..svg }
 }
 
 /// Has a row for each scenario of each lock, unless a map shows that scenario.
@@ -47,8 +51,10 @@ pub(super) fn ratios(report: &Report, kind: Primitive) -> Svg {
         for Standing { scenario, rival, ratio } in standings {
             let name = scenario.to_string();
             // The rest of these names shows their group.
-            let is_evident =
-                scenario.group.is_race() && !matches!(scenario.group, Group::Real | Group::Many);
+            let is_evident = matches!(
+                scenario.group,
+                Group::Contended | Group::ContendedProcesses | Group::Mixed | Group::Tasks
+            );
             let parts = name.split(", ").skip(is_evident.into());
             let parts: Vec<_> =
                 parts.filter(|part| !common.split(", ").any(|it| it == *part)).collect();
@@ -65,7 +71,9 @@ pub(super) fn ratios(report: &Report, kind: Primitive) -> Svg {
     let right = if kind == Primitive::Lease { 470.0 } else { 515.0 };
     let plot = Plot { axis: [left, right], unit: Unit::Ratio, columns: &[""], rows };
     let title = format!("{}: speed, as a multiple of the best rival's", kind.plural());
-    plot.draw(&title, &format!("Lines are intervals of 99 %. {KEY}"))
+    let mut svg = plot.draw(&title, &format!("Lines are intervals of 99 %. {KEY}"));
+    svg.is_single_point |= scenarios.len() == 1;
+    svg
 }
 
 /// Has a row for each lock of a kind, with its throughput for eight threads, and what that costs.
@@ -77,9 +85,7 @@ pub(super) fn crowd(report: &Report, kind: Primitive) -> Svg {
     let mut rows = Vec::new();
     for (is_ordered, heading) in [(false, "barging"), (true, "in order")] {
         let locks = ranking.locks.iter();
-        let mut locks = locks
-            .filter(|(it, _)| it.is_ordered == is_ordered && it.origin != Origin::Twin)
-            .peekable();
+        let mut locks = locks.filter(|(it, _)| it.is_ordered == is_ordered).peekable();
         rows.extend(locks.peek().map(|_| Row::heading(heading.to_owned())));
         rows.extend(locks.map(|(lock, row)| Row {
             label: lock.label(&ranking.scenario),
@@ -95,10 +101,10 @@ pub(super) fn crowd(report: &Report, kind: Primitive) -> Svg {
         }));
     }
     let columns = &["throughput", "longest wait", "CPU time", "Jain", "pair, alone"];
-    let plot = Plot { axis: [155.0, 370.0], unit: Unit::Rate, columns, rows };
+    let plot = Plot { axis: [170.0, 370.0], unit: Unit::Rate, columns, rows };
     plot.draw(
         &ranking.title(),
-        "Blue: Lockset. Orange: rivals. Purple: stages of the ladder, and other locks.",
+        "Medians of the rounds. Blue: Lockset. Orange: rivals. Purple: stages of the ladder, and others.",
     )
 }
 
@@ -118,7 +124,7 @@ pub(super) fn progression(report: &Report) -> Svg {
     let mut rows: Vec<Row> = rows.collect();
     rows.sort_by(|one, other| one.dots[0].0.total_cmp(&other.dots[0].0));
     let plot =
-        Plot { axis: [190.0, 580.0], unit: Unit::Time, columns: &["time", "round trips"], rows };
+        Plot { axis: [190.0, 570.0], unit: Unit::Time, columns: &["time", "in round trips"], rows };
     plot.draw(
         "The time to lock and unlock",
         "One thread, without contention. The axis is logarithmic.",
@@ -166,6 +172,7 @@ impl Plot {
         }
         svg.heading(title, note);
         let values = self.rows.iter().flat_map(|row| &row.dots).map(|dot| dot.0);
+        svg.is_single_point = values.clone().count() == 1;
         let axis = Axis::around(values.chain((self.unit == Unit::Ratio).then_some(1.0)), self.axis);
         let column = |nth: usize| self.axis[1] + 20.0 + COLUMN * nth as f64;
         for (nth, heading) in self.columns.iter().enumerate() {

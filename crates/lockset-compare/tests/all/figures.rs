@@ -148,26 +148,75 @@ fn a_summary_compares_the_default_lock_with_the_best_rival_of_its_order() {
     let text = summary(mutex("fair", "rival", 5.0, &["is_ordered"]));
     assert!(words(&text, "Mutex ").starts_with("0.50 (0.50-0.50) of std"), "{text}");
     assert!(words(&text, "FairMutex").starts_with("2.00 (2.00-2.00) of fair"), "{text}");
-    assert!(!text.contains("MutexWith"), "{text}");
+    assert!(!text.contains("\nMutexWith"), "{text}");
 
     let text = summary(mutex("tokio", "rival", 5.0, &["is_ordered", "is_for_tasks"]));
     assert!(text.contains("tokio (blocking)"), "{text}");
-    assert!(!text.contains("FairMutex"), "a blocked lock for tasks counts in a headline: {text}");
+    assert!(!text.contains("\nFairMutex"), "a blocked lock for tasks counts in a headline: {text}");
+}
+
+/// Returns a run of one workload.
+fn workload(locks: &[Value]) -> Report {
+    let mut run = serde_json::to_value(report(1, locks)).unwrap();
+    run["workloads"] = json!([CROWD]);
+    serde_json::from_value(run).unwrap()
 }
 
 #[test]
-fn the_last_sentence_names_a_rival_if_it_is_best() {
-    let sentence = |ours| {
-        let locks = [mutex("Mutex", "ours", ours, &[]), mutex("std", "rival", 200.0, &[])];
-        let mut run = serde_json::to_value(report(1, &locks)).unwrap();
-        run["workloads"] = json!([CROWD]);
-        words(&table(&serde_json::from_value(run).unwrap(), None), "The best throughput here is")
+fn the_verdict_names_the_fastest_locks_and_the_next() {
+    for (ours, spin, verdict) in [
+        (100.0, 50.0, "Fastest: std. Next: Mutex, at 0.50."),
+        (199.0, 150.0, "Fastest, with no clear difference: std, Mutex. Next: spin, at 0.75."),
+        (201.0, 199.0, "Fastest, with no clear difference: Mutex, std, spin."),
+    ] {
+        let locks = [
+            mutex("Mutex", "ours", ours, &[]),
+            mutex("std", "rival", 200.0, &[]),
+            mutex("spin", "rival", spin, &[]),
+        ];
+        let text = table(&workload(&locks), None);
+        assert!(text.lines().any(|line| line == verdict), "{text}");
+    }
+}
+
+#[test]
+fn one_workload_has_its_table_first_one_name_for_each_lock_and_no_plot() {
+    let locks = |rate| {
+        [
+            mutex("Mutex", "ours", rate, &[]),
+            mutex("Mutex (again)", "twin", 3.0 * rate, &[]),
+            mutex("Fifo", "ours", rate, &["is_ordered"]),
+            mutex("std", "rival", 200.0, &[]),
+        ]
     };
-    assert_eq!(sentence(100.0), "that of std, 2.00 (2.00-2.00) times that of Lockset's Mutex.");
-    assert_eq!(
-        sentence(199.0),
-        "undecided: std has the highest median, but no clear lead over Lockset's Mutex."
-    );
+    let run = workload(&locks(100.0));
+    let outputs = [table(&run, None), lockset_compare::page(&run, None)];
+    for text in &outputs {
+        let parts = ["* FairMutex", "Fastest", "the median of the rounds"];
+        assert!(parts.map(|part| text.find(part).unwrap()).is_sorted(), "{text}");
+    }
+    let changes = Changes::between(&workload(&locks(900.0)), &run).in_words();
+    assert!(changes.contains("mutex/FairMutex"), "{changes}");
+    for text in outputs.iter().chain([&changes]) {
+        for absent in ["Fifo", "(again)", "Scaling", "<svg"] {
+            assert!(!text.contains(absent), "{absent}: {text}");
+        }
+    }
+}
+
+#[test]
+fn only_a_load_during_the_run_gives_a_warning() {
+    for (before, during, warns) in
+        [(7.0, Some(0.0), false), (0.0, Some(1.0), true), (7.0, None, true)]
+    {
+        let mut run = serde_json::to_value(leases()).unwrap();
+        run["machine"]["load"] = json!(before);
+        run["other_load"] = json!(during);
+        let run = serde_json::from_value(run).unwrap();
+        for text in [table(&run, None), lockset_compare::page(&run, None)] {
+            assert_eq!(text.contains("Warning: other programs"), warns, "{text}");
+        }
+    }
 }
 
 #[test]

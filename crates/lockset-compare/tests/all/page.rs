@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use lockset_compare::stats::Ratio;
-use lockset_compare::{Primitive, Report, page, plots, results, table};
+use lockset_compare::{Origin, Primitive, Report, page, plots, results, table};
 use testbed::Chromium;
 
 /// The stored figures of a run with all locks and servers.
@@ -95,12 +95,14 @@ fn the_terminal_and_the_page_show_every_measured_row() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
     assert!(report.locks.iter().all(|lock| lock.fault.is_none()));
     assert_eq!(report.scenarios().len(), lockset_compare::TABLE.len());
-    let rows: usize = report.locks.iter().map(|lock| lock.rows.len()).sum();
+    let shown = report.locks.iter().filter(|lock| lock.origin != Origin::Twin);
+    let rows: usize = shown.map(|lock| lock.rows.len()).sum();
     let text = table(&report, None);
     let (_, rankings) = text.split_once("\n\n").unwrap();
     let is_row = |line: &&str| line.starts_with([' ', '*']) && !line.starts_with("   ");
     assert_eq!(rankings.lines().filter(is_row).filter(|row| row.contains("s  ")).count(), rows);
     let page = page(&report, None);
+    let (_summary, page) = page.split_once("</table>").unwrap();
     assert_eq!(page.matches("<tr><td>").count() - page.matches("<td>in order:").count(), rows);
     for kind in Primitive::ALL {
         assert!(page.contains(&format!("data-plot=\"{kind}-ratios\"")), "{kind}");

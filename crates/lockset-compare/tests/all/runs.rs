@@ -6,10 +6,14 @@ mod own_lock;
 
 use std::path::Path;
 use std::process::{self, Command};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::{env, fs, io, thread};
 
 use clap::Parser;
-use lockset_compare::{Changes, Entries, Entry, Options, Origin, Primitive, Report, files};
+use lockset_compare::{
+    Changes, Entries, Entry, Options, Origin, Place, Primitive, Report, Rival, TABLE, Timed, files,
+};
 
 use crate::broken::NoLock;
 
@@ -36,7 +40,7 @@ fn mutexes_and_reader_writer_locks_stand_in_one_table() {
     let (text, _out) = program("--threads 3 --section 1.5us --think 0 --writers 5 --against std");
     let title = "Workload: readers and writers, 3 threads, 5 % writers, section 1.5 us, think 0\n";
     assert_eq!(text.matches(title).count(), 1, "{text}");
-    for name in ["* Mutex (mutex)", "* RwLock (rwlock)", "  std (mutex)", "  std (rwlock)"] {
+    for name in ["* Mutex  ", "* RwLock  ", "  std (mutex)", "  std (rwlock)"] {
         has_figures(&text, name);
     }
 }
@@ -46,7 +50,7 @@ fn a_sweep_has_a_ranking_for_each_workload_and_its_plots() {
     let (text, out) =
         program("--tasks 3,6 --threads 2 --permits 2 --section 1us..2us --against tokio");
     assert_eq!(text.matches("tasks on 2 threads, permits: 2").count(), 4, "{text}");
-    assert!(text.contains("The best throughput over all 4 workloads"), "{text}");
+    assert!(text.contains("Fastest over all 4 workloads"), "{text}");
     has_figures(&text, "  tokio  ");
     let plot = |name| fs::read_to_string(out.path().join(name)).unwrap();
     assert_eq!(plot("semaphore-map.svg").matches("class=\"cell ").count(), 4);
@@ -106,4 +110,65 @@ fn a_race_between_processes_measures_a_file_lock_and_finds_a_broken_one() {
     let (text, _) = compare(&["--scenario=contended between processes"], out.path());
     has_figures(&text, "* FileLock");
     assert!(text.contains("file/none has no figures: broken"), "{text}");
+}
+
+#[test]
+fn a_timed_handover_uses_the_wait_with_a_deadline() {
+    /// A file lock whose waits with a deadline fail.
+    struct BrokenIfTimed(files::Ours);
+
+    impl Rival for BrokenIfTimed {
+        fn open(place: &Place) -> Self {
+            Self(Rival::open(place))
+        }
+        fn another(&self) -> Self {
+            Self(self.0.another())
+        }
+        fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+            self.0.section(inside)
+        }
+    }
+
+    impl Timed for BrokenIfTimed {
+        fn section_within<T>(&mut self, _: Duration, _: impl FnOnce() -> T) -> Option<T> {
+            None
+        }
+    }
+
+    let compare = comparison(|_| {
+        let broken = Entry::new::<BrokenIfTimed>(Primitive::File, Origin::Yours, "broken");
+        vec![files().remove(0), broken.timed::<BrokenIfTimed>()]
+    });
+    let out = tempfile::tempdir().unwrap();
+    let (text, _) = compare(&["--scenario=processes, timed", "--duration=20ms"], out.path());
+    assert!(text.contains("* FileLock"), "{text}");
+    assert!(text.contains("file/broken has no figures"), "{text}");
+}
+
+#[test]
+fn at_a_lock_that_is_mostly_held_a_slow_unlock_counts_as_a_wait() {
+    const UNLOCK: Duration = Duration::from_millis(5);
+    struct SlowUnlock(Arc<Mutex<()>>);
+
+    impl Rival for SlowUnlock {
+        fn open(_: &Place) -> Self {
+            Self(Arc::default())
+        }
+        fn another(&self) -> Self {
+            Self(Arc::clone(&self.0))
+        }
+        #[expect(clippy::disallowed_methods, reason = "the test measures this time")]
+        fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+            let done = self.0.lock().map(|_guard| inside()).unwrap();
+            thread::sleep(UNLOCK);
+            done
+        }
+    }
+
+    let lock = Entry::new::<SlowUnlock>(Primitive::Mutex, Origin::Yours, "slow");
+    for name in ["mostly held", "held over I/O"] {
+        let scenario = TABLE.iter().find(|it| it.group.name() == name).unwrap();
+        let sample = lock.run(scenario, Path::new(""), String::new(), 1, 1).unwrap().unwrap();
+        assert!(Duration::from_nanos(sample.waits.quantile(0.1)) > UNLOCK / 2, "{name}");
+    }
 }
