@@ -1,6 +1,6 @@
 //! The list of exercises.
 //!
-//! Each exercise is one file in this crate's `exercises/`, which has both the solution and the
+//! Each exercise is one file in this crate's `solutions/`, which has both the solution and the
 //! reader's starting point. The lines from `//<` to `//=` are only in the solution. The lines from
 //! `//=` to `//>` are only in the reader's file, where they lose their `// `.
 
@@ -53,7 +53,12 @@ impl Exercise {
     /// the reader has changed a file with today's name.
     pub fn path_in(&self, folder: &Path) -> PathBuf {
         let path = folder.join(self.file);
-        let is_changed = || fs::read(&path).is_ok_and(|text| text != self.unsolved().as_bytes());
+        // An earlier release may have handed out the same code, with the task in other words.
+        let is_code = |line: &&str| !line.starts_with("//!");
+        let differs =
+            |text: &str| text.lines().filter(is_code).ne(self.unsolved().lines().filter(is_code));
+        let is_changed =
+            || fs::read(&path).is_ok_and(|text| differs(&String::from_utf8_lossy(&text)));
         let former = self.former_name().map(|name| self.file.replace(self.name(), name));
         match former.map(|file| folder.join(file)) {
             Some(former) if former.exists() && !is_changed() => former,
@@ -189,7 +194,7 @@ macro_rules! exercises {
             file: $file,
             hint: $hint,
             stage: $stage,
-            text: include_str!(concat!("../exercises/", $file)),
+            text: include_str!(concat!("../solutions/", $file)),
             judge: $judge,
         }),*];
     };
@@ -239,6 +244,14 @@ exercises! {
         "`lock_until` is the `lock` of chapter 5 with one more check, between the swap and the \
          wait. The guard's `Drop` is its `unlock`. The mutex is `Sync` if `T` is `Send`, and the \
          guard needs a `PhantomData<&'a mut T>`.";
+    "10-rwlock.rs",
+        Judge::Code(
+            "rwlock(RwLock::new, (RwLock::read, RwLock::unlock_read), \
+             (RwLock::write, RwLock::unlock_write))"
+        ),
+        Some("lockset-mutex/src/ladder/readers_first.rs"),
+        "`read` is a compare-and-swap loop that adds 1, and sleeps while the state is WRITER. The \
+         last reader that leaves wakes a writer. How many sleepers may enter after a writer?";
     "11-rendezvous.rs",
         Judge::Code("rendezvous(Rendezvous::new, Rendezvous::left, Rendezvous::right)"), None,
         "There are two events, so take two semaphores without permits. Each thread first releases \

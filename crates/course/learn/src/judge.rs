@@ -15,6 +15,7 @@ mod quorum;
 #[cfg(all(unix, feature = "redis"))]
 pub mod redis;
 pub(crate) mod redis_program;
+mod rwlock;
 mod semaphore;
 mod store;
 mod test;
@@ -33,6 +34,7 @@ pub use locks::{RawLock, orderings, sleeping, swap, ticket};
 pub use mutex::{Content, Impl, StaysHere, mutex};
 pub use queue::{buffer, queue};
 pub use quorum::quorum;
+pub use rwlock::{Mode, rwlock};
 pub use semaphore::{semaphore, timeout};
 pub use store::store;
 pub use test::test;

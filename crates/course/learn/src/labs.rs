@@ -26,7 +26,7 @@ use crate::planted::{Bug, Lock};
 /// The solutions, so that they are built and linted with the workspace.
 #[allow(dead_code, unreachable_pub, unused_imports, reason = "these are the reader's files")]
 #[allow(clippy::needless_update, reason = "the reader adds fields")]
-#[path = "../exercises"]
+#[path = "../solutions"]
 mod solutions {
     #[path = "01-account.rs"]
     mod account;
@@ -50,6 +50,8 @@ mod solutions {
     mod queue;
     #[path = "11-rendezvous.rs"]
     mod rendezvous;
+    #[path = "10-rwlock.rs"]
+    mod rwlock;
     #[path = "12-semaphore.rs"]
     mod semaphore;
     #[path = "18-store.rs"]
@@ -509,7 +511,7 @@ fn fencing() -> io::Result<String> {
         ("a lease", states("fencing", None)?),
         ("a longer lease", states("fencing", Some("longer"))?),
         ("the holder checks its lease", states("fencing", Some("check"))?),
-        ("the store checks the fence", states("fencing", Some("fence"))?),
+        ("the storage checks the fence", states("fencing", Some("fence"))?),
     ])
 }
 

@@ -42,7 +42,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<ExitCode> {
-    let (mut name, mut action, mut folder) = (None, None, compile::root().join("exercises"));
+    let (mut name, mut action, mut folder) = (None, None, default_folder());
     let mut args = env::args_os().skip(1);
     while let Some(arg) = args.next() {
         let arg = arg.to_string_lossy().into_owned();
@@ -100,11 +100,7 @@ fn run() -> Result<ExitCode> {
             }
         }
         Some(_) => desk.watch(exercise),
-        None if desk.attempt(exercise)? => {
-            Ok(say(&desk.next_after(Some(exercise)).map_or(desk.ending(), |next| {
-                format!("Next: {}Then run `cargo learn` again.\n", desk.heading(next))
-            })))
-        }
+        None if desk.attempt(exercise)? => Ok(say(&desk.directions_after(exercise))),
         None => Ok(ExitCode::FAILURE),
     }
 }
@@ -175,6 +171,19 @@ impl Desk {
         later
             .chain(EXERCISES)
             .find(|exercise| !self.is_solved(exercise) && exercise.obstacle().is_none())
+    }
+
+    /// Returns how the reader goes on after a right answer.
+    fn directions_after(&self, solved: &Exercise) -> String {
+        let Some(next) = self.next_after(Some(solved)) else { return self.ending() };
+        let passed: String = (solved.chapter() + 1..next.chapter())
+            .filter(|chapter| EXERCISES.iter().all(|exercise| exercise.chapter() != *chapter))
+            .map(|chapter| format!("On the way: chapter {chapter}, which has no file to judge.\n"))
+            .collect();
+        let folder =
+            if self.folder == default_folder() { "" } else { ", with the same `--folder`" };
+        let heading = self.heading(next);
+        format!("{passed}Next: {heading}Then run `cargo learn {}`{folder}.\n", next.name())
     }
 
     /// Returns what the reader is told when there is no next exercise.
@@ -299,6 +308,10 @@ impl Desk {
             say(&format!("\n{}\n\n", "=".repeat(80)));
         }
     }
+}
+
+fn default_folder() -> PathBuf {
+    compile::root().join("exercises")
 }
 
 fn compile_and_run(

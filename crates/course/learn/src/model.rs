@@ -34,11 +34,13 @@ use std::time::Instant;
 use loom::sync::atomic::AtomicU64;
 
 use causes::Log;
-pub(crate) use causes::{access, explain_race, note};
+pub(crate) use causes::{access, explain_gap, explain_race, note};
 use chance::Chance;
 pub(crate) use chance::pick;
 use requests::Request;
-pub(crate) use requests::{ask, check_line, enter, give_up, holder, is_asking, leave, permits};
+pub(crate) use requests::{
+    admit, ask, check_line, enter, give_up, holder, is_asking, leave, permits,
+};
 pub(crate) use word::{Operation, Word};
 use word::{Spin, Whim};
 
@@ -390,7 +392,7 @@ fn world<R>(access: impl FnOnce(&mut World) -> R) -> R {
     })
 }
 
-fn me() -> usize {
+pub(crate) fn me() -> usize {
     story::with(|story| story.current)
 }
 

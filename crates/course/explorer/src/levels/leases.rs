@@ -71,12 +71,12 @@ pub(super) fn fencing() -> Level {
         name: "fencing",
         title: "A stale write",
         chapter: "18-fencing",
-        story: "Two clients take a lease and write a report to a store. The lease lasts two ticks, \
+        story: "Two clients take a lease and write a report to storage. The lease lasts two ticks, \
                 and a running holder renews it. This time, Client 1 goes on after its pause.",
         goal: "Let an earlier holder overwrite the report of a later holder.",
         broken: broken(
-            "The lease expired during the pause, and Client 1 did not notice. The store accepts a \
-             write from any client.",
+            "The lease expired during the pause, and Client 1 did not notice. The storage accepts \
+             a write from any client.",
             graph(2, plain),
         ),
         repairs: vec![
@@ -98,10 +98,10 @@ pub(super) fn fencing() -> Level {
             ),
             repair(
                 "fence",
-                "Number the grants, and let the store refuse older numbers",
-                "The number is called a fence. The store compares it and writes in one step, so no \
-                 pause fits in between. Two clients may still believe that they hold the lock, but \
-                 the earlier one cannot overwrite the later one.",
+                "Number the grants, and let the storage refuse older numbers",
+                "The number is called a fence. The storage compares it and writes in one step, so \
+                 no pause fits in between. Two clients may still believe that they hold the lock, \
+                 but the earlier one cannot overwrite the later one.",
                 graph(2, || {
                     vec![
                         lock("let fence = server.lock(id);"),
@@ -229,12 +229,12 @@ fn check() -> Line<Shared> {
 }
 
 fn write(indent: &str) -> Line<Shared> {
-    step(format!("{indent}store.write(report);"), put)
+    step(format!("{indent}storage.write(report);"), put)
 }
 
 fn fenced() -> Line<Shared> {
-    step("store.write(report, fence);", |t| match newer_grant(t) {
-        Some(newer) => format!("is refused: the store has seen fence {newer}"),
+    step("storage.write(report, fence);", |t| match newer_grant(t) {
+        Some(newer) => format!("is refused: the storage has seen fence {newer}"),
         None => put(t),
     })
 }

@@ -209,7 +209,7 @@ fn line_up(subject: &dyn Subject) {
 }
 
 /// Tests a lock that counts its turns, when its numbers are about to wrap around.
-fn when_old(new: New, rules: Rules, runs: &mut Runs) {
+pub(super) fn when_old(new: New, rules: Rules, runs: &mut Runs) {
     let life = life_of(new);
     for bits in [7, 8, 15, 16, 31, 32] {
         for age in (1 << bits) - 3..1 << bits {

@@ -1,4 +1,4 @@
-//! The judge of a store that checks fences.
+//! The judge of storage that checks fences.
 
 use lockset_api::{Error, Fence, StaleFence};
 use lockset_conformance::{FencedSubject, fenced};
@@ -33,7 +33,7 @@ impl<S: Send + Sync + 'static> FencedSubject for Store<S> {
     }
 }
 
-/// Judges a store that checks fences, with the conformance suite. Loom takes the place of the
+/// Judges storage that checks fences, with the conformance suite. Loom takes the place of the
 /// suite's check of concurrent writes, which finds a mistake only by chance.
 pub fn store<S: Send + Sync + 'static>(
     new: fn() -> S,
@@ -113,11 +113,11 @@ pub fn store<S: Send + Sync + 'static>(
         Call::Read,
     ];
     for calls in lists(&calls, 2).into_iter().chain(calls.windows(3).map(<[_]>::to_vec)) {
-        let what = "the store has fence 33 and value 3, and threads write and read at once";
+        let what = "the storage has fence 33 and value 3, and threads write and read at once";
         let test = move || at_once(&store(), &Vec::from_iter(calls.chunks(1)));
         runs.add(explore(what, Rules::PLAIN, test));
     }
-    let what = "the store has fence 33 and value 3, and four threads write and read many times";
+    let what = "the storage has fence 33 and value 3, and four threads write and read many times";
     runs.add(explore(what, Rules::PLAIN.by_chance(2 * SAMPLES), move || {
         let call = |index: u64| {
             let write = Call::Write(33 + index % 6 + pick(&[0, 1, 2]), pick(&[index, 99 - index]));

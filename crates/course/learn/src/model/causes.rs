@@ -210,7 +210,11 @@ fn missed_wake_up(world: &World, sleeper: usize, word: usize) -> String {
 }
 
 /// Returns a remark if a thread has loaded and stored a word, and another wrote to it in between.
-pub(super) fn gap(log: &Log) -> String {
+pub(crate) fn explain_gap() -> String {
+    world(|world| gap(&world.log))
+}
+
+fn gap(log: &Log) -> String {
     let remark = log.operations.iter().enumerate().rev().find_map(|(index, store)| {
         let earlier = log.operations[..index].iter().rev().filter(|done| done.word == store.word);
         let load = earlier.clone().find(|done| actor(done.step) == actor(store.step))?;
@@ -257,15 +261,20 @@ pub(crate) fn explain_race() -> String {
         let &(now, is_write) = log.accesses.last()?;
         let conflicts =
             |(step, wrote): &&(usize, bool)| actor(*step) != actor(now) && (*wrote || is_write);
-        let &(then, _) = log.accesses.iter().rfind(conflicts)?;
-        let first = name(actor(then));
-        let second = name(actor(now));
         let after = |half: Ordering, start: usize, thread: usize| {
             let fits = |&&(step, order): &&(usize, Ordering)| {
                 [half, AcqRel, SeqCst].contains(&order) && step > start && actor(step) == thread
             };
             log.orderings.iter().find(fits).map(|(step, _)| *step)
         };
+        // A write conflicts with all reads since the previous write, and any of those readers may
+        // lack its `Release`.
+        let reads = log.accesses.iter().rev().skip(1).take_while(|(_, wrote)| !wrote);
+        let unreleased =
+            reads.filter(conflicts).find(|(step, _)| after(Release, *step, actor(*step)).is_none());
+        let &(then, _) = unreleased.or_else(|| log.accesses.iter().rfind(conflicts))?;
+        let first = name(actor(then));
+        let second = name(actor(now));
         let cause = match after(Release, then, actor(then)) {
             None => format!("{first} has used no `Release` since then"),
             Some(release) if after(Acquire, release, actor(now)).is_none() => {

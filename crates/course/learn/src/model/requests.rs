@@ -22,15 +22,12 @@ pub(crate) fn ask(wants: u32) {
 /// Records that this thread has got what it asked for, and checks that against the rules.
 pub(crate) fn enter() {
     let me = me();
-    let (rules, request, held) = world(|world| {
-        let request = world.threads[me].request.take().expect("the thread has asked");
-        world.threads[me].holds += request.wants;
-        world.threads[me].granted = Some(request);
-        (world.rules, request, world.threads.iter().map(|thread| thread.holds).sum::<u32>())
-    });
+    let rules = world(|world| world.rules);
+    let request = world(|world| world.threads[me].request).expect("the thread has asked");
     let what = if rules.permits == 1 { "the lock".to_owned() } else { permits(request.wants) };
     let who = name(me);
-    let step = story::act(me, Phase::Holding, format!("has {what}"));
+    let step = admit(&what);
+    let held: u32 = world(|world| world.threads.iter().map(|thread| thread.holds).sum());
     world(|world| world.log.entries.push(step));
     let other = |is_it: &dyn Fn(&Thread) -> bool| {
         world(|world| (0..world.threads.len()).find(|id| *id != me && is_it(&world.threads[*id])))
@@ -41,7 +38,7 @@ pub(crate) fn enter() {
                 "{who} gets the lock at step {step} while {} still has it: two threads are \
                  inside.{}",
                 name(other),
-                world(|world| causes::gap(&world.log))
+                causes::explain_gap()
             ),
             _ => format!(
                 "At step {step}, {held} permits are held, but only {} exist.",
@@ -65,6 +62,17 @@ pub(crate) fn enter() {
              asked. That can happen again and again, so {other} may starve."
         ));
     }
+}
+
+/// Records that this thread has got `what` it asked for, and returns the step. It checks no rule.
+pub(crate) fn admit(what: &str) -> usize {
+    let me = me();
+    world(|world| {
+        let request = world.threads[me].request.take().expect("the thread has asked");
+        world.threads[me].holds += request.wants;
+        world.threads[me].granted = Some(request);
+    });
+    story::act(me, Phase::Holding, format!("has {what}"))
 }
 
 /// Checks that the requests are served in order, and as soon as they fit. All other threads have to

@@ -13,12 +13,13 @@ pub(crate) fn as_answer(stage: &str) -> String {
     let (value, after) = rest.split_once(';').unwrap();
     let code = format!("{before}fn new() -> Self {{ {value} }}{after}");
     let code = code.replace("crate::sync", "self::sync").replace(".wait(", ".sleep(");
+    let judged = if code.contains("RawRwLock") { RWLOCK } else { LOCK };
     // The judge refuses `unsafe`, which only marks a contract here.
-    (code + &AROUND_A_STAGE.replace("STAGE", name)).replace("unsafe ", "")
+    (code + IMPORTS + &judged.replace("STAGE", name)).replace("unsafe ", "")
 }
 
-/// What a stage of the ladder imports, and the `Lock` that the judge calls.
-const AROUND_A_STAGE: &str = "
+/// What a stage of the ladder imports.
+const IMPORTS: &str = "
     mod lock_api {
         pub struct GuardNoSend;
         impl GuardNoSend { pub fn new() -> Self { Self } }
@@ -29,6 +30,19 @@ const AROUND_A_STAGE: &str = "
             fn try_lock(&self) -> Option<GuardNoSend>;
             unsafe fn unlock(&self, guard: GuardNoSend);
             fn is_locked(&self) -> bool;
+        }
+        pub unsafe trait RawRwLock {
+            type SharedGuard;
+            type ExclusiveGuard;
+            fn new() -> Self;
+            fn lock_shared(&self) -> GuardNoSend;
+            fn try_lock_shared(&self) -> Option<GuardNoSend>;
+            unsafe fn unlock_shared(&self, guard: GuardNoSend);
+            fn lock_exclusive(&self) -> GuardNoSend;
+            fn try_lock_exclusive(&self) -> Option<GuardNoSend>;
+            unsafe fn unlock_exclusive(&self, guard: GuardNoSend);
+            fn is_locked(&self) -> bool;
+            fn is_locked_exclusive(&self) -> bool;
         }
         pub unsafe trait RawMutexTimed {
             type Duration;
@@ -51,10 +65,29 @@ const AROUND_A_STAGE: &str = "
                 self.wait(value);
                 Waited::Woken
             }
-            fn wake(&self, count: u32) { (0..count).for_each(|_| self.wake_one()) }
+            fn wake(&self, count: u32) {
+                if count == u32::MAX { return self.wake_all() }
+                (0..count).for_each(|_| self.wake_one())
+            }
         }
     }
     use sync::Waits;
+";
+
+/// The type that the judge of a reader-writer lock calls.
+const RWLOCK: &str = "
+    pub struct RwLock(STAGE);
+    impl RwLock {
+        pub fn new() -> Self { Self(STAGE::new()) }
+        pub fn read(&self) { self.0.lock_shared(); }
+        pub fn unlock_read(&self) { unsafe { self.0.unlock_shared(GuardNoSend) } }
+        pub fn write(&self) { self.0.lock_exclusive(); }
+        pub fn unlock_write(&self) { unsafe { self.0.unlock_exclusive(GuardNoSend) } }
+    }
+";
+
+/// The type that the judge of a mutex calls.
+const LOCK: &str = "
     pub struct Lock(STAGE);
     impl Lock {
         pub fn new() -> Self { Self(STAGE::new()) }

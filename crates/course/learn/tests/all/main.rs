@@ -97,6 +97,41 @@ fn the_reader_is_sent_to_each_chapter_in_order() {
 }
 
 #[test]
+fn next_names_its_exercise_and_the_chapters_without_one() {
+    let folder = &scratch("next");
+    fs::write(folder.join("05-forget.txt"), solution("05-forget")).unwrap();
+    let text = output_of(&mut command(folder, &["05-forget"]), 0);
+    assert!(text.contains("`cargo learn 05-three-states`, with the same `--folder`."), "{text}");
+    assert!(!text.contains("On the way"), "{text}");
+
+    let solved = EXERCISES.iter().filter(|it| (5..=14).contains(&it.chapter()));
+    let solved: Vec<_> = solved.map(Exercise::name).collect();
+    fs::write(folder.join("solved.txt"), solved.join("\n")).unwrap();
+    let text = output_of(&mut command(folder, &["05-forget"]), 0);
+    assert!(text.contains("`cargo learn 16-lease`"), "{text}");
+    let passed =
+        text.lines().filter_map(|line| line.strip_prefix("On the way: ")?.split(',').next());
+    assert_eq!(passed.collect::<Vec<_>>(), ["chapter 9", "chapter 15"]);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn the_praise_says_whether_readers_pass_a_writer() {
+    let folder = &scratch("policy");
+    let file = folder.join("10-rwlock.rs");
+    fs::write(&file, solution("10-rwlock")).unwrap();
+    let praise = || output_of(&mut command(folder, &["10"]), 0).replace('\n', " ");
+    assert!(praise().contains("passes a waiting writer"));
+    let with_line = solution("10-rwlock")
+        .replace("state: AtomicU32,", "state: AtomicU32, line: learn::sync::Mutex<()>")
+        .replace("Self { state", "Self { line: Default::default(), state")
+        .replace("fn read(&self) {", "fn read(&self) { let _head = self.line.lock();")
+        .replace("fn write(&self) {", "fn write(&self) { let _head = self.line.lock();");
+    fs::write(&file, with_line).unwrap();
+    assert!(praise().contains("waits behind a waiting writer"));
+}
+
+#[test]
 fn bad_arguments_are_refused() {
     let folder = &scratch("arguments");
     learn(folder, &["22"], 2, "there is no exercise \"22\"");

@@ -3,7 +3,7 @@
 
 /// The solutions, so that rustfmt and clippy see them.
 #[cfg(feature = "redis")]
-#[path = "../../exercises"]
+#[path = "../../solutions"]
 #[allow(dead_code, unreachable_pub, unused_imports, reason = "only a judge uses them")]
 mod solutions {
     #[path = "20-fence.rs"]

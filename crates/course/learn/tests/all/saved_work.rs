@@ -43,7 +43,8 @@ fn names_files_and_progress_stay_in_use() {
         assert_eq!(folder.join(exercise.file).exists(), file == exercise.file, "{file}");
         assert_eq!(manifest.contains(file), file.ends_with(".rs"), "{file}");
     }
-    learn(folder, &["--hint"], 0, "11-rendezvous");
+    learn(folder, &["--hint"], 0, "10-rwlock");
+    learn(folder, &["10", "--hint"], 0, "10-rwlock");
 }
 
 #[test]
@@ -58,6 +59,14 @@ fn the_file_that_the_reader_has_worked_on_is_judged() {
     learn(folder, &["13-choose"], 0, "13-choose.txt");
     fs::write(folder.join("21-choose.txt"), "visits: mutex").unwrap();
     learn(folder, &["21-choose"], 1, "21-choose.txt");
+}
+
+#[test]
+fn a_task_in_older_words_does_not_displace_an_answer() {
+    let folder = &finished("saved-reworded");
+    let untouched = exercise("18-store").unsolved().replacen("//! ", "//! Older words. ", 1);
+    fs::write(folder.join("18-store.rs"), untouched).unwrap();
+    assert_eq!(exercise("18-store").path_in(folder), folder.join("11-store.rs"));
 }
 
 #[test]

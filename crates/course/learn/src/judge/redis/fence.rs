@@ -1,4 +1,4 @@
-//! The steps of a lock that hands out fences, and of a store that checks them.
+//! The steps of a lock that hands out fences, and of storage that checks them.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub type Fencing<L> = (
     fn(&mut Connection, &str) -> RedisResult<Option<String>>,
 );
 
-/// Judges a lock with fences on one server, and a store on another.
+/// Judges a lock with fences on one server, and storage on another.
 pub fn fence<L: Send>((acquire, parts_of, write, read): Fencing<L>) -> Plan {
     if let Some(servers) = worker::servers() {
         let mut redis = None;
@@ -48,7 +48,7 @@ pub fn fence<L: Send>((acquire, parts_of, write, read): Fencing<L>) -> Plan {
         setting: Setting::WithStore,
         steps: &[
             ("A paused holder overwrites nothing newer", refuses_paused_holder),
-            ("The store refuses lower fences, and only those", compares_fences),
+            ("The storage refuses lower fences, and only those", compares_fences),
             ("A write is one step", writes_in_one_step),
             ("Fences rise in the order of the grants", counts_grants),
             ("The lock is still a lock", is_a_lock),
@@ -77,7 +77,7 @@ fn refuses_paused_holder(scene: &mut Scene) -> Outcome {
     expect_rise(ada, ben)?;
     expect_accepted(scene, Ben, KEY, ben, "new")?;
     scene.resume(Ada)?;
-    expect_refused(scene, KEY, ada, ben, "Keep the highest fence in the store, and compare.")
+    expect_refused(scene, KEY, ada, ben, "Keep the highest fence in the storage, and compare.")
 }
 
 fn compares_fences(scene: &mut Scene) -> Outcome {
@@ -112,7 +112,7 @@ fn compares_fences(scene: &mut Scene) -> Outcome {
     expect_accepted(scene, Ben, KEY, 34, "same")?;
     expect_refused(scene, KEY, 33, 34, "Store the fence even if the text stays the same.")?;
     keeps_keys_apart(scene)?;
-    scene.begin("two texts in one store, and a long time without a write")?;
+    scene.begin("two texts in the storage, and a long time without a write")?;
     expect_text(scene, Ben, KEY, None)?;
     expect_accepted(scene, Ben, KEY, 34, "new")?;
     for other in lock::SIMILAR_KEYS.into_iter().chain([OTHER_KEY]) {
@@ -125,7 +125,7 @@ fn compares_fences(scene: &mut Scene) -> Outcome {
     expect_text(scene, Ben, OTHER_KEY, Some("other"))?;
     scene.pass(AGES)?;
     expect_text(scene, Ben, KEY, Some("new"))?;
-    expect_refused(scene, KEY, 33, 34, "The store's fence must never expire.")?;
+    expect_refused(scene, KEY, 33, 34, "The storage's fence must never expire.")?;
     for text in ["", "007", "12: it's \"so\", ]] \\ é\nand|more"] {
         expect_accepted(scene, Ben, KEY, 34, text)?;
     }
@@ -164,7 +164,7 @@ fn keeps_keys_apart(scene: &mut Scene) -> Outcome {
     Ok(())
 }
 
-/// What the store has before two writes overlap.
+/// What the storage has before two writes overlap.
 #[derive(Clone, Copy)]
 enum Before {
     Nothing,
@@ -267,7 +267,7 @@ fn overtake_grant(scene: &mut Scene, commands: usize) -> Outcome<Rest> {
     if is_ada_later && ada <= ben {
         return wrong(format!(
             "Ada gets the lock after Ben, but her fence is {ada} and his is {ben}. She has drawn \
-             it before her grant, and the store would refuse the holder. {advice}"
+             it before her grant, and the storage would refuse the holder. {advice}"
         ));
     }
     if !is_ada_later && ada >= ben {
@@ -306,7 +306,7 @@ fn reports_errors(scene: &mut Scene) -> Outcome {
     let cases =
         [(Health::Dead, writing.clone()), (Health::ReadOnly, writing), (Health::Dead, reading)];
     for (health, call) in cases {
-        scene.begin("the store fails")?;
+        scene.begin("the storage fails")?;
         write(scene, Ada, KEY, 1, "old")?;
         scene.set_health(STORE, health)?;
         lock::expect_error(scene, call)?;
@@ -356,11 +356,11 @@ fn read(scene: &mut Scene, who: Who, key: &str) -> Outcome<Option<String>> {
     })
 }
 
-/// Checks that a write succeeds, for which the store has seen no higher fence.
+/// Checks that a write succeeds, for which the storage has seen no higher fence.
 fn expect_accepted(scene: &mut Scene, who: Who, key: &str, fence: u64, text: &str) -> Outcome {
     if !write(scene, who, key, fence, text)? {
         return wrong(format!(
-            "{who:?}'s write gets `false`, although the store has seen no fence above {fence}."
+            "{who:?}'s write gets `false`, although the storage has seen no fence above {fence}."
         ));
     }
     expect_text(scene, who, key, Some(text))
@@ -376,7 +376,7 @@ fn expect_refused(scene: &mut Scene, key: &str, lower: u64, higher: u64, advice:
         ));
     }
     if is_accepted {
-        return wrong("Ada's write gets `true`, although the store has refused it.");
+        return wrong("Ada's write gets `true`, although the storage has refused it.");
     }
     Ok(())
 }

@@ -268,7 +268,7 @@ impl Scene {
     fn label(&self, server: usize) -> String {
         match self.setting {
             Setting::Quorum if self.health.len() > 1 => format!("server {}: ", server + 1),
-            Setting::WithStore if server > 0 => "store: ".to_owned(),
+            Setting::WithStore if server > 0 => "storage: ".to_owned(),
             _ => String::new(),
         }
     }

@@ -1,7 +1,7 @@
-//! Build: a lock on Redis that hands out fences, and a store that checks them.
+//! Build: a lock on Redis that hands out fences, and storage that checks them.
 //!
-//! This store accepts any write, and this lock counts its fences too late. The store is a second
-//! Redis server, which knows nothing of the lock. In this exercise, leases end only by expiring.
+//! This storage accepts any write, and this lock counts its fences too late. The storage is a
+//! second Redis server, which knows nothing of the lock. Here, leases end only by expiring.
 //!
 //! The judge runs your code in two processes, and stops or kills them between any two commands.
 //! Each function makes one attempt: it does not wait, sets no timeout, and sends at most 200

@@ -1,4 +1,4 @@
-//! Build: a store that refuses the write of a holder whose successor has written.
+//! Build: storage that refuses the write of a holder whose successor has written.
 //!
 //! This one accepts every write. Several threads may call it at once.
 //!
