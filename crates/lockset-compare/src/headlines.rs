@@ -6,7 +6,7 @@ use crate::scenario::{
     ALONE, AWAITED, HANDED_OVER, HELD_OVER_IO, MANY_THREADS, Scenario, TIMED_ELSEWHERE,
 };
 use crate::text::{Table, time};
-use crate::verdict::{Standing, ratio};
+use crate::verdict::ratio;
 
 /// Has a row for each lock whose figures are complete.
 pub(crate) fn headlines(report: &Report) -> Table {
@@ -21,19 +21,20 @@ fn mutex(report: &Report) -> Option<[String; 3]> {
     let lock = |name| report.lock(Primitive::Mutex, name);
     let wait = |name, scenario| Some(lock(name)?.row(scenario)?.longest().replace('≥', "over"));
     let gain = format!(
-        "Held over I/O, the longest wait is {}. With std it is {}, with parking_lot 0.13 {}, with \
-         0.12 {}.",
+        "Held over I/O, a thread's longest wait is {}. std: {}; parking_lot 0.13: {}; \
+         parking_lot 0.12: {}.",
         wait("Mutex", &HELD_OVER_IO)?,
         wait("std", &HELD_OVER_IO)?,
         wait("parking_lot", &HELD_OVER_IO)?,
         wait("parking_lot 0.12", &HELD_OVER_IO)?,
     );
-    let worst = Standing::range(report, lock("Mutex")?).into_iter().next()?;
+    let worst = |rival| worst_percent(report, Primitive::Mutex, "Mutex", rival);
     let cost = format!(
-        "At worst, it has {:.0} % of {}'s throughput. Among 32 threads, the longest wait is {}; with \
-         parking_lot 0.13, {}.",
-        100.0 * worst.ratio.value,
-        worst.rival.name,
+        "At worst, it has {:.0} % of std's throughput, {:.0} % of parking_lot's, and {:.0} % of \
+         spin's. Among 32 threads, the longest wait is {}; parking_lot 0.13: {}.",
+        worst("std")?,
+        worst("parking_lot")?.min(worst("parking_lot 0.12")?),
+        worst("spin")?,
         wait("Mutex", &MANY_THREADS)?,
         wait("parking_lot", &MANY_THREADS)?,
     );
@@ -44,9 +45,10 @@ fn semaphore(report: &Report) -> Option<[String; 3]> {
     let [ours, tokio] = times(report, Primitive::Semaphore, ["Semaphore", "tokio"], &AWAITED)?;
     let gain = format!("A task takes and returns a free permit in {ours}; with tokio, in {tokio}.");
     let cost = format!(
-        "It serves in order, so at worst it has {:.0} % of async-lock's throughput. \
-         `UnfairSemaphore` keeps no order.",
-        worst_percent(report, Primitive::Semaphore, "Semaphore", "async-lock")?
+        "Like tokio's, it serves in order, so at worst it has {:.0} % of async-lock's throughput. \
+         `UnfairSemaphore` keeps no order, and has {:.0} %.",
+        worst_percent(report, Primitive::Semaphore, "Semaphore", "async-lock")?,
+        worst_percent(report, Primitive::Semaphore, "Barging", "async-lock")?,
     );
     Some(["`Semaphore`".into(), gain, cost])
 }

@@ -61,7 +61,7 @@ const KINDS: [Part; 7] = [
 /// Compares every lock with its rivals.
 #[derive(Args)]
 pub(crate) struct Bench {
-    /// Compares the locks in about seven minutes: in fewer rounds and scenarios, with Redis as the
+    /// Compares the locks in about five minutes: in fewer rounds and scenarios, with Redis as the
     /// only server.
     #[arg(long)]
     quick: bool,
