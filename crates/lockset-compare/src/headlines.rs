@@ -6,7 +6,7 @@ use crate::scenario::{
     ALONE, AWAITED, HANDED_OVER, HELD_OVER_IO, MANY_THREADS, Scenario, TIMED_ELSEWHERE,
 };
 use crate::text::{Table, time};
-use crate::verdict::ratio;
+use crate::verdict::{Standing, ratio};
 
 /// Has a row for each lock whose figures are complete.
 pub(crate) fn headlines(report: &Report) -> Table {
@@ -21,8 +21,8 @@ fn mutex(report: &Report) -> Option<[String; 3]> {
     let lock = |name| report.lock(Primitive::Mutex, name);
     let wait = |name, scenario| Some(lock(name)?.row(scenario)?.longest().replace('≥', "over"));
     let gain = format!(
-        "Held over I/O, a thread's longest wait is {}. std: {}; parking_lot 0.13: {}; \
-         parking_lot 0.12: {}.",
+        "If 8 threads each hold it over 100 µs of I/O, the longest wait is {}. std: {}; \
+         parking_lot: {}; parking_lot 0.12: {}.",
         wait("Mutex", &HELD_OVER_IO)?,
         wait("std", &HELD_OVER_IO)?,
         wait("parking_lot", &HELD_OVER_IO)?,
@@ -30,10 +30,11 @@ fn mutex(report: &Report) -> Option<[String; 3]> {
     );
     let worst = |rival| worst_percent(report, Primitive::Mutex, "Mutex", rival);
     let cost = format!(
-        "At worst, it has {:.0} % of std's throughput, {:.0} % of parking_lot's, and {:.0} % of \
-         spin's. Among 32 threads, the longest wait is {}; parking_lot 0.13: {}.",
+        "Waiters use more processor time. At worst, it has {:.0} % of std's throughput, {:.0} % of \
+         parking_lot 0.12's, and {:.0} % of spin's. Among 32 threads, the longest wait is {}; \
+         parking_lot: {}.",
         worst("std")?,
-        worst("parking_lot")?.min(worst("parking_lot 0.12")?),
+        worst("parking_lot 0.12")?,
         worst("spin")?,
         wait("Mutex", &MANY_THREADS)?,
         wait("parking_lot", &MANY_THREADS)?,
@@ -46,7 +47,7 @@ fn semaphore(report: &Report) -> Option<[String; 3]> {
     let gain = format!("A task takes and returns a free permit in {ours}; with tokio, in {tokio}.");
     let cost = format!(
         "Like tokio's, it serves in order, so at worst it has {:.0} % of async-lock's throughput. \
-         `UnfairSemaphore` keeps no order, and has {:.0} %.",
+         Without order, as `UnfairSemaphore`, it has at worst {:.0} %.",
         worst_percent(report, Primitive::Semaphore, "Semaphore", "async-lock")?,
         worst_percent(report, Primitive::Semaphore, "Barging", "async-lock")?,
     );
@@ -61,7 +62,11 @@ fn file(report: &Report) -> Option<[String; 3]> {
          {polled}."
     );
     let [ours, std] = times(report, kind, ["FileLock", "std"], &ALONE)?;
-    let cost = format!("It also checks its path, so lock and unlock take {ours}; with std, {std}.");
+    let cost = format!(
+        "It also checks its path, so lock and unlock take {ours}; with std, {std}. At worst, it has \
+         {:.0} % of the poller's throughput.",
+        worst_percent(report, kind, "FileLock", "std, polled")?
+    );
     Some(["`FileLock`".into(), gain, cost])
 }
 
@@ -69,9 +74,12 @@ fn lease(report: &Report) -> Option<[String; 3]> {
     let kind = Primitive::Lease;
     let far = ["redis, 1 ms away", "rslock, redis, 1 ms away"];
     let [ours, rslock] = times(report, kind, far, &HANDED_OVER)?;
+    let best = Standing::of(report, report.lock(kind, far[0])?, HANDED_OVER)?.rival;
     let gain = format!(
         "With the server 1 ms away, a waiter gets a released lock in {ours}; with rslock, which \
-         polls, in {rslock}."
+         polls, in {rslock}; with the best rival, {}, in {}.",
+        best.label(&HANDED_OVER),
+        time(best.row(&HANDED_OVER)?.time_ns()),
     );
     let [ours, rslock] = times(report, kind, ["redis", "rslock, redis"], &ALONE)?;
     let cost = format!(

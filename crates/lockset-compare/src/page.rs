@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use crate::plot::{self, Svg};
-use crate::ranking::{Ranking, best};
+use crate::ranking::{Ranking, overall_verdict};
 use crate::report::Report;
 use crate::table::{KEY, RANGES, ranges, warnings};
 use crate::text::{Table, escaped};
@@ -32,16 +32,18 @@ pub fn page(report: &Report, against: Option<&str>) -> String {
     let rankings = Ranking::all(report);
     let tables = |kind| -> String {
         let rankings = rankings.iter().filter(|ranking| ranking.kind == kind);
-        rankings.map(|ranking| titled(&ranking.title(), &ranking.table(against))).collect()
+        rankings
+            .map(|ranking| {
+                titled(&ranking.title(), &ranking.table(against)) + &bold(ranking.verdict())
+            })
+            .collect()
     };
     let key = format!("<p class=\"about\">{}</p>\n", KEY.replace('\n', "<br>\n"));
     if report.workloads.is_empty() {
         text += &titled(RANGES, &ranges(report));
     } else {
         text += &tables(None);
-        if let Some(verdict) = best(report, &report.workloads) {
-            let _ = writeln!(text, "<p><strong>{}</strong></p>", escaped(&verdict));
-        }
+        text += &bold(overall_verdict(report));
         text += &key;
     }
     text += &figures(plot::overview(report));
@@ -72,6 +74,10 @@ fn titled(title: &str, table: &Table) -> String {
         return String::new();
     }
     format!("<figure>\n<figcaption>{}</figcaption>\n{}</figure>\n", escaped(title), table.html())
+}
+
+fn bold(verdict: Option<String>) -> String {
+    verdict.map(|it| format!("<p><strong>{}</strong></p>\n", escaped(&it))).unwrap_or_default()
 }
 
 fn figures(plots: Vec<(&str, Svg)>) -> String {

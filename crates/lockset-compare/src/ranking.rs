@@ -53,6 +53,11 @@ impl<'r> Ranking<'r> {
         format!("{locks}: {}", self.scenario)
     }
 
+    /// Names the fastest locks of this table.
+    pub(crate) fn verdict(&self) -> Option<String> {
+        best(self.locks.iter().map(|(lock, _)| *lock), &[self.scenario])
+    }
+
     /// Returns the table. The locks that serve in order come last, and have a base of their own.
     pub(crate) fn table(&self, against: Option<&str>) -> Table {
         let group = self.scenario.group;
@@ -115,16 +120,21 @@ pub(crate) fn is_candidate(lock: &LockReport) -> bool {
     matches!(lock.origin, Origin::Ours | Origin::Rival | Origin::Yours)
 }
 
+/// Names the fastest locks over all workloads, if the run has several.
+pub(crate) fn overall_verdict(report: &Report) -> Option<String> {
+    best(report.locks.iter(), &report.workloads).filter(|_| report.workloads.len() > 1)
+}
+
 /// Names the locks with the highest throughput, and the first lock that is clearly slower. Several
 /// scenarios count by the geometric mean of each round.
-pub(crate) fn best(report: &Report, scenarios: &[Scenario]) -> Option<String> {
+fn best<'r>(locks: impl Iterator<Item = &'r LockReport>, scenarios: &[Scenario]) -> Option<String> {
     let rates = |lock: &LockReport| -> Option<Vec<f64>> {
         let rows: Vec<&Row> = scenarios.iter().map(|it| lock.row(it)).collect::<Option<_>>()?;
         let rounds = rows.iter().map(|row| row.rate.len()).min()?;
         let of_round = |nth| rows.iter().map(|row| row.rate[nth]).collect::<Vec<f64>>();
         Some((0..rounds).map(|nth: usize| geometric_mean(&of_round(nth))).collect())
     };
-    let everyone: Vec<_> = report.locks.iter().filter(|lock| is_candidate(lock)).collect();
+    let everyone: Vec<_> = locks.filter(|lock| is_candidate(lock)).collect();
     let mut locks: Vec<_> =
         everyone.iter().filter_map(|lock| Some((*lock, rates(lock)?))).collect();
     locks.sort_by(|one, other| median(other.1.clone()).total_cmp(&median(one.1.clone())));
@@ -135,14 +145,14 @@ pub(crate) fn best(report: &Report, scenarios: &[Scenario]) -> Option<String> {
         count => format!(" over all {count} workloads"),
     };
     if others.is_empty() {
-        return Some(format!("Only {} has figures{scope}.", name(first)));
+        return Some(format!("{} has no rival{scope}.", name(first)));
     }
     let mut fastest = vec![name(first)];
     let mut next = String::new();
     for (lock, rates) in others {
         let ratio = Ratio::between(rates, highest);
         if ratio.is_decided() && ratio.value < 1.0 {
-            next = format!(" Next: {}, at {}.", name(lock), digits(ratio.value));
+            next = format!(" Next: {}, at {} of {}.", name(lock), digits(ratio.value), name(first));
             break;
         }
         fastest.push(name(lock));

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::ranking::{Ranking, best};
+use crate::ranking::{Ranking, overall_verdict};
 use crate::report::Report;
 use crate::sweep::Scaling;
 use crate::text::{Table, one_line, rate};
@@ -21,9 +21,7 @@ pub fn table(report: &Report, against: Option<&str>) -> String {
     let mut text = format!("\nMedians of {rounds} rounds on {machine}.\n");
     for ranking in Ranking::all(report) {
         let _ = write!(text, "\n{}\n{}", ranking.title(), ranking.table(against).aligned());
-        if report.workloads.len() > 1 {
-            text.extend(best(report, &[ranking.scenario]).map(|sentence| sentence + "\n"));
-        }
+        text.extend(ranking.verdict().map(|verdict| format!("\n{verdict}\n")));
     }
     if report.workloads.is_empty() {
         let ranges = ranges(report);
@@ -34,7 +32,7 @@ pub fn table(report: &Report, against: Option<&str>) -> String {
         text.extend(
             Scaling::all(report, |_| true).iter().filter(|it| it.steps.len() > 1).map(bars),
         );
-        text.extend(best(report, &report.workloads).map(|sentence| format!("\n{sentence}\n")));
+        text.extend(overall_verdict(report).map(|sentence| format!("\n{sentence}\n")));
     }
     let _ = write!(text, "\n{KEY}\n");
     text.extend(warnings(report).iter().map(|warning| format!("\n{warning}\n")));
@@ -44,7 +42,7 @@ pub fn table(report: &Report, against: Option<&str>) -> String {
 /// Explains the rankings.
 pub(crate) const KEY: &str = "\
 * marks Lockset's locks. Locks that serve in order have their own base.
-speed: a multiple of the base's; undecided if there is no clear difference.
+speed: a multiple of the base's in the same round; undecided: no clear difference.
 longest wait: the median of the rounds' longest waits, so some were longer.
   With ≥, it lasted about as long as a round, and may grow with --duration.
 CPU time: that of one turn, with its work.
@@ -75,9 +73,12 @@ fn load_warning(report: &Report) -> Option<String> {
     })
 }
 
-/// Has the worst and the best scenario of each lock.
+/// Has the worst and the best scenario of each lock, if the run has several.
 pub(crate) fn ranges(report: &Report) -> Table {
     let mut table = Table::new(&["", "worst scenario", "best scenario"]);
+    if report.scenarios().len() == 1 {
+        return table;
+    }
     for lock in subjects(report) {
         let range = Standing::range(report, lock);
         if let Some((worst, best)) = range.first().zip(range.last()) {

@@ -137,6 +137,8 @@ fn a_summary_compares_the_default_lock_with_the_best_rival_of_its_order() {
     let summary = |rival: Value| {
         let locks = [
             mutex("Mutex", "ours", 100.0, &[]),
+            // A run of one scenario has no summary.
+            lock(["file", "FileLock", "ours"], None, &ALONE, &[1.0; ROUNDS]),
             mutex("Barging", "ours", 900.0, &[]),
             mutex("Fifo", "ours", 10.0, &["is_ordered"]),
             mutex("spin", "rival", 50.0, &[]),
@@ -165,8 +167,12 @@ fn workload(locks: &[Value]) -> Report {
 #[test]
 fn the_verdict_names_the_fastest_locks_and_the_next() {
     for (ours, spin, verdict) in [
-        (100.0, 50.0, "Fastest: std. Next: Mutex, at 0.50."),
-        (199.0, 150.0, "Fastest, with no clear difference: std, Mutex. Next: spin, at 0.75."),
+        (100.0, 50.0, "Fastest: std. Next: Mutex, at 0.50 of std."),
+        (
+            199.0,
+            150.0,
+            "Fastest, with no clear difference: std, Mutex. Next: spin, at 0.75 of std.",
+        ),
         (201.0, 199.0, "Fastest, with no clear difference: Mutex, std, spin."),
     ] {
         let locks = [

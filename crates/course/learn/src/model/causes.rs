@@ -272,7 +272,7 @@ pub(crate) fn explain_race() -> String {
         let reads = log.accesses.iter().rev().skip(1).take_while(|(_, wrote)| !wrote);
         let unreleased =
             reads.filter(conflicts).find(|(step, _)| after(Release, *step, actor(*step)).is_none());
-        let &(then, _) = unreleased.or_else(|| log.accesses.iter().rfind(conflicts))?;
+        let &(then, wrote) = unreleased.or_else(|| log.accesses.iter().rfind(conflicts))?;
         let first = name(actor(then));
         let second = name(actor(now));
         let cause = match after(Release, then, actor(then)) {
@@ -286,9 +286,10 @@ pub(crate) fn explain_race() -> String {
                  decides"
             ),
         };
+        let effect = if wrote { "may see stale data" } else { "may write during another's read" };
         Some(format!(
-            "{second} may see stale data at step {now}: nothing makes step {then} of {first} \
-             happen before it. {cause}."
+            "{second} {effect} at step {now}: nothing makes step {then} of {first} happen before \
+             it. {cause}."
         ))
     })
     .unwrap_or_else(|| "A thread uses a value whose creation it may not have seen.".to_owned())
