@@ -26,7 +26,9 @@ impl RwLock {
     pub fn read(&self) {
         //<
         loop {
+            // Relaxed: the compare-and-swap checks this value.
             let seen = self.state.load(Relaxed);
+            // Acquire: this reader has to see what the last writer wrote.
             if seen == WRITER {
                 self.state.wait(WRITER);
             } else if self.state.compare_exchange_weak(seen, seen + 1, Acquire, Relaxed).is_ok() {
@@ -51,12 +53,14 @@ impl RwLock {
     }
 
     pub fn write(&self) {
+        // Acquire: the earlier holders have to be done. Relaxed: a failure takes nothing.
         while let Err(seen) = self.state.compare_exchange(UNLOCKED, WRITER, Acquire, Relaxed) {
             self.state.wait(seen);
         }
     }
 
     pub fn unlock_write(&self) {
+        // Release: the next holders have to see what this writer wrote.
         self.state.store(UNLOCKED, Release);
         //<
         // All sleeping readers may enter now.
