@@ -126,9 +126,23 @@ fn replace(path: &Path, text: impl Display) -> io::Result<()> {
     }
     let temporary = with_suffix(path, &format!(".{:x}.tmp", random()));
     let written = File::create_new(&temporary)?.write_all(text.to_string().as_bytes());
-    written.and_then(|()| fs::rename(&temporary, path)).inspect_err(|_| {
+    written.and_then(|()| rename(&temporary, path)).inspect_err(|_| {
         let _ = fs::remove_file(&temporary);
     })
+}
+
+/// Renames a file. Windows may refuse that while a reader has `to` open, so it gets about a second.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    let retries = if cfg!(windows) { 100 } else { 0 };
+    for _ in 0..retries {
+        match fs::rename(from, to) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                system::pause(Duration::from_millis(10));
+            }
+            done => return done,
+        }
+    }
+    fs::rename(from, to)
 }
 
 fn complain(path: &Path, error: &io::Error) {

@@ -192,6 +192,9 @@ fn owner() -> Owner {
     // Relaxed: the number only has to be unique.
     let number = THREADS.fetch_add(1, Relaxed);
     OWNER.set(Some(Owner::new(number, "")));
+    // With MinGW, std destroys all thread-locals, in the reverse order of their first use. `END`
+    // needs these, so they have to be used before it.
+    let _ = (OWN.get(), FIRST.get(), MOVABLES.get(), IS_ENDING.get());
     // This panics once std has cleaned up after the thread. No further destructor would run then.
     let thread = panic::catch_unwind(thread::current).ok();
     IS_ENDING.set(thread.is_none() || END.try_with(|_| ()).is_err());
