@@ -6,7 +6,7 @@
 //! ```
 //! use std::sync::Arc;
 //!
-//! # #[derive(Default)]
+//! #[derive(Default)]
 //! struct Parking(Arc<parking_lot::Mutex<()>>);
 //!
 //! impl lockset_conformance::Subject for Parking {
@@ -16,7 +16,7 @@
 //!     }
 //! }
 //!
-//! lockset_conformance::suite!(parking_lot: Parking::default() => lock);
+//! lockset_conformance::suite!(parking: Parking::default() => lock);
 //! # let failures = lockset_conformance::failures(
 //! #     lockset_conformance::lock::checks(),
 //! #     Parking::default,
