@@ -42,7 +42,9 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<ExitCode> {
-    let (mut name, mut action, mut folder) = (None, None, default_folder());
+    let mut name = None;
+    let mut action = None;
+    let mut folder = default_folder();
     let mut args = env::args_os().skip(1);
     while let Some(arg) = args.next() {
         let arg = arg.to_string_lossy().into_owned();
