@@ -51,7 +51,7 @@ pub(crate) fn run() -> Result<Tally> {
         }
     }
     // The two crates do not use each other, so one build serves for both bugs.
-    MUTANTS.iter().try_for_each(|mutant| copy.apply(Path::new(mutant), &[]))?;
+    MUTANTS.iter().try_for_each(|mutant| copy.apply(Path::new(mutant)))?;
     for program in build(&copy, &[])? {
         let (_, output) = watch(&program)?;
         tally += judge(&program, "with a planted bug, is reported", output.find(REPORT), &output);

@@ -360,13 +360,11 @@ fn detect_a_regression() -> Result<Tally> {
         Ok(kept)
     };
     let healthy = program("healthy")?;
-    copy.apply(Path::new(FENCE), &[])?;
-    let planted = program("planted");
-    copy.apply(Path::new(FENCE), &["--reverse"])?;
+    let planted = copy.with_patch(Path::new(FENCE), || program("planted"))?;
 
     let first = home.join("first");
     measure(&healthy, &first, None)?;
-    let worse = measure(&planted?, &home.join("second"), Some(&first))?;
+    let worse = measure(&planted, &home.join("second"), Some(&first))?;
     let same = measure(&healthy, &home.join("third"), Some(&first))?;
     let is_it = |line: &&String| line.starts_with("WORSE") && line.contains(FIGURE);
     let found = worse.iter().find(is_it);

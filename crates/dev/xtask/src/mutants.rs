@@ -53,16 +53,43 @@ impl Copy {
         Ok(copy)
     }
 
-    /// Applies a patch to this copy. With `--reverse` as the direction, removes the patch again.
-    pub(crate) fn apply(&self, patch: &Path, direction: &[&str]) -> Result<()> {
+    /// Applies a patch to this copy.
+    pub(crate) fn apply(&self, patch: &Path) -> Result<()> {
+        self.git_apply(patch, &[]).map(drop)
+    }
+
+    /// Runs `work` while a patch is applied, and then restores the files that it has changed.
+    ///
+    /// To reverse the patch would not do: git may put a removed line back in another place that has
+    /// the same context. The models would then fail on that bug, and seem to refute all later ones.
+    pub(crate) fn with_patch<T>(
+        &self,
+        patch: &Path,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let mut originals = Vec::new();
+        // Each entry has two numbers and a path.
+        for entry in self.git_apply(patch, &["--numstat", "-z"])?.split_terminator('\0') {
+            let file = self.tree.join(entry.splitn(3, '\t').last().unwrap_or(entry));
+            originals.push((fs::read(&file)?, file));
+        }
+        self.apply(patch)?;
+        let result = work();
+        for (content, file) in originals {
+            fs::write(file, content)?;
+        }
+        result
+    }
+
+    fn git_apply(&self, patch: &Path, options: &[&str]) -> Result<String> {
         let mut git = Command::new("git");
-        git.arg("apply").args(direction).arg(fs::canonicalize(patch)?).current_dir(&self.tree);
+        git.arg("apply").args(options).arg(fs::canonicalize(patch)?).current_dir(&self.tree);
         // Otherwise git treats the copy as part of the surrounding repository, and skips the patch.
         git.env(
             "GIT_CEILING_DIRECTORIES",
             fs::canonicalize(&self.tree)?.parent().unwrap_or(&self.tree),
         );
-        output_of(&mut git).map(drop).map_err(|_| "the patch does not fit the code".into())
+        output_of(&mut git).map_err(|_| "the patch does not fit the code".into())
     }
 }
 
@@ -184,10 +211,8 @@ fn require_healthy(copy: &Copy, package: &str, target: &str, mutants: &[Mutant])
 fn plant(copy: &Copy, package: &str, target: &str, Mutant { patch, test }: &Mutant) -> Tally {
     let start = Instant::now();
     let verdict = || -> Result<Verdict> {
-        copy.apply(patch, &[])?;
-        let programs = models::build(&[package], target, Code::Copy(copy));
-        copy.apply(patch, &["--reverse"])?;
-        models::run(&programs?[0], test, 0)
+        let build = || models::build(&[package], target, Code::Copy(copy));
+        models::run(&copy.with_patch(patch, build)?[0], test, 0)
     };
     let (word, tally) = match verdict() {
         Ok(Verdict::Holds) => ("SURVIVED".into(), Tally::FAILED),
@@ -198,4 +223,30 @@ fn plant(copy: &Copy, package: &str, target: &str, Mutant { patch, test }: &Muta
     };
     println!("{} ... {word} ({test}, {} s)", patch.display(), start.elapsed().as_secs());
     tally
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, process};
+
+    use super::{Copy, fs};
+
+    /// The patch's line numbers are out of date, and point at another place with its context.
+    #[test]
+    fn a_removed_line_returns_to_its_place() {
+        let tree = env::temp_dir().join(format!("lockset-mutant-{}", process::id()));
+        fs::create_dir_all(&tree).unwrap();
+        let code = "top\n{\n}\n{\nunlock\n}\n";
+        let file = tree.join("code");
+        fs::write(&file, code).unwrap();
+        let patch = tree.join("patch");
+        fs::write(&patch, "--- a/code\n+++ b/code\n@@ -2,3 +2,2 @@\n {\n-unlock\n }\n").unwrap();
+
+        let copy = Copy { target_dir: tree.join("target"), tree };
+        let planted = copy.with_patch(&patch, || Ok(fs::read_to_string(&file)?));
+        let restored = fs::read_to_string(&file);
+        fs::remove_dir_all(&copy.tree).unwrap();
+        assert!(!planted.unwrap().contains("unlock"));
+        assert_eq!(restored.unwrap(), code);
+    }
 }

@@ -144,10 +144,7 @@ pub(super) fn planted() -> Result<Tally> {
     }
     let mut tally = Tally::default();
     for (patch, path, before) in patches {
-        copy.apply(&patch, &[])?;
-        let after = build().and_then(|program| program.count(&path, 0));
-        copy.apply(&patch, &["--reverse"])?;
-        let after = after?;
+        let after = copy.with_patch(&patch, || build()?.count(&path, 0))?;
         let is_seen = after.iter().zip(before).any(|(after, before)| *after > before);
         let word = if is_seen { "counted" } else { "NOT COUNTED" };
         println!("{} ... {word}: {after:?}, without it {before:?}", patch.display());
