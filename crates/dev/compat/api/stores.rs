@@ -26,7 +26,9 @@ pub fn run() -> Result {
     runtime.block_on(in_mariadb())?;
     runtime.block_on(in_etcd())?;
     let server = servers::zookeeper()?;
-    all_verbs(&Locks::new(ZooKeeper::new(&server.url)?))
+    let store = ZooKeeper::new(&server.url)?;
+    // This compiles only if the store is `UnwindSafe`.
+    all_verbs(&std::panic::catch_unwind(|| Locks::new(store)).expect("nothing panics"))
 }
 
 /// Certificates are refused where the URL does not ask for TLS.

@@ -1,5 +1,6 @@
 //! Values from files that may change while a store is open, such as passwords and certificates.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{self, Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
@@ -9,6 +10,10 @@ pub(crate) struct Rotating<T> {
     values: Arc<RwLock<Values<T>>>,
     next: Arc<Next<T>>,
 }
+
+// The public stores inherit these traits. `next` only reads, so a panic leaves nothing half changed.
+impl<T> UnwindSafe for Rotating<T> {}
+impl<T> RefUnwindSafe for Rotating<T> {}
 
 /// Takes the last value, and returns its successor if the files have another one that is usable.
 type Next<T> = dyn Fn(&T) -> Option<T> + Send + Sync;
