@@ -6,7 +6,6 @@ use std::time::Duration;
 use lockset_api::{Deadline, Name};
 use lockset_remote::{Attempt, LeaseStore as _, Locks, Mode, Request, redis::Redis};
 use testbed::{Redis as Server, RedisCluster, eventually};
-use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -202,9 +201,7 @@ fn next_waiter_watches_the_next_holder() {
 #[ignore = "slow: cargo xtask prove"]
 fn waiters_keep_their_order_without_attempts() {
     let server = server();
-    // Other tests keep the library's thread too busy for the short TTL below.
-    let runtime = Runtime::new().unwrap();
-    let locks = Locks::on(runtime.handle(), Redis::new(&server.url()).unwrap());
+    let locks = locks(&server.url());
     let held = locks.mutex("job").unwrap().lock().unwrap();
     // A hundredth of the wait is longer than this TTL.
     let brief = locks.mutex("job").unwrap().with_ttl(Duration::from_millis(300)).unwrap();
