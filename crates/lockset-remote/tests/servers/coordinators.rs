@@ -34,6 +34,7 @@ macro_rules! coordinators {
             #[test]
             #[ignore = "slow: cargo xtask prove"]
             fn turns_cost_the_same_with_a_thousand_waiters() {
+                let _turn = crate::server::full_load();
                 for modes in [&[Mode::Exclusive][..], &[Mode::Exclusive, Mode::Shared]] {
                     turn_costs_the_same::<$server, _>(Store::new, modes, 1000);
                 }
@@ -69,6 +70,7 @@ coordinators! {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn turn_of_permit_in_etcd_costs_the_same_with_a_thousand_waiters() {
+    let _turn = crate::server::full_load();
     let modes = [Mode::Permits { n: 1, of: 3 }];
     turn_costs_the_same::<testbed::Etcd, _>(lockset_remote::etcd::Etcd::new, &modes, 1000);
 }

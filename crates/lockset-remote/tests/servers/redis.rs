@@ -289,6 +289,7 @@ fn cancelled_request_holds_nothing_on_callers_runtime() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn thousands_of_leases_are_renewed_in_time() {
+    let _turn = crate::server::full_load();
     let (server, runtime) = (server(), runtime());
     let locks = Locks::on(runtime.handle(), Redis::new(&server.url()).unwrap());
     let ttl = Duration::from_secs(9);

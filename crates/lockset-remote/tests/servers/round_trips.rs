@@ -210,6 +210,10 @@ fn postgres_contended_pair_is_two_round_trips() {
             for _ in 0..contenders {
                 locks.push(prepared(&url, &name).await);
             }
+            // By now, the first sessions may have been idle for so long that they are replaced.
+            for lock in &locks {
+                release_async(lock.lock_async().await.unwrap()).await;
+            }
             let before = round_trips(&proxy);
             let mut tasks = JoinSet::new();
             for lock in locks {

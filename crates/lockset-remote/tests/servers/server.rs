@@ -5,7 +5,7 @@ use std::io;
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, Error, ErrorKind, Name, Released, block_on};
@@ -40,6 +40,13 @@ pub(crate) mod kinds {
 /// A TTL that is short enough for a test to wait until a lease expires, and long enough for the
 /// lease to be renewed in time on a busy machine.
 pub(crate) const BRIEF: Duration = Duration::from_secs(5);
+
+/// Waits until no other test has this guard. Tests with thousands of names or requests take turns,
+/// because together they would keep their servers from answering in time.
+pub(crate) fn full_load() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A real server or cluster, which the package `testbed` starts.
 pub(crate) trait Server: Sized + Send + Sync + 'static {

@@ -52,6 +52,7 @@ fn names_are_forgotten() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn many_names_leave_a_constant() {
+    let _turn = crate::server::full_load();
     let server = server();
     use_names(&locks(&server.url()), crate::common::many_names(50_000) as usize);
     assert!(count(&server) <= MOST_ROWS, "{}", count(&server));

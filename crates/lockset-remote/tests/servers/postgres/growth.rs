@@ -56,6 +56,7 @@ fn rows_of_earlier_version_and_of_crash_go() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn many_names_leave_small_tables() {
+    let _turn = crate::server::full_load();
     // The disk would only make the test slow.
     let server = Server::start_with(&["fsync=off"]).unwrap();
     let locks = locks(&server.url());

@@ -150,6 +150,7 @@ fn pair_is_two_round_trips() {
 #[ignore = "slow: cargo xtask prove"]
 fn thousand_leases_last_on_four_connections() {
     const TTL: Duration = Duration::from_secs(10);
+    let _turn = crate::server::full_load();
     let pooled = PooledRows::own();
     let locks = locks(&pooled.url());
     let lock = |n| locks.mutex(&format!("held/{n}")).unwrap().with_ttl(TTL).unwrap();

@@ -28,6 +28,7 @@ fn names_used_once_leave_a_constant() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn many_names_leave_a_constant() {
+    let _turn = crate::server::full_load();
     use_names_once(crate::common::many_names(1_000_000) as usize);
 }
 
@@ -220,6 +221,7 @@ fn waiting_for_many_names_is_linear() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn waiting_for_most_names_is_linear() {
+    let _turn = crate::server::full_load();
     wait_for_names(10_000);
 }
 

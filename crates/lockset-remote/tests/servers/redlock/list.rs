@@ -50,6 +50,7 @@ fn listing_needs_only_a_majority() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn many_locks_are_listed_while_a_server_hangs() {
+    let _turn = crate::server::full_load();
     let servers = servers();
     let count = many_names(100_000);
     servers.iter().for_each(|server| fill_as(&server.url(), 0..count, same_id));

@@ -34,6 +34,7 @@ fn pages_have_each_lock_once() {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn many_locks_are_listed() {
+    let _turn = crate::server::full_load();
     let proxy = Proxy::start(SERVER.addr()).unwrap();
     let locks = locks(&format!("zk://{}/many", proxy.addr()));
     listing_is_linear(&locks, |numbers| runtime().block_on(plant(numbers)), || bytes(&proxy));
