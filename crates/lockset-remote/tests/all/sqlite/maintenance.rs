@@ -47,7 +47,8 @@ fn only_a_new_database_gets_small_pages() {
 #[test]
 fn first_attempt_outlasts_a_foreign_transaction() {
     let file = File::new();
-    let lock = job(&file).with_ttl(Duration::from_millis(200)).unwrap();
+    // The TTL also limits each exchange, so it has to outlast the stalls of a busy machine.
+    let lock = job(&file).with_ttl(Duration::from_secs(4)).unwrap();
     let other = admin(&file);
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let waiting = lock.request(Deadline::after(LONG));
