@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::mutex::Mutex;
 
-/// The time limit of each step of a probe.
+/// The time limit for a connection, and the least time that a server gets for an answer.
 const STEP: Duration = Duration::from_millis(300);
 
 /// How long a finding counts. That is as long as an attempt may take.
@@ -60,15 +60,21 @@ impl Finding {
 
 impl Probe {
     /// Starts to ask `hosts` (`HOST:PORT,HOST:PORT`), unless a probe is running.
-    pub(super) fn start(&self, hosts: &str) {
+    ///
+    /// The hosts share `time_left` equally. So a busy server may answer late, and a server that
+    /// hangs leaves time to ask the others.
+    pub(super) fn start(&self, hosts: &str, time_left: Duration) {
         let mut state = self.0.lock();
         if state.is_running {
             return;
         }
         let shared = Arc::clone(&self.0);
+        let count = hosts.split(',').count().try_into().unwrap_or(u32::MAX);
+        let limit = STEP.max(time_left / count);
         let hosts = hosts.to_owned();
         let ask_all = move || {
-            let finding = hosts.split(',').find_map(ask).map(|finding| (finding, Instant::now()));
+            let finding = hosts.split(',').find_map(|host| ask(host, limit));
+            let finding = finding.map(|finding| (finding, Instant::now()));
             *shared.lock() = State { is_running: false, finding };
         };
         state.is_running =
@@ -82,8 +88,8 @@ impl Probe {
     }
 }
 
-fn ask(host: &str) -> Option<Finding> {
-    let mut stream = connect(host)?;
+fn ask(host: &str, limit: Duration) -> Option<Finding> {
+    let Ok(mut stream) = connect(host, limit)? else { return Some(Finding::ClosesAtOnce) };
     let mut start = [0; 14];
     // Servers allow this command by default.
     let answer = stream.write_all(b"srvr").and_then(|()| stream.read_exact(&mut start));
@@ -94,21 +100,53 @@ fn ask(host: &str) -> Option<Finding> {
         (Err(error), _) if is_end(&error) => {
             drop(stream);
             // A port for TLS also closes the connection, but only after a request.
-            let unasked = connect(host)?.read_exact(&mut [0]);
+            let unasked = connect(host, limit)?.and_then(|mut stream| stream.read_exact(&mut [0]));
             unasked.is_err_and(|error| is_end(&error)).then_some(Finding::ClosesAtOnce)
         }
         _ => None,
     }
 }
 
-fn connect(host: &str) -> Option<TcpStream> {
-    let mut addresses = host.to_socket_addrs().ok()?;
-    let stream = addresses.find_map(|at| TcpStream::connect_timeout(&at, STEP).ok())?;
-    stream.set_read_timeout(Some(STEP)).ok()?;
-    Some(stream)
+/// Returns a connection on which each read may take `limit`, or `None` if no server accepts one.
+/// An error means that a server has accepted the connection, and has already reset it.
+fn connect(host: &str, limit: Duration) -> Option<io::Result<TcpStream>> {
+    host.to_socket_addrs().ok()?.find_map(|at| match TcpStream::connect_timeout(&at, STEP) {
+        Ok(stream) => stream.set_read_timeout(Some(limit)).is_ok().then_some(Ok(stream)),
+        Err(error) => {
+            let is_reset =
+                matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
+            is_reset.then_some(Err(error))
+        }
+    })
 }
 
 /// Whether the other side has closed the connection.
 fn is_end(error: &io::Error) -> bool {
     !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::net::TcpListener;
+
+    // The ZooKeeper client enables the feature `net` of rustix.
+    use rustix::net::sockopt::set_socket_linger;
+
+    use super::*;
+
+    /// Only some of the resets arrive before `connect` has returned, so the test asks many times.
+    #[test]
+    fn reset_is_recognised_whenever_it_arrives() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let host = listener.local_addr().unwrap().to_string();
+        thread::spawn(move || {
+            for stream in listener.incoming() {
+                set_socket_linger(stream.unwrap(), Some(Duration::ZERO)).unwrap();
+            }
+        });
+        for round in 0..2000 {
+            let finding = ask(&host, Duration::from_secs(60));
+            assert!(matches!(finding, Some(Finding::ClosesAtOnce)), "round {round}");
+        }
+    }
 }

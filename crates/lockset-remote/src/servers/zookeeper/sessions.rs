@@ -198,7 +198,7 @@ impl Sessions {
     ) -> Result<T, StoreError> {
         let probe = async {
             sleep(until.saturating_duration_since(now()) / 3).await;
-            self.probe.start(&self.ensemble.hosts);
+            self.probe.start(&self.ensemble.hosts, until.saturating_duration_since(now()));
             pending().await
         };
         let connected = tokio::select! {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_remote::Locks;
 use testbed::{Proxy, ZooKeeper as Server, eventually};
 
 use super::{EMPTY, all_nodes, server, space};
@@ -35,15 +36,30 @@ fn names_used_once_leave_nothing() {
 #[ignore = "slow: cargo xtask prove"]
 fn caller_waits_for_free_connection() {
     let server = Server::start_with("maxClientCnxns=2").unwrap();
-    let connect = || {
-        let client = locks(&server.url());
-        client.inspect("job").unwrap();
-        client
-    };
-    let others = [connect(), connect()];
+    let others = use_both_connections(&server);
     let waiting = job(&server.url(), LONG).request(Deadline::after(LONG));
     let impatient = job(&server.url(), LONG).lock_until(Deadline::after(Duration::from_secs(5)));
     refused(impatient, ErrorKind::Unavailable, "maxClientCnxns");
     drop(others);
     release(block_on(waiting).unwrap().unwrap());
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn slow_refusal_of_connection_is_recognised() {
+    let server = Server::start_with("maxClientCnxns=2").unwrap();
+    let proxy = Proxy::with_delay(server.addr(), Duration::from_millis(350)).unwrap();
+    let _others = use_both_connections(&server);
+    let url = format!("zk://{}", proxy.addr());
+    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(5)));
+    refused(impatient, ErrorKind::Unavailable, "maxClientCnxns");
+}
+
+fn use_both_connections(server: &Server) -> [Locks; 2] {
+    let connect = || {
+        let client = locks(&server.url());
+        client.inspect("job").unwrap();
+        client
+    };
+    [connect(), connect()]
 }
