@@ -87,7 +87,7 @@ def busy_lock_is_not_taken(b):
     holder, began = b.hold(), time.monotonic()
     for options, code in (["-w", "0.5"], BUSY), (["-n"], BUSY), (["-w", "0"], BUSY):
         done = b.run(options, ["echo", "ran"])
-        equal((done.returncode, done.stdout), (code, b""))
+        assert (done.returncode, done.stdout) == (code, b""), done
         assert time.monotonic() - began > 0.5
     equal(b.run(["-n", "-E", "9"], ["true"]).returncode, 9)
     waiter = b.start(b.words([], ["echo", "ran"]))

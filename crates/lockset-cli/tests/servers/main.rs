@@ -9,14 +9,18 @@ use std::env;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::Command;
-use std::sync::{PoisonError, RwLock};
 
 use common::{figure, lockset, part};
+use lockset::Semaphore;
 use testbed::{Etcd, MariaDb, Postgres, Redis, ZooKeeper};
 
 /// The scripts share the processors, and the tour has them alone. Its leases last half a second, and
 /// would not be served in time beside the scripts' many processes.
-static PROCESSORS: RwLock<()> = RwLock::new(());
+static PROCESSORS: Semaphore = Semaphore::new(MOST_SCRIPTS);
+
+/// How many scripts run at once. Each starts many processes. Beside more scripts, a server may need
+/// over two seconds for an answer, and the command then reports that it is silent.
+const MOST_SCRIPTS: usize = 3;
 
 /// The scripts whose cases run with each kind of lock.
 const SCRIPTS: &[&str] =
@@ -83,7 +87,7 @@ fn a_thousand_nights_run_once_or_are_reported() {
 #[ignore = "slow: cargo xtask prove"]
 fn locks_and_leases_work_under_valgrind() {
     // Beside the scripts, the command would be too slow under valgrind to connect in time.
-    let _alone = PROCESSORS.write().unwrap_or_else(PoisonError::into_inner);
+    let _alone = PROCESSORS.acquire(MOST_SCRIPTS).unwrap();
     let redis = Redis::start().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().display();
@@ -112,7 +116,7 @@ fn quorum(servers: &[Redis; 3]) -> String {
 
 /// Runs a script of this folder. `bench.py` documents the arguments.
 fn script(name: &str, server: &str, more: &[&str]) {
-    let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
+    let _shared = PROCESSORS.acquire(1).unwrap();
     let mut python = Command::new("python3");
     // With this variable, Python would skip the assertions.
     python.env_remove("PYTHONOPTIMIZE");
@@ -133,7 +137,7 @@ fn script(name: &str, server: &str, more: &[&str]) {
 
 #[test]
 fn status_names_each_failing_server_of_a_quorum() {
-    let _shared = PROCESSORS.read().unwrap_or_else(PoisonError::into_inner);
+    let _shared = PROCESSORS.acquire(1).unwrap();
     let mut servers = [(); 3].map(|()| Redis::start().unwrap());
     let lock = quorum(&servers) + "#job";
     let warnings = |lock: &str| {
@@ -179,7 +183,7 @@ fn recipe_with_a_standby_works() {
 }
 
 fn tour(out: &Path, args: &[&str]) -> serde_json::Value {
-    let _alone = PROCESSORS.write().unwrap_or_else(PoisonError::into_inner);
+    let _alone = PROCESSORS.acquire(MOST_SCRIPTS).unwrap();
     common::tour(out, args)
 }
 
