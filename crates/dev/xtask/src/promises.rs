@@ -19,6 +19,7 @@ const RELEASES: &[&str] = &[
     "0602151066469e134c6460a395c220fda4549a2f", // 0.1.1
     "ccab69f1f34eac94c437d55e6d742044968a750e", // 0.1.2
     "a4693cf4e508c046bec46ac643a0a38bca693395", // 0.1.3
+    "f93ea46ccf294bd019a4ebc99e7dd0218c311ec0", // 0.1.4
 ];
 
 /// The packages that users get: the libraries, and the command.
@@ -38,8 +39,8 @@ pub(crate) const PUBLISHED: &[&str] = &[
     "lockset-cli",
 ];
 
-/// The libraries that all [`RELEASES`] have: the published packages without the last two.
-pub(crate) const LIBRARIES: &[&str] = PUBLISHED.split_at(PUBLISHED.len() - 2).0;
+/// The published packages without the command.
+pub(crate) const LIBRARIES: &[&str] = PUBLISHED.split_at(PUBLISHED.len() - 1).0;
 
 /// The features of [`RELEASES`] whose public items are compared. `zookeeper-tls` is left out,
 /// because it would build another cryptography library. It adds only one public method, which
@@ -153,15 +154,20 @@ pub(crate) fn semver() -> Result<Tally> {
         unpack_release(release, &source)?;
         // With the same `Cargo.lock`, the baseline and this tree share their compiled dependencies.
         fs::copy("Cargo.lock", source.join("Cargo.lock"))?;
-        tally += compare(&describe(&source, &home)?, &current)?;
+        tally += compare(&libraries_in(&source), &describe(&source, &home)?, &current)?;
     }
     Ok(tally)
 }
 
-/// Compares two results of [`describe`].
-fn compare(earlier: &Path, current: &Path) -> Result<Tally> {
+/// Returns the [`LIBRARIES`] that the workspace at `tree` has. An early release lacks some.
+fn libraries_in(tree: &Path) -> Vec<&'static str> {
+    LIBRARIES.iter().copied().filter(|name| tree.join("crates").join(name).is_dir()).collect()
+}
+
+/// Compares these libraries in two results of [`describe`].
+fn compare(libraries: &[&str], earlier: &Path, current: &Path) -> Result<Tally> {
     let mut tally = Tally::default();
-    for library in LIBRARIES {
+    for library in libraries {
         let file = format!("{}.json", library.replace('-', "_"));
         let mut check = cargo(&["semver-checks", "--release-type", "minor"]);
         check.arg("--baseline-rustdoc").arg(earlier.join(&file));
@@ -231,7 +237,7 @@ pub(crate) fn packages() -> Result<Tally> {
 /// dependencies again for each library.
 fn describe(tree: &Path, home: &Path) -> Result<PathBuf> {
     let mut doc = cargo(&["doc", "--quiet", "--no-deps", "--lib", "--features", FEATURES]);
-    doc.args(LIBRARIES.iter().flat_map(|library| ["--package", library]));
+    doc.args(libraries_in(tree).into_iter().flat_map(|library| ["--package", library]));
     doc.current_dir(tree).env("CARGO_TARGET_DIR", home);
     // The JSON format is unstable. With `RUSTC_BOOTSTRAP`, the stable compiler writes it, too.
     doc.env("RUSTC_BOOTSTRAP", "1").env(
