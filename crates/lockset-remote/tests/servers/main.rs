@@ -28,7 +28,6 @@ mod conformance;
 mod coordinators;
 mod cuts;
 mod dead_waiters;
-mod drivers;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod failovers;

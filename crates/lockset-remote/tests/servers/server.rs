@@ -20,7 +20,6 @@ use testbed::Proxy;
 pub(crate) use crate::common::queue::{granted, release};
 pub(crate) use crate::common::store::runtime;
 pub(crate) use crate::common::{HOUR, LONG, soon};
-use crate::drivers::driven;
 
 /// The types that implement [`Server`].
 pub(crate) mod kinds {
@@ -184,30 +183,30 @@ clusters! {
 pub(crate) fn locks(url: &str) -> Locks {
     match url.split(':').next() {
         #[cfg(feature = "etcd")]
-        Some("etcd" | "etcds") => driven(lockset_remote::etcd::Etcd::new(url).unwrap()),
+        Some("etcd" | "etcds") => Locks::new(lockset_remote::etcd::Etcd::new(url).unwrap()),
         Some("sqlite") => Locks::new(Sqlite::open(url.trim_start_matches("sqlite:")).unwrap()),
         #[cfg(feature = "mysql")]
-        Some("mysql") => driven(lockset_remote::mysql::Mysql::new(url).unwrap()),
+        Some("mysql") => Locks::new(lockset_remote::mysql::Mysql::new(url).unwrap()),
         #[cfg(feature = "postgres")]
-        Some("postgres") => driven(lockset_remote::postgres::Postgres::new(url).unwrap()),
+        Some("postgres") => Locks::new(lockset_remote::postgres::Postgres::new(url).unwrap()),
         #[cfg(feature = "zookeeper")]
-        Some("zk" | "zks") => driven(lockset_remote::zookeeper::ZooKeeper::new(url).unwrap()),
+        Some("zk" | "zks") => Locks::new(lockset_remote::zookeeper::ZooKeeper::new(url).unwrap()),
         #[cfg(feature = "redis")]
         Some("client+redis") => {
             let client = redis::Client::open(url.trim_start_matches("client+")).unwrap();
-            driven(Redis::from_client(&client))
+            Locks::new(Redis::from_client(&client))
         }
         #[cfg(feature = "redis-connection-manager")]
         Some("manager+redis") => {
-            driven(crate::redis::manager::store(url.trim_start_matches("manager+")))
+            Locks::new(crate::redis::manager::store(url.trim_start_matches("manager+")))
         }
         #[cfg(feature = "redis")]
         _ if url.contains(",redis://") => {
             let store = |url| Arc::new(Redis::new(url).unwrap()) as Arc<dyn LeaseStore>;
-            driven(Redlock::new(url.split(',').map(store).collect()).unwrap())
+            Locks::new(Redlock::new(url.split(',').map(store).collect()).unwrap())
         }
         #[cfg(feature = "redis")]
-        _ => driven(Redis::new(url).unwrap()),
+        _ => Locks::new(Redis::new(url).unwrap()),
         #[cfg(not(feature = "redis"))]
         _ => panic!("this build has no store for {url}"),
     }

@@ -11,6 +11,9 @@ use crate::report::Tally;
 const THREADS: usize = 4;
 /// Like `THREADS`, for the programs whose tests mostly wait for leases to expire. With more, the
 /// servers that start for some tests would keep the servers of other tests from answering in time.
+///
+/// The slow tests use `THREADS`. They have far more work for the library's one thread for I/O, which
+/// all tests of a process share.
 const THREADS_THAT_WAIT: usize = 8;
 
 /// The number of processes that share the tests of all servers.
@@ -62,7 +65,8 @@ pub(crate) fn run_programs(programs: &[Program], selection: Selection) -> Result
     let scratch = Scratch::new("tests")?;
     let tallies = side_by_side(vec![(); processors()], programs, |(), program| {
         let waits = is_longest(program) || program.package == "lockset-conformance";
-        let threads = if waits { THREADS_THAT_WAIT } else { THREADS };
+        let threads =
+            if waits && selection != Selection::Slow { THREADS_THAT_WAIT } else { THREADS };
         let tally = if is_longest(program) {
             program.run_in_parts(PARTS, selection, threads, scratch.path(), LIMIT)
         } else {
