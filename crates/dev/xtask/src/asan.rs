@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::copy::Copy;
 use crate::models::QUIET;
-use crate::mutants::Copy;
 use crate::process::{Ending, run_bounded, target_dir};
 use crate::programs::{self, Program};
 use crate::report::Tally;

@@ -18,7 +18,7 @@ pub(crate) use criterion::prove as prove_criterion;
 pub(crate) use instructions::{inputs as inputs_of_instructions, prove as prove_instructions};
 
 use crate::Result;
-use crate::mutants::Copy;
+use crate::copy::Copy;
 use crate::packages::{self, ensure};
 use crate::process::{cargo, output_of, run as run_command, say, target_dir};
 use crate::report::Tally;

@@ -14,7 +14,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::process::{cargo, empty_dir, members, output_of, target_dir};
-use crate::promises::{PUBLISHED, USER};
+use crate::releases::{PUBLISHED, USER};
 use crate::report::Tally;
 use crate::{Result, root};
 

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::Result;
-use crate::mutants::Copy;
+use crate::copy::Copy;
 use crate::process::{Ending, cargo, run_bounded};
 use crate::programs::{self, Program, Selection, processors, side_by_side};
 use crate::report::Tally;

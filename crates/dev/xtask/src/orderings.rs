@@ -11,8 +11,8 @@ use std::ops::Range;
 use std::{fmt, fs};
 
 use crate::Result;
+use crate::copy::Copy;
 use crate::models::{self, Code, PACKAGES, Verdict};
-use crate::mutants::Copy;
 use crate::process::files_of_the_tree;
 use crate::programs::Selection;
 use crate::report::Tally;

@@ -10,7 +10,7 @@ use crate::Result;
 use crate::models::{self, Code};
 use crate::process::{Ending, files_of_the_tree, is_installed, run, run_bounded, say, target_dir};
 use crate::programs::processors;
-use crate::promises::PUBLISHED;
+use crate::releases::PUBLISHED;
 use crate::report::Tally;
 
 /// Checks all targets, Windows and macOS with these features. Fails on a machine that cannot do

@@ -10,11 +10,11 @@ use crate::orderings::Table;
 use crate::packages::{self, Requirement, ensure};
 use crate::process::{cargo, count_tests};
 use crate::programs::Selection;
-use crate::promises::{LIBRARIES, PUBLISHED};
+use crate::releases::{LIBRARIES, PUBLISHED, USER};
 use crate::report::{Report, Tally};
 use crate::{
-    Result, asan, bench, coverage, features, install, lowest, mutants, orderings, platforms,
-    promises, survivors, test, tools, tsan,
+    Result, asan, bench, coverage, features, install, lowest, mutants, orderings, packaged,
+    platforms, promises, semver, survivors, test, tools, tsan,
 };
 
 #[derive(Args)]
@@ -200,11 +200,11 @@ impl Part {
             }
             Self::Semver => Inputs::new(LIBRARIES, &[]),
             Self::Packages => {
-                let files = [promises::USER, "LICENSE-APACHE", "LICENSE-MIT"];
+                let files = [USER, "LICENSE-APACHE", "LICENSE-MIT"];
                 Inputs::new(&published_and(&["testbed"]), &files)
             }
             Self::Features => Inputs::new(&published_and(&[bench::PACKAGE]), &[".clippy.toml"]),
-            Self::Lowest => Inputs::new(PUBLISHED, &[promises::USER]),
+            Self::Lowest => Inputs::new(PUBLISHED, &[USER]),
             Self::Dependencies => Inputs::new(&[], &["deny.toml", "*Cargo.toml"]),
             Self::Workflows => Inputs::new(&[], &[".github"]),
             Self::Instructions => bench::inputs_of_instructions(),
@@ -254,9 +254,9 @@ impl Part {
             Self::Promises => promises::run(),
             Self::Upgrade => promises::upgrade(),
             Self::Scripts => promises::scripts(),
-            Self::Semver => promises::semver(),
+            Self::Semver => semver::run(),
             Self::Packages => {
-                let mut tally = promises::packages()?;
+                let mut tally = packaged::run()?;
                 tally += install::prove(if args.deep { "release" } else { "dev" })?;
                 Ok(tally)
             }

@@ -19,8 +19,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::Result;
+use crate::copy::Copy;
 use crate::models::{self, Code, QUIET};
-use crate::mutants::Copy;
 use crate::orderings::{algorithms_of, may_use};
 use crate::process::{Ending, cargo, output_of, run_bounded};
 use crate::programs::{self, Program, Selection, processors, side_by_side};

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::inputs::SERVERS;
 use crate::process::{cargo, files_of_the_tree, members, output_of};
-use crate::promises::PUBLISHED;
+use crate::releases::PUBLISHED;
 use crate::report::Tally;
 use crate::source::{Orderings, SourceFile, has_word};
 use crate::{Result, root};

@@ -13,8 +13,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::Result;
+use crate::copy::Copy;
 use crate::models::QUIET;
-use crate::mutants::Copy;
 use crate::orderings::{algorithms_of, without_releases};
 use crate::process::{Ending, output_of, run_bounded, target_dir};
 use crate::programs::{self, Program, Selection};

@@ -15,8 +15,8 @@ use std::{array, fs};
 
 use super::{block, build};
 use crate::Result;
+use crate::copy::Copy;
 use crate::inputs::Inputs;
-use crate::mutants::Copy;
 use crate::packages::{self, ensure};
 use crate::process::{output_of, target_dir};
 use crate::programs::{processors, side_by_side};
