@@ -76,14 +76,18 @@ pub(crate) fn run_all(selection: Selection, deeper: usize) -> Result<Tally> {
         if let Some(output) = output {
             // One call, so that the output of models that end at the same time is not mixed.
             println!("{package} loom {name} ... {word} ({seconds:.1} s)\n{output}");
-            return Tally::FAILED;
+            return Tally::FAILED.in_package(package);
         }
         if seconds > NOTABLE {
             println!("{package} loom {name} ... {word} ({seconds:.0} s)");
         }
-        Tally::PASSED
+        Tally::PASSED.in_package(package)
     });
-    Ok(tallies.into_iter().sum())
+    let tally: Tally = tallies.into_iter().sum();
+    if tally.failed > 0 {
+        println!("The models were built by:\n$ {}", programs[0].built_by);
+    }
+    Ok(tally)
 }
 
 /// Which sources a model is built from, and whether they are optimized.

@@ -12,7 +12,7 @@ use std::{env, thread};
 
 use serde_json::Value;
 
-use crate::report::Tally;
+use crate::report::{Kinds, Tally};
 use crate::{Result, root};
 
 /// [`run_bounded`] checks at this interval whether its process has ended. The interval is about as
@@ -74,23 +74,29 @@ pub(crate) fn output_of(command: &mut Command) -> Result<String> {
 }
 
 /// Runs `cargo test`, prints its output except the lines of passed tests, and adds up its results.
+/// Prints the command only if it fails.
 pub(crate) fn count_tests(cargo_test: &mut Command) -> Result<Tally> {
-    say(cargo_test);
     let mut child = cargo_test.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
     let mut tally = Tally::default();
     for line in child.stdout.take().into_iter().flat_map(|stdout| BufReader::new(stdout).lines()) {
         let line = line?;
         let says_little = line.is_empty()
-            || ["running ", "all doctests ran in "].iter().any(|start| line.starts_with(start))
+            || ["running ", "all doctests ran in ", "test result: ok"]
+                .iter()
+                .any(|start| line.starts_with(start))
             || line.ends_with("... ok");
         if !says_little {
             println!("{line}");
         }
         tally += Tally::from_line(&line).unwrap_or_default();
+        tally.kinds += Kinds::of_doc_test(&line);
     }
     // If the code does not compile, or a test process aborts, the output has no count of failures.
     if !child.wait()?.success() && tally.failed == 0 {
         tally += Tally::FAILED;
+    }
+    if tally.failed > 0 {
+        println!("This command has failed:\n$ {}", as_typed(cargo_test));
     }
     Ok(tally)
 }
@@ -169,7 +175,8 @@ pub(crate) fn empty_dir(dir: PathBuf) -> Result<PathBuf> {
     Ok(dir)
 }
 
-fn as_typed(command: &Command) -> String {
+/// Returns a command as one would type it.
+pub(crate) fn as_typed(command: &Command) -> String {
     let settings = command.get_envs().filter_map(|(name, value)| {
         Some(format!("{}='{}'", name.to_string_lossy(), value?.to_string_lossy()))
     });

@@ -12,7 +12,7 @@ use std::{env, fs, thread};
 use serde_json::Value;
 
 use crate::process::{
-    Ending, output_of, run_bounded, say, target_dir, without_settings_of_clients,
+    Ending, as_typed, output_of, run_bounded, target_dir, without_settings_of_clients,
 };
 use crate::report::Tally;
 use crate::{Result, stalls};
@@ -52,11 +52,12 @@ impl Selection {
 
 /// Builds test programs with this `cargo test` command.
 pub(crate) fn build(cargo: &mut Command) -> Result<Vec<Program>> {
+    let built_by = as_typed(cargo);
     cargo.arg("--no-run");
-    // Builds in a copy of the workspace are not announced: there is one for each planted bug. Nor
-    // are their errors shown, because hundreds of generated bugs do not compile.
+    // Builds in a copy of the workspace print nothing: there is one for each planted bug, and
+    // hundreds of generated bugs do not compile.
     if cargo.get_current_dir().is_none() {
-        say(cargo.arg("--message-format=json-render-diagnostics"));
+        cargo.arg("--message-format=json-render-diagnostics");
         // Cargo prints a line for each crate. The progress bars of two builds would mix.
         cargo.env("CARGO_TERM_PROGRESS_WHEN", "never");
     } else {
@@ -71,6 +72,7 @@ pub(crate) fn build(cargo: &mut Command) -> Result<Vec<Program>> {
             folder: folder.to_owned(),
             target: message["target"]["name"].as_str()?.to_owned(),
             executable: message["executable"].as_str()?.into(),
+            built_by: built_by.clone(),
         })
     });
     // Only test programs are in `deps`. Cargo also lists the command `lockset` and the helpers that
@@ -90,6 +92,8 @@ pub(crate) struct Program {
     folder: PathBuf,
     pub(crate) target: String,
     pub(crate) executable: PathBuf,
+    /// The `cargo test` command, to show after a failure.
+    pub(crate) built_by: String,
 }
 
 impl Program {
@@ -207,14 +211,24 @@ impl Program {
         if tally == Tally::default() {
             return Ok(tally);
         }
-        println!("{package} {target} ... {word} ({tally}; {seconds:.0} s)");
+        println!("{} ... {word} ({tally}; {seconds:.0} s)", self.title());
         if tally.failed > 0 {
             // The lines before `failures:` only name the tests. An aborted process prints no
             // `failures:`, so all its output is shown.
             println!("{}", output.find("\nfailures:\n").map_or(&*output, |start| &output[start..]));
             println!("{}", stalls::describe(stall));
+            println!("The program was built by:\n$ {}", self.built_by);
         }
-        Ok(tally)
+        Ok(tally.in_package(package))
+    }
+
+    fn title(&self) -> String {
+        let Self { package, target, .. } = self;
+        match target.as_str() {
+            "all" => format!("{package} tests"),
+            _ if target.replace('_', "-") == *package => format!("{package} unit tests"),
+            _ => format!("{package} {target}"),
+        }
     }
 
     /// Runs `work`, and meanwhile says at intervals how many tests have passed according to `log`.
@@ -225,7 +239,7 @@ impl Program {
                 while ended.recv_timeout(PROGRESS) == Err(RecvTimeoutError::Timeout) {
                     let output = fs::read(log).unwrap_or_default();
                     let passed = String::from_utf8_lossy(&output).matches(" ... ok\n").count();
-                    println!("{} {} ... running ({passed} passed)", self.package, self.target);
+                    println!("{} ... running ({passed} passed)", self.title());
                 }
             });
             let result = work();

@@ -1,5 +1,7 @@
 //! Counts passed and failed checks, and prints the summary of a run.
 
+mod kinds;
+
 use std::fmt;
 use std::iter::Sum;
 use std::ops::AddAssign;
@@ -7,6 +9,7 @@ use std::process::{Command, ExitCode};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+pub(crate) use self::kinds::Kinds;
 use crate::{Result, process, stalls};
 
 /// The result of each stage of a run, and a summary for people and CI. Stages may run in parallel.
@@ -14,6 +17,7 @@ use crate::{Result, process, stalls};
 pub(crate) struct Report {
     stages: Mutex<Vec<Stage>>,
     note: OnceLock<&'static str>,
+    shows_kinds: bool,
 }
 
 struct Stage {
@@ -25,6 +29,11 @@ struct Stage {
 }
 
 impl Report {
+    /// Returns a report whose summary also counts the tests by their kind of lock.
+    pub(crate) fn by_kind() -> Self {
+        Self { shows_kinds: true, ..Self::default() }
+    }
+
     /// Runs a stage of checks. An error counts as one failure, so that the other stages still run.
     /// So does a stage that has checked nothing.
     pub(crate) fn stage(&self, name: &str, work: impl FnOnce() -> Result<Tally>) {
@@ -70,6 +79,9 @@ impl Report {
             }
         }
         let total: Tally = stages.iter().map(|stage| stage.tally).sum();
+        if self.shows_kinds {
+            println!("\n{}", kinds::table(total));
+        }
         if let Some(note) = self.note.get() {
             println!("\n{note}\n");
         }
@@ -90,6 +102,8 @@ pub(crate) struct Tally {
     pub(crate) failed: u32,
     /// The tests that the command would have run, if the system had root or namespaces for them.
     pub(crate) not_run: u32,
+    /// Those of the tests that belong to one kind of lock.
+    pub(crate) kinds: Kinds,
 }
 
 impl Tally {
@@ -97,7 +111,12 @@ impl Tally {
     pub(crate) const FAILED: Self = Self::new(0, 1);
 
     pub(crate) const fn new(passed: u32, failed: u32) -> Self {
-        Self { passed, failed, not_run: 0 }
+        Self { passed, failed, not_run: 0, kinds: Kinds::NONE }
+    }
+
+    /// Assigns these tests to the kind of lock that `package` has.
+    pub(crate) fn in_package(self, package: &str) -> Self {
+        Self { kinds: Kinds::of(package, self), ..self }
     }
 
     /// Returns whether no test has run.
@@ -131,6 +150,7 @@ impl AddAssign for Tally {
         self.passed += more.passed;
         self.failed += more.failed;
         self.not_run += more.not_run;
+        self.kinds += more.kinds;
     }
 }
 
