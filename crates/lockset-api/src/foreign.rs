@@ -74,8 +74,12 @@ where
     fn admission_rules(&self) -> Admission {
         // This one implementation serves all raw locks, and stable Rust cannot specialize it. If
         // the name ever differs, `Checked` only reports less, and one of its tests fails.
-        let is_ours = type_name::<R>().starts_with("lockset_mutex::");
-        if is_ours { Admission::WritersFirst } else { Admission::Unknown }
+        let name = type_name::<R>().trim_start_matches("lockset_mutex::ladder::polled::Polled<");
+        if name.starts_with("lockset_mutex::") && !name.contains("::ReadersFirst") {
+            Admission::WritersFirst
+        } else {
+            Admission::Unknown
+        }
     }
 }
 

@@ -80,6 +80,7 @@ mod foreign;
 mod lease;
 mod lock;
 mod poison;
+mod polling;
 mod timer;
 
 pub use adapters::{Blocking, OnThread, OnThreadGuard};
@@ -94,6 +95,8 @@ pub use lease::{End, Lease, LeaseLock, Loss, Lost, Name, Released, Term};
 pub use lock::until;
 pub use lock::{AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, SharedLock};
 pub use poison::{Poison, PoisonGuard, Poisoned};
+#[doc(hidden)]
+pub use polling::poll_until;
 
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]

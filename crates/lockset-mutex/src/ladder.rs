@@ -3,7 +3,7 @@
 //! All stages implement the same trait, [`lock_api::RawMutex`], and are used in the same way:
 //!
 //! ```
-//! use lockset::mutex::ladder::Ticket;
+//! use lockset::mutex::{ladder::Ticket, lock_api};
 //!
 //! let counter = lock_api::Mutex::<Ticket, u64>::new(0);
 //! *counter.lock() += 1;
@@ -34,11 +34,14 @@
 //! | 3 | [`in_turn`] | both sides draw numbers | one preempted thread stops all threads behind it |
 //!
 //! ```
-//! let prices = lock_api::RwLock::<lockset::mutex::ladder::InTurn, _>::new([3, 4]);
+//! let prices = lockset::lock_api::RwLock::<lockset::mutex::ladder::InTurn, _>::new([3, 4]);
 //! let one = prices.read();
 //! let other = prices.read();
 //! assert_eq!(one[0] + other[1], 7);
 //! ```
+//!
+//! Inside [`Polled`], which adds timed waits, each stage is a [`Lock`](lockset_api::Lock). The last
+//! three are then also a [`SharedLock`](lockset_api::SharedLock).
 //!
 //! # Costs
 //!
@@ -61,6 +64,7 @@ pub mod clh;
 pub mod in_turn;
 pub mod mcs;
 pub mod parking_table;
+mod polled;
 pub mod readers_first;
 pub mod test_and_set;
 pub mod test_and_test_and_set;
@@ -78,6 +82,7 @@ pub use clh::Clh;
 pub use in_turn::InTurn;
 pub use mcs::Mcs;
 pub use parking_table::ParkingTable;
+pub use polled::Polled;
 pub use readers_first::ReadersFirst;
 pub use test_and_set::TestAndSet;
 pub use test_and_test_and_set::TestAndTestAndSet;

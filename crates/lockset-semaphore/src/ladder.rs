@@ -21,6 +21,9 @@
 //! | 5 | [`giving_up`] | a waiter may leave the queue | only threads can wait, not tasks |
 //! | 6 | [`wakers`] | the queue holds wakers | each acquire and release locks a mutex, and each wait allocates |
 //!
+//! Inside [`Polled`], which adds timed waits, each stage is a [`Permits`](lockset_api::Permits) and a
+//! [`Lock`](lockset_api::Lock).
+//!
 //! Some modules mention *mutants*. These are patches in the crate's folder `mutants/`, each of
 //! which plants a typical mistake. A *model*, which is a test that a model checker runs, must find
 //! the mistake.
@@ -61,6 +64,7 @@ pub mod count_futex;
 pub mod fifo_queue;
 pub mod giving_up;
 pub mod mutex_condvar;
+mod polled;
 pub mod waiters_flag;
 pub mod wakers;
 
@@ -73,6 +77,7 @@ pub use fifo_queue::FifoQueue;
 pub use giving_up::GivingUp;
 pub use kernel::Calls;
 pub use mutex_condvar::MutexCondvar;
+pub use polled::Polled;
 pub use waiters_flag::WaitersFlag;
 pub use wakers::Wakers;
 

@@ -9,9 +9,10 @@ use lockset_api::{
     block_on,
 };
 use lockset_checked::{Checked, CheckedGuard, task};
+use lockset_mutex::ladder::{InTurn, Polled, ReadersFirst, WritersFirst};
 use lockset_mutex::{Condvar, RwLock};
 use lockset_remote::Locks;
-use lockset_semaphore::{Semaphore, tasks};
+use lockset_semaphore::{Semaphore, ladder, tasks};
 
 use crate::{Dir, mutex, report};
 
@@ -40,6 +41,16 @@ fn writers_go_first_in_every_reader_writer_lock() {
     report(|| block_on(task(twice))).expect("a writer may wait in between");
 }
 
+#[test]
+fn a_teaching_lock_reports_a_second_read_only_if_it_can_deadlock() {
+    a_second_read_is_reported(lock_api::RwLock::<Polled<WritersFirst>, _>::new(()));
+    a_second_read_is_reported(lock_api::RwLock::<Polled<InTurn>, _>::new(()));
+
+    let lock = Checked::new(lock_api::RwLock::<Polled<ReadersFirst>, _>::new(()));
+    let _first = SharedLock::read(&lock).unwrap();
+    assert!(report(|| drop(SharedLock::read(&lock))).is_none());
+}
+
 #[track_caller]
 fn three_permits_are_known(semaphore: impl Permits) {
     let semaphore = Checked::new(semaphore);
@@ -54,6 +65,7 @@ fn every_semaphore_reports_its_permits() {
     let remote = Locks::in_memory().semaphore("exports", 3).unwrap();
     three_permits_are_known(Semaphore::new(3));
     three_permits_are_known(Blocking::new(Arc::new(Semaphore::new(3))));
+    three_permits_are_known(ladder::Polled::<ladder::FifoQueue>::new(3));
     three_permits_are_known(&remote);
     three_permits_are_known(Blocking::new(&remote));
 }

@@ -54,7 +54,7 @@
 //! others, *User-Level Implementations of Read-Copy Update* (2012), for the system call.
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::Asymmetric, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::Asymmetric, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

@@ -26,7 +26,7 @@
 //! moments.
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::BackOff, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::BackOff, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

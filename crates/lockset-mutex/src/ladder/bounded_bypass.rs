@@ -42,7 +42,7 @@
 //! parking_lot use a clock to decide when to hand the lock over. Counting needs no clock.
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::BoundedBypass, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::BoundedBypass, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

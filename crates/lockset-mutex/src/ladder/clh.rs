@@ -43,7 +43,7 @@
 //! in the lock is from M. Scott, *Shared-Memory Synchronization* (2013), section 4.3.
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::Clh, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::Clh, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

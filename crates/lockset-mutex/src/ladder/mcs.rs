@@ -36,7 +36,7 @@
 //! Multiprocessors* (1991).
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::Mcs, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::Mcs, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

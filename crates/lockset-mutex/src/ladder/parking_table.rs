@@ -37,7 +37,7 @@
 //! unlock.
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::ParkingTable, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::ParkingTable, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

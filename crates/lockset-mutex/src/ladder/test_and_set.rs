@@ -27,7 +27,7 @@
 //! (1990).
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::TestAndSet, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::TestAndSet, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

@@ -29,7 +29,7 @@
 //! (1984).
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::TestAndTestAndSet, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::TestAndTestAndSet, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

@@ -19,7 +19,7 @@
 //! kind.
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::ThreeState, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::ThreeState, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

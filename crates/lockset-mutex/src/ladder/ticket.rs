@@ -29,7 +29,7 @@
 //! Scalable Synchronization on Shared-Memory Multiprocessors* (1991).
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::Ticket, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::Ticket, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

@@ -31,7 +31,7 @@
 //! Linux* (2002).
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::TwoState, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::TwoState, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

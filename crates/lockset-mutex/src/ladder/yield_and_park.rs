@@ -38,7 +38,7 @@
 //! J. Ousterhout, *Scheduling Techniques for Concurrent Systems* (1982): spin a little, then sleep.
 //!
 //! ```
-//! let counter = lock_api::Mutex::<lockset::mutex::ladder::YieldAndPark, _>::new(0);
+//! let counter = lockset::lock_api::Mutex::<lockset::mutex::ladder::YieldAndPark, _>::new(0);
 //! *counter.lock() += 1;
 //! assert_eq!(*counter.lock(), 1);
 //! ```

@@ -1,6 +1,8 @@
 //! Tests the ladder on real threads. The ladder (`src/ladder.rs`) is a series of mutexes, called
 //! stages, each of which repairs a flaw of the one before it.
 
+mod polled;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::{mem, panic, thread};

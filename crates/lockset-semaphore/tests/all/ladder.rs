@@ -5,6 +5,8 @@
 //! The documentation of the module `ladder` says how many system calls and sleeps each stage needs.
 //! `examples/semaphore_ladder.rs`, which also runs as a test, checks these numbers.
 
+mod polled;
+
 use std::future::poll_fn;
 use std::panic;
 use std::pin::{Pin, pin};
