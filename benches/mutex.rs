@@ -25,7 +25,13 @@ fn main() {
     own.retain(|lock| lock.origin() == Origin::Yours || beside[1..].contains(&lock.id().as_str()));
     bench.compare("own-lock", &own, THREADS, AxisScale::Linear);
     bench.compare("condvar", &condvars(), &[Load::Threads(8)], AxisScale::Linear);
-    let shared = [Load::Uncontended, Load::Reading, Load::MostlyRead(2), Load::MostlyRead(8)];
+    let shared = [
+        Load::Uncontended,
+        Load::Reading,
+        Load::Readers(2),
+        Load::MostlyRead(2),
+        Load::MostlyRead(8),
+    ];
     bench.compare("rwlock", &rwlocks(), &shared, AxisScale::Logarithmic);
     let tasks = [Load::Uncontended, Load::Tasks(2), Load::Tasks(8), Load::Spawned(100)];
     bench.compare("async-mutex", &async_mutexes(), &tasks, AxisScale::Linear);

@@ -123,6 +123,8 @@ pub(crate) enum Load {
     Awaited,
     /// This many threads compete.
     Threads(u32),
+    /// This many threads read, and none writes.
+    Readers(u32),
     /// This many threads compete, and one section in ten writes.
     MostlyRead(u32),
     /// Eight threads compete for this many permits.
@@ -139,7 +141,7 @@ impl Load {
             Self::Uncontended => (ALONE, Group::Uncontended),
             Self::Reading => (ALONE, Group::Reading),
             Self::Threads(_) | Self::Permits(_) => (CROWD, Group::Contended),
-            Self::MostlyRead(_) => (CROWD, Group::Mixed),
+            Self::Readers(_) | Self::MostlyRead(_) => (CROWD, Group::Mixed),
             Self::Awaited => (ALONE, Group::Awaited),
             Self::Tasks(_) | Self::Spawned(_) => (ALONE, Group::Tasks),
         };
@@ -152,6 +154,10 @@ impl Load {
             }
             Self::Threads(count) | Self::Tasks(count) => scenario.threads = count,
             Self::Permits(count) => scenario.permits = count,
+            Self::Readers(count) => {
+                scenario.threads = count;
+                scenario.writers = 0;
+            }
             Self::MostlyRead(count) => {
                 scenario.threads = count;
                 scenario.writers = 10;
@@ -167,6 +173,7 @@ impl fmt::Display for Load {
             Self::Uncontended => f.write_str("uncontended"),
             Self::Reading => f.write_str("uncontended reader"),
             Self::Threads(count) => write!(f, "{count} threads"),
+            Self::Readers(count) => write!(f, "{count} threads, only readers"),
             Self::MostlyRead(count) => write!(f, "{count} threads, 1 write in 10"),
             Self::Permits(count) => write!(f, "8 threads, {count} permits"),
             Self::Tasks(count) => write!(f, "{count} tasks"),

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crossbeam_utils::sync::ShardedLock;
 use lock_api::RawRwLock;
 use lockset_mutex::ladder::{InTurn, ReadersFirst, WritersFirst};
 
@@ -17,6 +18,7 @@ pub fn rwlocks() -> Vec<Entry> {
         entry::<Raw<lockset_mutex::RawRwLock>>("RwLock (again)", Origin::Twin),
         entry::<Std>("std", Origin::Rival),
         entry::<Raw<parking_lot::RawRwLock>>("parking_lot", Origin::Rival),
+        entry::<Sharded>("crossbeam ShardedLock", Origin::Rival),
         entry::<Raw<ReadersFirst>>("readers_first", Origin::Stage),
         entry::<Raw<WritersFirst>>("writers_first", Origin::Stage),
         entry::<Raw<InTurn>>("in_turn", Origin::Stage).ordered(),
@@ -67,6 +69,29 @@ impl Rival for Std {
 }
 
 impl Readers for Std {
+    fn read_section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+        let _guard = self.0.read().expect("no section panics");
+        inside()
+    }
+}
+
+/// crossbeam's lock, which has several shards. A reader locks one of them, and a writer all.
+struct Sharded(Arc<ShardedLock<()>>);
+
+impl Rival for Sharded {
+    fn open(_: &Place) -> Self {
+        Self(Arc::default())
+    }
+    fn another(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+    fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+        let _guard = self.0.write().expect("no section panics");
+        inside()
+    }
+}
+
+impl Readers for Sharded {
     fn read_section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
         let _guard = self.0.read().expect("no section panics");
         inside()

@@ -46,6 +46,12 @@ fn mutexes_and_reader_writer_locks_stand_in_one_table() {
 }
 
 #[test]
+fn crossbeams_sharded_lock_is_a_rival() {
+    let (text, _out) = program("--threads 2 --writers 1 --only rwlock");
+    has_figures(&text, "  crossbeam ShardedLock  ");
+}
+
+#[test]
 fn a_sweep_has_a_ranking_for_each_workload_and_its_plots() {
     let (text, out) =
         program("--tasks 3,6 --threads 2 --permits 2 --section 1us..2us --against tokio");
