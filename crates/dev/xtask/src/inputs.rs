@@ -1,7 +1,10 @@
 //! Decides whether a change can affect a proof, for `cargo xtask prove --since`.
 //!
 //! A proof names the packages that it builds, and Cargo says on which others those depend. So a new
-//! dependency needs no entry here. A proof also names the files outside of packages that it reads.
+//! dependency needs no entry here. A proof also names the files outside of packages that it reads,
+//! the test programs that it runs, and its modules in xtask.
+
+mod modules;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,7 +19,21 @@ const OF_ALL: &[&str] = &[
     ".cargo",
     "rust-toolchain.toml",
     "rust-toolchain",
-    "crates/dev/xtask",
+    "crates/dev/xtask/Cargo.toml",
+    "crates/dev/xtask/src/main.rs",
+    "crates/dev/xtask/src/prove.rs",
+];
+
+/// The files of a package that only some of its proofs use: see [`Inputs::using`].
+const OPTIONAL: &[&str] = &[
+    "README.md",
+    "examples",
+    "tests/all",
+    "tests/common",
+    "tests/loom",
+    "tests/servers",
+    "tests/shuttle",
+    "tests/tsan.rs",
 ];
 
 /// The files of a package that the packages depending on it do not use.
@@ -78,8 +95,11 @@ impl Changes {
 pub(crate) struct Inputs {
     /// Files and folders, relative to the workspace's root.
     paths: Vec<PathBuf>,
-    /// The files and folders within `paths` that the proof does not use.
+    /// The files and folders within `paths` that the proof does not use. If both lists cover a
+    /// file, the longer path decides, and `paths` wins a tie.
     except: Vec<PathBuf>,
+    /// The folders of the packages that the proof names.
+    named: Vec<PathBuf>,
 }
 
 impl Inputs {
@@ -87,7 +107,7 @@ impl Inputs {
     /// that begins with `*` stands for all files with that ending.
     pub(crate) fn new(packages: &[&str], paths: &[&str]) -> Result<Self> {
         let paths = OF_ALL.iter().chain(paths).map(PathBuf::from).collect();
-        let mut inputs = Self { paths, except: Vec::new() };
+        let mut inputs = Self { paths, except: Vec::new(), named: Vec::new() };
         let (re_exported, others): (Vec<&str>, Vec<&str>) =
             packages.iter().partition(|package| RE_EXPORTED.contains(package));
         let tree = tree_of(&re_exported, &["--prune", "lockset"])? + &tree_of(&others, &[])?;
@@ -95,7 +115,9 @@ impl Inputs {
         for Member { name, folder, .. } in &members {
             inputs.paths.push(folder.to_path_buf());
             inputs.except.push(folder.join(MUTANTS));
-            if !packages.contains(name) {
+            if packages.contains(name) {
+                inputs.named.push(folder.to_path_buf());
+            } else {
                 inputs.except.extend(NOT_OF_DEPENDENTS.iter().map(|part| folder.join(part)));
             }
         }
@@ -115,11 +137,39 @@ impl Inputs {
         self
     }
 
+    /// Removes the [`OPTIONAL`] files of the named packages, except for `used`.
+    pub(crate) fn using(mut self, used: &[&str]) -> Self {
+        for unused in OPTIONAL.iter().filter(|part| !used.contains(part)) {
+            self.except.extend(self.named.iter().map(|folder| folder.join(unused)));
+        }
+        self
+    }
+
+    /// Removes these files and folders.
+    pub(crate) fn without(mut self, paths: &[&str]) -> Self {
+        self.except.extend(paths.iter().map(PathBuf::from));
+        self
+    }
+
+    /// Adds these modules of xtask, and all that they use.
+    pub(crate) fn run_by(mut self, modules: &[&str]) -> Result<Self> {
+        self.paths.extend(modules::files_of(modules)?);
+        Ok(self)
+    }
+
+    /// Adds a file.
+    pub(crate) fn reading(mut self, file: impl Into<PathBuf>) -> Self {
+        self.paths.push(file.into());
+        self
+    }
+
     fn contain(&self, file: &Path) -> bool {
         let mut endings = self.paths.iter().filter_map(|path| path.to_str()?.strip_prefix('*'));
-        let is_within = |paths: &[PathBuf]| paths.iter().any(|path| file.starts_with(path));
+        let longest = |paths: &[PathBuf]| {
+            paths.iter().filter(|path| file.starts_with(path)).map(|path| path.iter().count()).max()
+        };
         endings.any(|ending| file.to_string_lossy().ends_with(ending))
-            || is_within(&self.paths) && !is_within(&self.except)
+            || longest(&self.paths).is_some_and(|depth| Some(depth) >= longest(&self.except))
     }
 }
 

@@ -63,7 +63,15 @@ pub(crate) fn all_apply() -> Result<Tally> {
 pub(crate) fn inputs() -> Result<Inputs> {
     let mutants = mutants("")?;
     let packages: Vec<_> = mutants.keys().map(|(package, _)| package.as_str()).collect();
-    Inputs::new(&packages, &[]).map(Inputs::with_mutants)
+    let targets: Vec<_> = mutants.keys().map(|(_, target)| target.as_str()).collect();
+    inputs_of(&packages, &targets)
+}
+
+/// Returns the inputs of the mutants that these test targets of these packages refute.
+fn inputs_of(packages: &[&str], targets: &[&str]) -> Result<Inputs> {
+    let folders: Vec<_> = targets.iter().map(|target| format!("tests/{target}")).collect();
+    let folders: Vec<_> = folders.iter().map(String::as_str).collect();
+    Inputs::new(packages, &[])?.using(&folders).with_mutants().run_by(&["mutants"])
 }
 
 /// Runs the mutants whose path contains `only`. With `changes`, leaves out the mutants of the
@@ -72,7 +80,7 @@ pub(crate) fn run(only: &str, changes: Option<&Changes>) -> Result<Tally> {
     let mut chosen = Vec::new();
     for ((package, target), mutants) in mutants(only)? {
         if let Some(changes) = changes
-            && changes.first_in(&Inputs::new(&[&package], &[])?.with_mutants()).is_none()
+            && changes.first_in(&inputs_of(&[&package], &[&target])?).is_none()
         {
             println!("mutants of {package} {target} ... left out: their inputs have not changed");
             continue;

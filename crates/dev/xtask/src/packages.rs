@@ -74,7 +74,7 @@ pub(crate) const NEEDS_LINUX: &str = "real servers and their tools need Linux; o
     `cargo xtask test` or `cargo bench`";
 
 /// The script that installs packages, and keeps their services from starting.
-const APT: &str = "crates/dev/xtask/apt.sh";
+pub(crate) const APT: &str = "crates/dev/xtask/apt.sh";
 
 /// Installs missing packages where permitted. Leaves none of their services started or enabled.
 pub(crate) fn ensure(requirements: &[Requirement]) -> Result<()> {

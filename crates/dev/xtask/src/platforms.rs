@@ -16,15 +16,33 @@ use crate::report::Tally;
 /// Checks all targets, Windows and macOS with these features. Fails on a machine that cannot do
 /// that.
 pub(crate) fn prove(features: &str) -> Result<Tally> {
-    if let Some(why) = obstacle() {
-        return Err(why.into());
-    }
-    run(&mut debian(&["setup"])?)?;
-    let workspace = ["--workspace", "--no-default-features", "--features", features];
+    let workspace = set_up(features)?;
     let mut tally = check_types(&workspace)?;
     tally += run_under_wine(&workspace)?;
     Ok(tally)
 }
+
+/// Does the part of [`prove`] that checks the types.
+pub(crate) fn prove_types(features: &str) -> Result<Tally> {
+    check_types(&set_up(features)?)
+}
+
+/// Does the part of [`prove`] that runs the examples of the docs.
+pub(crate) fn prove_snippets(features: &str) -> Result<Tally> {
+    run_snippets(&set_up(features)?)
+}
+
+/// Creates the small Debian. Returns the options of Cargo that select the workspace.
+fn set_up(features: &str) -> Result<[&str; 4]> {
+    if let Some(why) = obstacle() {
+        return Err(why.into());
+    }
+    run(&mut debian(&["setup"])?)?;
+    Ok(["--workspace", "--no-default-features", "--features", features])
+}
+
+/// The script that creates the small Debian.
+pub(crate) const SCRIPT: &str = "crates/dev/xtask/platforms.sh";
 
 const WINDOWS: &str = "x86_64-pc-windows-gnu";
 const MACOS: &str = "aarch64-apple-darwin";
@@ -41,16 +59,16 @@ const OTHERS: &[(&str, &[&str])] = &[
 
 const WITHOUT_C: &[&str] = &["--package", "lockset", "--no-default-features"];
 
-/// The packages whose tests do not run under Wine.
-const NOT_UNDER_WINE: &[&str] = &[
+/// The folders of the packages whose tests do not run under Wine.
+pub(crate) const NOT_UNDER_WINE: &[&str] = &[
     // Their tests start Cargo, rustc or git, which Wine does not have.
-    "book",
-    "learn",
-    "xtask",
+    "crates/course/book",
+    "crates/course/learn",
+    "crates/dev/xtask",
     // They only compute, and take minutes to build.
-    "fuzz",
-    "protocols",
-    "simulation",
+    "crates/dev/fuzz",
+    "crates/dev/protocols",
+    "crates/dev/simulation",
 ];
 
 /// All features except `zookeeper-tls`, which compiles a large C library.
@@ -85,7 +103,7 @@ fn obstacle() -> Option<&'static str> {
 
 fn debian(words: &[&str]) -> Result<Command> {
     let mut command = Command::new("bash");
-    command.arg("crates/dev/xtask/platforms.sh").arg(target_dir()?.join("platforms")).args(words);
+    command.arg(SCRIPT).arg(target_dir()?.join("platforms")).args(words);
     Ok(command)
 }
 
@@ -121,24 +139,30 @@ fn check_types(workspace: &[&str]) -> Result<Tally> {
 }
 
 fn run_under_wine(workspace: &[&str]) -> Result<Tally> {
-    let tests = |selection: &str| -> Result<Command> {
-        let mut tests = cargo("test", WINDOWS)?;
-        tests.args(workspace).arg(selection);
-        tests.args(["--features", "lockset/_system-tests,lockset-remote/_system-tests"]);
-        tests.args(NOT_UNDER_WINE.iter().flat_map(|package| ["--exclude", package]));
-        Ok(tests)
-    };
     // Many tests mostly wait.
-    let (mut tally, output) = test(tests("--tests")?, "tests", 4)?;
+    let (mut tally, output) = test(cargo_test(workspace, "--tests")?, "tests", 4)?;
     if tally.failed == 0 {
         tally += list_left_out(&output)?;
     }
-    // For another target, rustdoc runs all examples in one process, and some change its directory.
-    tally += test(tests("--doc")?, "docs", 1)?.0;
+    tally += run_snippets(workspace)?;
     // The tour.
     tally += check(&mut cargo("run", WINDOWS)?);
     tally += test(cargo_loom("test", WINDOWS)?, "loom", processors())?.0;
     Ok(tally)
+}
+
+fn run_snippets(workspace: &[&str]) -> Result<Tally> {
+    // For another target, rustdoc runs all examples in one process, and some change its directory.
+    Ok(test(cargo_test(workspace, "--doc")?, "docs", 1)?.0)
+}
+
+fn cargo_test(workspace: &[&str], selection: &str) -> Result<Command> {
+    let mut tests = cargo("test", WINDOWS)?;
+    tests.args(workspace).arg(selection);
+    tests.args(["--features", "lockset/_system-tests,lockset-remote/_system-tests"]);
+    let left_out = NOT_UNDER_WINE.iter().filter_map(|folder| folder.rsplit('/').next());
+    tests.args(left_out.flat_map(|package| ["--exclude", package]));
+    Ok(tests)
 }
 
 /// Runs `cargo test`. Returns its result and its output, which it also keeps in `NAME.log`.

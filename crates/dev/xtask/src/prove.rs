@@ -1,17 +1,20 @@
 //! `cargo xtask prove` runs the checks that are too slow to run after each change.
 
+mod selection;
+
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 
-use crate::inputs::{Changes, Inputs};
+use crate::inputs::Changes;
 use crate::models::{self, Code, PACKAGES};
 use crate::orderings::Table;
 use crate::packages::{self, Requirement, ensure};
 use crate::process::{cargo, count_tests};
 use crate::programs::Selection;
-use crate::releases::{LIBRARIES, PUBLISHED, USER};
+use crate::releases::PUBLISHED;
 use crate::report::{Report, Tally};
+use crate::test::servers::Server;
 use crate::{
     Result, asan, bench, coverage, features, install, lowest, mutants, orderings, packaged,
     platforms, promises, semver, survivors, test, tools, tsan,
@@ -34,6 +37,9 @@ pub(crate) struct Prove {
     /// Limits the parts `mutants`, `orderings` and `survivors` to files whose path contains this.
     #[arg(long, value_name = "PART-OF-PATH", default_value = "")]
     file: String,
+    /// Limits the part `slow` to the tests of leases and of the command on this server, without TLS.
+    #[arg(long, value_enum, value_name = "SERVER", ignore_case = true, default_value = "all")]
+    servers: Server,
     /// Updates the table of orderings instead of checking it.
     #[arg(long)]
     write: bool,
@@ -44,6 +50,9 @@ pub(crate) fn run(args: &Prove) -> Result<ExitCode> {
     let mut parts = Vec::new();
     let mut left_out = Vec::new();
     for part in args.asked() {
+        if matches!(part, Part::Types | Part::Snippets) && parts.contains(&Part::Platforms) {
+            continue;
+        }
         let name = part.name();
         match &changes {
             None => println!("{name} ... chosen"),
@@ -68,6 +77,10 @@ pub(crate) fn run(args: &Prove) -> Result<ExitCode> {
     }
 
     let report = Report::default();
+    if args.servers != Server::All {
+        report
+            .note("With --servers, `slow` leaves out the other servers, TLS and the local locks.");
+    }
     for part in parts {
         report.stage(&part.name(), || {
             ensure(&part.requirements().concat())?;
@@ -149,6 +162,10 @@ enum Part {
     /// Windows under Wine, and the types for other targets: `cargo xtask platforms`. Only with
     /// `--deep` does it include sqlx and etcd-client, and TLS under Wine.
     Platforms,
+    /// Of `platforms`, only the types. That is enough after a change to a tool.
+    Types,
+    /// Of `platforms`, only the examples of the docs. That is enough after a change to a page.
+    Snippets,
     /// The built book: its links, the explorer in a browser, and its transcripts on PostgreSQL.
     Book,
     /// Every memory ordering, weakened: a model must fail, or a review explain why none does.
@@ -178,47 +195,6 @@ impl Part {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().into())
     }
 
-    /// Returns the packages that the part builds, and the other files that it reads.
-    fn inputs(self) -> Result<Inputs> {
-        let published_and = |more: &[&'static str]| [PUBLISHED, more].concat();
-        match self {
-            Self::Slow => {
-                let read = ["docs/comparison", "docs/src/run.md"];
-                Inputs::new(&published_and(&["testbed", "compat"]), &read)
-            }
-            Self::Portable => Inputs::new(&portable_packages(), &[]),
-            Self::Models | Self::DeeperModels => Inputs::new(PACKAGES, &[]),
-            Self::Shuttle => Inputs::new(&shuttle_packages(), &[]),
-            Self::Tsan => Inputs::new(tsan::PACKAGES, &[]),
-            Self::Asan => Inputs::new(asan::PACKAGES, asan::MUTANTS),
-            Self::Protocols | Self::DeeperProtocols => Inputs::new(&["protocols"], &[]),
-            Self::Seeds | Self::DeeperSeeds => Inputs::new(&["simulation"], &[]),
-            Self::Learn => Inputs::new(&["learn"], &["docs/src/course", "docs/src/loom.md"]),
-            Self::Mutants => mutants::inputs(),
-            Self::Promises | Self::Upgrade | Self::Scripts => {
-                Inputs::new(&["compat", "lockset-cli"], &[])
-            }
-            Self::Semver => Inputs::new(LIBRARIES, &[]),
-            Self::Packages => {
-                let files = [USER, "LICENSE-APACHE", "LICENSE-MIT"];
-                Inputs::new(&published_and(&["testbed"]), &files)
-            }
-            Self::Features => Inputs::new(&published_and(&[bench::PACKAGE]), &[".clippy.toml"]),
-            Self::Lowest => Inputs::new(PUBLISHED, &[USER]),
-            Self::Dependencies => Inputs::new(&[], &["deny.toml", "*Cargo.toml"]),
-            Self::Workflows => Inputs::new(&[], &[".github"]),
-            Self::Instructions => bench::inputs_of_instructions(),
-            Self::Benches => Inputs::new(&["lockset-bench"], &["*Cargo.toml"]),
-            Self::Platforms => Inputs::new(PUBLISHED, &["crates", "benches", "docs", "README.md"]),
-            Self::Book => Inputs::new(&["book"], &["docs", "*.md"]),
-            Self::Orderings => Inputs::new(PACKAGES, &["crates/dev/evidence/orderings.md"])
-                .map(Inputs::with_mutants),
-            Self::Coverage | Self::Survivors => {
-                Inputs::new(survivors::PACKAGES, &[]).map(Inputs::with_mutants)
-            }
-        }
-    }
-
     /// Returns the Debian packages that the part needs.
     fn requirements(self) -> &'static [&'static [Requirement]] {
         use packages::{
@@ -239,8 +215,9 @@ impl Part {
     }
 
     fn run(self, args: &Prove, changes: Option<&Changes>) -> Result<Tally> {
+        let features = if args.deep { platforms::ALL } else { platforms::CHEAP };
         match self {
-            Self::Slow => test::servers::run_slow(),
+            Self::Slow => test::servers::run_slow(args.servers),
             Self::Portable => portable(),
             Self::Models => models::run_all(Selection::Slow, 0),
             Self::Coverage => coverage::run(),
@@ -270,8 +247,9 @@ impl Part {
             Self::Workflows => tools::workflows(),
             Self::Instructions => bench::prove_instructions(),
             Self::Benches => bench::prove_criterion(),
-            Self::Platforms if args.deep => platforms::prove(platforms::ALL),
-            Self::Platforms => platforms::prove(platforms::CHEAP),
+            Self::Platforms => platforms::prove(features),
+            Self::Types => platforms::prove_types(features),
+            Self::Snippets => platforms::prove_snippets(features),
             Self::Book => {
                 count(&["--package", "book", "--test", "built", "--test", "database"], &[])
             }
@@ -314,51 +292,4 @@ pub(crate) fn shuttle_packages() -> Vec<&'static str> {
 fn shuttle() -> Result<Tally> {
     let programs = models::build(&shuttle_packages(), "shuttle", Code::Optimized)?;
     test::run_programs(&programs, Selection::All)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Changes, DEEP, Part, ValueEnum};
-
-    #[test]
-    fn a_change_selects_the_parts_that_it_can_affect() {
-        std::env::set_current_dir(crate::root()).unwrap();
-        let parts = Part::value_variants().iter().filter(|part| !DEEP.contains(part));
-        let parts: Vec<_> = parts.map(|part| (part.name(), part.inputs().unwrap())).collect();
-        let chosen = |file| {
-            let changes = Changes::of(file);
-            let chosen = parts.iter().filter(|(_, inputs)| changes.first_in(inputs).is_some());
-            chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>()
-        };
-        let expected = [
-            (
-                "crates/lockset-mutex/src/mutex.rs",
-                "slow portable models coverage shuttle tsan asan learn mutants promises upgrade \
-                 scripts semver packages features lowest instructions benches platforms",
-            ),
-            (
-                "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
-                "slow promises upgrade scripts semver packages features lowest benches platforms",
-            ),
-            (
-                "crates/lockset-remote/src/servers/redlock.rs",
-                "slow seeds mutants promises upgrade scripts semver packages features lowest benches \
-                 platforms",
-            ),
-            ("docs/src/course/01-a-counter-that-forgets.md", "learn platforms book"),
-            ("docs/src/run.md", "slow platforms book"),
-            ("crates/dev/protocols/src/lib.rs", "protocols platforms"),
-            ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches platforms"),
-            (".github/workflows/gate.yml", "workflows"),
-            ("crates/lockset-mutex/mutants/a.patch", "coverage mutants"),
-            (".clippy.toml", "features"),
-            ("LICENSE-MIT", "packages"),
-            ("README.md", "platforms book"),
-            (".gitignore", ""),
-        ];
-        for (file, names) in expected {
-            assert_eq!(chosen(file).join(" "), names, "{file}");
-        }
-        assert_eq!(chosen("Cargo.lock").len(), parts.len());
-    }
 }

@@ -57,7 +57,7 @@ pub(crate) fn prove() -> Result<Tally> {
 }
 
 pub(crate) fn inputs() -> Result<Inputs> {
-    Inputs::new(&[PACKAGE], &[])
+    Inputs::new(&[PACKAGE], &[packages::APT])?.run_by(&["bench"])
 }
 
 /// Counts all paths, and returns the table of counts for the page. Fails if a wait with a deadline

@@ -84,6 +84,18 @@ impl Server {
             Self::Zookeeper => Some("_server-tests,zookeeper"),
         }
     }
+
+    /// Returns the parts of names that select the command's slow tests on this server.
+    fn tests_of_the_command(self) -> &'static [&'static str] {
+        match self {
+            Self::All => &[""],
+            Self::Redis => &["redis::", "redlock::", "a_thousand_nights", "under_valgrind"],
+            Self::Postgres => &["postgres::"],
+            Self::Mysql => &["mariadb::"],
+            Self::Etcd => &["etcd::"],
+            Self::Zookeeper => &["zookeeper::"],
+        }
+    }
 }
 
 /// Builds the test programs that these options of Cargo select, as `--servers` builds them.
@@ -92,7 +104,25 @@ pub(crate) fn build(targets: &[&str]) -> Result<Vec<Program>> {
 }
 
 /// Runs the tests that `cargo xtask test` leaves out, because they take long or need more features.
-pub(crate) fn run_slow() -> Result<Tally> {
+pub(crate) fn run_slow(server: Server) -> Result<Tally> {
+    match server.features() {
+        None => run_all_slow(),
+        Some(features) => run_slow_of_one(features, server.tests_of_the_command()),
+    }
+}
+
+fn run_slow_of_one(features: &str, of_the_command: &[&str]) -> Result<Tally> {
+    let mut tally = run_in_real_time(&build_one(features)?, Selection::Slow)?.unless_empty()?;
+    let programs = programs::build(workspace(&[]).args(["--test", "servers"]))?;
+    let command = programs.iter().find(|program| program.package == "lockset-cli");
+    let command = command.ok_or("cargo built no tests of the command")?;
+    for name in of_the_command {
+        tally += command.run_named(name, LIMIT)?;
+    }
+    Ok(tally)
+}
+
+fn run_all_slow() -> Result<Tally> {
     let (real_time, computing) = split(programs::build(workspace(&[]).arg("--tests"))?);
     let mut tally = run_programs(&computing, Selection::Slow)?;
     // Only the tests of faults wait most of the time. The other slow tests keep all processors
@@ -154,8 +184,7 @@ fn test_all(report: &Report) {
 
 fn test_one(features: &str, report: &Report) {
     println!("The first run builds the client, and takes about four minutes on two processors.");
-    let build = || programs::build(cargo_test(ONE_SERVER).args(["--features", features]));
-    let Some(programs) = report.prepare("build", build) else { return };
+    let Some(programs) = report.prepare("build", || build_one(features)) else { return };
     report.stage("tests in real time", || run_in_real_time(&programs, Selection::Quick));
     report.note(
         "Left out, and the command that runs it:
@@ -163,6 +192,10 @@ fn test_one(features: &str, report: &Report) {
   cargo xtask test --servers   the other servers, TLS, other clients, and the command `lockset`
   cargo xtask prove            slow tests, larger models, sanitizers",
     );
+}
+
+fn build_one(features: &str) -> Result<Vec<Program>> {
+    programs::build(cargo_test(ONE_SERVER).args(["--features", features]))
 }
 
 /// Selects the workspace without [`LEFT_OUT`] and `without`. The features are always the same, so
