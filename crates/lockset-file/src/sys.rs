@@ -2,6 +2,7 @@
 //! detect that this process is a forked child.
 
 use std::fs::{File, OpenOptions};
+use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 use std::{io, thread};
@@ -172,11 +173,29 @@ fn open_existing(path: &Path, accepts: Accepts) -> io::Result<File> {
 /// to files open for writing. If this process may only read the file, opens it only for reading. On
 /// other file systems, that is enough to lock the file.
 fn open_as_permitted(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+    // Linux refuses to open a running program for writing. macOS permits it, but then discards the
+    // program's signature and refuses to start it. The unit tests apply this rule on all systems.
+    if cfg!(any(target_vendor = "apple", test))
+        && path.is_file()
+        && let Ok(file) = options.read(true).open(path)
+        && is_mach_o(&file)
+    {
+        // A new descriptor is at the start of the file.
+        return options.open(path);
+    }
     match options.read(true).write(true).open(path) {
         // Opening a pipe only for reading could block forever.
         Err(error) if forbids_writing(&error) && path.is_file() => options.write(false).open(path),
         opened => opened,
     }
+}
+
+/// Returns whether the file is a program or a library for Apple's systems.
+fn is_mach_o(mut file: &File) -> bool {
+    /// The first bytes of 64-bit code, and of both kinds of universal binary.
+    const MAGIC: [u32; 3] = [0xCFFA_EDFE, 0xCAFE_BABE, 0xCAFE_BABF];
+    let mut start = [0; 4];
+    file.read_exact(&mut start).is_ok() && MAGIC.contains(&u32::from_be_bytes(start))
 }
 
 fn forbids_writing(error: &io::Error) -> bool {
@@ -395,5 +414,34 @@ mod other {
 
     pub(super) fn unlock(file: &File) -> io::Result<()> {
         file.unlock()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Write as _;
+
+    use super::{Accepts, Opening, open_twice};
+
+    #[test]
+    fn a_program_for_macos_is_not_opened_for_writing() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let files: [(&[u8], bool); 4] = [
+            (b"\xCF\xFA\xED\xFE\x0C\0\0\x01", false),
+            (b"\xCA\xFE\xBA\xBE\0\0\0\x02", false),
+            (b"#!/bin/sh", true),
+            (b"", true),
+        ];
+        for accepts in [Accepts::RegularFile, Accepts::AnyForWriting] {
+            for (content, is_writable) in files {
+                fs::write(&path, content).unwrap();
+                let (first, second) = open_twice(&path, Opening { accepts, mode: None }).unwrap();
+                for mut file in [first, second.unwrap()] {
+                    assert_eq!(file.write_all(b"x").is_ok(), is_writable, "{content:?}");
+                }
+            }
+        }
     }
 }

@@ -72,7 +72,7 @@ fn std_and_a_hard_link_are_excluded() {
     let linked = lockset_file::FileLock::open(dir.path().join("link")).expect("opens");
     let other = fs::File::open(&path).expect("opens");
     let guard = lock.lock().expect("locks");
-    assert!(other.try_lock_shared().is_err());
+    assert!(crate::is_busy(other.try_lock_shared()));
     assert!(linked.try_read().expect("no error").is_none());
     drop(guard);
     other.try_lock().expect("it should be free");

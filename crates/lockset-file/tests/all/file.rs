@@ -45,7 +45,7 @@ fn any_file_locks_directories_and_the_targets_of_links() {
         let guard = Options::new().any_file().open(path).unwrap().read().unwrap();
         let upgraded = guard.try_upgrade().unwrap();
         assert!(matches!(upgraded, Upgrade::Upgraded(_)), "{path:?}");
-        assert!(fs::File::open(locked).unwrap().try_lock_shared().is_err(), "{path:?}");
+        assert!(crate::is_busy(fs::File::open(locked).unwrap().try_lock_shared()), "{path:?}");
     }
     let both = Options::new().any_file().remove_on_release().open(&target);
     assert_eq!(both.unwrap_err().kind(), ErrorKind::Config);
@@ -87,15 +87,17 @@ fn unsuitable_files_are_refused() {
     assert_eq!(Options::new().mode(666).open(dir.path()).unwrap_err().kind(), ErrorKind::Config);
 }
 
-/// No user, not even root, may write to a program's file while the program runs. So the lock must
-/// work on a file that cannot be opened for writing.
+/// Linux and Windows refuse to open a running program for writing. macOS would refuse to start the
+/// program afterwards.
 #[test]
 fn a_running_program_can_be_locked() {
     let lock = FileLock::open(std::env::current_exe().unwrap()).unwrap();
     let guard = lock.lock().unwrap();
     let other = fs::File::open(lock.path()).unwrap();
-    assert!(other.try_lock().is_err());
+    assert!(crate::is_busy(other.try_lock()));
     drop(guard);
+    let again = std::process::Command::new(lock.path()).arg("--list").output().unwrap();
+    assert!(again.status.success(), "{again:?}");
 }
 
 /// All `FileLock`s of a process on one file share two descriptors, even if they were opened by
@@ -217,7 +219,7 @@ fn a_holder_that_replaces_the_file_locks_the_new_one_next() {
         drop(guard);
         let _guard = lock.lock().expect("locks");
         let other = fs::File::create(&path).expect("opens");
-        assert!(other.try_lock().is_err(), "two holders in round {round}");
+        assert!(crate::is_busy(other.try_lock()), "two holders in round {round}");
     }
 }
 
@@ -495,10 +497,10 @@ lock.release()
         let other = File::open(&path).expect("opens");
 
         let guard = lock.lock().expect("locks");
-        assert!(other.try_lock_shared().is_err());
+        assert!(crate::is_busy(other.try_lock_shared()));
         drop(guard);
         let guard = lock.read().expect("locks");
-        assert!(other.try_lock().is_err());
+        assert!(crate::is_busy(other.try_lock()));
         other.try_lock_shared().expect("readers share");
         drop(guard);
         assert!(lock.try_lock().expect("no error").is_none());

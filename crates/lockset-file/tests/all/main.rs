@@ -207,6 +207,16 @@ fn say(answer: &str) {
     writeln!(out, "\n{ANSWER}{answer}").and_then(|()| out.flush()).expect("the test still reads");
 }
 
+/// Returns whether a try of std has found another holder. Panics for any other error.
+#[track_caller]
+fn is_busy(tried: Result<(), fs::TryLockError>) -> bool {
+    match tried {
+        Ok(()) => false,
+        Err(fs::TryLockError::WouldBlock) => true,
+        Err(error) => panic!("cannot try the lock: {error:?}"),
+    }
+}
+
 /// Runs `times` critical sections. Each section creates the file `marker` and removes it. Returns
 /// how often the file existed already, because another process was in its critical section.
 fn sections(lock: &FileLock, times: usize, marker: &Path) -> usize {
@@ -217,7 +227,11 @@ fn sections(lock: &FileLock, times: usize, marker: &Path) -> usize {
 fn sections_of<G>(lock: impl Fn() -> G, times: usize, marker: &Path) -> usize {
     let second_holders = (0..times).filter(|_| {
         let _guard = lock();
-        let is_second = File::create_new(marker).is_err();
+        let is_second = match File::create_new(marker) {
+            Ok(_) => false,
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => true,
+            Err(error) => panic!("cannot create {}: {error}", marker.display()),
+        };
         // Lets other processes run, so that they can find the file.
         thread::yield_now();
         let _ = fs::remove_file(marker);

@@ -194,7 +194,7 @@ fn a_lock_keeps_its_file_in_another_root_directory() {
             change_root(dir.path());
             other.lock().expect("it is free");
             waiting_works(&lock, &other);
-            lock.lock().is_ok_and(|_held| other.try_lock().is_err())
+            lock.lock().is_ok_and(|_held| crate::is_busy(other.try_lock()))
         }));
         assert!(namesake.exists());
     }
@@ -505,7 +505,7 @@ fn ghosts(path: &Path, mut relock: impl FnMut()) -> usize {
         // Relaxed: as above.
         while times < TIMES || children.load(Ordering::Relaxed) < CHILDREN {
             relock();
-            ghosts += usize::from(other.try_lock().is_err());
+            ghosts += usize::from(crate::is_busy(other.try_lock()));
             other.unlock().expect("unlocks");
             times += 1;
         }
