@@ -11,21 +11,26 @@ use std::thread;
 use lockset_semaphore::{AcquireError, Semaphore};
 
 const PHILOSOPHERS: usize = 5;
-const MEALS: u32 = 2_000;
+const MEALS: u32 = 500;
 
 pub(crate) fn main() -> Result<(), AcquireError> {
     let seats = Semaphore::new(PHILOSOPHERS - 1);
     let forks: [Semaphore; PHILOSOPHERS] = std::array::from_fn(|_| Semaphore::new(1));
-    let eaten = AtomicU32::new(0);
+    let uses: [AtomicU32; PHILOSOPHERS] = Default::default();
     let dine = &|philosopher: usize| -> Result<(), AcquireError> {
+        let right = (philosopher + 1) % PHILOSOPHERS;
         for _ in 0..MEALS {
             let _seat = seats.acquire(1)?;
             let _left = forks[philosopher].acquire(1)?;
             // Without `seats`, all five philosophers could reach this line, each with one fork.
             thread::yield_now();
-            let _right = forks[(philosopher + 1) % PHILOSOPHERS].acquire(1)?;
-            // Relaxed: the count does not order any other memory access.
-            eaten.fetch_add(1, Relaxed);
+            let _right = forks[right].acquire(1)?;
+            for count in [&uses[philosopher], &uses[right]] {
+                // A use is lost if a neighbour has the same fork. Relaxed: the fork orders the uses.
+                let seen = count.load(Relaxed);
+                thread::yield_now();
+                count.store(seen + 1, Relaxed);
+            }
         }
         Ok(())
     };
@@ -33,9 +38,8 @@ pub(crate) fn main() -> Result<(), AcquireError> {
         let diners: Vec<_> = (0..PHILOSOPHERS).map(|one| scope.spawn(move || dine(one))).collect();
         diners.into_iter().try_for_each(|diner| diner.join().expect("no thread panics"))
     })?;
-    // Relaxed: the threads are joined.
-    let eaten = eaten.load(Relaxed);
-    println!("{eaten} meals, {MEALS} for each of {PHILOSOPHERS}");
-    assert_eq!(eaten, MEALS * PHILOSOPHERS as u32);
+    let uses = uses.map(AtomicU32::into_inner);
+    println!("{MEALS} meals for each of {PHILOSOPHERS}; uses of each fork: {uses:?}");
+    assert_eq!(uses, [2 * MEALS; PHILOSOPHERS], "two philosophers had the same fork");
     Ok(())
 }

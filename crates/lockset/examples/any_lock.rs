@@ -1,34 +1,69 @@
-//! Code that works with any kind of lock, through the trait `Lock`.
+//! Runs one generic job under five locks, through the trait `Lock`. The lease is in SQLite, or on the
+//! server that a URL names:
+//!
+//! ```text
+//! cargo run -p lockset --example any_lock
+//! cargo run -p lockset --example any_lock --features redis -- redis://127.0.0.1:6379
+//! ```
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread;
+#![allow(clippy::disallowed_methods, reason = "a sleep stands for work")]
 
-use lockset::{FileLock, Lock, Mutex, Semaphore};
+use std::error::Error;
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+use std::{env, thread};
 
-/// Runs `section` a hundred times on each of four threads, each time under the lock.
-fn contend<L: Lock + Sync>(lock: &L, section: impl Fn() + Sync) -> Result<(), L::Error> {
+use lockset::mutex::ladder::{Polled, Ticket};
+use lockset::mutex::lock_api;
+use lockset::remote::sqlite::Sqlite;
+use lockset::{FileLock, Lock, Locks, Mutex, Semaphore};
+
+const THREADS: usize = 4;
+const DEPOSITS: usize = 100;
+
+/// Lets several threads pay into one account. Fails if a deposit is lost.
+pub(crate) fn job<L: Lock + Sync>(name: &str, lock: &L) -> Result<(), Box<dyn Error>> {
+    let balance = AtomicUsize::new(0);
+    let start = Barrier::new(THREADS);
+    let deposit = || -> Result<(), L::Error> {
+        start.wait();
+        for _ in 0..DEPOSITS / THREADS {
+            let _guard = lock.lock()?;
+            // Only the lock keeps other threads out between these steps. Relaxed: it orders them, too.
+            let seen = balance.load(Relaxed);
+            thread::sleep(Duration::from_millis(1));
+            balance.store(seen + 1, Relaxed);
+        }
+        Ok(())
+    };
     thread::scope(|scope| {
-        let work = || (0..100).try_for_each(|_| lock.lock().map(|_guard| section()));
-        let threads: Vec<_> = (0..4).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().expect("no section panics"))
-    })
+        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(deposit)).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("no deposit panics"))
+    })?;
+
+    let balance = balance.into_inner();
+    println!("{name:<16} {balance} of {DEPOSITS} deposits arrived");
+    if balance != DEPOSITS {
+        return Err(format!("{name}: deposits were lost").into());
+    }
+    Ok(())
 }
 
-pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) fn under_each_lock(url: Option<&str>) -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
-    let turns = AtomicU32::new(0);
-    let section = || {
-        // Relaxed is enough: the count is read only after all threads have ended.
-        turns.fetch_add(1, Ordering::Relaxed);
+    let server = match url {
+        Some(url) => lockset::open_server(url)?,
+        None => Locks::new(Sqlite::open(dir.path().join("locks.db"))?),
     };
+    job("a teaching mutex", &lock_api::Mutex::<Polled<Ticket>, _>::new(()))?;
+    job("Mutex", &Mutex::new(()))?;
+    job("Semaphore", &Semaphore::new(1))?;
+    job("FileLock", &FileLock::open(dir.path().join("account.lock"))?)?;
+    job("a lease", &server.mutex("any-lock-example")?)
+}
 
-    contend(&Mutex::new(()), section)?;
-    contend(&Semaphore::new(1), section)?;
-    contend(&FileLock::open(dir.path().join("lock"))?, section)?;
-
-    // Relaxed: see above.
-    let turns = turns.load(Ordering::Relaxed);
-    println!("{turns} turns under three kinds of lock, by one function");
-    assert_eq!(turns, 1200);
-    Ok(())
+pub(crate) fn main() -> Result<(), Box<dyn Error>> {
+    // In a test, the arguments are those of the test harness.
+    under_each_lock(env::args().nth(1).filter(|_| !cfg!(test)).as_deref())
 }

@@ -20,7 +20,10 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     let lock = lockset::open(&url)?;
     match lock.lock_until(Deadline::after(Duration::from_secs(2)))? {
         // A URL may contain a password, so do not print it.
-        Some(_guard) => println!("this process has the lock"),
+        Some(_guard) => {
+            println!("this process has the lock");
+            assert!(lockset::open(&url)?.try_lock()?.is_none(), "a second holder got in");
+        }
         None => println!("the lock was not free within two seconds; giving up"),
     }
 

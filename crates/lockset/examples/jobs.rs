@@ -16,7 +16,7 @@ use workers::Worker;
 
 const JOBS: u32 = 12;
 /// How long the job of a killed worker stays claimed.
-const TTL: Duration = Duration::from_millis(500);
+const TTL: Duration = Duration::from_secs(3);
 
 fn names_in(dir: &Path) -> Result<Vec<String>, std::io::Error> {
     let entries = fs::read_dir(dir)?;
@@ -74,9 +74,15 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     while !dir.path().join("claimed").exists() {
         std::thread::yield_now();
     }
-    let others = [1, 2].map(|number| Worker::start("jobs", dir.path(), number));
+    let mut others = [Worker::start("jobs", dir.path(), 1)?, Worker::start("jobs", dir.path(), 2)?];
+    while names_in(&open)?.len() > 1 {
+        others.iter_mut().try_for_each(Worker::is_well)?;
+        std::thread::sleep(TTL / 100);
+    }
+    let claimed = fs::read_to_string(dir.path().join("claimed"))?;
+    assert_eq!(names_in(&open)?, [claimed], "a worker took the job of a living worker");
     unlucky.kill()?;
-    others.into_iter().try_for_each(|other| other?.join())?;
+    others.into_iter().try_for_each(Worker::join)?;
 
     for job in names_in(&done)? {
         println!("{job}: {}", fs::read_to_string(done.join(&job))?);

@@ -28,7 +28,10 @@ impl Table {
     fn open(dir: &Path) -> rusqlite::Result<Self> {
         let table = Connection::open(dir.join("record.db"))?;
         table.busy_timeout(Duration::from_secs(5))?;
-        table.execute_batch("CREATE TABLE IF NOT EXISTS ran (slot PRIMARY KEY, fence, machine)")?;
+        table.execute_batch(
+            "CREATE TABLE IF NOT EXISTS ran (slot PRIMARY KEY, fence);
+             CREATE TABLE IF NOT EXISTS reports (slot, machine)",
+        )?;
         Ok(Self(table))
     }
 }
@@ -54,11 +57,11 @@ fn machine(dir: &Path, number: u32) -> Result<(), Box<dyn Error>> {
     let nightly = OncePerSlot::new(locks.mutex("nightly")?, Table::open(dir)?);
     for day in 0..3 {
         let clock = UNIX_EPOCH + DAY * (20_000 + day) + 3 * HOUR + AHEAD[number as usize];
-        if let Turn::Ours(lease) = nightly.begin(Slot::at(clock, DAY)?, Deadline::NEVER)? {
-            // A real program would run the job here. The example only records which machine had the
-            // turn.
-            let row = (number, lease.fence().value().cast_signed());
-            Table::open(dir)?.0.execute("UPDATE ran SET machine = ? WHERE fence = ?", row)?;
+        let slot = Slot::at(clock, DAY)?;
+        if let Turn::Ours(lease) = nightly.begin(slot, Deadline::NEVER)? {
+            // The job: each run adds a report.
+            let row = (slot.number().cast_signed(), number);
+            Table::open(dir)?.0.execute("INSERT INTO reports VALUES (?, ?)", row)?;
             lease.release()?;
         }
     }
@@ -75,11 +78,11 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     machines.into_iter().try_for_each(Worker::join)?;
 
     let table = Table::open(dir.path())?.0;
-    let mut query = table.prepare("SELECT slot, machine FROM ran ORDER BY slot")?;
+    let mut query = table.prepare("SELECT slot, machine FROM reports ORDER BY slot")?;
     let rows = query.query_map((), |row| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?)))?;
     let ran = rows.collect::<Result<Vec<_>, _>>()?;
     for (slot, machine) in &ran {
-        println!("slot {slot} was run once, by machine {machine}");
+        println!("slot {slot} was run by machine {machine}");
     }
     // Each date is a slot. One machine's clock is a day ahead, so that machine's third date adds a
     // fourth slot.

@@ -50,6 +50,7 @@ macro_rules! examples {
 }
 
 examples! {
+    #[cfg(feature = "sqlite")]
     any_lock: "../../examples/any_lock.rs",
     #[cfg(feature = "sqlite")]
     needs_a_lease: "../../examples/needs_a_lease.rs",
@@ -68,6 +69,13 @@ examples! {
     fenced_table: "../../examples/fenced_table.rs" => "needs timely renewals",
     #[cfg(all(unix, feature = "sqlite"))]
     fenced_file: "../../examples/fenced_file.rs" => "needs timely renewals",
+}
+
+#[cfg(feature = "sqlite")]
+#[test]
+fn any_lock_fails_if_the_lock_admits_all_threads() {
+    let error = any_lock::job("no lock", &Semaphore::new(100)).unwrap_err();
+    assert_eq!(error.to_string(), "no lock: deposits were lost");
 }
 
 #[test]

@@ -4,6 +4,9 @@
 
 #![allow(clippy::duplicate_mod, reason = "examples that share a module each include it")]
 
+#[expect(dead_code, reason = "its `main` reads the arguments")]
+#[path = "../../examples/any_lock.rs"]
+mod any_lock;
 mod beside;
 #[path = "../../examples/fenced_hash.rs"]
 mod fenced_hash;
@@ -11,6 +14,15 @@ mod fenced_hash;
 mod job_queue;
 #[path = "../../examples/while_held.rs"]
 mod while_held;
+
+#[test]
+fn any_lock() {
+    let server = testbed::Redis::start().unwrap();
+    any_lock::under_each_lock(Some(&server.url())).unwrap();
+    let mut client = redis::Client::open(server.url()).unwrap();
+    let keys: usize = redis::cmd("DBSIZE").query(&mut client).unwrap();
+    assert!(keys > 0, "the lease has left no fence in Redis");
+}
 
 #[test]
 fn fenced_hash() {
