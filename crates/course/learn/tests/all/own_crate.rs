@@ -21,6 +21,7 @@ use crate::solution;
 fn the_printed_steps_test_and_measure_the_solution() {
     let page = compile::root().join("docs/src/course/09-test-and-measure.md");
     let page = fs::read_to_string(page).unwrap();
+    let page = page.replace("--path ", &format!("--path {}/", compile::root().display()));
     // Below `target/`, the new crate would join the workspace.
     let home = env::temp_dir().join(format!("lockset-own-crate-{}", process::id()));
     let mut folder = home.join("lockset");
@@ -35,6 +36,12 @@ fn the_printed_steps_test_and_measure_the_solution() {
     for name in ["mine", "std", "parking_lot"] {
         assert!(plot.contains(name), "the plot lacks {name}");
     }
+
+    // The mistake that the page suggests.
+    let hasty = |code: String| code.replace("deadline.has_passed()", "deadline != Deadline::NEVER");
+    edit(&folder.join("src/mutex.rs"), hasty);
+    run("LOOM_MAX_PREEMPTIONS=2 cargo test --lib\n1 passed", &mut folder);
+    run("cargo test --test conformance\nat_its_deadline_and_not_before ... FAILED", &mut folder);
     fs::remove_dir_all(home).unwrap();
 }
 
