@@ -186,8 +186,8 @@ pub trait Permits {
     /// If `n` permits can never be granted, or the lock itself fails.
     fn acquire(&self, n: usize) -> Result<Self::Permit<'_>, Self::Error>;
 
-    /// Takes `n` permits if they are free and no earlier request is waiting; returns `Ok(None)`
-    /// otherwise.
+    /// Takes `n` permits if they are free; returns `Ok(None)` otherwise. A semaphore that serves in
+    /// order also returns `Ok(None)` while an earlier request is waiting.
     ///
     /// # Errors
     ///

@@ -8,7 +8,8 @@ use crate::AcquireError;
 /// Adds timed waits to a stage of the ladder, and so makes it a [`Permits`].
 ///
 /// Like [`Semaphore`](crate::Semaphore), it is also a [`Lock`], whose `lock` takes one permit. Its
-/// number of permits is fixed, and a request for more fails with [`AcquireError::TooMany`].
+/// number of permits is fixed, and a request for more fails with [`AcquireError::TooMany`]. A request
+/// for no permit returns at once, even if others wait.
 ///
 /// ```
 /// use lockset::Permits;
@@ -54,6 +55,14 @@ impl<S: RawSemaphore> Polled<S> {
         }
         Ok(asked as u32)
     }
+
+    fn take(&self, n: u32) -> Held<'_, S> {
+        if n == 0 { Held::new(&self.stage, 0) } else { self.stage.acquire(n) }
+    }
+
+    fn try_take(&self, n: u32) -> Option<Held<'_, S>> {
+        if n == 0 { Some(self.take(0)) } else { self.stage.try_acquire(n) }
+    }
 }
 
 impl<S: QueuedSemaphore> Polled<S> {
@@ -72,11 +81,11 @@ impl<S: RawSemaphore> Permits for Polled<S> {
     type Error = AcquireError;
 
     fn acquire(&self, n: usize) -> Result<Held<'_, S>, AcquireError> {
-        Ok(self.stage.acquire(self.count(n)?))
+        Ok(self.take(self.count(n)?))
     }
 
     fn try_acquire(&self, n: usize) -> Result<Option<Held<'_, S>>, AcquireError> {
-        Ok(self.stage.try_acquire(self.count(n)?))
+        Ok(self.try_take(self.count(n)?))
     }
 
     fn acquire_until(
@@ -85,7 +94,7 @@ impl<S: RawSemaphore> Permits for Polled<S> {
         deadline: Deadline,
     ) -> Result<Option<Held<'_, S>>, AcquireError> {
         let n = self.count(n)?;
-        Ok(poll_until(deadline, || self.stage.try_acquire(n), || self.stage.acquire(n)))
+        Ok(poll_until(deadline, || self.try_take(n), || self.take(n)))
     }
 
     fn admission_rules(&self) -> Admission {

@@ -1,6 +1,7 @@
 //! Runs the conformance suite on each stage inside `Polled`.
 
 use std::sync::Arc;
+use std::thread;
 
 use lockset_api::{Deadline, Permits};
 use lockset_conformance::{QueueSubject, suite};
@@ -46,6 +47,22 @@ fn a_request_for_more_than_the_total_fails() {
         assert_eq!(semaphore.acquire(asked).err(), refused);
         assert_eq!(semaphore.acquire_until(asked, Deadline::NEVER).err(), refused);
     }
+}
+
+#[test]
+fn a_request_for_no_permit_does_not_wait() {
+    let semaphore = Polled::<ladder::FifoQueue>::new(1);
+    thread::scope(|scope| {
+        let _held = semaphore.acquire(1).unwrap();
+        scope.spawn(|| drop(semaphore.acquire(1).unwrap()));
+        while semaphore.waiting() == 0 {
+            thread::yield_now();
+        }
+        assert!(semaphore.try_acquire(0).unwrap().is_some());
+        assert!(semaphore.acquire_until(0, Deadline::NEVER).unwrap().is_some());
+        assert_eq!(semaphore.acquire(0).unwrap().count(), 0);
+        assert_eq!(semaphore.waiting(), 1);
+    });
 }
 
 #[test]
