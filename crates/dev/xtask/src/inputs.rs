@@ -146,8 +146,8 @@ impl Inputs {
     }
 
     /// Removes these files and folders.
-    pub(crate) fn without(mut self, paths: &[&str]) -> Self {
-        self.except.extend(paths.iter().map(PathBuf::from));
+    pub(crate) fn without(mut self, paths: &[impl AsRef<Path>]) -> Self {
+        self.except.extend(paths.iter().map(|path| path.as_ref().to_owned()));
         self
     }
 

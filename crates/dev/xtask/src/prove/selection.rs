@@ -5,7 +5,9 @@ use std::fs;
 use super::{Part, portable_packages, shuttle_packages};
 use crate::inputs::Inputs;
 use crate::models::PACKAGES;
+use crate::process::files_of_the_tree;
 use crate::releases::{LIBRARIES, PUBLISHED, USER};
+use crate::source::has_word;
 use crate::{Result, asan, bench, mutants, packages, platforms, survivors, tsan};
 
 impl Part {
@@ -26,6 +28,7 @@ impl Part {
                 let read = ["docs/comparison", "docs/src/command.md", "docs/src/run.md"];
                 Inputs::new(&[PUBLISHED, &["testbed", "compat"]].concat(), &read)?
                     .using(&["tests/all", "tests/common", "tests/servers"])
+                    .without(&without_slow_tests()?)
                     .run_by(&["test"])
             }
             Self::Portable => Ok(Inputs::new(&portable_packages(), &[])?.using(&[
@@ -112,6 +115,19 @@ impl Part {
     }
 }
 
+/// Returns each folder `tests/all` that has no attribute `ignore`, and so no slow test.
+fn without_slow_tests() -> Result<Vec<String>> {
+    let mut folders: Vec<_> = PUBLISHED.iter().map(|it| format!("crates/{it}/tests/all")).collect();
+    for file in files_of_the_tree()? {
+        if let Some(index) = folders.iter().position(|folder| file.starts_with(folder))
+            && has_word(&String::from_utf8_lossy(&fs::read(file)?), "ignore")
+        {
+            folders.remove(index);
+        }
+    }
+    Ok(folders)
+}
+
 #[cfg(test)]
 mod tests {
     use clap::ValueEnum;
@@ -139,7 +155,9 @@ mod tests {
         ("crates/lockset-cli/tests/servers/cases.py", "slow"),
         ("crates/lockset-remote/tests/servers/redis.rs", "slow features"),
         ("crates/lockset-remote/tests/common/mod.rs", "slow features platforms"),
-        ("crates/lockset-mutex/tests/all/main.rs", "slow portable asan platforms"),
+        ("crates/lockset-mutex/tests/all/main.rs", "portable asan platforms"),
+        ("crates/lockset-file/tests/all/main.rs", "slow portable platforms"),
+        ("crates/lockset-cli/tests/all/common.rs", "slow platforms"),
         ("crates/lockset-mutex/tests/loom/main.rs", "models coverage mutants platforms"),
         ("crates/lockset-mutex/tests/shuttle/main.rs", "shuttle mutants"),
         ("crates/lockset-mutex/tests/tsan.rs", "tsan"),
