@@ -8,10 +8,21 @@
 //! +--------+----------+------+------+--------+------+---------+
 //! ```
 //!
+//! | `CONTENDER` | `WAKING` | `MISSED` | `RESERVED` | `SLEEPERS` | meaning |
+//! |---|---|---|---|---|---|
+//! | 0 | 0 | 0 | 0 | 0 | No thread waits. |
+//! | 1 | 0 | 0 | any | any | A thread acts as the contender. |
+//! | 0 | 0 | 0 | 0 | 1 or more | The last contender holds the lock. Its unlock wakes a sleeper. |
+//! | 1 | 1 | 0 | any | any | No thread acts as the contender yet. The woken sleeper will take over. |
+//! | 1 | 1 | 1 | any | any | The same, but any sleeper may take over. |
+//!
+//! No other combination occurs. `TOGGLE` and `GENERATION` do not change the meaning of a row.
+//!
 //! The whole word is 0 exactly while no thread waits. The transitions are pure functions from one
 //! value to the next, without atomics, so that they can be read and tested as a table.
 
-/// Set while a thread is the *contender*, the first waiter. Also set together with `WAKING`.
+/// The place of the *contender*, the first waiter, is taken: by a thread that acts as the
+/// contender, or by a wake-up that is under way.
 pub(crate) const CONTENDER: u32 = 1;
 /// A sleeper is being woken to become the contender, and has not taken over yet.
 pub(crate) const WAKING: u32 = 1 << 1;
