@@ -98,7 +98,7 @@ pub use imp::{
     turns, yield_now,
 };
 #[cfg(any(lockset_loom, lockset_shuttle))]
-pub use imp::{AtomicU32, AtomicUsize, expire_deadlines, explore};
+pub use imp::{AtomicU32, AtomicUsize, expire_deadlines, explore, imitate_windows};
 pub use process::Process;
 
 /// How a wait ended.

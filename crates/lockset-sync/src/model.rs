@@ -24,6 +24,8 @@ mod freeable;
 #[cfg(all(lockset_loom, target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 #[path = "model/stacks.rs"]
 mod stacks;
+#[path = "model/windows.rs"]
+mod windows;
 
 use core::cell::Cell;
 use core::fmt;
@@ -43,6 +45,7 @@ pub use checker::sync::atomic::{AtomicU32, AtomicUsize};
 pub use checker::thread::{Thread, current, yield_now};
 #[cfg(lockset_loom)]
 pub use freeable::Freeable;
+pub use windows::imitate_windows;
 
 /// Explores a model with at most this number of preemptions, or without a limit if `preemptions` is
 /// `None`. The model has to use each lock once before it shares that lock: see `model/atomic.rs`.
@@ -65,6 +68,7 @@ pub fn explore(preemptions: Option<usize>, model: impl Fn() + Sync + Send + 'sta
         builder.check(move || model());
     };
     atomic::CHECKS_ORDERINGS.set(true);
+    IS_WINDOWS.set(false);
     MAY_SPIN.set(false);
     WANTS_TO_SPIN.set(false);
     check(preemptions);
@@ -78,8 +82,8 @@ pub fn explore(preemptions: Option<usize>, model: impl Fn() + Sync + Send + 'sta
 thread_local! {
     /// A user's model runs without spinning, which would only multiply its interleavings.
     static MAY_SPIN: Cell<bool> = const { Cell::new(false) };
-    /// Whether the system reports that a wake-up has reached a thread, as Linux does.
-    static REPORTS_WAKE_UPS: Cell<bool> = const { Cell::new(true) };
+    /// Whether threads sleep and wake as in `model/windows.rs`, and not as on Linux.
+    static IS_WINDOWS: Cell<bool> = const { Cell::new(false) };
     /// Whether a waiter has called [`may_spin`].
     static WANTS_TO_SPIN: Cell<bool> = const { Cell::new(false) };
 }
@@ -87,7 +91,7 @@ thread_local! {
 /// Runs a model on `schedules` random schedules, and on the same number of schedules from PCT. PCT
 /// is an algorithm that preempts threads only at a few random points. If the environment variable
 /// `LOCKSET_SCHEDULE` is set, runs only the schedule that it contains. Waiters spin in half of the
-/// schedules. In a quarter of them, the system does not report wake-ups, as on Windows and macOS.
+/// schedules. A quarter of them [imitate Windows](imitate_windows).
 #[cfg(all(lockset_shuttle, not(lockset_loom)))]
 pub fn explore(schedules: usize, model: impl Fn() + Copy + Send + Sync + 'static) {
     use shuttle::rand::{Rng, thread_rng};
@@ -108,7 +112,7 @@ pub fn explore(schedules: usize, model: impl Fn() + Copy + Send + Sync + 'static
         shuttle::Runner::new(scheduler, config).run(move || {
             // The schedule records these choices, so a replay makes the same ones.
             MAY_SPIN.set(thread_rng().gen_bool(0.5));
-            REPORTS_WAKE_UPS.set(thread_rng().gen_bool(0.75));
+            IS_WINDOWS.set(thread_rng().gen_bool(0.25));
             model();
         });
     }
@@ -303,7 +307,7 @@ impl Word {
     }
 
     pub fn try_wake_one(&self) -> bool {
-        REPORTS_WAKE_UPS.get() && self.wake_among(u32::MAX, 1)
+        !IS_WINDOWS.get() && self.wake_among(u32::MAX, 1)
     }
 
     pub fn wait_among(&self, mask: u32, expected: u32, deadline: Option<Instant>) -> bool {
@@ -325,6 +329,9 @@ impl Address {
     }
 
     pub fn move_sleepers(&self, other: &Self) -> bool {
+        if IS_WINDOWS.get() {
+            return false;
+        }
         // Relaxed, both: they only tell the checker that the order of the steps on each list
         // matters.
         self.0.atomic.fetch_or(0, Ordering::Relaxed);
@@ -362,10 +369,11 @@ impl Futex {
         // Relaxed: the real kernel does not promise an order here, either. An exchange reads the
         // newest value.
         let order = Ordering::Relaxed;
-        if self.atomic.compare_exchange(expected, expected, order, order).is_err() {
-            return None;
+        let is_expected = self.atomic.compare_exchange(expected, expected, order, order).is_ok();
+        if IS_WINDOWS.get() {
+            return Some(windows::sleep(self, is_expected, timed));
         }
-        Some(self.sleepers.sleep(mask, timed))
+        is_expected.then(|| self.sleepers.sleep(mask, timed))
     }
 
     fn wake(&self, mask: u32, count: u32) -> bool {
@@ -374,6 +382,10 @@ impl Futex {
         }
         // Relaxed: this only tells the checker that the order of waking and falling asleep matters.
         self.atomic.fetch_or(0, Ordering::Relaxed);
+        if IS_WINDOWS.get() {
+            windows::wake(self, count);
+            return false;
+        }
         self.sleepers.wake(mask, count) > 0
     }
 }

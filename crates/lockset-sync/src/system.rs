@@ -285,6 +285,9 @@ pub struct Address(*const AtomicU32);
 impl Address {
     /// Wakes up to `count` threads that sleep on the word. Unless `count` is 1, systems other than
     /// Linux wake them all.
+    ///
+    /// Those systems may waste a single wake-up on a thread whose wait is ending anyway. So the
+    /// caller must not conclude that one thread fewer sleeps.
     #[inline]
     pub fn wake(&self, count: u32) {
         sleep::wake(self.0, count);
