@@ -16,6 +16,9 @@
 //! waiter that needs a processor would get one only after milliseconds. So a thread yields now and
 //! then: while it keeps overtaking a mutex's woken sleeper, and while it waits for reader-writer
 //! locks every few microseconds.
+//!
+//! Only a call that waits without a limit yields. A thread that only tries and unlocks, such as one
+//! that plays sound, keeps its processor.
 
 use core::cell::Cell;
 use core::ptr;
@@ -27,52 +30,52 @@ use crate::policy::Counters;
 use crate::sync::{Word, few, local, may_spin, now, spin_hint, step_aside, turns};
 use crate::unlock::Unlock;
 
-/// The pause before each check of a lock, in nanoseconds. Each check takes the lock's cache line
-/// away from the holder.
-const PAUSE: u32 = 100;
+/// The pause before each check of a lock. Each check takes the lock's cache line away from the
+/// holder.
+const PAUSE_NS: u32 = 100;
 /// How many checks a brief spin has. They outlast a short critical section.
-const BRIEF: u32 = few(15);
+const BRIEF_SPIN_CHECKS: u32 = few(15);
 /// How many checks a long spin has. They take about as long as waking a thread.
-const LONG: u32 = few(200);
-/// How long a newcomer stays away from a hot lock, or for a trial, in nanoseconds. That is several
-/// times as long as the lock's data takes to move to a distant processor.
-const AWAY: u32 = 16_000;
-/// For how many times [`AWAY`] a lock stays hot. The threads then compete until the next trial.
-const HOT_FOR: u32 = 128;
+const LONG_SPIN_CHECKS: u32 = few(200);
+/// How long a newcomer stays away from a hot lock, or for a trial. That is several times as long
+/// as the lock's data takes to move to a distant processor.
+const AWAY_NS: u32 = 16_000;
+/// For how many times [`AWAY_NS`] a lock stays hot. The threads then compete until the next trial.
+const HOT_AWAY_PERIODS: u32 = 128;
 /// For how many waits a thread measures a lock's speed before a trial.
-const WAITS: u32 = few(128);
+const MEASUREMENT_WAITS: u32 = few(128);
 /// The longest time that these waits may take. A thread that waits less often loses little by
 /// competing. And the lock may have been idle, so that it would seem faster in any trial.
-const LONGEST: Duration = Duration::from_millis(1);
+const MAX_MEASUREMENT_TIME: Duration = Duration::from_millis(1);
 /// How long a thread overtakes woken sleepers before it yields. With more, the sleepers stall for
 /// longer. With less, threads yield more often while they hold another lock.
-const OVERTAKING: Duration = Duration::from_nanos(few(50_000) as u64);
+const OVERTAKING_TIME: Duration = Duration::from_nanos(few(50_000) as u64);
 /// How many waits for reader-writer locks make a thread's turn.
-const TURN: u32 = few(16);
+const TURN_WAITS: u32 = few(16);
 /// A thread yields after a turn that was shorter than this.
-const SHORT_TURN: Duration = Duration::from_micros(125);
+const SHORT_TURN_TIME: Duration = Duration::from_micros(125);
 
 /// A limited series of pauses, between which the caller checks a lock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spin {
-    left: u32,
+    checks_left: u32,
 }
 
 impl Spin {
-    pub(crate) const NONE: Self = Self { left: 0 };
+    pub(crate) const NONE: Self = Self { checks_left: 0 };
     /// For a thread that has just found the lock held.
-    pub(crate) const BRIEF: Self = Self { left: BRIEF };
+    pub(crate) const BRIEF: Self = Self { checks_left: BRIEF_SPIN_CHECKS };
     /// For a thread that would leave the lock idle if it slept, because no other waiter runs.
-    pub(crate) const LONG: Self = Self { left: LONG };
+    pub(crate) const LONG: Self = Self { checks_left: LONG_SPIN_CHECKS };
 
     /// Pauses for a moment. Returns `false` at once if the series is over, or if the holder would
     /// need this thread's processor, since there is no other.
     pub(crate) fn pause(&mut self, counters: &impl Counters) -> bool {
-        if self.left == 0 || !may_spin() {
+        if self.checks_left == 0 || !may_spin() {
             return false;
         }
-        self.left -= 1;
-        pause(PAUSE, counters);
+        self.checks_left -= 1;
+        pause(PAUSE_NS, counters);
         true
     }
 }
@@ -100,7 +103,7 @@ pub(crate) fn give_way<U: Unlock>(
             step_aside();
         }
     };
-    give_way_by::<U>(held, || pause(AWAY, counters), give_processor)
+    give_way_by::<U>(held, || pause(AWAY_NS, counters), give_processor)
 }
 
 fn give_way_by<U: Unlock>(held: &Word, pause: impl Fn(), give_processor: impl Fn()) -> Option<u32> {
@@ -114,7 +117,7 @@ fn give_way_by<U: Unlock>(held: &Word, pause: impl Fn(), give_processor: impl Fn
     if held::heat(before) > 0 {
         Measurement::forget();
         // If the sections have become rare, the remaining heat would last for too long.
-        let most = stay_away().saturating_mul(HOT_FOR);
+        let most = stay_away().saturating_mul(HOT_AWAY_PERIODS);
         // The lock gets more done without this thread, so other work may have the processor.
         if most > 0 {
             give_processor();
@@ -127,23 +130,29 @@ fn give_way_by<U: Unlock>(held: &Word, pause: impl Fn(), give_processor: impl Fn
     let competing = Measurement::count_wait(ptr::from_ref(held).addr(), before, now)?;
     let left = now();
     let away = Speed { sections: stay_away(), time: now() - left };
-    away.exceeds(competing).then(|| held::with_heat(away.sections.saturating_mul(HOT_FOR)))
+    away.exceeds(competing).then(|| held::with_heat(away.sections.saturating_mul(HOT_AWAY_PERIODS)))
 }
 
 /// Records that the thread has overtaken a woken sleeper, and returns whether it should yield. A
 /// thread that does so only rarely never has to.
 pub(crate) fn has_overtaken_enough(now: Instant) -> bool {
-    local! {
-        /// When the thread began to overtake.
-        static BEGAN: Cell<Option<Instant>> = Cell::new(None)
-    }
     let is_enough = |current: &Cell<Option<Instant>>| {
         let began = current.get().unwrap_or(now);
         let time = now - began;
-        current.set((time < OVERTAKING).then_some(began));
-        (OVERTAKING..4 * OVERTAKING).contains(&time)
+        current.set((time < OVERTAKING_TIME).then_some(began));
+        (OVERTAKING_TIME..4 * OVERTAKING_TIME).contains(&time)
     };
-    BEGAN.try_with(is_enough).unwrap_or(false)
+    OVERTAKING_SINCE.try_with(is_enough).unwrap_or(false)
+}
+
+/// Forgets that the thread has overtaken woken sleepers, because it has given its processor away.
+pub(crate) fn forget_overtaking() {
+    let _ = OVERTAKING_SINCE.try_with(Cell::take);
+}
+
+local! {
+    /// When the thread began to overtake woken sleepers.
+    static OVERTAKING_SINCE: Cell<Option<Instant>> = Cell::new(None)
 }
 
 /// Counts a wait for a reader-writer lock, and yields at the end of a short turn. A wait with a
@@ -161,8 +170,8 @@ fn ends_short_turn(now: impl Fn() -> Instant) -> bool {
     }
     let count = |current: &Cell<Option<_>>| {
         let (began, nth) = current.get().unwrap_or_else(|| (now(), 1));
-        current.set((nth < TURN).then_some((began, nth + 1)));
-        nth == TURN && now() - began < SHORT_TURN
+        current.set((nth < TURN_WAITS).then_some((began, nth + 1)));
+        nth == TURN_WAITS && now() - began < SHORT_TURN_TIME
     };
     CURRENT.try_with(count).unwrap_or(false)
 }
@@ -196,12 +205,14 @@ impl Measurement {
     fn count_wait(lock: usize, word: u32, now: impl Fn() -> Instant) -> Option<Speed> {
         let count = |current: &Cell<Option<Self>>| {
             let next = match current.take() {
-                Some(done) if done.waits >= WAITS && done.lock == lock => {
+                Some(done) if done.waits >= MEASUREMENT_WAITS && done.lock == lock => {
                     let sections = held::sections(done.word, word);
                     let time = now() - done.began;
-                    return (time < LONGEST).then_some(Speed { sections, time });
+                    return (time < MAX_MEASUREMENT_TIME).then_some(Speed { sections, time });
                 }
-                Some(open) if open.waits < 2 * WAITS => Self { waits: open.waits + 1, ..open },
+                Some(open) if open.waits < 2 * MEASUREMENT_WAITS => {
+                    Self { waits: open.waits + 1, ..open }
+                }
                 // The thread measures no lock yet, or one to which it does not return.
                 _ => Self { lock, began: now(), word, waits: 1 },
             };
@@ -253,9 +264,9 @@ mod tests {
 
     #[test]
     fn a_newcomer_yields_to_a_hot_lock_and_cools_it_if_sections_are_rare() {
-        let hot = held::with_heat(10 * HOT_FOR);
+        let hot = held::with_heat(10 * HOT_AWAY_PERIODS);
         assert_eq!(arrive::<FetchAdd>(hot, 11), (None, true));
-        assert_eq!(arrive::<FetchAdd>(hot, 3), (Some(held::with_heat(2 * HOT_FOR)), true));
+        assert_eq!(arrive::<FetchAdd>(hot, 3), (Some(held::with_heat(2 * HOT_AWAY_PERIODS)), true));
         assert_eq!(arrive::<FetchAdd>(hot, 1), (Some(HELD), false));
     }
 
@@ -272,25 +283,28 @@ mod tests {
         Measurement::forget();
         let start = Instant::now();
         let wait = |nth| Measurement::count_wait(lock(nth), 20 * nth, || start + gap * nth);
-        (0..=3 * WAITS).filter_map(|nth| Some((nth, wait(nth)?))).collect()
+        (0..=3 * MEASUREMENT_WAITS).filter_map(|nth| Some((nth, wait(nth)?))).collect()
     }
 
     #[test]
     fn a_thread_measures_before_each_trial() {
-        let speed = Speed { sections: 10 * WAITS, time: GAP * WAITS };
-        assert_eq!(trials(GAP, |_| LOCK), [(WAITS, speed), (2 * WAITS + 1, speed)]);
+        let speed = Speed { sections: 10 * MEASUREMENT_WAITS, time: GAP * MEASUREMENT_WAITS };
+        assert_eq!(
+            trials(GAP, |_| LOCK),
+            [(MEASUREMENT_WAITS, speed), (2 * MEASUREMENT_WAITS + 1, speed)]
+        );
     }
 
     #[test]
     fn a_thread_that_waits_rarely_makes_no_trial() {
-        assert_eq!(trials(2 * LONGEST / WAITS, |_| LOCK), []);
+        assert_eq!(trials(2 * MAX_MEASUREMENT_TIME / MEASUREMENT_WAITS, |_| LOCK), []);
     }
 
     #[test]
     fn a_trial_is_for_the_lock_that_was_measured() {
         let first_trial = |lock| trials(GAP, lock)[0].0;
         assert_eq!(first_trial(|nth| if nth % 50 == 0 { LOCK } else { OTHER }), 150);
-        assert_eq!(first_trial(|nth| if nth == 0 { LOCK } else { OTHER }), 3 * WAITS);
+        assert_eq!(first_trial(|nth| if nth == 0 { LOCK } else { OTHER }), 3 * MEASUREMENT_WAITS);
     }
 
     #[test]
@@ -299,19 +313,28 @@ mod tests {
         let yields = |gap: Duration| -> Vec<u32> {
             (0..12).filter(|nth| has_overtaken_enough(start + gap * *nth)).collect()
         };
-        assert_eq!(yields(OVERTAKING / 5), [5, 11]);
-        assert_eq!(yields(3 * OVERTAKING), [1, 3, 5, 7, 9, 11]);
-        assert_eq!(yields(4 * OVERTAKING), []);
+        assert_eq!(yields(OVERTAKING_TIME / 5), [5, 11]);
+        assert_eq!(yields(3 * OVERTAKING_TIME), [1, 3, 5, 7, 9, 11]);
+        assert_eq!(yields(4 * OVERTAKING_TIME), []);
+    }
+
+    #[test]
+    fn a_thread_that_has_slept_begins_to_overtake_anew() {
+        let start = Instant::now();
+        assert!(!has_overtaken_enough(start));
+        forget_overtaking();
+        assert!(!has_overtaken_enough(start + OVERTAKING_TIME));
+        assert!(has_overtaken_enough(start + 2 * OVERTAKING_TIME));
     }
 
     #[test]
     fn a_thread_yields_only_at_the_end_of_a_short_turn() {
         let start = Instant::now();
         let yields = |time: &dyn Fn(u32) -> Duration| -> Vec<u32> {
-            (1..=2 * TURN).filter(|nth| ends_short_turn(|| start + time(*nth))).collect()
+            (1..=2 * TURN_WAITS).filter(|nth| ends_short_turn(|| start + time(*nth))).collect()
         };
-        assert_eq!(yields(&|nth| GAP * nth), [TURN, 2 * TURN]);
-        assert_eq!(yields(&|nth| SHORT_TURN * (nth / TURN)), []);
+        assert_eq!(yields(&|nth| GAP * nth), [TURN_WAITS, 2 * TURN_WAITS]);
+        assert_eq!(yields(&|nth| SHORT_TURN_TIME * (nth / TURN_WAITS)), []);
     }
 
     #[test]

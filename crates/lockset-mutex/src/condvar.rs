@@ -38,6 +38,9 @@ use crate::sync::{Address, Waited, Word, recording};
 ///   waiter, as long as the system wakes threads in the order in which they went to sleep. Linux
 ///   does so among threads of equal priority. If you notify with the mutex locked, later waiters
 ///   cannot go to sleep before the wake-up, so the order does not matter.
+/// - A notified waiter does not starve. If it finds the mutex locked, it sleeps once before it
+///   reserves the mutex, so that the notifier can go on. From then on, it waits like any other
+///   thread.
 /// - Waiters may use different mutexes, although that is seldom useful.
 /// - A waiter writes nothing to the condition variable after it has unlocked the mutex. Even so, as
 ///   with std's, unsafe code must not free a condition variable before each wait on it has ended: a
@@ -56,8 +59,10 @@ use crate::sync::{Address, Waited, Word, recording};
 ///    notifier lowers the count, then changes `sequence`, then wakes. So each waiter that the
 ///    notifier has seen in the count is in one of three states: it is asleep, it is about to see
 ///    that `sequence` has changed, or it is already awake again.
-/// 2. Only notifiers lower the count, and they send a wake-up for each waiter that they remove. So
-///    the count is never lower than the number of waiters that need a notification.
+/// 2. Only notifiers lower the count, and they send a wake-up for each waiter that they remove.
+///    Windows may waste such a wake-up on a waiter that is leaving anyway, and then the count is too
+///    low. So the notifier that lowers the count to 0 wakes all sleepers, and the count is never 0
+///    while a waiter needs a notification.
 /// 3. A waiter that times out or wakes spuriously stays in the count. So each wait may cost one
 ///    later notification a system call.
 /// 4. A notifier that moves sleepers wakes one of them, and every waiter wakes all moved sleepers
@@ -108,8 +113,10 @@ unsafe impl<P: Policy> lock_api::RawCondvar for RawCondvar<P> {
 
     #[inline]
     fn notify_one(&self) -> bool {
-        if self.remove_waiters(1).is_some() {
-            self.advance().wake(1);
+        if let Some(count) = self.remove_waiters(1) {
+            // See invariant 2.
+            let sleepers = if count == 1 { u32::MAX } else { 1 };
+            self.advance().wake(sleepers);
         }
         false
     }
@@ -172,7 +179,7 @@ impl<P: Policy> RawCondvar<P> {
         }
         let moved = self.waiters.address();
         // SAFETY: the caller holds the mutex, and its `guard` is replaced below.
-        unsafe { mutex.unlock_without_yielding() };
+        unsafe { mutex.unlock_unrecorded() };
         let waited = caller.idles(mutex, || self.sequence.wait(seen, deadline));
         moved.wake_moved_sleepers();
         *guard = mutex.lock_after_wake_up(caller);

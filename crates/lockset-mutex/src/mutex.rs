@@ -10,7 +10,7 @@ use lock_api::{RawMutex as _, RawMutexFair, RawMutexTimed};
 use crate::backoff::{self, Spin, Yielding};
 use crate::cancel::Cancel;
 use crate::held::{self, HELD, PARKED};
-use crate::policy::{Counters, Fairness, GuardMarker, Policy};
+use crate::policy::{Counters, Fairness, GuardMarker, Guards, Policy};
 use crate::sync::recording::Access::Exclusive;
 use crate::sync::recording::{self, Caller};
 use crate::sync::{Word, generation, has_passed, now, step_aside};
@@ -25,9 +25,11 @@ use crate::waiters::{self, RESERVED, Role, WAKING};
 /// long. All other waiters are **sleepers**, and sleep on `waiters`. When the contender has had the
 /// lock, its unlock wakes the sleeper that has waited longest, which takes over as the contender.
 /// So at most one wake-up is under way at a time, and most unlocks of a busy lock wake no thread.
+/// A thread that returns from a condition variable sleeps once before it reserves the lock.
 ///
 /// Any running thread may take a free lock that is not reserved. That keeps the lock busy while a
-/// sleeper wakes up. `backoff.rs` decides how long a thread spins, and when it yields.
+/// sleeper wakes up. `backoff.rs` decides how long a thread spins, and when it yields. Only a call
+/// that waits without a limit may yield: a try or an unlock never does.
 ///
 /// Invariants:
 /// 1. The bit `HELD` is set exactly while a thread holds the lock: only the `fetch_or` that sets
@@ -36,7 +38,8 @@ use crate::waiters::{self, RESERVED, Role, WAKING};
 ///    [`Asymmetric`](crate::Asymmetric). Afterwards, the unlock only passes an address to the
 ///    kernel. So the next holder may free the lock at once.
 /// 3. `waiters` is 0 exactly while no thread has announced itself. It counts the sleepers.
-/// 4. There is at most one contender, and none while `WAKING` is set.
+///    `waiters.rs` has a table of its bits.
+/// 4. At most one thread acts as the contender, and none does while `WAKING` is set.
 /// 5. Sleepers have neither a contender nor `WAKING` only until the last contender unlocks. Its
 ///    unlock sees that, and wakes a sleeper. A contender that gives up wakes a sleeper at once.
 /// 6. While `WAKING` is set, a sleeper is going to take over: the one that was woken, or any
@@ -101,8 +104,8 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
         // processor twice: once to share it, and once to own it.
         if !self.take() {
             self.lock_slow(Limit::NEVER);
-        } else if self.is_reserved() {
-            self.give_back_and_wait();
+        } else if self.waiters.load(Relaxed) & (RESERVED | WAKING) != 0 {
+            self.keep_or_give_back();
         }
         self.guard(Caller::here())
     }
@@ -121,7 +124,7 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
     #[inline]
     unsafe fn unlock(&self, _guard: P::Guard) {
         recording::releases(self, Exclusive);
-        self.unlock_with(Yielding::Allowed);
+        self.release();
     }
 
     fn is_locked(&self) -> bool {
@@ -188,28 +191,19 @@ impl<P: Policy> RawMutex<P> {
         if taken { Some(self.guard(Caller::here())) } else { None }
     }
 
-    /// Locks the mutex after a wait on a condition variable. The thread spins only briefly: if the
-    /// notifier still holds the lock, this thread has probably taken its processor.
+    /// Locks the mutex after a wait on a condition variable.
     pub(crate) fn lock_after_wake_up(&self, caller: Caller) -> P::Guard {
+        backoff::forget_overtaking();
         if !self.take_unless_reserved() {
             let _wait = caller.waits(self, Exclusive, None);
             let began = self.counters.wait_begins();
             if !self.spin(Spin::BRIEF) {
                 // Without a limit, the wait ends only with the lock.
-                let _ = self.wait(Limit::NEVER, Spin::NONE);
+                let _ = self.wait(Limit::NEVER, Arrival::FromCondvar);
             }
             self.counters.wait_ends(began);
         }
         self.guard(caller)
-    }
-
-    /// Unlocks for a caller that is about to sleep, or that has just acquired another lock.
-    ///
-    /// # Safety
-    ///
-    /// The caller holds the lock, and gives up its guard.
-    pub(crate) unsafe fn unlock_without_yielding(&self) {
-        self.unlock_with(Yielding::Forbidden);
     }
 
     pub(crate) fn counters(&self) -> &P::Counters {
@@ -268,7 +262,7 @@ impl<P: Policy> RawMutex<P> {
         };
         let began = self.counters.wait_begins();
         let taken = if P::FAIRNESS.is_strict() {
-            self.wait(limit, Spin::LONG).is_ok()
+            self.wait(limit, Arrival::Direct).is_ok()
         } else {
             self.arrive(limit)
         };
@@ -278,23 +272,45 @@ impl<P: Policy> RawMutex<P> {
         taken
     }
 
-    /// Unlocks a lock that this thread has just taken although it is reserved, and waits for it.
-    /// The wait takes no reserved lock, so each thread delays the contender only once.
+    /// Decides whether this thread may keep the lock that it has just taken ahead of a waiter. If
+    /// not, it releases the lock, and waits for it. The wait takes no reserved lock, so each thread
+    /// delays the contender only once.
     #[cold]
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    fn give_back_and_wait(&self) {
-        self.release(Yielding::Forbidden);
+    fn keep_or_give_back(&self) {
+        if self.is_reserved() {
+            self.release();
+        } else if self.should_yield() {
+            self.release();
+            step_aside();
+        } else {
+            return;
+        }
         self.lock_slow(Limit::NEVER);
+    }
+
+    /// Returns `true` now and then while a woken sleeper has not run yet. That sleeper may be
+    /// waiting for this very processor. An `RwLock` has a rule of its own, `backoff::take_turns`.
+    fn should_yield(&self) -> bool {
+        // Relaxed: it only decides how to wait.
+        let state = self.waiters.load(Relaxed);
+        state & WAKING != 0
+            && P::GUARDS != Guards::Internal
+            && backoff::has_overtaken_enough(now())
+            && !waiters::is_inherited(state, generation())
     }
 
     /// Waits as a newcomer that may overtake the waiters, and then as one of them.
     fn arrive(&self, limit: Limit<'_>) -> bool {
+        if limit.yielding() == Yielding::Allowed && self.should_yield() {
+            step_aside();
+        }
         let new_word = backoff::give_way::<P::Unlock>(&self.held, &self.counters, limit.yielding());
         // Relaxed: it only decides how to wait.
         let all_sleep = || waiters::all_sleep(self.waiters.load(Relaxed));
         let taken = self.spin(Spin::BRIEF)
             || (all_sleep() && self.spin(Spin::LONG))
-            || self.wait(limit, Spin::LONG).is_ok();
+            || self.wait(limit, Arrival::Direct).is_ok();
         if taken && let Some(word) = new_word {
             // Relaxed, both: the lock stays held.
             let _ = self.held.try_update(Relaxed, Relaxed, |old| (old != PARKED).then_some(word));
@@ -312,8 +328,8 @@ impl<P: Policy> RawMutex<P> {
         false
     }
 
-    /// Announces the thread, and waits for the lock. As the contender, the thread may `spin`.
-    fn wait(&self, limit: Limit<'_>, spin: Spin) -> Result<(), GaveUp> {
+    /// Announces the thread, and waits for the lock.
+    fn wait(&self, limit: Limit<'_>, arrival: Arrival) -> Result<(), GaveUp> {
         let generation = generation();
         let announce = |state| waiters::announce(waiters::adopt(state, generation));
         // Acquire: a sleeper may fall asleep without reading the word again, so it has to see an
@@ -322,8 +338,10 @@ impl<P: Policy> RawMutex<P> {
             self.waiters.try_update(Acquire, Relaxed, |state| Some(announce(state).0));
         if let (state, Role::Sleeper) = announce(before) {
             self.sleep(state, limit)?;
+        } else if arrival == Arrival::FromCondvar && self.is_locked() {
+            self.park(limit);
         }
-        self.contend(limit, spin)
+        self.contend(limit, arrival.spin())
     }
 
     /// Sleeps until this thread takes over as the contender. `state` is the value that its
@@ -399,51 +417,21 @@ impl<P: Policy> RawMutex<P> {
     }
 }
 
-// Unlocking. Only an `Asymmetric` mutex may use `self` after the release: see invariant 2.
+// Unlocking. No method may use `self` after `release`: see invariant 2.
 impl<P: Policy> RawMutex<P> {
+    /// Unlocks, and leaves the records of `diagnostics` to the caller.
+    ///
+    /// # Safety
+    ///
+    /// The caller holds the lock, and gives up its guard.
+    pub(crate) unsafe fn unlock_unrecorded(&self) {
+        self.release();
+    }
+
+    /// Releases the lock, and wakes the waiters that need it. `unlock.rs` has the order of the steps.
     #[inline]
-    fn unlock_with(&self, yielding: Yielding) {
-        if !P::Unlock::IS_LAST_ACCESS && !P::FAIRNESS.is_strict() {
-            return self.release(yielding);
-        }
-        // Relaxed: see the notes on the type.
-        match self.waiters.load(Relaxed) {
-            0 => self.release(yielding),
-            state => self.unlock_slow(state, yielding),
-        }
-    }
-
-    /// Unlocks while threads wait. `state` is the value of `waiters`.
-    #[cold]
-    fn unlock_slow(&self, state: u32, yielding: Yielding) {
-        if P::FAIRNESS.is_strict() {
-            return self.hand_over();
-        }
-        self.provide_contender(state);
-        self.release(yielding);
-        let_sleeper_run(state, yielding);
-    }
-
-    #[inline]
-    fn release(&self, yielding: Yielding) {
-        P::Unlock::release(&self.held);
-        if !P::Unlock::IS_LAST_ACCESS {
-            // Relaxed: `Unlock` keeps this load from moving before the release.
-            match self.waiters.load(Relaxed) {
-                0 => {}
-                state => self.wake_after_store(state, yielding),
-            }
-        }
-    }
-
-    /// Does the work of `unlock_slow` after the release of an `Asymmetric` mutex.
-    #[cold]
-    fn wake_after_store(&self, state: u32, yielding: Yielding) {
-        if waiters::has_contender(state) {
-            self.held.wake(1);
-        }
-        self.provide_contender(state);
-        let_sleeper_run(state, yielding);
+    fn release(&self) {
+        P::Unlock::release(&self.held, &self.waiters, |state| self.provide_contender(state));
     }
 
     /// Wakes a sleeper if the lock needs a contender. `state` is the value of `waiters`.
@@ -460,7 +448,7 @@ impl<P: Policy> RawMutex<P> {
         if self.update(reserve).is_some_and(waiters::needs_contender) {
             self.wake_sleeper();
         }
-        self.release(Yielding::Forbidden);
+        self.release();
     }
 
     /// Wakes the sleeper that has waited longest, after this thread has set `WAKING`.
@@ -473,18 +461,6 @@ impl<P: Policy> RawMutex<P> {
         if !self.waiters.try_wake_one() && self.update(waiters::mark_missed).is_some() {
             self.waiters.wake(1);
         }
-    }
-}
-
-/// Yields now and then after an unlock that has found `state` in `waiters`, if a woken sleeper has
-/// not run yet. That sleeper may be waiting for this very processor.
-fn let_sleeper_run(state: u32, yielding: Yielding) {
-    if state & WAKING != 0
-        && yielding == Yielding::Allowed
-        && backoff::has_overtaken_enough(now())
-        && !waiters::is_inherited(state, generation())
-    {
-        step_aside();
     }
 }
 
@@ -535,6 +511,28 @@ impl<'a> Limit<'a> {
 
     fn is_over(&self) -> bool {
         self.deadline.is_some_and(has_passed) || self.cancel.is_some_and(Cancel::is_cancelled)
+    }
+}
+
+/// How a thread has come to wait for the lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Arrival {
+    /// It has asked for the lock.
+    Direct,
+    /// Its wait on a condition variable has ended. If the notifier still holds the lock, this
+    /// thread has probably taken the notifier's processor. So it does not spin as the contender. It
+    /// also sleeps once before it reserves the lock. Otherwise the two threads would switch for
+    /// each item of a queue.
+    FromCondvar,
+}
+
+impl Arrival {
+    /// Returns how long the thread spins as the contender, before each sleep.
+    const fn spin(self) -> Spin {
+        match self {
+            Self::Direct => Spin::LONG,
+            Self::FromCondvar => Spin::NONE,
+        }
     }
 }
 

@@ -672,13 +672,13 @@ fn line_up<P: Policy>(line: &RawMutex<P>, deadline: Option<Instant>) -> Option<F
     Some(First(line))
 }
 
-/// Holds `line` or `aside`. Its unlock does not yield, because the thread holds the lock by then.
+/// Holds `line` or `aside`.
 struct First<'a, P: Policy>(&'a RawMutex<P>);
 
 impl<P: Policy> Drop for First<'_, P> {
     fn drop(&mut self) {
         // SAFETY: `line_up` has locked the mutex for this value.
-        unsafe { self.0.unlock_without_yielding() };
+        unsafe { self.0.unlock_unrecorded() };
     }
 }
 

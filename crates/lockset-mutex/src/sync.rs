@@ -29,7 +29,10 @@ use lockset_sync::fence;
 #[cfg(any(lockset_loom, lockset_shuttle))]
 pub(crate) use lockset_sync::checker;
 #[cfg(any(lockset_loom, lockset_shuttle))]
-pub use {imp::hot, imp::inherited, lockset_sync::expire_deadlines};
+pub use {
+    imp::{hot, inherited, yields},
+    lockset_sync::{expire_deadlines, imitate_windows},
+};
 
 pub(crate) use imp::{BUCKETS, SPINS, YIELDS, few, generation, global, local, now, step_aside};
 #[cfg(feature = "asymmetric")]

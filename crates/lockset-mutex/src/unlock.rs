@@ -5,6 +5,7 @@ use core::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 
 use crate::held::{HELD, PARKED};
 use crate::sync::{Address, Word, heavy_fence, light_fence};
+use crate::waiters::has_contender;
 
 /// A way to release the lock. The items of an implementation rely on each other.
 #[doc(hidden)]
@@ -12,26 +13,24 @@ pub trait Unlock: Debug + 'static {
     /// Whether a count of 0 stays 0, until a waiter sets it.
     const STOPS_AT_ZERO: bool;
 
-    /// Whether the release is the last access to the lock's memory. If not, the caller has to read
-    /// `waiters` afterwards, and to wake any contender.
-    const IS_LAST_ACCESS: bool;
-
-    /// Releases the lock, and counts the section.
-    fn release(held: &Word);
+    /// Releases the lock, counts the section, and wakes the contender if it sleeps. If threads wait,
+    /// calls `serve_sleepers` with the value of `waiters`.
+    fn release(held: &Word, waiters: &Word, serve_sleepers: impl FnOnce(u32));
 
     /// Turns the word of a held lock into [`PARKED`], for a contender that is about to sleep.
     /// Returns the old value, or `None` if a release might miss the contender.
     fn mark_parked(held: &Word) -> Option<u32>;
 }
 
-/// Releases the lock by one `fetch_add`, and wakes a parked contender.
+/// Serves the sleepers, and then releases the lock by one `fetch_add`.
 ///
 /// The contender writes [`PARKED`] to the same word. So either the addition returns that value, or
-/// the contender finds the lock free.
+/// the contender finds the lock free. The addition is the last access to the lock's memory.
 #[derive(Debug)]
 pub enum FetchAdd {}
 
-/// Releases the lock by a plain store.
+/// Releases the lock by a plain store, and then serves all waiters. This is the way of the policy
+/// [`Asymmetric`](crate::Asymmetric).
 ///
 /// The store may overwrite [`PARKED`] unseen, so the holder then looks for a contender in
 /// `waiters`. The contender writes that word and then reads `held`. At least one of the two threads
@@ -42,15 +41,13 @@ pub enum Store {}
 
 impl Unlock for FetchAdd {
     const STOPS_AT_ZERO: bool = false;
-    const IS_LAST_ACCESS: bool = true;
 
     #[inline]
-    fn release(held: &Word) {
-        let address = held.address();
-        // Release: the next holder sees what this one did. Acquire: this thread sees the
-        // reservation of a parked contender, and does not overtake it again.
-        if held.fetch_add(1, AcqRel) == PARKED {
-            wake_contender(address);
+    fn release(held: &Word, waiters: &Word, serve_sleepers: impl FnOnce(u32)) {
+        // Relaxed: see the notes on `RawMutex`.
+        match waiters.load(Relaxed) {
+            0 => Self::add(held),
+            state => Self::serve_and_add(held, state, serve_sleepers),
         }
     }
 
@@ -60,22 +57,44 @@ impl Unlock for FetchAdd {
     }
 }
 
+impl FetchAdd {
+    #[inline]
+    fn add(held: &Word) {
+        let address = held.address();
+        // Release: the next holder sees what this one did. Acquire: this thread sees the
+        // reservation of a parked contender, and does not overtake it again.
+        if held.fetch_add(1, AcqRel) == PARKED {
+            wake_contender(address);
+        }
+    }
+
+    #[cold]
+    fn serve_and_add(held: &Word, state: u32, serve_sleepers: impl FnOnce(u32)) {
+        serve_sleepers(state);
+        Self::add(held);
+    }
+}
+
 impl Unlock for Store {
     // A store that depends on a load of the same word takes most of the time that this way saves.
     const STOPS_AT_ZERO: bool = true;
-    const IS_LAST_ACCESS: bool = false;
 
     #[inline]
-    fn release(held: &Word) {
+    fn release(held: &Word, waiters: &Word, serve_sleepers: impl FnOnce(u32)) {
         // Relaxed: the value only serves to count the section.
         let word = held.load(Relaxed);
         if word == HELD {
             // Release: the next holder sees what this one did.
             held.store(0, Release);
         } else {
-            count_and_release(held, word);
+            Self::count_and_release(held, word);
         }
         light_fence();
+        // Relaxed: the fence keeps this load from moving before the store.
+        match waiters.load(Relaxed) {
+            0 => {}
+            state => Self::serve_waiters(held, state, serve_sleepers),
+        }
     }
 
     fn mark_parked(held: &Word) -> Option<u32> {
@@ -85,16 +104,26 @@ impl Unlock for Store {
     }
 }
 
+impl Store {
+    /// Releases a lock whose word is `word`. As a function of its own, it keeps the compiler from
+    /// merging the two stores of `release` into one that depends on the load.
+    #[cold]
+    #[inline(never)]
+    fn count_and_release(held: &Word, word: u32) {
+        // Release: the next holder sees what this one did.
+        held.store(word.wrapping_add(1), Release);
+    }
+
+    #[cold]
+    fn serve_waiters(held: &Word, state: u32, serve_sleepers: impl FnOnce(u32)) {
+        if has_contender(state) {
+            wake_contender(held.address());
+        }
+        serve_sleepers(state);
+    }
+}
+
 #[cold]
 fn wake_contender(held: Address) {
     held.wake(1);
-}
-
-/// Releases a lock whose word is `word`. As a function of its own, it keeps the compiler from
-/// merging the two stores of `Store::release` into one that depends on the load.
-#[cold]
-#[inline(never)]
-fn count_and_release(held: &Word, word: u32) {
-    // Release: the next holder sees what this one did.
-    held.store(word.wrapping_add(1), Release);
 }

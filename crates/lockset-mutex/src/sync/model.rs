@@ -13,9 +13,21 @@ pub(crate) const SPINS: Range<u32> = 0..1;
 /// A waiter yields only once before it sleeps. More yields would add no new case to a model.
 pub(crate) const YIELDS: Range<u32> = 0..1;
 
-/// Does nothing. A yield would make the checker run other threads first, and hide the schedules in
-/// which this thread falls asleep at once.
-pub(crate) fn step_aside() {}
+/// Only counts the call. A yield would make the checker run other threads first, and hide the
+/// schedules in which this thread falls asleep at once.
+pub(crate) fn step_aside() {
+    // A thread that is ending may have no thread-locals any more.
+    let _ = YIELDED.try_with(|count| count.set(count.get() + 1));
+}
+
+/// Returns how often the calling thread would have yielded its processor.
+pub fn yields() -> u32 {
+    YIELDED.with(Cell::get)
+}
+
+super::checker::thread_local! {
+    static YIELDED: Cell<u32> = Cell::new(0);
+}
 
 /// Returns 0: a model does not fork.
 pub(crate) fn generation() -> u32 {

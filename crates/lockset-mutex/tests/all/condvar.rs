@@ -1,7 +1,7 @@
 //! Tests the condition variable on real threads, with each policy of the mutex.
 
 use std::collections::VecDeque;
-use std::sync::mpsc;
+use std::sync::{Barrier, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -197,6 +197,45 @@ fn timeouts_do_not_consume_notifications() {
         }
     });
     assert_eq!(*passes.lock(), 0);
+}
+
+/// In each round, two producers give four consumers one item each. Wine may waste the wake-up of a
+/// `notify_one` on a consumer that `notify_all` has woken.
+#[test]
+fn a_queue_may_mix_both_kinds_of_notification() {
+    let items = Mutex::new(0);
+    let changed = Condvar::new();
+    let end_of_round = Barrier::new(6);
+    let produce = |round: u32| {
+        if round.count_ones().is_multiple_of(2) {
+            *items.lock() += 2;
+            changed.notify_all();
+        } else {
+            for _ in 0..2 {
+                *items.lock() += 1;
+                changed.notify_one();
+            }
+        }
+    };
+    let consume = || {
+        let mut items = items.lock();
+        changed.wait_while(&mut items, |items| *items == 0);
+        *items -= 1;
+    };
+    let repeat = |step: &dyn Fn(u32)| {
+        for round in 0..2_000 {
+            step(round);
+            end_of_round.wait();
+        }
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| repeat(&produce));
+        scope.spawn(|| repeat(&|round| produce(round + 1)));
+        for _ in 0..4 {
+            scope.spawn(|| repeat(&|_| consume()));
+        }
+    });
+    assert_eq!(*items.lock(), 0);
 }
 
 #[test]

@@ -14,8 +14,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lockset_mutex::sync::expire_deadlines;
-use lockset_mutex::{Condvar, Mutex};
+use lockset_mutex::sync::{expire_deadlines, imitate_windows};
+use lockset_mutex::{Bounded, Condvar, CondvarWith, Counted, HasCounts, Mutex, MutexWith};
 use lockset_sync::explore as model;
 use loom::thread::{self, JoinHandle};
 
@@ -326,5 +326,93 @@ fn a_waiter_that_gave_up_is_notified_when_it_waits_again() {
         gate.add_one();
         waiter.join().unwrap();
         clock.join().unwrap();
+    });
+}
+
+/// The first waiter stays in the system's list for a moment after `notify_all`. So the system may
+/// waste the wake-up of `notify_one` on it, while the second waiter sleeps.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn a_wasted_wake_up_does_not_suppress_the_next_notification() {
+    model(Some(1), || {
+        imitate_windows();
+        let gate = Gate::new();
+        let first = gate.start(Gate::pass);
+        thread::yield_now();
+        gate.changed.notify_all();
+        let second = gate.start(Gate::pass);
+        thread::yield_now();
+        gate.changed.notify_one();
+        *gate.passes.lock() += 2;
+        gate.changed.notify_all();
+        first.join().unwrap();
+        second.join().unwrap();
+    });
+}
+
+/// Like a [`Gate`], with a mutex that counts how often its waiters sleep.
+type CountedGate = (MutexWith<Counted<Bounded>, usize>, CondvarWith<Counted<Bounded>>);
+
+/// Creates a gate, and starts a thread that waits there for a pass, and consumes it.
+fn counted_gate() -> (Arc<CountedGate>, JoinHandle<()>) {
+    let gate = Arc::new(CountedGate::default());
+    // As in `Gate::new`.
+    drop(gate.0.lock());
+    let _ = format!("{:?}", gate.1.raw());
+    let shared = Arc::clone(&gate);
+    let waiter = thread::spawn(move || {
+        let (passes, changed) = &*shared;
+        let mut passes = passes.lock();
+        changed.wait_while(&mut passes, |passes| *passes == 0);
+        *passes -= 1;
+    });
+    thread::yield_now();
+    (gate, waiter)
+}
+
+/// The notifier locks again and again, and the waiter runs only while the mutex is held, as on a
+/// single processor. The notifier has one more section, and then it is the waiter's turn.
+#[test]
+fn a_notified_waiter_lets_the_notifier_go_on_but_does_not_starve() {
+    model(Some(0), || {
+        let (gate, waiter) = counted_gate();
+        let (mutex, changed) = &*gate;
+        let mut passes = mutex.lock();
+        *passes += 1;
+        changed.notify_one();
+        thread::yield_now();
+        drop(passes);
+
+        let passes = mutex.lock();
+        assert_eq!(*passes, 1, "the waiter has reserved the mutex before its first sleep");
+        thread::yield_now();
+        drop(passes);
+
+        assert_eq!(*mutex.lock(), 0, "the waiter was overtaken again");
+        waiter.join().unwrap();
+    });
+}
+
+/// Whatever the schedule, the waiter has reserved the mutex before it sleeps for the second time.
+#[test]
+fn no_thread_overtakes_a_notified_waiter_that_sleeps_again() {
+    model(Some(3), || {
+        let (gate, waiter) = counted_gate();
+        let (mutex, changed) = &*gate;
+        let mut passes = mutex.lock();
+        let earlier_sleeps = mutex.counts().parks;
+        *passes += 1;
+        changed.notify_one();
+        thread::yield_now();
+        drop(passes);
+        if let Some(passes) = mutex.try_lock() {
+            thread::yield_now();
+            let is_owed = mutex.counts().parks - earlier_sleeps >= 2;
+            drop(passes);
+            if let Some(passes) = mutex.try_lock() {
+                assert!(!is_owed || *passes == 0, "the waiter was overtaken");
+            }
+        }
+        waiter.join().unwrap();
     });
 }

@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_api::{Mutex, MutexGuard, RawMutex as Raw, RawMutexTimed};
-use lockset_mutex::sync::{expire_deadlines, hot, inherited};
+use lockset_mutex::sync::{expire_deadlines, hot, inherited, yields};
 use lockset_mutex::{
     Asymmetric, Barging, Bounded, Cancel, Counted, Fifo, HasCounts, LockUnless, MutexGuardWith,
     Policy, RawMutex, Sendable,
@@ -417,6 +417,90 @@ fn a_fair_unlock_serves_two_waiters<P: Policy>() {
     assert_eq!(count(&counter), 2);
 }
 
+// Yielding. In a model, a thread has overtaken a woken sleeper for long enough at its second time.
+
+/// Lets this thread get the lock as the contender, with a sleeper behind it. Its unlock wakes that
+/// sleeper, which runs only when this thread waits or is preempted. Returns the other threads.
+fn wake_a_sleeper<P: Policy>(counter: &Arc<Counter<RawMutex<Sendable<P>>>>) -> [JoinHandle<()>; 2] {
+    let held = counter.lock_arc();
+    let shared = Arc::clone(counter);
+    let (asleep, until_asleep) = loom::sync::mpsc::channel();
+    let sleeper = thread::spawn(move || {
+        asleep.send(()).unwrap();
+        add_one(&shared.lock());
+    });
+    let holder = thread::spawn(move || {
+        until_asleep.recv().unwrap();
+        drop(held);
+    });
+    drop(counter.lock());
+    [sleeper, holder]
+}
+
+fn a_try_and_an_unlock_never_yield<P: Policy>() {
+    let counter = counter::<RawMutex<Sendable<P>>>();
+    let cancel = cancel();
+    expire_deadlines();
+    cancel.cancel();
+    let others = wake_a_sleeper(&counter);
+    let before = yields();
+    for _ in 0..3 {
+        drop(counter.try_lock());
+        drop(counter.lock_unless(&cancel));
+        let held = counter.try_lock_until(Instant::now());
+        assert!(counter.try_lock_for(Duration::ZERO).is_none() || held.is_none());
+    }
+    counter.try_lock().map(MutexGuard::unlock_fair);
+    assert_eq!(yields(), before);
+    others.into_iter().for_each(|other| other.join().unwrap());
+}
+
+/// A thread that finds the lock free gives it back before it yields.
+#[test]
+fn a_thread_that_keeps_overtaking_a_woken_sleeper_yields_in_lock() {
+    model(Some(0), || {
+        let counter = counter::<RawMutex<Sendable<Bounded>>>();
+        let others = wake_a_sleeper(&counter);
+        let before = yields();
+        add_one(&counter.lock());
+        assert_eq!(yields(), before);
+        add_one(&counter.lock());
+        assert_eq!(yields(), before + 1);
+        others.into_iter().for_each(|other| other.join().unwrap());
+        assert_eq!(count(&counter), 3);
+    });
+}
+
+/// Like the model above, for a thread that finds the lock held.
+#[test]
+fn a_thread_that_keeps_overtaking_a_woken_sleeper_yields_before_it_waits() {
+    model(Some(0), || {
+        let counter = counter::<RawMutex<Sendable<Bounded>>>();
+        let others = wake_a_sleeper(&counter);
+        let before = yields();
+        let held = counter.lock_arc();
+        let holder = thread::spawn(move || drop(held));
+        add_one(&counter.lock());
+        assert_eq!(yields(), before + 1);
+        others.into_iter().chain([holder]).for_each(|other| other.join().unwrap());
+        assert_eq!(count(&counter), 2);
+    });
+}
+
+/// The woken sleeper may take over at any step of a thread that gives the lock back to yield.
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn a_thread_that_yields_is_excluded() {
+    model(Some(1), || {
+        let counter = counter::<RawMutex<Sendable<Bounded>>>();
+        let others = wake_a_sleeper(&counter);
+        add_one(&counter.lock());
+        add_one(&counter.lock());
+        others.into_iter().for_each(|other| other.join().unwrap());
+        assert_eq!(count(&counter), 3);
+    });
+}
+
 // The threads of a forked child.
 
 fn inherited_counter<P: Policy>() -> Arc<Counter<RawMutex<P>>> {
@@ -546,6 +630,7 @@ macro_rules! model_policy {
                 a_cancelled_sleeper_returns_while_the_lock_is_held(Some(1)),
                 a_cancelled_wait_gets_the_lock_or_changes_nothing(Some(2)),
                 a_cancelled_waiter_takes_no_turn_from_others(Some(1)),
+                a_try_and_an_unlock_never_yield(Some(0)),
                 #[ignore = "slow: cargo xtask prove"]
                 a_fair_unlock_serves_a_waiter(Some(4)),
                 #[ignore = "slow: cargo xtask prove"]

@@ -4,7 +4,8 @@
 //! a few threads. Shuttle runs more threads, but tries only a sample of their schedules. For half
 //! of these schedules, shuttle chooses each step at random. The other half come from the algorithm
 //! PCT, which preempts threads only a few times and is better at finding rare bugs. Shuttle does
-//! not model weak memory orderings.
+//! not model weak memory orderings. A quarter of the schedules imitate Windows, which may waste a
+//! wake-up.
 //!
 //! `cargo xtask prove` runs all tests of this file, which are called *models*. To run them by hand:
 //! `RUSTFLAGS="--cfg lockset_shuttle" cargo test --release -p lockset-mutex --test shuttle`.
@@ -165,6 +166,7 @@ model_policy!(bounded: Bounded);
 model_policy!(barging: Barging);
 model_policy!(fifo: Fifo);
 model_policy!(asymmetric_policy: Asymmetric<Bounded>);
+model_policy!(asymmetric_fifo: Asymmetric<Fifo>);
 
 for_each_stage!(model_each);
 
@@ -206,6 +208,45 @@ fn each_of_many_waiters_is_notified() {
         }));
         threads.into_iter().for_each(|thread| thread.join().unwrap());
         assert_eq!(*gate.0.lock(), 0);
+    });
+}
+
+/// Producers mix both kinds of notification. Where the schedule imitates Windows, a waiter that
+/// `notify_all` has woken may consume the wake-up of a later `notify_one`.
+#[test]
+fn a_queue_that_mixes_notifications_is_emptied() {
+    const ROUNDS: u32 = 2;
+    explore(SCHEDULES, || {
+        let queue = Arc::new((Mutex::new(0), Condvar::new()));
+        // As in the model above.
+        drop(queue.0.lock());
+        let _ = format!("{:?}", queue.1.raw());
+        let start = |step: fn(&Mutex<u32>, &Condvar)| {
+            let queue = Arc::clone(&queue);
+            thread::spawn(move || (0..ROUNDS).for_each(|_| step(&queue.0, &queue.1)))
+        };
+        let consume = |items: &Mutex<u32>, changed: &Condvar| {
+            let mut items = items.lock();
+            changed.wait_while(&mut items, |items| *items == 0);
+            *items -= 1;
+        };
+        let threads = [
+            start(consume),
+            start(consume),
+            start(consume),
+            start(|items, changed| {
+                *items.lock() += 1;
+                changed.notify_all();
+            }),
+            start(|items, changed| {
+                for _ in 0..2 {
+                    *items.lock() += 1;
+                    changed.notify_one();
+                }
+            }),
+        ];
+        threads.into_iter().for_each(|thread| thread.join().unwrap());
+        assert_eq!(*queue.0.lock(), 0);
     });
 }
 
