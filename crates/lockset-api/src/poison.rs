@@ -34,7 +34,8 @@ use std::thread;
 /// # When not to use it
 ///
 /// Do not use it if each change is a single step, which a panic cannot leave half done. It is also
-/// unnecessary if the data are discarded after a panic.
+/// unnecessary if the data are discarded after a panic. A program that is written for std's locks
+/// keeps their poisoning with the module `std_sync`.
 ///
 /// A `Poison` does not notice a change that ends early for other reasons, such as an early return
 /// or a dropped task.

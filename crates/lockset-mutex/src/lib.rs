@@ -25,6 +25,7 @@
 //! | to | use |
 //! |---|---|
 //! | protect data | [`Mutex`] |
+//! | keep the signatures and the poisoning of std's locks | [`std_sync`] |
 //! | let threads read the data at the same time | [`RwLock`] |
 //! | give up after some time | [`Mutex::try_lock_for`](lock_api::Mutex::try_lock_for) |
 //! | end a wait from another thread | [`LockUnless`] and [`Cancel`] |
@@ -64,8 +65,8 @@
 //! Locking and unlocking take one atomic read-modify-write each, and no system call unless a thread
 //! waits. One waiter at a time stays awake, and the others sleep. Running threads may overtake a
 //! waiter until it is the one that is awake. Then the lock is reserved for that waiter. A thread
-//! that keeps overtaking a woken waiter yields its processor after an unlock, every 50 µs.
-//! [`RawMutex`] has the invariants.
+//! that keeps overtaking a woken waiter yields its processor in `lock`, every 50 µs. A try
+//! and an unlock never yield. [`RawMutex`] has the invariants.
 //!
 //! Small tests, called models, run the shipped code under the model checker loom. Loom explores
 //! every interleaving of two threads that lock once. In larger models, it explores only the
@@ -85,6 +86,7 @@ pub mod ladder;
 mod mutex;
 mod policy;
 mod rwlock;
+pub mod std_sync;
 #[doc(hidden)]
 pub mod sync;
 mod thread_id;
@@ -113,7 +115,7 @@ pub use thread_id::RawThreadId;
 ///
 /// A running thread may overtake a waiter, but only until that waiter is first and awake, so on
 /// Linux no thread starves. A panic releases the mutex, and does not poison it: for that, put the
-/// data into a [`Poison`]. A thread that locks it twice waits forever. Do not hold the guard across
+/// data into a [`Poison`], or use [`std_sync`]. A thread that locks it twice waits forever. Do not hold the guard across
 /// an `.await`.
 ///
 /// On Linux and Windows, it does not allocate, so a global allocator can use it. It also works
@@ -213,6 +215,16 @@ pub type FairMutexGuard<'a, T> = MutexGuardWith<'a, Fifo, T>;
 /// ```
 pub type MappedFairMutexGuard<'a, T> = lock_api::MappedMutexGuard<'a, RawMutex<Fifo>, T>;
 
+/// The state behind [`FairMutex`].
+///
+/// ```
+/// use lockset::{FairMutex, RawFairMutex, lock_api};
+///
+/// let tickets: FairMutex<u32> = lock_api::Mutex::<RawFairMutex, _>::new(0);
+/// *tickets.lock() += 1;
+/// ```
+pub type RawFairMutex = RawMutex<Fifo>;
+
 /// A mutex that the thread which holds it may lock again. The last guard unlocks it.
 ///
 /// Several guards may exist at once, so they give only shared access. To change the data, put them
@@ -254,6 +266,10 @@ pub type ReentrantMutexGuard<'a, T> =
 /// ```
 pub type MappedReentrantMutexGuard<'a, T> =
     lock_api::MappedReentrantMutexGuard<'a, RawMutex<Bounded>, RawThreadId, T>;
+
+/// Holds a [`ReentrantMutex`] in an `Arc`, without borrowing it.
+pub type ArcReentrantMutexGuard<T> =
+    lock_api::ArcReentrantMutexGuard<RawMutex<Bounded>, RawThreadId, T>;
 
 /// A mutex with a [`Policy`] of your choice.
 pub type MutexWith<P, T> = lock_api::Mutex<RawMutex<P>, T>;

@@ -2,7 +2,7 @@
 //!
 //! | to exclude | use | more of its kind |
 //! |---|---|---|
-//! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`ReentrantMutex`], [`FairMutex`], [`mutex`] |
+//! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`ReentrantMutex`], [`FairMutex`], [`std_sync`], [`mutex`] |
 //! | all but N threads or tasks | [`Semaphore`] | [`UnfairSemaphore`], [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
 //! | processes of one machine | [`FileLock`] | [`file`](mod@file) |
 //! | machines | [`Locks`] | [`open_server`], [`RemoteLock`], [`recipes`], [`remote`] |
@@ -168,8 +168,8 @@ pub use lockset_mutex::diagnostics;
 pub use lockset_mutex::{
     self as mutex, Condvar, FairMutex, FairMutexGuard, MappedFairMutexGuard, MappedMutexGuard,
     MappedReentrantMutexGuard, MappedRwLockReadGuard, MappedRwLockWriteGuard, Mutex, MutexGuard,
-    RawRwLock, RawThreadId, ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard,
-    RwLockUpgradableReadGuard, RwLockWriteGuard,
+    RawFairMutex, RawRwLock, RawThreadId, ReentrantMutex, ReentrantMutexGuard, RwLock,
+    RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard, std_sync,
 };
 // The rest of parking_lot's names. As there, these guards take the raw lock as a parameter.
 #[doc(no_inline)]
@@ -189,7 +189,7 @@ pub use lockset_semaphore::{
 pub use open::open_server_to_read;
 pub use open::{open, open_server, path_of};
 pub use opened::{Opened, OpenedGuard};
-pub use raw::{RawCondvar, RawFairMutex, RawMutex};
+pub use raw::{RawCondvar, RawMutex};
 
 pub mod checked {
     //! A wrapper for any lock. The wrapper reports deadlocks before they happen.

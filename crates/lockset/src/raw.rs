@@ -1,6 +1,6 @@
 //! The raw locks under parking_lot's names, which take no policy.
 
-use lockset_mutex::{Bounded, Fifo};
+use lockset_mutex::Bounded;
 
 /// The state behind [`Mutex`](crate::Mutex), for the types of [`lock_api`](crate::lock_api).
 ///
@@ -14,16 +14,6 @@ use lockset_mutex::{Bounded, Fifo};
 /// *guard += 1;
 /// ```
 pub type RawMutex = lockset_mutex::RawMutex<Bounded>;
-
-/// The state behind [`FairMutex`](crate::FairMutex).
-///
-/// ```
-/// use lockset::{FairMutex, RawFairMutex, lock_api};
-///
-/// let tickets: FairMutex<u32> = lock_api::Mutex::<RawFairMutex, _>::new(0);
-/// *tickets.lock() += 1;
-/// ```
-pub type RawFairMutex = lockset_mutex::RawMutex<Fifo>;
 
 /// The state behind [`Condvar`](crate::Condvar).
 ///

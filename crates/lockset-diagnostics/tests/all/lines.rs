@@ -12,7 +12,7 @@ use lockset::semaphore::{self, SemaphoreWith};
 use lockset::{
     AsyncMutex, AsyncRwLock, Blocking, Checked, Condvar, Deadline, DynLock, Keyed, Mutex,
     MutexGuard, ReentrantMutex, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard, Semaphore,
-    block_on, tasks,
+    block_on, std_sync, tasks,
 };
 
 use crate::child::alone;
@@ -130,6 +130,24 @@ fn the_rwlock() {
 }
 
 #[test]
+fn the_locks_with_the_signatures_of_std() {
+    alone(|| {
+        let mutex = std_sync::Mutex::new(());
+        let changed = std_sync::Condvar::new();
+        holds(mutex.try_lock());
+        waits(|| mutex.lock(), || mutex.lock());
+        holds(changed.wait_timeout(mutex.lock().unwrap(), Duration::ZERO));
+
+        let lock = std_sync::RwLock::new(());
+        holds(lock.try_read());
+        holds(lock.try_write());
+        holds(std_sync::RwLockWriteGuard::downgrade(lock.write().unwrap()));
+        waits(|| lock.write(), || lock.read());
+        waits(|| lock.read(), || lock.write());
+    });
+}
+
+#[test]
 fn semaphores() {
     fn check<P: semaphore::Policy>() {
         let one = Arc::new(SemaphoreWith::<P>::new(1));
@@ -198,6 +216,8 @@ fn the_rwlock_of_tasks() {
         waits(block, || block_on(lock.upgradable_read()));
         waits(block, || lock.blocking_read());
         waits(block, || lock.blocking_write());
+        waits(block, || lock.clone().blocking_read_owned());
+        waits(block, || lock.clone().blocking_write_owned());
         waits(|| block_on(lock.upgradable_read()), || block_on(lock.write()));
         waits(|| lock.try_read(), || block_on(block_on(lock.upgradable_read()).upgrade()));
     });

@@ -14,6 +14,22 @@ macro_rules! tests {
     )*};
 }
 
+/// Fails to compile if one of the listed types implements the trait `$auto`. In that case two
+/// implementations of `answer` fit, so the call is ambiguous.
+macro_rules! require_not {
+    ($auto:ident: $($type:ty),* $(,)?) => {$(
+        const _: fn() = || {
+            trait Ambiguous<A> {
+                fn answer() {}
+            }
+            struct Yes;
+            impl<T: ?Sized> Ambiguous<()> for T {}
+            impl<T: ?Sized + $auto> Ambiguous<Yes> for T {}
+            <$type as Ambiguous<_>>::answer();
+        };
+    )*};
+}
+
 mod anywhere;
 mod condvar;
 mod freeing;
@@ -21,7 +37,9 @@ mod ladder;
 mod miri;
 mod on_thread;
 mod rwlock;
+mod std_sync;
 mod thread_id;
+mod yielding;
 
 use std::sync::Arc;
 use std::thread;
@@ -77,22 +95,6 @@ suite!(checked_on_threads: Shared::new(Checked::new(Blocking::new(on_thread())))
 suite!(on_threads_checked: Shared::new(Blocking::new(OnThread::new(checked()))) => lock);
 
 type CountedMutex<T> = MutexWith<Counted<Bounded>, T>;
-
-/// Fails to compile if one of the listed types implements the trait `$auto`. In that case two
-/// implementations of `answer` fit, so the call is ambiguous.
-macro_rules! require_not {
-    ($auto:ident: $($type:ty),* $(,)?) => {$(
-        const _: fn() = || {
-            trait Ambiguous<A> {
-                fn answer() {}
-            }
-            struct Yes;
-            impl<T: ?Sized> Ambiguous<()> for T {}
-            impl<T: ?Sized + $auto> Ambiguous<Yes> for T {}
-            <$type as Ambiguous<_>>::answer();
-        };
-    )*};
-}
 
 const fn require_send<T: ?Sized + Send>() {}
 const fn require_sync<T: ?Sized + Sync>() {}

@@ -45,6 +45,53 @@ fn a_lock_is_serialized_as_its_data() {
     assert_eq!(serde_json::to_string(&locks).unwrap(), "[1,2,3]");
 }
 
+#[cfg(feature = "serde")]
+#[test]
+fn a_lock_of_std_sync_is_serialized_as_that_of_std() {
+    macro_rules! texts {
+        ($($sync:ident)::+) => {{
+            use $($sync)::+::{Mutex, RwLock};
+
+            let (mutex, lock): (Mutex<u8>, RwLock<u8>) = serde_json::from_str("[1,2]").unwrap();
+            let intact = serde_json::to_string(&(&mutex, &lock)).unwrap();
+            let _ = std::panic::catch_unwind(|| {
+                let _guards = (mutex.lock(), lock.write());
+                std::panic::resume_unwind(Box::new(()))
+            });
+            let poisoned = [serde_json::to_string(&mutex), serde_json::to_string(&lock)];
+            (intact, poisoned.map(|result| result.unwrap_err().to_string()))
+        }};
+    }
+    assert_eq!(texts!(lockset::std_sync), texts!(std::sync));
+}
+
+#[test]
+fn the_crate_of_the_mutex_has_the_aliases_of_parking_lot() {
+    use lockset::mutex::{ArcReentrantMutexGuard, FairMutex, RawFairMutex, lock_api};
+
+    let _: FairMutex<u8> = lock_api::Mutex::<RawFairMutex, _>::new(1);
+    let guard: ArcReentrantMutexGuard<u8> = Arc::new(ReentrantMutex::new(1)).lock_arc();
+    assert_eq!(*guard, 1);
+}
+
+#[test]
+fn a_thread_can_block_for_an_owned_guard_as_with_tokio() {
+    let lock = Arc::new(tasks::RwLock::new(1));
+    let mut writer: tasks::OwnedRwLockWriteGuard<u8> = Arc::clone(&lock).blocking_write_owned();
+    assert!(lock.try_read().is_err());
+    let shared = Arc::clone(&lock);
+    let reader = thread::spawn(move || shared.blocking_read_owned());
+    *writer += 1;
+    drop(writer);
+
+    let reader: tasks::OwnedRwLockReadGuard<u8> = reader.join().unwrap();
+    assert_eq!(*reader, 2);
+    assert!(lock.try_read().is_ok());
+    assert!(lock.try_write().is_err());
+    drop(reader);
+    assert!(lock.try_write().is_ok());
+}
+
 #[test]
 fn a_semaphore_has_as_many_permits_as_tokios() {
     const MOST: usize = tokio::sync::Semaphore::MAX_PERMITS;
