@@ -33,6 +33,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     (Subject::Mutex.scenario(), |arguments| Subject::Mutex.run(arguments)),
     (Subject::RwLock.scenario(), |arguments| Subject::RwLock.run(arguments)),
     (Subject::Condvar.scenario(), |arguments| Subject::Condvar.run(arguments)),
+    (Subject::Queue.scenario(), |arguments| Subject::Queue.run(arguments)),
+    (Subject::StdSync.scenario(), |arguments| Subject::StdSync.run(arguments)),
     ("hot lock, Redis", hot::in_redis),
     ("hot lock, SQLite", hot::in_sqlite),
 ];

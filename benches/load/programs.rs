@@ -1,5 +1,5 @@
 //! `Mutex`, `RwLock` and `Condvar` beside those of std and parking_lot, in small programs, on an
-//! idle machine and on a busy one.
+//! idle machine and on a busy one. Also the module `std_sync` beside the locks that it wraps.
 //!
 //! Which lock wins depends on where the system puts the threads and their data. So each round is a
 //! process of its own. Figures for several programs or numbers of threads are geometric means.
@@ -13,6 +13,7 @@ mod race;
 mod condvar {
     pub(super) mod judging;
     mod monitor;
+    pub(super) mod queue;
     pub(super) mod tuning;
 }
 mod mutex {
@@ -32,23 +33,24 @@ use lockset_compare::stats::{geometric_mean, median};
 
 use crate::measure::{Figures, Value};
 use crate::run_apart;
-use locks::{Kind, Lockset, ParkingLot, Std, Timed};
+use locks::{Kind, Lockset, ParkingLot, Std, StdSync, Timed};
 use race::Race;
 
 pub(crate) const TABLE: &str = "small programs";
 
-/// The lock that a set of programs tests.
+/// What a set of programs tests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Subject {
     Mutex,
     RwLock,
     Condvar,
+    /// One program with two threads, which a mean over several would hide.
+    Queue,
+    /// The programs of the three locks. The rival is Lockset's own lock.
+    StdSync,
 }
 
 const ROUNDS: usize = 9;
-const THREADS: [u32; 3] = [2, 4, 16];
-/// Lockset, and its two rivals.
-const LIBRARIES: usize = 3;
 /// How long a race lasts on the idle machine. A further race of half that time measures the longest
 /// wait.
 const IDLE_SPAN: Duration = Duration::from_millis(25);
@@ -61,12 +63,37 @@ const FIGURES: [&str; 4] = ["speed", "longest wait", "CPU time", "Jain"];
 /// Each of the [`FIGURES`] in each round.
 type Rounds = [Vec<f64>; FIGURES.len()];
 
+/// The programs of a subject, built with the locks of one library.
+struct Library {
+    plain: Vec<(&'static str, Race)>,
+    timed: Vec<(&'static str, Race)>,
+}
+
 impl Subject {
     pub(crate) const fn scenario(self) -> &'static str {
         match self {
             Self::Mutex => "programs, mutex",
             Self::RwLock => "programs, rwlock",
             Self::Condvar => "programs, condvar",
+            Self::Queue => "programs, queue",
+            Self::StdSync => "programs, std_sync",
+        }
+    }
+
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Mutex => "`Mutex`",
+            Self::RwLock => "`RwLock`",
+            Self::Condvar => "`Condvar`",
+            Self::Queue => "queue",
+            Self::StdSync => "`std_sync`",
+        }
+    }
+
+    const fn threads(self) -> &'static [u32] {
+        match self {
+            Self::Queue => &[2],
+            _ => &[2, 4, 16],
         }
     }
 
@@ -90,13 +117,32 @@ impl Subject {
             (Self::RwLock, Some(_)) => rwlock::tuning::programs::<K>().into(),
             (Self::Condvar, None) => condvar::judging::programs::<K>().into(),
             (Self::Condvar, Some(_)) => condvar::tuning::programs::<K>().into(),
+            (Self::Queue, _) => condvar::queue::programs::<K>().into(),
+            (Self::StdSync, _) => {
+                [Self::Mutex, Self::RwLock, Self::Condvar].map(Self::programs::<K>).concat()
+            }
         }
+    }
+
+    /// Returns the library that is judged, and then its rivals.
+    fn libraries(self) -> Vec<Library> {
+        match self {
+            Self::StdSync => vec![self.library::<StdSync>(), self.library::<Lockset>()],
+            _ => {
+                vec![self.library::<Lockset>(), self.library::<ParkingLot>(), self.library::<Std>()]
+            }
+        }
+    }
+
+    fn library<K: Kind>(self) -> Library {
+        Library { plain: self.programs::<K>(), timed: self.programs::<Timed<K>>() }
     }
 
     /// Compares Lockset with the faster rival of each program.
     fn compare(self, machine: &str) -> Result<Vec<Figures>> {
         let programs = self.programs::<Lockset>();
-        let mut all = vec![Rounds::default(); programs.len() * (LIBRARIES - 1)];
+        let rivals = self.libraries().len() - 1;
+        let mut all = vec![Rounds::default(); programs.len() * rivals];
         for round in 0..ROUNDS {
             let rows = run_apart(self.scenario(), &[machine, &round.to_string()])?;
             let values = rows.into_iter().flat_map(|row| row.values);
@@ -105,14 +151,14 @@ impl Subject {
                 rounds.push(ratio);
             }
         }
-        let chosen: Vec<Rounds> = all.chunks(LIBRARIES - 1).map(slowest).cloned().collect();
+        let chosen: Vec<Rounds> = all.chunks(rivals).map(slowest).cloned().collect();
         let mean = |figure: usize| {
             let of_round =
                 |round: usize| chosen.iter().map(|it| it[figure][round]).collect::<Vec<_>>();
             Value::Ratios((0..ROUNDS).map(|round| geometric_mean(&of_round(round))).collect())
         };
         let worst = Value::Ratios(slowest(&chosen)[0].clone());
-        let name = format!("`{self:?}`, {machine}");
+        let name = format!("{}, {machine}", self.label());
         let cells =
             vec![(FIGURES[0], mean(0)), ("in the worst program", worst), (FIGURES[1], mean(1))];
         let mut rows = vec![Figures::new(TABLE, &name, cells)];
@@ -126,20 +172,16 @@ impl Subject {
     /// Runs each program once with each number of threads and each library. Returns a row for each
     /// program and rival.
     fn round(self, round: usize, busy: u32, span: Duration) -> Result<Vec<Figures>> {
-        let plain =
-            [self.programs::<Lockset>(), self.programs::<ParkingLot>(), self.programs::<Std>()];
-        let timed = [
-            self.programs::<Timed<Lockset>>(),
-            self.programs::<Timed<ParkingLot>>(),
-            self.programs::<Timed<Std>>(),
-        ];
+        let libraries = self.libraries();
+        let count = libraries.len();
         let mut rows = Vec::new();
-        for (program, (name, _)) in plain[0].iter().enumerate() {
-            let mut measured = <[[Vec<f64>; FIGURES.len()]; LIBRARIES]>::default();
-            for (nth, threads) in THREADS.into_iter().enumerate() {
-                for library in (0..LIBRARIES).map(|turn| (round + nth + turn) % LIBRARIES) {
-                    let sample = plain[library][program].1(threads, busy, span)?;
-                    let waits = timed[library][program].1(threads, busy, span / 2)?.waits;
+        for (program, (name, _)) in libraries[0].plain.iter().enumerate() {
+            let mut measured = vec![<[Vec<f64>; FIGURES.len()]>::default(); count];
+            for (nth, &threads) in self.threads().iter().enumerate() {
+                for library in (0..count).map(|turn| (round + nth + turn) % count) {
+                    let Library { plain, timed } = &libraries[library];
+                    let sample = plain[program].1(threads, busy, span)?;
+                    let waits = timed[program].1(threads, busy, span / 2)?.waits;
                     let figures = [
                         sample.rate(),
                         waits.longest() as f64,
@@ -149,9 +191,9 @@ impl Subject {
                     measured[library].iter_mut().zip(figures).for_each(|(all, it)| all.push(it));
                 }
             }
-            let [ours, rivals @ ..] =
-                measured.map(|library| library.map(|all| geometric_mean(&all)));
-            for rival in rivals {
+            let mut means = measured.into_iter().map(|it| it.map(|all| geometric_mean(&all)));
+            let ours = means.next().expect("there are libraries");
+            for rival in means {
                 let cell = |nth: usize| (FIGURES[nth], Value::Amount(ours[nth] / rival[nth]));
                 rows.push(Figures::new(TABLE, *name, (0..FIGURES.len()).map(cell).collect()));
             }

@@ -3,8 +3,10 @@
 use std::cell::Cell;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
-use std::sync::PoisonError;
+use std::sync::{self, PoisonError};
 use std::time::{Duration, Instant};
+
+use lockset_mutex::std_sync;
 
 /// The locks of one library, for data of any type.
 pub(crate) trait Kind: 'static {
@@ -30,6 +32,7 @@ pub(crate) trait Kind: 'static {
 pub(crate) enum Lockset {}
 pub(crate) enum ParkingLot {}
 pub(crate) enum Std {}
+pub(crate) enum StdSync {}
 
 /// Like `K`, and records each thread's [`longest_wait`]. Reading the clock slows a program down.
 pub(crate) struct Timed<K>(PhantomData<K>);
@@ -131,49 +134,57 @@ impl Kind for ParkingLot {
     }
 }
 
-// Poison is ignored: a thread that has panicked fails the race when it is joined.
-impl Kind for Std {
-    type Mutex<T: Send> = std::sync::Mutex<T>;
-    type Guard<'a, T: Send + 'a> = std::sync::MutexGuard<'a, T>;
-    type RwLock<T: Send + Sync> = std::sync::RwLock<T>;
-    type Condvar = std::sync::Condvar;
+/// Implements [`Kind`] with the module `$sync`, which has the signatures of `std::sync`. Poison is
+/// ignored: a thread that has panicked fails the race when it is joined.
+macro_rules! kind_like_std {
+    ($Kind:ident, $sync:ident) => {
+        impl Kind for $Kind {
+            type Mutex<T: Send> = $sync::Mutex<T>;
+            type Guard<'a, T: Send + 'a> = $sync::MutexGuard<'a, T>;
+            type RwLock<T: Send + Sync> = $sync::RwLock<T>;
+            type Condvar = $sync::Condvar;
 
-    fn mutex<T: Send>(data: T) -> Self::Mutex<T> {
-        std::sync::Mutex::new(data)
-    }
+            fn mutex<T: Send>(data: T) -> Self::Mutex<T> {
+                $sync::Mutex::new(data)
+            }
 
-    fn lock<T: Send>(mutex: &Self::Mutex<T>) -> Self::Guard<'_, T> {
-        mutex.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+            fn lock<T: Send>(mutex: &Self::Mutex<T>) -> Self::Guard<'_, T> {
+                mutex.lock().unwrap_or_else(PoisonError::into_inner)
+            }
 
-    fn rwlock<T: Send + Sync>(data: T) -> Self::RwLock<T> {
-        std::sync::RwLock::new(data)
-    }
+            fn rwlock<T: Send + Sync>(data: T) -> Self::RwLock<T> {
+                $sync::RwLock::new(data)
+            }
 
-    fn read<T: Send + Sync>(lock: &Self::RwLock<T>) -> impl Deref<Target = T> {
-        lock.read().unwrap_or_else(PoisonError::into_inner)
-    }
+            fn read<T: Send + Sync>(lock: &Self::RwLock<T>) -> impl Deref<Target = T> {
+                lock.read().unwrap_or_else(PoisonError::into_inner)
+            }
 
-    fn write<T: Send + Sync>(lock: &Self::RwLock<T>) -> impl DerefMut<Target = T> {
-        lock.write().unwrap_or_else(PoisonError::into_inner)
-    }
+            fn write<T: Send + Sync>(lock: &Self::RwLock<T>) -> impl DerefMut<Target = T> {
+                lock.write().unwrap_or_else(PoisonError::into_inner)
+            }
 
-    fn wait_while<'a, T: Send>(
-        condvar: &Self::Condvar,
-        guard: Self::Guard<'a, T>,
-        condition: impl FnMut(&mut T) -> bool,
-    ) -> Self::Guard<'a, T> {
-        condvar.wait_while(guard, condition).unwrap_or_else(PoisonError::into_inner)
-    }
+            fn wait_while<'a, T: Send>(
+                condvar: &Self::Condvar,
+                guard: Self::Guard<'a, T>,
+                condition: impl FnMut(&mut T) -> bool,
+            ) -> Self::Guard<'a, T> {
+                condvar.wait_while(guard, condition).unwrap_or_else(PoisonError::into_inner)
+            }
 
-    fn notify_one(condvar: &Self::Condvar) {
-        condvar.notify_one();
-    }
+            fn notify_one(condvar: &Self::Condvar) {
+                condvar.notify_one();
+            }
 
-    fn notify_all(condvar: &Self::Condvar) {
-        condvar.notify_all();
-    }
+            fn notify_all(condvar: &Self::Condvar) {
+                condvar.notify_all();
+            }
+        }
+    };
 }
+
+kind_like_std!(Std, sync);
+kind_like_std!(StdSync, std_sync);
 
 impl<K: Kind> Kind for Timed<K> {
     type Mutex<T: Send> = K::Mutex<T>;
