@@ -113,6 +113,10 @@ mod tasks {}
 mod testing {}
 
 #[cfg(doctest)]
+#[doc = include_str!("src/coming-from.md")]
+mod coming_from {}
+
+#[cfg(doctest)]
 #[doc = include_str!("src/lock-order.md")]
 mod lock_order {}
 
