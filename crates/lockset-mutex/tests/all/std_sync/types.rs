@@ -83,7 +83,7 @@ fn signatures<'a>(guard: MutexGuard<'a, u8>) {
     let _: fn(&Condvar, Guard<'a>, Duration) -> Timed<'a> = Condvar::wait_timeout::<u8>;
     let _: fn(&Condvar, Guard<'a>, Duration, Condition) -> Timed<'a> =
         Condvar::wait_timeout_while::<u8, Condition>;
-    let _: Guard<'a> = guard;
+    let _guard: Guard<'a> = guard;
     let _: fn(&Condvar) = Condvar::notify_one;
     let _: fn(&Condvar) = Condvar::notify_all;
     let _: fn(&WaitTimeoutResult) -> bool = WaitTimeoutResult::timed_out;
