@@ -13,7 +13,7 @@ use crate::held::{self, HELD, PARKED};
 use crate::policy::{Counters, Fairness, GuardMarker, Guards, Policy};
 use crate::sync::recording::Access::Exclusive;
 use crate::sync::recording::{self, Caller};
-use crate::sync::{Word, generation, has_passed, now, step_aside};
+use crate::sync::{Word, generation, has_passed, may_spin, now, step_aside};
 use crate::unlock::Unlock;
 use crate::waiters::{self, RESERVED, Role, WAKING};
 
@@ -102,10 +102,13 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
         }
         // The `fetch_or` comes first. A read before it would fetch the cache line from another
         // processor twice: once to share it, and once to own it.
-        if !self.take() {
+        if self.take() {
+            let state = self.waiters.load(Relaxed);
+            if state & (RESERVED | WAKING) != 0 {
+                self.keep_or_give_back(state);
+            }
+        } else {
             self.lock_slow(Limit::NEVER);
-        } else if self.waiters.load(Relaxed) & (RESERVED | WAKING) != 0 {
-            self.keep_or_give_back();
         }
         self.guard(Caller::here())
     }
@@ -274,13 +277,13 @@ impl<P: Policy> RawMutex<P> {
 
     /// Decides whether this thread may keep the lock that it has just taken ahead of a waiter. If
     /// not, it releases the lock, and waits for it. The wait takes no reserved lock, so each thread
-    /// delays the contender only once.
+    /// delays the contender only once. `state` is the value of `waiters`.
     #[cold]
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    fn keep_or_give_back(&self) {
-        if self.is_reserved() {
+    fn keep_or_give_back(&self, state: u32) {
+        if state & RESERVED != 0 {
             self.release();
-        } else if self.should_yield() {
+        } else if Self::should_yield(state) {
             self.release();
             step_aside();
         } else {
@@ -291,9 +294,7 @@ impl<P: Policy> RawMutex<P> {
 
     /// Returns `true` now and then while a woken sleeper has not run yet. That sleeper may be
     /// waiting for this very processor. An `RwLock` has a rule of its own, `backoff::take_turns`.
-    fn should_yield(&self) -> bool {
-        // Relaxed: it only decides how to wait.
-        let state = self.waiters.load(Relaxed);
+    fn should_yield(state: u32) -> bool {
         state & WAKING != 0
             && P::GUARDS != Guards::Internal
             && backoff::has_overtaken_enough(now())
@@ -302,14 +303,15 @@ impl<P: Policy> RawMutex<P> {
 
     /// Waits as a newcomer that may overtake the waiters, and then as one of them.
     fn arrive(&self, limit: Limit<'_>) -> bool {
-        if limit.yielding() == Yielding::Allowed && self.should_yield() {
+        // Relaxed: it only decides how to wait.
+        let state = || self.waiters.load(Relaxed);
+        // A thread that does not spin lines up at once, and overtakes no sleeper.
+        if limit.yielding() == Yielding::Allowed && may_spin() && Self::should_yield(state()) {
             step_aside();
         }
         let new_word = backoff::give_way::<P::Unlock>(&self.held, &self.counters, limit.yielding());
-        // Relaxed: it only decides how to wait.
-        let all_sleep = || waiters::all_sleep(self.waiters.load(Relaxed));
         let taken = self.spin(Spin::BRIEF)
-            || (all_sleep() && self.spin(Spin::LONG))
+            || (waiters::all_sleep(state()) && self.spin(Spin::LONG))
             || self.wait(limit, Arrival::Direct).is_ok();
         if taken && let Some(word) = new_word {
             // Relaxed, both: the lock stays held.

@@ -471,7 +471,7 @@ fn a_thread_that_keeps_overtaking_a_woken_sleeper_yields_in_lock() {
     });
 }
 
-/// Like the model above, for a thread that finds the lock held.
+/// Like the model above, for a thread that finds the lock held, and may overtake by spinning.
 #[test]
 fn a_thread_that_keeps_overtaking_a_woken_sleeper_yields_before_it_waits() {
     model(Some(0), || {
@@ -481,7 +481,7 @@ fn a_thread_that_keeps_overtaking_a_woken_sleeper_yields_before_it_waits() {
         let held = counter.lock_arc();
         let holder = thread::spawn(move || drop(held));
         add_one(&counter.lock());
-        assert_eq!(yields(), before + 1);
+        assert_eq!(yields(), before + u32::from(lockset_sync::may_spin()));
         others.into_iter().chain([holder]).for_each(|other| other.join().unwrap());
         assert_eq!(count(&counter), 2);
     });
