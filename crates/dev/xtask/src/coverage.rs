@@ -18,7 +18,7 @@ use crate::{Result, orderings, tools};
 
 /// The modules that are not measured: the locks to learn from, and those that are built on
 /// `Mutex` or on the semaphore.
-const LEFT_OUT: &[&str] = &["/ladder", "/tasks", "/keyed", "/thread_id"];
+const LEFT_OUT: &[&str] = &["/ladder", "/tasks", "/keyed", "/std_sync", "/thread_id"];
 
 pub(crate) fn run() -> Result<Tally> {
     let merger = tools::llvm("llvm-profdata")?;

@@ -42,16 +42,17 @@ impl Flag {
     }
 }
 
-/// Sets the flag if a panic drops this value. A panic that began earlier does not count, because it
-/// has interrupted no change.
+/// Notices a panic that begins while a holder can change the data.
 pub(super) struct PanicWatch<'a> {
     pub(super) flag: &'a Flag,
     was_panicking: bool,
 }
 
-impl Drop for PanicWatch<'_> {
+impl PanicWatch<'_> {
+    /// Sets the flag if the thread is panicking. A panic that began before the watch does not count,
+    /// because it has interrupted no change.
     #[inline]
-    fn drop(&mut self) {
+    pub(super) fn end(&self) {
         if !self.was_panicking && thread::panicking() {
             self.flag.0.store(true, Relaxed);
         }

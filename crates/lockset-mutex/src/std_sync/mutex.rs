@@ -45,7 +45,6 @@ pub struct Mutex<T: ?Sized> {
 #[must_use = "if unused, the mutex is unlocked at once"]
 #[clippy::has_significant_drop]
 pub struct MutexGuard<'a, T: ?Sized> {
-    // Fields are dropped in this order, so the mutex is poisoned before it is unlocked.
     pub(super) watch: PanicWatch<'a>,
     pub(super) inner: crate::MutexGuard<'a, T>,
 }
@@ -151,6 +150,14 @@ impl<T: ?Sized + fmt::Debug> fmt::Debug for Mutex<T> {
             Err(TryLockError::WouldBlock) => fields.field("data", &"<locked>"),
         };
         fields.field("poisoned", &self.is_poisoned()).finish_non_exhaustive()
+    }
+}
+
+impl<T: ?Sized> Drop for MutexGuard<'_, T> {
+    // The field `inner` is dropped afterwards, so the mutex is poisoned before it is unlocked.
+    #[inline]
+    fn drop(&mut self) {
+        self.watch.end();
     }
 }
 

@@ -1,8 +1,9 @@
 //! The reader-writer lock with std's signatures, and its guards.
 
+use core::mem::ManuallyDrop;
 use core::ops::{Deref, DerefMut};
 use core::panic::{RefUnwindSafe, UnwindSafe};
-use core::{fmt, mem};
+use core::{fmt, ptr};
 use std::sync::{LockResult, TryLockError, TryLockResult};
 
 use super::flag::{Flag, PanicWatch};
@@ -13,8 +14,8 @@ use super::flag::{Flag, PanicWatch};
 /// If a writer panics, the lock is *poisoned*. Later calls still get the lock, but return its guard
 /// inside an error. The panic of a reader poisons nothing.
 ///
-/// A waiting writer keeps new readers out. So a thread that holds a read guard must not read again,
-/// as with std's lock.
+/// A waiting writer keeps new readers out. So a thread that holds a read guard must neither read
+/// again nor wait for another reader, as with std's lock.
 ///
 /// ```
 /// use lockset::std_sync::RwLock;
@@ -61,7 +62,6 @@ pub struct RwLockReadGuard<'a, T: ?Sized> {
 #[must_use = "if unused, the lock is unlocked at once"]
 #[clippy::has_significant_drop]
 pub struct RwLockWriteGuard<'a, T: ?Sized> {
-    // Fields are dropped in this order, so the lock is poisoned before it is unlocked.
     watch: PanicWatch<'a>,
     inner: crate::RwLockWriteGuard<'a, T>,
 }
@@ -177,8 +177,10 @@ impl<'a, T: ?Sized> RwLockWriteGuard<'a, T> {
     /// Turns the writer into a reader. No other writer can get in between.
     pub fn downgrade(guard: Self) -> RwLockReadGuard<'a, T> {
         // As with std, a downgrade does not poison the lock, even during a panic.
-        mem::forget(guard.watch);
-        RwLockReadGuard::new(crate::RwLockWriteGuard::downgrade(guard.inner))
+        let guard = ManuallyDrop::new(guard);
+        // SAFETY: `guard` is neither dropped nor used again, so this moves its field out.
+        let writer = unsafe { ptr::read(&guard.inner) };
+        RwLockReadGuard::new(crate::RwLockWriteGuard::downgrade(writer))
     }
 }
 
@@ -213,6 +215,20 @@ impl<T: ?Sized + fmt::Debug> fmt::Debug for RwLock<T> {
             None => fields.field("data", &format_args!("<locked>")),
         };
         fields.field("poisoned", &self.is_poisoned()).finish_non_exhaustive()
+    }
+}
+
+// The field `inner` unlocks. This is for programs that return a guard as `impl Drop`.
+impl<T: ?Sized> Drop for RwLockReadGuard<'_, T> {
+    #[inline]
+    fn drop(&mut self) {}
+}
+
+impl<T: ?Sized> Drop for RwLockWriteGuard<'_, T> {
+    // The field `inner` is dropped afterwards, so the lock is poisoned before it is unlocked.
+    #[inline]
+    fn drop(&mut self) {
+        self.watch.end();
     }
 }
 

@@ -66,6 +66,12 @@ fn shorten<'short, 'long: 'short>(
     let _reader: RwLockReadGuard<'short, &'short str> = reader;
 }
 
+/// Programs hide the type of a guard in this way.
+#[allow(dead_code, reason = "it only has to compile")]
+fn hide<'a>(mutex: &'a Mutex<u8>, lock: &'a RwLock<u8>) -> (impl Drop, impl Drop, impl Drop) {
+    (mutex.lock().unwrap(), lock.read().unwrap(), lock.write().unwrap())
+}
+
 /// Programs name these methods by their paths, and give their type parameters.
 #[allow(dead_code, reason = "it only has to compile")]
 fn signatures<'a>(guard: MutexGuard<'a, u8>) {
