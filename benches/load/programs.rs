@@ -90,9 +90,11 @@ impl Subject {
         }
     }
 
+    /// Returns the number of threads in each race of a round.
     const fn threads(self) -> &'static [u32] {
         match self {
-            Self::Queue => &[2],
+            // The speed of one race varies fourfold with the placement of its threads.
+            Self::Queue => &[2; 12],
             _ => &[2, 4, 16],
         }
     }
