@@ -38,9 +38,9 @@ use crate::sync::{Address, Waited, Word, recording};
 ///   waiter, as long as the system wakes threads in the order in which they went to sleep. Linux
 ///   does so among threads of equal priority. If you notify with the mutex locked, later waiters
 ///   cannot go to sleep before the wake-up, so the order does not matter.
-/// - A notified waiter does not starve. If it finds the mutex locked, it sleeps once before it
-///   reserves the mutex, so that the notifier can go on. From then on, it waits like any other
-///   thread.
+/// - A notified waiter that finds the mutex locked sleeps once before it reserves the mutex, so that
+///   the notifier can go on. From then on, the policy treats it like any other waiter. So on Linux,
+///   it does not starve at a [`Mutex`](crate::Mutex).
 /// - Waiters may use different mutexes, although that is seldom useful.
 /// - A waiter writes nothing to the condition variable after it has unlocked the mutex. Even so, as
 ///   with std's, unsafe code must not free a condition variable before each wait on it has ended: a

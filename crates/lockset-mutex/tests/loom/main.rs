@@ -443,12 +443,14 @@ fn a_try_and_an_unlock_never_yield<P: Policy>() {
     expire_deadlines();
     cancel.cancel();
     let others = wake_a_sleeper(&counter);
+    let held = counter.lock();
     let before = yields();
+    assert!(counter.try_lock_for(Duration::ZERO).is_none());
+    drop(held);
     for _ in 0..3 {
         drop(counter.try_lock());
         drop(counter.lock_unless(&cancel));
-        let held = counter.try_lock_until(Instant::now());
-        assert!(counter.try_lock_for(Duration::ZERO).is_none() || held.is_none());
+        drop(counter.try_lock_until(Instant::now()));
     }
     counter.try_lock().map(MutexGuard::unlock_fair);
     assert_eq!(yields(), before);
