@@ -199,8 +199,8 @@ fn timeouts_do_not_consume_notifications() {
     assert_eq!(*passes.lock(), 0);
 }
 
-/// In each round, two producers give four consumers one item each. Wine may waste the wake-up of a
-/// `notify_one` on a consumer that `notify_all` has woken.
+/// In each round, two producers give four consumers one item each. Wine 8 may waste the wake-up of
+/// a `notify_one` on a consumer that `notify_all` has woken.
 #[test]
 fn a_queue_may_mix_both_kinds_of_notification() {
     let items = Mutex::new(0);
