@@ -38,9 +38,9 @@ use crate::sync::{Address, Waited, Word, recording};
 ///   waiter, as long as the system wakes threads in the order in which they went to sleep. Linux
 ///   does so among threads of equal priority. If you notify with the mutex locked, later waiters
 ///   cannot go to sleep before the wake-up, so the order does not matter.
-/// - A notified waiter that finds the mutex locked sleeps once before it reserves the mutex, so that
-///   the notifier can go on. From then on, the policy treats it like any other waiter. So on Linux,
-///   it does not starve at a [`Mutex`](crate::Mutex).
+/// - A notified waiter that finds the mutex locked sleeps once before it reserves the mutex, so
+///   that the notifier can go on. From then on, the policy treats it like any other waiter. So on
+///   Linux, it does not starve at a [`Mutex`](crate::Mutex).
 /// - Waiters may use different mutexes, although that is seldom useful.
 /// - A waiter writes nothing to the condition variable after it has unlocked the mutex. Even so, as
 ///   with std's, unsafe code must not free a condition variable before each wait on it has ended: a
@@ -60,9 +60,9 @@ use crate::sync::{Address, Waited, Word, recording};
 ///    notifier has seen in the count is in one of three states: it is asleep, it is about to see
 ///    that `sequence` has changed, or it is already awake again.
 /// 2. Only notifiers lower the count, and they send a wake-up for each waiter that they remove.
-///    Windows may waste such a wake-up on a waiter that is leaving anyway, and then the count is too
-///    low. So the notifier that lowers the count to 0 wakes all sleepers, and the count is never 0
-///    while a waiter needs a notification.
+///    Windows may waste such a wake-up on a waiter that is leaving anyway, and then the count is
+///    too low. So the notifier that lowers the count to 0 wakes all sleepers, and the count is
+///    never 0 while a waiter needs a notification.
 /// 3. A waiter that times out or wakes spuriously stays in the count. So each wait may cost one
 ///    later notification a system call.
 /// 4. A notifier that moves sleepers wakes one of them, and every waiter wakes all moved sleepers

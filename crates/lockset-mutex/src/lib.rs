@@ -115,8 +115,8 @@ pub use thread_id::RawThreadId;
 ///
 /// A running thread may overtake a waiter, but only until that waiter is first and awake, so on
 /// Linux no thread starves. A panic releases the mutex, and does not poison it: for that, put the
-/// data into a [`Poison`], or use [`std_sync`]. A thread that locks it twice waits forever. Do not hold the guard across
-/// an `.await`.
+/// data into a [`Poison`], or use [`std_sync`]. A thread that locks it twice waits forever. Do not
+/// hold the guard across an `.await`.
 ///
 /// On Linux and Windows, it does not allocate, so a global allocator can use it. It also works
 /// across a fork, and with real-time priorities. An unlock does not touch the mutex after it has

@@ -430,7 +430,8 @@ impl<P: Policy> RawMutex<P> {
         self.release();
     }
 
-    /// Releases the lock, and wakes the waiters that need it. `unlock.rs` has the order of the steps.
+    /// Releases the lock, and wakes the waiters that need it. `unlock.rs` has the order of the
+    /// steps.
     #[inline]
     fn release(&self) {
         P::Unlock::release(&self.held, &self.waiters, |state| self.provide_contender(state));

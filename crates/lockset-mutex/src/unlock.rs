@@ -13,8 +13,8 @@ pub trait Unlock: Debug + 'static {
     /// Whether a count of 0 stays 0, until a waiter sets it.
     const STOPS_AT_ZERO: bool;
 
-    /// Releases the lock, counts the section, and wakes the contender if it sleeps. If threads wait,
-    /// calls `serve_sleepers` with the value of `waiters`.
+    /// Releases the lock, counts the section, and wakes the contender if it sleeps. If threads
+    /// wait, calls `serve_sleepers` with the value of `waiters`.
     fn release(held: &Word, waiters: &Word, serve_sleepers: impl FnOnce(u32));
 
     /// Turns the word of a held lock into [`PARKED`], for a contender that is about to sleep.

@@ -94,8 +94,8 @@ impl Condvar {
         guard.watch.flag.check((guard, WaitTimeoutResult(has_timed_out)))
     }
 
-    /// Like [`wait_while`](Self::wait_while), but also ends after `timeout`. The result is a timeout
-    /// only if `condition` still returns `true`.
+    /// Like [`wait_while`](Self::wait_while), but also ends after `timeout`. The result is a
+    /// timeout only if `condition` still returns `true`.
     ///
     /// # Errors
     ///

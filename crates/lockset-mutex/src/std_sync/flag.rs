@@ -49,8 +49,8 @@ pub(super) struct PanicWatch<'a> {
 }
 
 impl PanicWatch<'_> {
-    /// Sets the flag if the thread is panicking. A panic that began before the watch does not count,
-    /// because it has interrupted no change.
+    /// Sets the flag if the thread is panicking. A panic that began before the watch does not
+    /// count, because it has interrupted no change.
     #[inline]
     pub(super) fn end(&self) {
         if !self.was_panicking && thread::panicking() {

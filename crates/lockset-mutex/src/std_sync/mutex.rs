@@ -124,8 +124,8 @@ impl<T: ?Sized> RefUnwindSafe for Mutex<T> {}
 impl<T: ?Sized> UnwindSafe for MutexGuard<'_, T> {}
 impl<T: ?Sized> RefUnwindSafe for MutexGuard<'_, T> {}
 
-// SAFETY: a shared guard gives access only to `&T`. lock_api's guard also leads to its mutex, and so
-// needs `T: Send`, but no method of this guard does.
+// SAFETY: a shared guard gives access only to `&T`. lock_api's guard also leads to its mutex, and
+// so needs `T: Send`, but no method of this guard does.
 unsafe impl<T: ?Sized + Sync> Sync for MutexGuard<'_, T> {}
 
 impl<T: Default> Default for Mutex<T> {

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use lockset_api::Lock;
 use lockset_checked::Checked;
-use lockset_mutex::ladder::YieldAndPark;
 use lockset_mutex::{
     Asymmetric, Barging, Bounded, Counted, Fifo, Mutex, MutexWith, ReentrantMutex, RwLock,
     Sendable, std_sync,
@@ -104,11 +103,12 @@ fn no_try_or_unlock_of_an_rwlock_yields() {
 }
 
 #[test]
+#[cfg(not(lockset_tsan))]
 fn no_try_or_unlock_of_the_other_locks_yields() {
     check_lock(lockset::Semaphore::new(1));
     check_lock(lockset::UnfairSemaphore::new(1));
 
-    let mutex = lock_api::Mutex::<YieldAndPark, _>::new(());
+    let mutex = lock_api::Mutex::<lockset_mutex::ladder::YieldAndPark, _>::new(());
     check(|| mutex.lock(), || mutex.try_lock());
     let mutex = lockset::AsyncMutex::new(());
     check(|| mutex.blocking_lock(), || mutex.try_lock().ok());
