@@ -169,7 +169,7 @@ impl<P: Policy> RawCondvar<P> {
         guard: &mut P::Guard,
         deadline: Option<Instant>,
     ) -> Waited {
-        let caller = recording::suspends(mutex);
+        let caller = recording::suspend_hold(mutex);
         // Relaxed: the Release increment below orders this load.
         let seen = self.sequence.load(Relaxed);
         // Release: see the notes on the type.
@@ -180,7 +180,7 @@ impl<P: Policy> RawCondvar<P> {
         let moved = self.waiters.address();
         // SAFETY: the caller holds the mutex, and its `guard` is replaced below.
         unsafe { mutex.unlock_unrecorded() };
-        let waited = caller.idles(mutex, || self.sequence.wait(seen, deadline));
+        let waited = caller.record_idle(mutex, || self.sequence.wait(seen, deadline));
         moved.wake_moved_sleepers();
         *guard = mutex.lock_after_wake_up(caller);
         waited

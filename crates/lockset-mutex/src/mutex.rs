@@ -12,7 +12,7 @@ use crate::cancel::Cancel;
 use crate::held::{self, HELD, PARKED};
 use crate::policy::{Counters, Fairness, GuardMarker, Guards, Policy};
 use crate::sync::recording::Access::Exclusive;
-use crate::sync::recording::{self, Caller};
+use crate::sync::recording::{Caller, record_release};
 use crate::sync::{Word, generation, has_passed, may_spin, now, step_aside};
 use crate::unlock::Unlock;
 use crate::waiters::{self, RESERVED, Role, WAKING};
@@ -126,7 +126,7 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
     // other thread releases it before this call does.
     #[inline]
     unsafe fn unlock(&self, _guard: P::Guard) {
-        recording::releases(self, Exclusive);
+        record_release(self, Exclusive);
         self.release();
     }
 
@@ -139,7 +139,7 @@ unsafe impl<P: Policy> lock_api::RawMutex for RawMutex<P> {
 unsafe impl<P: Policy> RawMutexFair for RawMutex<P> {
     // SAFETY: as `unlock`.
     unsafe fn unlock_fair(&self, _guard: P::Guard) {
-        recording::releases(self, Exclusive);
+        record_release(self, Exclusive);
         self.hand_over();
     }
 }
@@ -198,7 +198,7 @@ impl<P: Policy> RawMutex<P> {
     pub(crate) fn lock_after_wake_up(&self, caller: Caller) -> P::Guard {
         backoff::forget_overtaking();
         if !self.take_unless_reserved() {
-            let _wait = caller.waits(self, Exclusive, None);
+            let _wait = caller.record_wait(self, Exclusive, None);
             let began = self.counters.wait_begins();
             if !self.spin(Spin::BRIEF) {
                 // Without a limit, the wait ends only with the lock.
@@ -216,7 +216,7 @@ impl<P: Policy> RawMutex<P> {
     /// Returns the guard for a lock that this thread has just taken.
     #[inline]
     fn guard(&self, caller: Caller) -> P::Guard {
-        caller.holds(self, Exclusive);
+        caller.record_hold(self, Exclusive);
         P::Guard::NEW
     }
 
@@ -260,8 +260,8 @@ impl<P: Policy> RawMutex<P> {
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn lock_slow(&self, limit: Limit<'_>) -> bool {
         let _wait = match limit.cancel {
-            Some(_) => Caller::here().waits_unless_cancelled(self),
-            None => Caller::here().waits(self, Exclusive, limit.deadline),
+            Some(_) => Caller::here().record_cancellable_wait(self),
+            None => Caller::here().record_wait(self, Exclusive, limit.deadline),
         };
         let began = self.counters.wait_begins();
         let taken = if P::FAIRNESS.is_strict() {

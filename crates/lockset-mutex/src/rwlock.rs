@@ -12,7 +12,7 @@ use lock_api::{
 use crate::backoff::{Spin, take_turns};
 use crate::policy::{Internal, NoCounters};
 use crate::sync::recording::Access::{self, Exclusive, Shared, Upgradable, Upgrade};
-use crate::sync::recording::{self, Blocked, Caller};
+use crate::sync::recording::{self, Blocked, Caller, record_change, record_release};
 use crate::sync::{Address, Word, has_passed};
 use crate::{Bounded, Fifo, Policy, RawMutex};
 
@@ -163,7 +163,7 @@ unsafe impl lock_api::RawRwLock for RawRwLock {
     // SAFETY: the caller holds the lock as a reader.
     #[inline]
     unsafe fn unlock_shared(&self, _guard: GuardNoSend) {
-        recording::releases(self, Shared);
+        record_release(self, Shared);
         self.leave_as_reader();
     }
 
@@ -186,7 +186,7 @@ unsafe impl lock_api::RawRwLock for RawRwLock {
     // SAFETY: the caller holds the lock as the writer.
     #[inline]
     unsafe fn unlock_exclusive(&self, _guard: GuardNoSend) {
-        recording::releases(self, Exclusive);
+        record_release(self, Exclusive);
         self.step_down(WRITER, 0);
     }
 
@@ -203,13 +203,13 @@ unsafe impl lock_api::RawRwLock for RawRwLock {
 unsafe impl RawRwLockFair for RawRwLock {
     // SAFETY: the caller holds the lock as a reader.
     unsafe fn unlock_shared_fair(&self, _guard: GuardNoSend) {
-        recording::releases(self, Shared);
+        record_release(self, Shared);
         self.leave_as_reader();
     }
 
     // SAFETY: the caller holds the lock as the writer.
     unsafe fn unlock_exclusive_fair(&self, _guard: GuardNoSend) {
-        recording::releases(self, Exclusive);
+        record_release(self, Exclusive);
         self.step_down(WRITER, 0);
     }
 }
@@ -218,7 +218,7 @@ unsafe impl RawRwLockFair for RawRwLock {
 unsafe impl RawRwLockDowngrade for RawRwLock {
     // SAFETY: the caller holds the lock as the writer.
     unsafe fn downgrade(&self, guard: GuardNoSend) -> GuardNoSend {
-        recording::changes(self, Exclusive, Shared);
+        record_change(self, Exclusive, Shared);
         self.step_down(WRITER, READER);
         guard
     }
@@ -284,7 +284,7 @@ unsafe impl RawRwLockUpgrade for RawRwLock {
 
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn unlock_upgradable(&self, _guard: GuardNoSend) {
-        recording::releases(self, Upgradable);
+        record_release(self, Upgradable);
         self.step_down(UPGRADABLE, 0);
     }
 
@@ -304,7 +304,7 @@ unsafe impl RawRwLockUpgrade for RawRwLock {
 unsafe impl RawRwLockUpgradeFair for RawRwLock {
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn unlock_upgradable_fair(&self, _guard: GuardNoSend) {
-        recording::releases(self, Upgradable);
+        record_release(self, Upgradable);
         self.step_down(UPGRADABLE, 0);
     }
 }
@@ -313,14 +313,14 @@ unsafe impl RawRwLockUpgradeFair for RawRwLock {
 unsafe impl RawRwLockUpgradeDowngrade for RawRwLock {
     // SAFETY: the caller holds the lock as the upgradable reader.
     unsafe fn downgrade_upgradable(&self, guard: GuardNoSend) -> GuardNoSend {
-        recording::changes(self, Upgradable, Shared);
+        record_change(self, Upgradable, Shared);
         self.step_down(UPGRADABLE, READER);
         guard
     }
 
     // SAFETY: the caller holds the lock as the writer.
     unsafe fn downgrade_to_upgradable(&self, guard: GuardNoSend) -> GuardNoSend {
-        recording::changes(self, Exclusive, Upgradable);
+        record_change(self, Exclusive, Upgradable);
         self.step_down(WRITER, UPGRADABLE);
         guard
     }
@@ -371,13 +371,13 @@ impl RawRwLock {
     #[inline]
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn guard(&self, access: Access) -> GuardNoSend {
-        Caller::here().holds(self, access);
+        Caller::here().record_hold(self, access);
         GuardNoSend::new()
     }
 
     #[inline]
     fn upgraded_guard(&self, guard: GuardNoSend) -> GuardNoSend {
-        recording::changes(self, Upgradable, Exclusive);
+        record_change(self, Upgradable, Exclusive);
         guard
     }
 
@@ -422,7 +422,7 @@ impl RawRwLock {
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn read_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
         self.require_room();
-        let _wait = Caller::here().waits(self, Shared, deadline);
+        let _wait = Caller::here().record_wait(self, Shared, deadline);
         take_turns(deadline);
         self.try_for_a_moment(READ).or_else(|| self.read_in_line(deadline))
     }
@@ -430,7 +430,7 @@ impl RawRwLock {
     #[cold]
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn write_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
-        let _wait = Caller::here().waits(self, Exclusive, deadline);
+        let _wait = Caller::here().record_wait(self, Exclusive, deadline);
         take_turns(deadline);
         if let Some(guard) = self.try_for_a_moment(WRITE) {
             return Some(guard);
@@ -455,7 +455,7 @@ impl RawRwLock {
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn upgradable_contended(&self, deadline: Option<Instant>) -> Option<GuardNoSend> {
         self.require_room();
-        let _wait = Caller::here().waits(self, Upgradable, deadline);
+        let _wait = Caller::here().record_wait(self, Upgradable, deadline);
         self.as_successor(deadline, || {
             // The thread enters as a plain reader, so it never keeps readers out. A writer may have
             // downgraded to an upgradable reader meanwhile.
@@ -560,7 +560,7 @@ impl RawRwLock {
     #[cold]
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn upgrade_contended(&self, deadline: Option<Instant>) -> Option<()> {
-        let _wait = Caller::here().waits(self, Upgrade, deadline);
+        let _wait = Caller::here().record_wait(self, Upgrade, deadline);
         self.wait(|state| (state & FOR_READER == 0).then_some(state | UPGRADING), deadline)?;
         recording::bar_readers();
         if self.wait(|state| (state & READERS == 0).then(|| upgraded(state)), deadline).is_none() {

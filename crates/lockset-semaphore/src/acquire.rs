@@ -83,7 +83,7 @@ impl<S: Handle> Acquire<S> {
         let semaphore = self.semaphore();
         let node = self.node();
         // SAFETY: the node is new.
-        unsafe { node.set_record(self.caller.waits(semaphore, node.wants, waker)) };
+        unsafe { node.set_record(self.caller.record_wait(semaphore, node.wants, waker)) };
         let mut queue = semaphore.queue.lock();
         // SAFETY: the node is new, and `Drop` removes it from the queue.
         let joined = unsafe { queue.join(semaphore.context(), node, &mut wake) };

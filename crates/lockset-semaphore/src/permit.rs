@@ -46,7 +46,7 @@ impl<S: Handle> Permit<S> {
         caller: Caller,
         waker: Option<&Waker>,
     ) -> Self {
-        let record = ManuallyDrop::new(caller.holds(semaphore.semaphore(), count, waker));
+        let record = ManuallyDrop::new(caller.record_hold(semaphore.semaphore(), count, waker));
         Self { semaphore, count, record }
     }
 

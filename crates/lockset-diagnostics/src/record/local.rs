@@ -35,7 +35,9 @@ pub fn release(key: Key) {
 
 /// Records an upgrade or a downgrade of this thread's guard.
 pub fn change(from: Key, to: Key) {
-    slot_of(from).inspect(|slot| slot.set_key(to));
+    if let Some(slot) = slot_of(from) {
+        slot.set_key(to);
+    }
 }
 
 /// Returns where this thread has taken a lock.

@@ -34,11 +34,15 @@ impl Record {
 
     /// Turns a wait into a hold, of which the waiter does not know yet.
     pub fn grant(&mut self) {
-        self.entry().inspect(|entry| entry.change_flags(WAITS, HOLDS | GRANTED));
+        if let Some(entry) = self.entry() {
+            entry.change_flags(WAITS, HOLDS | GRANTED);
+        }
     }
 
     pub fn set_mode(&mut self, mode: Mode) {
-        self.entry().inspect(|entry| entry.set_mode(mode));
+        if let Some(entry) = self.entry() {
+            entry.set_mode(mode);
+        }
     }
 
     /// Keeps `kept` permits, and returns a record for `others` from the same call.

@@ -19,17 +19,17 @@ impl Caller {
         Self
     }
 
-    pub(crate) fn holds<L>(self, _: &L, _: Access) {}
+    pub(crate) fn record_hold<L>(self, _: &L, _: Access) {}
 
-    pub(crate) fn waits<L>(self, _: &L, _: Access, _: Option<Instant>) -> Wait {
+    pub(crate) fn record_wait<L>(self, _: &L, _: Access, _: Option<Instant>) -> Wait {
         Wait
     }
 
-    pub(crate) fn waits_unless_cancelled<L>(self, _: &L) -> Wait {
+    pub(crate) fn record_cancellable_wait<L>(self, _: &L) -> Wait {
         Wait
     }
 
-    pub(crate) fn idles<L, T>(self, _: &L, sleep: impl FnOnce() -> T) -> T {
+    pub(crate) fn record_idle<L, T>(self, _: &L, sleep: impl FnOnce() -> T) -> T {
         sleep()
     }
 }
@@ -44,12 +44,12 @@ impl Blocked {
     }
 }
 
-pub(crate) fn releases<L>(_: &L, _: Access) {}
+pub(crate) fn record_release<L>(_: &L, _: Access) {}
 
-pub(crate) fn suspends<L>(_: &L) -> Caller {
+pub(crate) fn suspend_hold<L>(_: &L) -> Caller {
     Caller
 }
 
-pub(crate) fn changes<L>(_: &L, _: Access, _: Access) {}
+pub(crate) fn record_change<L>(_: &L, _: Access, _: Access) {}
 
 pub(crate) fn bar_readers() {}

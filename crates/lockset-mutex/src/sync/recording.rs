@@ -26,7 +26,7 @@ impl Caller {
 
     /// Records a hold. Call it after acquiring.
     #[inline]
-    pub(crate) fn holds<L: Recorded>(self, lock: &L, access: Access) {
+    pub(crate) fn record_hold<L: Recorded>(self, lock: &L, access: Access) {
         match L::GUARDS {
             Guards::Bound => record::hold(Key::new(lock, L::KIND, access), self.0),
             Guards::Sendable => record::hold_sendable(self.call(lock, access)),
@@ -36,24 +36,27 @@ impl Caller {
 
     /// Records a wait until the result is dropped.
     #[must_use]
-    pub(crate) fn waits<L: Recorded>(
+    pub(crate) fn record_wait<L: Recorded>(
         self,
         lock: &L,
         access: Access,
         deadline: Option<Instant>,
     ) -> Option<Wait> {
+        if L::GUARDS == Guards::Internal {
+            return None;
+        }
         let patience = deadline.map_or(Patience::Endless, |_| Patience::Limited);
-        (L::GUARDS != Guards::Internal).then(|| Wait::begin(self.call(lock, access), patience))?
+        Wait::begin(self.call(lock, access), patience)
     }
 
-    /// Like [`waits`](Self::waits), for a wait that another thread can end.
+    /// Like [`record_wait`](Self::record_wait), for a wait that another thread can end.
     #[must_use]
-    pub(crate) fn waits_unless_cancelled<L: Recorded>(self, mutex: &L) -> Option<Wait> {
+    pub(crate) fn record_cancellable_wait<L: Recorded>(self, mutex: &L) -> Option<Wait> {
         Wait::begin(self.call(mutex, Access::Exclusive), Patience::Limited)
     }
 
     /// Runs `sleep`, and records that the thread waits on a condition variable meanwhile.
-    pub(crate) fn idles<L: Recorded, T>(self, mutex: &L, sleep: impl FnOnce() -> T) -> T {
+    pub(crate) fn record_idle<L: Recorded, T>(self, mutex: &L, sleep: impl FnOnce() -> T) -> T {
         let _idle = Wait::idle(self.call(mutex, Access::Exclusive));
         sleep()
     }
@@ -66,7 +69,7 @@ impl Caller {
 
 /// Ends the record of a hold. Call it before releasing.
 #[inline]
-pub(crate) fn releases<L: Recorded>(lock: &L, access: Access) {
+pub(crate) fn record_release<L: Recorded>(lock: &L, access: Access) {
     match L::GUARDS {
         Guards::Bound => record::release(Key::new(lock, L::KIND, access)),
         Guards::Sendable => _ = record::release_sendable(ptr::from_ref(lock).addr()),
@@ -74,11 +77,15 @@ pub(crate) fn releases<L: Recorded>(lock: &L, access: Access) {
     }
 }
 
-/// Like [`releases`], for a mutex that will be locked again for the returned caller.
-pub(crate) fn suspends<L: Recorded>(mutex: &L) -> Caller {
+/// Like [`record_release`], for a mutex that will be locked again for the returned caller.
+pub(crate) fn suspend_hold<L: Recorded>(mutex: &L) -> Caller {
     let key = Key::new(mutex, L::KIND, Access::Exclusive);
     let site = match L::GUARDS {
-        Guards::Bound => record::site_of(key).inspect(|_| record::release(key)),
+        Guards::Bound => {
+            let site = record::site_of(key);
+            record::release(key);
+            site
+        }
         Guards::Sendable => record::release_sendable(ptr::from_ref(mutex).addr()),
         Guards::Internal => None,
     };
@@ -86,7 +93,7 @@ pub(crate) fn suspends<L: Recorded>(mutex: &L) -> Caller {
 }
 
 /// Changes the record of a hold. Call it after an upgrade, and before a downgrade.
-pub(crate) fn changes(lock: &RawRwLock, from: Access, to: Access) {
+pub(crate) fn record_change(lock: &RawRwLock, from: Access, to: Access) {
     record::change(Key::new(lock, Kind::RwLock, from), Key::new(lock, Kind::RwLock, to));
 }
 

@@ -29,11 +29,11 @@ impl Caller {
         self
     }
 
-    pub(crate) fn holds<S>(self, _: &S, _: usize, _: Option<&Waker>) -> Record {
+    pub(crate) fn record_hold<S>(self, _: &S, _: usize, _: Option<&Waker>) -> Record {
         Record {}
     }
 
-    pub(crate) fn waits<S>(self, _: &S, _: usize, _: Option<&Waker>) -> Record {
+    pub(crate) fn record_wait<S>(self, _: &S, _: usize, _: Option<&Waker>) -> Record {
         Record {}
     }
 }

@@ -39,7 +39,7 @@ impl Caller {
 
     /// Records `n` permits of this thread, or of the task that `waker` wakes.
     #[inline]
-    pub(crate) fn holds<P: Policy>(
+    pub(crate) fn record_hold<P: Policy>(
         self,
         semaphore: &SemaphoreWith<P>,
         n: usize,
@@ -51,8 +51,8 @@ impl Caller {
         Record::hold(self.call(semaphore), n, waker.map(task))
     }
 
-    /// Like [`holds`](Self::holds), for a wait.
-    pub(crate) fn waits<P: Policy>(
+    /// Like [`record_hold`](Self::record_hold), for a wait.
+    pub(crate) fn record_wait<P: Policy>(
         self,
         semaphore: &SemaphoreWith<P>,
         n: usize,
