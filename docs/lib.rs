@@ -117,6 +117,10 @@ mod testing {}
 mod coming_from {}
 
 #[cfg(doctest)]
+#[doc = include_str!("src/diagnostics.md")]
+mod diagnostics {}
+
+#[cfg(doctest)]
 #[doc = include_str!("src/lock-order.md")]
 mod lock_order {}
 

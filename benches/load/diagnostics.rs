@@ -1,8 +1,9 @@
-//! What the feature `diagnostics` costs: in the small programs, for a pair, and for a snapshot.
+//! What the feature `diagnostics` costs: in the small programs, for a pair, a stack and a snapshot.
 //!
 //! `diagnostics PLAIN DIR` is built with the feature, and compares itself with its build `PLAIN`,
 //! which lacks it. Each measurement is a process of its own, and the two builds take turns. The
-//! build with the feature writes a profile and watches for stalls meanwhile.
+//! build with the feature writes a profile and watches for stalls meanwhile. It takes a further turn
+//! with `LOCKSET_STACKS`.
 
 #[allow(dead_code, reason = "this program has no rivals")]
 mod programs {
@@ -24,7 +25,7 @@ use std::hint::black_box;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::{Command, Stdio};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
@@ -62,11 +63,38 @@ const PAIRS: &[(&str, Pair)] = &[
     ("`Keyed`", || time(Keyed::new(), |it| drop(it.lock(7)))),
 ];
 
+/// Waits that give up at once, so that their time is that of recording them.
+const WAITS: &[(&str, Pair)] = &[
+    ("a thread, for a `Mutex`", || {
+        let mutex = Mutex::new(());
+        let _held = mutex.lock();
+        time_of(WAIT_TIMES, || assert!(mutex.try_lock_for(Duration::ZERO).is_none()))
+    }),
+    ("a task of tokio, for an `AsyncMutex`", || {
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime can start");
+        let task = runtime.spawn(async {
+            let mutex = tasks::Mutex::new(());
+            let _held = mutex.try_lock();
+            time_of(WAIT_TIMES, || assert!(poll(mutex.lock()).is_pending()))
+        });
+        runtime.block_on(task).expect("the task does not panic")
+    }),
+];
+const WAIT_TIMES: u32 = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Build {
+    Plain,
+    Recording,
+    WithStacks,
+}
+
 fn main() -> Result<()> {
     let words: Vec<String> = env::args().skip(1).collect();
     let numbers: Vec<usize> = words.iter().skip(1).flat_map(|word| word.parse()).collect();
     let figure = match (words.first().map(String::as_str), &numbers[..]) {
         (Some("pair"), &[nth]) => PAIRS[nth].1(),
+        (Some("wait"), &[nth]) => WAITS[nth].1(),
         (Some("race"), &[subject, nth, threads, busy]) => {
             let (_, race) = subjects()[subject].1[nth];
             let run = |span| race(threads.try_into()?, busy.try_into()?, span);
@@ -95,6 +123,7 @@ fn compare(plain: PathBuf, out: &Path) -> Result<()> {
     for table in [
         builds.programs()?,
         builds.pairs()?,
+        builds.waits()?,
         #[cfg(feature = "diagnostics")]
         snapshots(),
     ] {
@@ -111,60 +140,104 @@ struct Builds {
 
 impl Builds {
     fn programs(&self) -> Result<Table> {
-        let mut table = Table::new(&["small programs", "speed, of that without", "worst program"]);
+        let head = ["small programs", "speed with the feature", "worst program", "with stacks"];
+        let mut table = Table::new(&head);
         for (subject, (name, programs)) in subjects().iter().enumerate() {
             for (machine, busy) in [("idle", 0), ("busy", thread::available_parallelism()?.get())] {
                 eprintln!("measuring {name}, {machine}");
-                let mut all = vec![Vec::new(); programs.len()];
+                // For each program, the ratio of each round.
+                let mut recording = vec![Vec::new(); programs.len()];
+                let mut with_stacks = recording.clone();
                 for round in 0..ROUNDS {
-                    for (nth, rounds) in all.iter_mut().enumerate() {
-                        let mut ratios = Vec::new();
-                        for threads in THREADS {
-                            let race = [subject, nth, threads, busy];
-                            let [without, with] = self.measure(round, "race", &race)?;
-                            ratios.push(with / without);
-                        }
-                        rounds.push(geometric_mean(&ratios));
+                    for nth in 0..programs.len() {
+                        let ratios = self.ratios(round, subject, nth, busy)?;
+                        recording[nth].push(ratios[0]);
+                        with_stacks[nth].push(ratios[1]);
                     }
                 }
-                let of_round = |round: usize| all.iter().map(|it| it[round]).collect::<Vec<_>>();
-                let mean = Ratio::of_rounds((0..ROUNDS).map(|it| geometric_mean(&of_round(it))));
-                let worst = all.into_iter().map(median).fold(f64::INFINITY, f64::min);
-                table.push([format!("{name}, {machine}"), mean.to_string(), format!("{worst:.2}")]);
+                let mean = |all: &[Vec<f64>]| {
+                    let of_round =
+                        |round: usize| all.iter().map(|it| it[round]).collect::<Vec<_>>();
+                    Ratio::of_rounds((0..ROUNDS).map(|it| geometric_mean(&of_round(it))))
+                        .to_string()
+                };
+                let worst = recording.iter().cloned().map(median).fold(f64::INFINITY, f64::min);
+                let worst = format!("{worst:.2}");
+                table.push([
+                    format!("{name}, {machine}"),
+                    mean(&recording),
+                    worst,
+                    mean(&with_stacks),
+                ]);
             }
         }
         Ok(table)
     }
 
+    /// Returns the speed of a program with the feature, and with stacks, over all numbers of threads.
+    fn ratios(&self, round: usize, subject: usize, nth: usize, busy: usize) -> Result<[f64; 2]> {
+        let rates =
+            THREADS.map(|threads| self.measure(round, "race", &[subject, nth, threads, busy]));
+        let rates = rates.into_iter().collect::<Result<Vec<_>>>()?;
+        Ok([Build::Recording, Build::WithStacks].map(|build| {
+            let ratios =
+                rates.iter().map(|rate| rate[build as usize] / rate[Build::Plain as usize]);
+            geometric_mean(&ratios.collect::<Vec<_>>())
+        }))
+    }
+
     fn pairs(&self) -> Result<Table> {
-        let mut table = Table::new(&["uncontended pair", "ns without", "ns with"]);
+        let mut table = Table::new(&["uncontended pair", "ns that the feature adds"]);
         for (nth, (name, _)) in PAIRS.iter().enumerate() {
-            let rounds = (0..ROUNDS).map(|round| self.measure(round, "pair", &[nth]));
-            let rounds = rounds.collect::<Result<Vec<_>>>()?;
-            let cell = |build: usize| digits(median(rounds.iter().map(|round| round[build])));
-            table.push([(*name).to_owned(), cell(0), cell(1)]);
+            let [recording, _] = self.added("pair", nth)?;
+            table.push([(*name).to_owned(), recording]);
         }
         Ok(table)
     }
 
-    /// Returns a figure without the feature, and with it. `round` decides which build is first.
-    fn measure(&self, round: usize, what: &str, numbers: &[usize]) -> Result<[f64; 2]> {
-        let programs = [self.plain.clone(), env::current_exe()?];
-        let mut figures = [0.0; 2];
-        for build in [round % 2, 1 - round % 2] {
-            let mut command = Command::new(&programs[build]);
+    fn waits(&self) -> Result<Table> {
+        let mut table = Table::new(&["one wait", "ns that the feature adds", "with stacks"]);
+        for (nth, (name, _)) in WAITS.iter().enumerate() {
+            let [recording, with_stacks] = self.added("wait", nth)?;
+            table.push([(*name).to_owned(), recording, with_stacks]);
+        }
+        Ok(table)
+    }
+
+    /// Returns the time that the feature adds, without stacks and with them.
+    fn added(&self, what: &str, nth: usize) -> Result<[String; 2]> {
+        let rounds = (0..ROUNDS).map(|round| self.measure(round, what, &[nth]));
+        let rounds = rounds.collect::<Result<Vec<_>>>()?;
+        Ok([Build::Recording, Build::WithStacks].map(|build| {
+            digits(median(rounds.iter().map(|it| it[build as usize] - it[Build::Plain as usize])))
+        }))
+    }
+
+    /// Returns a figure for each [`Build`]. `round` decides their order.
+    fn measure(&self, round: usize, what: &str, numbers: &[usize]) -> Result<[f64; 3]> {
+        let mut builds = [Build::Plain, Build::Recording, Build::WithStacks];
+        builds.rotate_left(round % 3);
+        if round % 2 == 1 {
+            builds.reverse();
+        }
+        let mut figures = [0.0; 3];
+        for build in builds {
+            let has_feature = build != Build::Plain;
+            let program = if has_feature { env::current_exe()? } else { self.plain.clone() };
+            let mut command = Command::new(program);
             command.arg(what).args(numbers.iter().map(usize::to_string)).stderr(Stdio::inherit());
             let output = command
                 .env("LOCKSET_PROFILE", &self.profile)
                 .env("LOCKSET_STALL", "5s")
+                .env("LOCKSET_STACKS", if build == Build::WithStacks { "1" } else { "0" })
                 .output()?;
             if !output.status.success() {
                 return Err(format!("{command:?} has failed: {}", output.status).into());
             }
-            if fs::remove_file(&self.profile).is_ok() != (build == 1) {
+            if fs::remove_file(&self.profile).is_ok() != has_feature {
                 return Err("this program needs the feature, and PLAIN must lack it".into());
             }
-            figures[build] = String::from_utf8(output.stdout)?.trim().parse()?;
+            figures[build as usize] = String::from_utf8(output.stdout)?.trim().parse()?;
         }
         Ok(figures)
     }
@@ -193,13 +266,20 @@ fn snapshots() -> Table {
 }
 
 fn time<L>(lock: L, pair: impl Fn(&L)) -> f64 {
-    const TIMES: u32 = 1_000_000;
+    time_of(1_000_000, || pair(black_box(&lock)))
+}
+
+/// Returns the nanoseconds that one of `times` steps takes.
+fn time_of(times: u32, step: impl Fn()) -> f64 {
     let start = Instant::now();
-    (0..TIMES).for_each(|_| pair(black_box(&lock)));
-    start.elapsed().as_secs_f64() * 1e9 / f64::from(TIMES)
+    (0..times).for_each(|_| step());
+    start.elapsed().as_secs_f64() * 1e9 / f64::from(times)
 }
 
 fn ready(future: impl Future) {
-    let polled = pin!(future).poll(&mut Context::from_waker(Waker::noop()));
-    assert!(polled.is_ready(), "the lock is free");
+    assert!(poll(future).is_ready(), "the lock is free");
+}
+
+fn poll<F: Future>(future: F) -> Poll<F::Output> {
+    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }

@@ -5,7 +5,8 @@
 //!
 //! | to | set | or call |
 //! |---|---|---|
-//! | hear of long waits and deadlocks | `LOCKSET_STALL=5s` | [`report_stalls`], [`on_stall`] |
+//! | hear of deadlocks, stuck locks and long waits | `LOCKSET_STALL=5s` | [`report_stalls`], [`on_report`], [`on_stall`] |
+//! | add the waiters' stacks to reports and snapshots | `LOCKSET_STACKS=1` | |
 //! | find the lines that cause the most waiting | `LOCKSET_PROFILE=PATH` | [`profile`] |
 //! | see who holds and who waits now | | [`snapshot`] |
 //!
@@ -16,8 +17,8 @@
 //! ```
 //!
 //! The variables are read once, before `main`. An empty value means off, and a set-user-ID or
-//! set-group-ID program ignores them. Stall reports and each profile have a thread of their own,
-//! which receives no signals. Without them, no thread starts.
+//! set-group-ID program ignores them. `%p` in `PATH` is the process id. Reports and each profile have
+//! a thread of their own, which receives no signals. Without them, no thread starts.
 //!
 //! # Limits
 //!
@@ -27,13 +28,26 @@
 //! - A guard keeps the line that first took it, through upgrades, downgrades and waits on a
 //!   `Condvar`. If a thread has several read guards of one `RwLock`, their lines may be mixed up.
 //! - A thread records 64 guards of mutexes and `RwLock`s at a time, and the process a few thousand
-//!   with the policy `Sendable`. Reports count the others. The ladders record nothing.
+//!   with the policy `Sendable`. Once other guards, or leaked ones, fill 12 MB of records, a line that
+//!   has more than 200 kB of them records no further holds. Reports count what is missing. The
+//!   ladders record nothing.
+//! - A semaphore is stuck only if it grants no permit. So a request for many permits that keeps
+//!   timing out is not reported while smaller ones succeed.
 //! - A lock is known by its address. So if a lock with a leaked guard is moved or dropped, the guard
 //!   seems to hold the next lock at that address, and may even seem to be part of a deadlock.
-//! - A forked child keeps recording, but has to start its own reports. A program that the process
-//!   starts inherits the variables, and writes to the same profile if it has the feature.
+//! - A forked child keeps recording, but has to start its own reports, and has no stacks. A program
+//!   that the process starts inherits the variables. Without `%p`, it writes to the same profile.
+//! - Two copies of this crate in a process, as in two plug-ins, overwrite each other's profile.
+//! - A plug-in stays loaded once it has started reports or a profile. Otherwise, each reload costs a
+//!   key for thread-locals, of which glibc has 1,024.
+//! - `process::exit` loses the last second of a guard's profile. On Windows it does so for any
+//!   profile, as does each exit if this crate is in a DLL.
 //! - Recording uses the system's allocator, so a global allocator can use a lock, but a replacement
 //!   for `malloc` cannot. Reports use the global allocator, so none comes if its lock is stuck.
+//! - Capturing a stack allocates. So the program has to be able to allocate wherever it waits for a
+//!   lock, except for the allocator's own locks, which the captures notice and leave without stacks.
+//! - A wait has no stack if it begins while a report looks up symbols, or if it is a task's and
+//!   8,192 stacks are stored.
 //! - A thread's first lock asks std for the thread's name. If that is in a destructor of C code,
 //!   after all of Rust's, std panics. The panic is caught, unless panics abort.
 //! - The locks keep their sizes. A permit or a guard of tasks grows by one word, and their futures
@@ -42,8 +56,9 @@
 //! # How it works
 //!
 //! Each thread writes its holds and waits into pages of its own, with plain stores. A snapshot
-//! copies all pages, and stops no thread. A stall is an old wait in a snapshot, a deadlock is a
-//! cycle in one, and a profile is the sum of many snapshots.
+//! copies all pages, and stops no thread. A deadlock is a cycle in a snapshot, and a profile is the
+//! sum of many. A snapshot also marks each hold, and the next acquisition overwrites the mark. So a
+//! wanted lock whose holder stays marked is stuck.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -52,16 +67,20 @@ mod deadlock;
 mod profiler;
 #[doc(hidden)]
 pub mod record;
+mod report;
 mod snapshot;
+mod stacks;
 mod stall;
 #[cfg(any(unix, windows))]
 mod startup;
 mod system;
 mod text;
+mod watcher;
 
 pub use profiler::{Profiler, profile};
+pub use report::{Finding, Report, on_report, report_stalls};
 pub use snapshot::{
     Activity, Deadlock, Holder, Kind, LockId, LockState, Mode, Request, Snapshot, Thread, Waiter,
     snapshot,
 };
-pub use stall::{Stall, on_stall, report_stalls};
+pub use stall::{Stall, on_stall};

@@ -53,8 +53,8 @@ pub struct Profiler {
 impl Drop for Profiler {
     fn drop(&mut self) {
         let Some(thread) = self.thread.take() else { return };
-        if self.process != process::id() {
-            // This is a forked child. The thread and the files belong to the parent.
+        // In a forked child, the thread and the files belong to the parent.
+        if self.process != process::id() || system::module::was_killed(&thread) {
             return mem::forget(thread);
         }
         // Relaxed: the flag carries no data, and `unpark` makes the thread see it.

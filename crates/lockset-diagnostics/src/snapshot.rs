@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use crate::deadlock;
 use crate::record::entry::{self, BOUND, GRANTED, HOLDS, IDLE, WAITS};
-use crate::record::pages::{self, Seen};
+use crate::record::pages::{self, Scope, Seen};
+use crate::stacks::{self, Stack};
 
 /// Returns who holds which lock, and who waits.
 ///
@@ -24,17 +25,25 @@ use crate::record::pages::{self, Seen};
 /// ```
 #[must_use]
 pub fn snapshot() -> Snapshot {
+    take(Scope::All)
+}
+
+pub(crate) fn take(scope: Scope) -> Snapshot {
     // A wait that is copied later has lasted at least until now.
     let now = entry::now();
-    let all = pages::copy_all();
+    let all = pages::copy(scope);
     let holds = |seen: &&Seen| seen.contents.has(HOLDS);
     let holders: BTreeSet<_> = all.iter().filter(holds).map(Actor::of).collect();
     let waits = all.iter().filter(|seen| !holds(seen) && holders.contains(&Actor::of(seen)));
     let context = Context { now, waits: waits.map(|seen| (Actor::of(seen), seen)).collect() };
     let cycles = deadlock::cycles(&all).into_iter();
+    let idle = all.iter().filter(|seen| seen.contents.has(IDLE));
+    let mut idle: Vec<_> = idle.map(|seen| seen.waiter(now)).collect();
+    idle.sort_unstable_by_key(|waiter| waiter.since);
     Snapshot {
         locks: context.locks(&all),
         deadlocks: cycles.map(|cycle| Deadlock { locks: context.locks(cycle) }).collect(),
+        idle,
         unrecorded: pages::unrecorded(),
     }
 }
@@ -47,6 +56,9 @@ pub struct Snapshot {
     pub locks: Vec<LockState>,
     /// The cycles among these holders and waiters. No thread is in two of them.
     pub deadlocks: Vec<Deadlock>,
+    /// The threads that wait on a `Condvar`, from the one that has waited longest. Each request is
+    /// the call that took the mutex. These threads are not among the waiters of [`locks`](Self::locks).
+    pub idle: Vec<Waiter>,
     /// How many holds and waits have found no room in the records since the program began.
     pub unrecorded: u64,
 }
@@ -75,6 +87,12 @@ pub struct LockState {
     pub waiters: Vec<Waiter>,
 }
 
+impl LockState {
+    pub(crate) fn unused(id: LockId) -> Self {
+        Self { id, holders: Vec::new(), waiters: Vec::new() }
+    }
+}
+
 /// Tells a lock from all others that are in use at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
@@ -95,6 +113,12 @@ pub struct Holder {
     pub activity: Activity,
     /// Whether the guard may have moved to another thread or task since.
     pub may_have_moved: bool,
+    /// When a snapshot first saw this hold.
+    pub(crate) since: u64,
+    /// With [`Activity::Waits`]: for how long that wait has lasted.
+    pub(crate) waited: Duration,
+    /// With [`Activity::NotResumed`]: the stack of the wait that was granted.
+    pub(crate) stack: Option<Arc<Stack>>,
 }
 
 /// A thread or a task that waits for a lock.
@@ -105,8 +129,11 @@ pub struct Waiter {
     pub request: Request,
     /// For how long it has waited.
     pub waited: Duration,
+    /// Whether the wait has ended without the lock. Only a [`Report`](crate::Report) has such waiters.
+    pub has_given_up: bool,
     /// When the wait began. This tells it from an earlier wait of the same caller.
     pub(crate) since: u64,
+    pub(crate) stack: Option<Arc<Stack>>,
 }
 
 /// A call that asks for a lock.
@@ -216,6 +243,21 @@ impl Seen {
         LockId { kind: self.contents.call.kind, address: self.contents.call.lock }
     }
 
+    /// Returns the waiter of this wait, as it is at the time `now`.
+    pub(crate) fn waiter(&self, now: u64) -> Waiter {
+        Waiter {
+            request: self.request(),
+            waited: self.waited(now),
+            has_given_up: false,
+            since: self.contents.since,
+            stack: stacks::find(self.contents.stack),
+        }
+    }
+
+    fn waited(&self, now: u64) -> Duration {
+        Duration::from_nanos(now.saturating_sub(self.contents.since))
+    }
+
     fn request(&self) -> Request {
         let call = self.contents.call;
         Request {
@@ -253,17 +295,11 @@ impl<'a> Context<'a> {
         let mut locks = BTreeMap::new();
         for seen in entries.into_iter().filter(|seen| !seen.contents.has(IDLE)) {
             let id = seen.lock();
-            let empty = LockState { id, holders: Vec::new(), waiters: Vec::new() };
-            let lock = locks.entry(id).or_insert(empty);
-            let request = seen.request();
+            let lock = locks.entry(id).or_insert(LockState::unused(id));
             if seen.contents.has(WAITS) {
-                let since = seen.contents.since;
-                let waited = Duration::from_nanos(self.now.saturating_sub(since));
-                lock.waiters.push(Waiter { request, waited, since });
+                lock.waiters.push(seen.waiter(self.now));
             } else {
-                let activity = self.activity(seen);
-                let may_have_moved = !seen.contents.has(BOUND);
-                lock.holders.push(Holder { request, activity, may_have_moved });
+                lock.holders.push(self.holder(seen));
             }
         }
         let mut locks: Vec<_> = locks.into_values().collect();
@@ -272,6 +308,19 @@ impl<'a> Context<'a> {
         }
         locks.sort_by_key(|lock| Reverse(lock.waiters.first().map(|waiter| waiter.waited)));
         locks
+    }
+
+    fn holder(&self, seen: &Seen) -> Holder {
+        let wait = self.waits.get(&Actor::of(seen));
+        let is_granted = seen.contents.has(GRANTED);
+        Holder {
+            request: seen.request(),
+            activity: self.activity(seen),
+            may_have_moved: !seen.contents.has(BOUND),
+            since: seen.held_since,
+            waited: wait.map(|wait| wait.waited(self.now)).unwrap_or_default(),
+            stack: if is_granted { stacks::find(seen.contents.stack) } else { None },
+        }
     }
 
     fn activity(&self, holder: &Seen) -> Activity {

@@ -1,32 +1,21 @@
 //! Reports each wait that lasts too long, once.
 
-use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use core::time::Duration;
-use std::collections::HashMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::{BTreeSet, HashMap};
 
-use crate::{LockId, LockState, Request, Snapshot, Waiter, snapshot, system};
-
-/// Reports on stderr each wait for a lock that lasts for `limit`, as `LOCKSET_STALL` does.
-///
-/// ```
-/// lockset::diagnostics::report_stalls(std::time::Duration::from_secs(5));
-/// ```
-///
-/// [`on_stall`] has the details.
-pub fn report_stalls(limit: Duration) {
-    on_stall(limit, |stall| system::say(stall));
-}
+use crate::record::pages::Scope;
+use crate::{LockId, LockState, Request, Snapshot, Waiter, snapshot, watcher};
 
 /// Calls `handler` for the waits that last for `limit`, until the program ends.
 ///
 /// Each wait is reported once, and once more if it later becomes part of a deadlock. A report is
 /// late by up to a quarter of `limit`, kept between 5 ms and 1 s. A thread that waits on a `Condvar`
-/// is not reported.
+/// is not reported, nor is a waiter that gives up early. [`on_report`](crate::on_report) finds stuck
+/// locks even then, and has one report for each cause.
 ///
-/// The call replaces an earlier one, and `LOCKSET_STALL`. The handler runs on a thread of its own,
-/// and must not need a lock that may be stuck. If it panics, later stalls are still reported. If
-/// that thread cannot start, a message on stderr says so.
+/// The call replaces an earlier one, `on_report`, and `LOCKSET_STALL`. The handler runs on a thread
+/// of its own, and must not need a lock that may be stuck. If it panics, later stalls are still
+/// reported. If that thread cannot start, a message on stderr says so.
 ///
 /// ```
 /// use std::time::Duration;
@@ -38,25 +27,13 @@ pub fn report_stalls(limit: Duration) {
 ///     }
 /// });
 /// ```
-pub fn on_stall(limit: Duration, mut handler: impl FnMut(&Stall) + Send + 'static) {
-    static CALLS: AtomicU64 = AtomicU64::new(0);
-    // Relaxed, both: the count only tells an earlier thread to end.
-    let call = CALLS.fetch_add(1, Relaxed) + 1;
-    let is_latest = move || CALLS.load(Relaxed) == call;
-    let period = (limit / 4).clamp(Duration::from_millis(5), Duration::from_secs(1));
-    let started = system::spawn("lockset-stall", move || {
-        let mut watch = Watch { limit, reported: HashMap::new() };
-        while is_latest() {
-            for stall in watch.new_stalls(snapshot()) {
-                // The panic hook has shown the panic.
-                let _ = catch_unwind(AssertUnwindSafe(|| handler(&stall)));
-            }
-            system::pause(period);
-        }
-    });
-    if let Err(error) = started {
-        system::say(format_args!("stalls are not reported: {error}"));
-    }
+pub fn on_stall(limit: Duration, handler: impl FnMut(&Stall) + Send + 'static) {
+    let mut watch = Watch { limit, reported: HashMap::new() };
+    let check = move || {
+        let stalls = watch.new_stalls(snapshot::take(Scope::Wanted(BTreeSet::new())));
+        (stalls, watcher::period(limit))
+    };
+    watcher::start(check, handler);
 }
 
 /// Waits that have lasted too long. Its `Display` is a report for people.
@@ -90,7 +67,7 @@ enum Reported {
 
 impl Watch {
     fn new_stalls(&mut self, snapshot: Snapshot) -> Vec<Stall> {
-        let Snapshot { locks, deadlocks, unrecorded } = snapshot;
+        let Snapshot { locks, deadlocks, unrecorded, .. } = snapshot;
         let limit = self.limit;
         let lasting = waits(&locks).filter_map(|(id, _)| self.reported.remove_entry(&id));
         self.reported = lasting.collect();

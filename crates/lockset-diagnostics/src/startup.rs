@@ -4,11 +4,11 @@
 //! neither reading a variable nor starting a thread is safe.
 
 use core::time::Duration;
-use std::env;
 use std::ffi::{OsStr, OsString};
 use std::sync::Mutex;
+use std::{env, process};
 
-use crate::{Profiler, profile, record, report_stalls, system};
+use crate::{Profiler, profile, record, report_stalls, stacks, system};
 
 // SAFETY: the loader calls each function in this section once. `start` needs no arguments, and no
 // part of std that `main` sets up.
@@ -27,6 +27,13 @@ extern "C" fn start() {
     unsafe {
         libc::pthread_atfork(None, None, Some(after_fork));
     }
+    match variable("LOCKSET_STACKS") {
+        Some(value) if value == "1" => stacks::turn_on(),
+        Some(value) if value != "0" => {
+            system::say(format_args!("LOCKSET_STACKS={value:?} is ignored: write 1 or 0"));
+        }
+        _ => {}
+    }
     if let Some(value) = variable("LOCKSET_STALL") {
         match parse_limit(&value) {
             Ok(limit) => report_stalls(limit),
@@ -38,7 +45,7 @@ extern "C" fn start() {
     if let Some(path) = variable("LOCKSET_PROFILE")
         && let Ok(mut profiler) = PROFILER.lock()
     {
-        *profiler = Some(profile(path));
+        *profiler = Some(profile(with_process_id(&path)));
         // SAFETY: the call only stores the function.
         unsafe { libc::atexit(finish) };
     }
@@ -55,6 +62,7 @@ extern "C" fn finish() {
 /// The process has just been forked.
 #[cfg(unix)]
 unsafe extern "C" fn after_fork() {
+    stacks::turn_off();
     // SAFETY: a forked child has only the calling thread.
     unsafe { record::pages::after_fork(record::own_number()) };
 }
@@ -73,6 +81,19 @@ fn is_privileged() -> bool {
     return unsafe { libc::getuid() != libc::geteuid() || libc::getgid() != libc::getegid() };
     #[cfg(windows)]
     return false;
+}
+
+/// Replaces each `%p` with the id of this process.
+fn with_process_id(path: &OsStr) -> OsString {
+    let mut bytes = Vec::new();
+    for byte in path.as_encoded_bytes() {
+        bytes.push(*byte);
+        if bytes.ends_with(b"%p") {
+            bytes.splice(bytes.len() - 2.., process::id().to_string().bytes());
+        }
+    }
+    // SAFETY: these are the bytes of an `OsStr`, in which ASCII has replaced other ASCII.
+    unsafe { OsString::from_encoded_bytes_unchecked(bytes) }
 }
 
 fn parse_limit(value: &OsStr) -> Result<Duration, &'static str> {

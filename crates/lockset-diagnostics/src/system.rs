@@ -1,5 +1,7 @@
 //! Threads and messages that do not disturb the program.
 
+pub(crate) mod module;
+
 use core::fmt::Display;
 use core::time::Duration;
 use std::io::{self, Write};
@@ -8,6 +10,7 @@ use std::thread::{self, JoinHandle};
 /// Starts a thread that receives no signals. A program that blocks a signal in `main`, to wait for
 /// it there, would otherwise be killed through this thread.
 pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    module::keep_loaded();
     imp::without_signals(|| thread::Builder::new().name(name.into()).spawn(run))
         .map_err(|error| io::Error::new(error.kind(), format!("no thread can start: {error}")))
 }

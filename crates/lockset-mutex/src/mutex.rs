@@ -198,7 +198,7 @@ impl<P: Policy> RawMutex<P> {
     pub(crate) fn lock_after_wake_up(&self, caller: Caller) -> P::Guard {
         backoff::forget_overtaking();
         if !self.take_unless_reserved() {
-            let _wait = caller.record_wait(self, Exclusive, None);
+            let _wait = caller.record_wait_to_resume(self);
             let began = self.counters.wait_begins();
             if !self.spin(Spin::BRIEF) {
                 // Without a limit, the wait ends only with the lock.

@@ -188,6 +188,8 @@ impl<S: Handle> Acquire<S> {
                 semaphore.give_back(self.node.wants);
             }
         });
+        // SAFETY: the node has left the queue.
+        unsafe { self.node.record_give_up() };
     }
 }
 

@@ -526,6 +526,17 @@ impl Node {
         unsafe { self.with_entry(|entry| entry.record = record) };
     }
 
+    /// Records that the wait ends without permits.
+    ///
+    /// # Safety
+    ///
+    /// As [`set_record`](Self::set_record).
+    #[inline]
+    pub(crate) unsafe fn record_give_up(&self) {
+        // SAFETY: the caller's promise.
+        unsafe { self.with_entry(|entry| entry.record.give_up()) };
+    }
+
     /// Sets the fate. If the new fate says that the node has left the queue, the owner may free the
     /// node at once, even while this function runs. So this function creates no reference to the
     /// whole node, and the caller must not use such a node afterwards.

@@ -139,6 +139,9 @@ fn check_types(workspace: &[&str]) -> Result<Tally> {
 }
 
 fn run_under_wine(workspace: &[&str]) -> Result<Tally> {
+    // A test loads this library, and cannot build it under Wine.
+    let plugin = ["--package=lockset-diagnostics", "--example=plugin", "--crate-type=cdylib"];
+    run(cargo("rustc", WINDOWS)?.args(plugin))?;
     // Many tests mostly wait.
     let (mut tally, output) = test(cargo_test(workspace, "--tests")?, "tests", 4)?;
     if tally.failed == 0 {

@@ -9,12 +9,13 @@
 //! higher version, and discards its copy. The writer reads its own stores with Relaxed.
 
 use core::panic::Location;
-use core::ptr;
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use core::sync::atomic::{AtomicPtr, AtomicU64, AtomicUsize};
+use core::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use super::mark::MarkedSite;
+use crate::stacks::{NO_STACK, StackId};
 use crate::{Kind, Mode};
 
 /// A place in the source code.
@@ -56,12 +57,13 @@ const MODE_SHIFT: u32 = 16;
 const KIND_SHIFT: u32 = 24;
 const VERSION: u64 = 1 << 32;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Entry {
     state: AtomicU64,
     lock: AtomicUsize,
-    site: AtomicPtr<Location<'static>>,
+    pub(super) site: MarkedSite,
     since: AtomicU64,
+    stack: AtomicU64,
     permits: AtomicUsize,
     task: AtomicUsize,
 }
@@ -71,8 +73,10 @@ pub(crate) struct Entry {
 pub(crate) struct Contents {
     state: u64,
     pub(crate) call: Call,
-    /// With `WAITS`: the value of [`now`] when the wait began.
+    /// With `WAITS` or `IDLE`: the value of [`now`] when the wait began.
     pub(crate) since: u64,
+    /// With `WAITS`, `IDLE` or `GRANTED`: the waiter's stack.
+    pub(crate) stack: StackId,
     pub(crate) permits: usize,
     pub(crate) task: Option<usize>,
 }
@@ -80,7 +84,8 @@ pub(crate) struct Contents {
 impl Contents {
     /// Returns the contents for a guard that cannot leave its thread.
     pub(super) fn bound(call: Call) -> Self {
-        Self { state: (HOLDS | BOUND).into(), call, since: 0, permits: 1, task: None }
+        let state = (HOLDS | BOUND).into();
+        Self { state, call, since: 0, stack: NO_STACK, permits: 1, task: None }
     }
 
     pub(crate) fn has(&self, flags: Flags) -> bool {
@@ -95,7 +100,7 @@ impl Entry {
     pub(super) fn fill(&self, call: Call, flags: Flags) {
         let label = (call.kind as u64) << KIND_SHIFT | (call.mode as u64) << MODE_SHIFT;
         self.lock.store(call.lock, Release);
-        self.site.store(ptr::from_ref(call.site).cast_mut(), Release);
+        self.site.set(call.site);
         self.state.store(self.state.load(Relaxed) | label | u64::from(flags), Release);
     }
 
@@ -106,6 +111,10 @@ impl Entry {
 
     pub(super) fn start_clock(&self) {
         self.since.store(now(), Release);
+    }
+
+    pub(super) fn set_stack(&self, stack: StackId) {
+        self.stack.store(stack, Release);
     }
 
     #[inline]
@@ -140,9 +149,13 @@ impl Entry {
     }
 
     #[inline]
-    pub(super) fn site(&self) -> Option<Site> {
-        // SAFETY: the pointer is null, or comes from a static reference.
-        unsafe { self.site.load(Acquire).as_ref() }
+    pub(super) fn has(&self, flags: Flags) -> bool {
+        self.state.load(Acquire) as Flags & flags == flags
+    }
+
+    /// Returns the stack of the latest wait, even if the entry is free.
+    pub(super) fn stack(&self) -> StackId {
+        self.stack.load(Acquire)
     }
 
     /// Copies the entry. Returns `None` if it is free, or keeps changing.
@@ -161,12 +174,13 @@ impl Entry {
             lock: self.lock.load(Acquire),
             kind: Kind::ALL[usize::from((state >> KIND_SHIFT) as u8)],
             mode: Mode::ALL[usize::from((state >> MODE_SHIFT) as u8)],
-            site: self.site()?,
+            site: self.site.get()?,
         };
         Some(Contents {
             state,
             call,
             since: self.since.load(Acquire),
+            stack: self.stack(),
             permits: self.permits.load(Acquire),
             task: (state as Flags & TASK != 0).then(|| self.task.load(Acquire)),
         })

@@ -12,6 +12,8 @@ use std::{panic, thread};
 use super::entry::{BARS_READERS, BLOCKED, Call, ENDLESS, Entry, Flags, IDLE, Site, WAITS};
 use super::pages::{self, ENTRIES, Owner, Page};
 use super::slot::{Key, Slot};
+use super::{ended, quota};
+use crate::stacks::{self, allocator};
 
 /// Records that this thread holds a lock, by a guard that cannot leave the thread.
 #[inline]
@@ -42,7 +44,18 @@ pub fn change(from: Key, to: Key) {
 
 /// Returns where this thread has taken a lock.
 pub fn site_of(key: Key) -> Option<Site> {
-    slot_of(key)?.site()
+    slot_of(key)?.site.get()
+}
+
+/// Captures the stack for this thread's next [`Wait`]s, if `LOCKSET_STACKS` is set.
+#[inline]
+pub fn capture_stack(call: Call) {
+    if stacks::is_on() {
+        let stack = stacks::capture(call, None);
+        if let Some(page) = own_page().or_else(add_own_page).filter(|page| page.wait.is_free()) {
+            page.wait.set_stack(stack);
+        }
+    }
 }
 
 /// Whether anything but a grant can end a wait.
@@ -69,7 +82,9 @@ impl Wait {
 
     /// Records a wait on a condition variable.
     pub fn idle(call: Call) -> Option<Self> {
-        free_wait()?.fill(call, IDLE);
+        let entry = free_wait()?;
+        entry.start_clock();
+        entry.fill(call, IDLE);
         Some(Self(PhantomData))
     }
 }
@@ -78,6 +93,9 @@ impl Drop for Wait {
     #[inline]
     fn drop(&mut self) {
         if let Some(page) = own_page() {
+            if !page.wait.has(ENDLESS) && page.wait.has(WAITS) {
+                keep_ended(&page.wait);
+            }
             page.wait.free();
         }
         retire_if_ending();
@@ -117,6 +135,38 @@ pub(super) fn fill_movable(fill: impl FnOnce(&Entry)) -> Option<NonNull<Entry>> 
     Some(NonNull::from(entry))
 }
 
+/// Leaves a copy of a wait that is about to end for the watcher.
+#[cold]
+pub(super) fn keep_ended(wait: &Entry) {
+    if let Some(contents) = wait.read() {
+        ended::keep(contents, owner());
+    }
+}
+
+/// Runs `work`, which takes no recorded lock itself. Meanwhile, all holds take the slow path, where
+/// [`allocator::notice`] sees them.
+pub(crate) fn allocating<T>(work: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_ALLOCATING.set(self.0);
+            choose_first_slots();
+        }
+    }
+    let _restore = Restore(IS_ALLOCATING.replace(true));
+    choose_first_slots();
+    work()
+}
+
+pub(crate) fn is_allocating() -> bool {
+    IS_ALLOCATING.get()
+}
+
+/// Returns the holds of this thread whose guards cannot leave it.
+pub(crate) fn own_holds() -> impl Iterator<Item = Call> {
+    own_page().into_iter().flat_map(|page| &page.slots).filter_map(Slot::read)
+}
+
 #[cfg(unix)]
 pub(crate) fn own_number() -> Option<u64> {
     OWNER.get().map(|owner| owner.number)
@@ -129,7 +179,7 @@ thread_local! {
     /// The page for the thread's wait, and for the guards that cannot leave the thread.
     static OWN: Cell<Option<NonNull<Page>>> = const { Cell::new(None) };
     /// The first slots of `OWN`, which serve most guards. Without a page, and while the thread is
-    /// ending, `NO_SLOTS` sends all calls to the slow path.
+    /// ending or [`allocating`], `NO_SLOTS` sends all calls to the slow path.
     static FIRST: Cell<*const [Slot; 2]> = const { Cell::new(&NO_SLOTS) };
     /// The page for all other records. A new one replaces it when it is full.
     static MOVABLES: Cell<Option<NonNull<Page>>> = const { Cell::new(None) };
@@ -137,6 +187,7 @@ thread_local! {
     static CURSOR: Cell<usize> = const { Cell::new(0) };
     static OWNER: Cell<Option<Owner>> = const { Cell::new(None) };
     static IS_ENDING: Cell<bool> = const { Cell::new(false) };
+    static IS_ALLOCATING: Cell<bool> = const { Cell::new(false) };
     static END: End = const { End };
 }
 
@@ -149,6 +200,12 @@ impl Drop for End {
         IS_ENDING.set(true);
         FIRST.set(&NO_SLOTS);
         if let Some(page) = own_page() {
+            for slot in page.slots.iter().filter(|slot| slot.key() != Key::FREE) {
+                if slot.site.get().is_some_and(quota::is_over) {
+                    slot.set_key(Key::FREE);
+                    pages::count_unrecorded();
+                }
+            }
             page.mark_ended();
         }
         retire_unused_pages();
@@ -179,11 +236,13 @@ fn add_own_page<'a>() -> Option<&'a Page> {
     // This may run a panic hook, which may lock.
     let owner = owner();
     OWN.set(OWN.get().or_else(|| Page::add(owner)));
-    let page = own_page()?;
-    if !IS_ENDING.get() {
-        FIRST.set(page.slots.first_chunk()?);
-    }
-    Some(page)
+    choose_first_slots();
+    own_page()
+}
+
+fn choose_first_slots() {
+    let page = own_page().filter(|_| !IS_ENDING.get() && !IS_ALLOCATING.get());
+    FIRST.set(page.and_then(|page| page.slots.first_chunk()).unwrap_or(&NO_SLOTS));
 }
 
 fn owner() -> Owner {
@@ -196,7 +255,7 @@ fn owner() -> Owner {
     OWNER.set(Some(Owner::new(number, "")));
     // With MinGW, std destroys all thread-locals, in the reverse order of their first use. `END`
     // needs these, so they have to be used before it.
-    let _ = (OWN.get(), FIRST.get(), MOVABLES.get(), IS_ENDING.get());
+    let _ = (OWN.get(), FIRST.get(), MOVABLES.get(), IS_ENDING.get(), IS_ALLOCATING.get());
     // This panics once std has cleaned up after the thread. No further destructor would run then.
     let thread = panic::catch_unwind(thread::current).ok();
     IS_ENDING.set(thread.is_none() || END.try_with(|_| ()).is_err());
@@ -211,11 +270,13 @@ fn slot_of<'a>(key: Key) -> Option<&'a Slot> {
 
 #[cold]
 fn hold_slow(key: Key, mut site: Site) {
-    for slot in own_page().or_else(add_own_page).into_iter().flat_map(|page| &page.slots) {
+    allocator::notice(key.call(site));
+    let slots = own_page().or_else(add_own_page).map_or(&[][..], |page| &page.slots);
+    for slot in slots {
         let found = slot.key();
         if found == key && key.is_shared() {
             // The latest read is usually dropped first, and a release frees the first slot.
-            let earlier = slot.site().unwrap_or(site);
+            let earlier = slot.site.get().unwrap_or(site);
             slot.fill(key, site);
             site = earlier;
         } else if found == key || found == Key::FREE {
@@ -224,6 +285,19 @@ fn hold_slow(key: Key, mut site: Site) {
         }
     }
     pages::count_unrecorded();
+    if let Some(slot) = repeated_slot(slots, site) {
+        slot.fill(key, site);
+    }
+}
+
+/// Returns a slot that a hold at `site` may take over, because another slot has the same line. So a
+/// line that leaks its guards does not keep the other lines from being recorded.
+fn repeated_slot(slots: &[Slot], site: Site) -> Option<&Slot> {
+    let line = |slot: &Slot| slot.site.get().map(NonNull::from);
+    let is_repeated = |(index, slot): &(usize, &Slot)| {
+        line(slot) != Some(site.into()) && slots[..*index].iter().any(|it| line(it) == line(slot))
+    };
+    slots.iter().enumerate().find(is_repeated).map(|(_, slot)| slot)
 }
 
 #[cold]

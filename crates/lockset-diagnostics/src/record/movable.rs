@@ -2,10 +2,12 @@
 
 use core::cell::Cell;
 use core::ptr::NonNull;
+use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use super::entry::{Call, Entry, Flags, GRANTED, HOLDS, TASK, WAITS};
-use super::{local, pages};
-use crate::Mode;
+use super::{local, pages, progress, quota};
+use crate::stacks::{self, NO_STACK, allocator};
+use crate::{Kind, Mode};
 
 /// Records a hold or a wait until it is dropped, on any thread. The default records nothing.
 #[derive(Debug, Default)]
@@ -21,12 +23,21 @@ impl Record {
     /// Records that this thread, or its `task`, holds `permits`.
     #[inline]
     pub fn hold(call: Call, permits: usize, task: Option<usize>) -> Self {
+        if call.kind == Kind::Semaphore {
+            progress::record_change(call.lock);
+        }
+        // Relaxed: the flag carries no data.
+        if IS_EACH_HOLD_CHECKED.load(Relaxed) && !check_hold(call) {
+            return Self::default();
+        }
         Self(local::fill_movable(|entry| fill(entry, call, permits, task, HOLDS)))
     }
 
     /// Records that this thread, or its `task`, waits for `permits`.
     pub fn wait(call: Call, permits: usize, task: Option<usize>) -> Self {
+        let stack = if stacks::is_on() { stacks::capture(call, task) } else { NO_STACK };
         Self(local::fill_movable(|entry| {
+            entry.set_stack(stack);
             entry.start_clock();
             fill(entry, call, permits, task, WAITS);
         }))
@@ -35,7 +46,15 @@ impl Record {
     /// Turns a wait into a hold, of which the waiter does not know yet.
     pub fn grant(&mut self) {
         if let Some(entry) = self.entry() {
+            entry.site.unmark();
             entry.change_flags(WAITS, HOLDS | GRANTED);
+        }
+    }
+
+    /// Records that the waiter gives up.
+    pub fn give_up(&mut self) {
+        if let Some(entry) = self.entry().filter(|entry| entry.has(WAITS)) {
+            local::keep_ended(entry);
         }
     }
 
@@ -88,6 +107,25 @@ impl Drop for Record {
             pages::pay_for_sweep(32);
         }
     }
+}
+
+/// Makes all later holds call [`check_hold`]. Most programs never need that.
+pub(crate) fn check_each_hold() {
+    // Relaxed: the flag carries no data.
+    IS_EACH_HOLD_CHECKED.store(true, Relaxed);
+}
+
+static IS_EACH_HOLD_CHECKED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether the hold may have a record.
+#[cold]
+fn check_hold(call: Call) -> bool {
+    allocator::notice(call);
+    let has_room = !quota::is_over(call.site) && pages::count_lines_if_due();
+    if !has_room {
+        pages::count_unrecorded();
+    }
+    has_room
 }
 
 #[inline]

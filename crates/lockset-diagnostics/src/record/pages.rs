@@ -10,27 +10,31 @@
 //!
 //! Adding a page, retiring it and giving up [`List`] are Release, and their readers are Acquire. So
 //! a reader sees a whole page, and a page is freed after its last use. The counters and `life` are
-//! Relaxed, since they guard no data. So is `next`, which the head or `List` orders.
+//! Relaxed, since they guard no data. So are `next` and `marked_at`, which the head or `List` orders.
 
 use core::alloc::{GlobalAlloc, Layout};
+use core::iter;
 use core::ptr::{self, NonNull};
 use core::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 use core::sync::atomic::{AtomicBool, AtomicPtr, AtomicU8, AtomicU64, AtomicUsize};
 use core::time::Duration;
-use core::{array, iter};
 use std::alloc::System;
+use std::collections::BTreeSet;
 
-use super::entry::{Contents, Entry, HOLDS};
+use super::entry::{Contents, Entry, GRANTED, HOLDS, IDLE, Site, WAITS, now};
+use super::mark::MarkedSite;
 use super::slot::{Key, Slot};
+use super::{ended, quota};
+use crate::stacks::StackId;
 use crate::{Thread, system};
 
 /// How many guards a thread can record at a time, of those that cannot move. It is enough to lock all
 /// shards of a usual table.
 const SLOTS: usize = 64;
-/// With this many, a page has about 4 KiB.
+/// With this many, a page has about 6 KiB.
 pub(super) const ENTRIES: usize = 64;
 
-/// Aligned so that two threads' pages share no cache line.
+/// Aligned so that two threads' pages share no cache line. Zeros are a valid, empty page.
 #[repr(C, align(128))]
 pub(super) struct Page {
     pub(super) slots: [Slot; SLOTS],
@@ -41,6 +45,8 @@ pub(super) struct Page {
     life: AtomicU8,
     is_retired: AtomicBool,
     next: AtomicPtr<Page>,
+    /// For each slot and each entry, when a snapshot has marked its hold.
+    marked_at: [AtomicU64; SLOTS + ENTRIES],
 }
 
 // The values of `life`.
@@ -58,19 +64,12 @@ impl Page {
     /// Adds a page to the list. Returns `None` if there is no memory.
     pub(super) fn add(owner: Owner) -> Option<NonNull<Self>> {
         // SAFETY: a page is not empty.
-        let page = NonNull::new(unsafe { System.alloc(Layout::new::<Self>()) })?.cast::<Self>();
-        let empty = Self {
-            slots: array::from_fn(|_| Slot::default()),
-            entries: array::from_fn(|_| Entry::default()),
-            wait: Entry::default(),
-            owner,
-            life: AtomicU8::new(RUNNING),
-            is_retired: AtomicBool::new(false),
-            next: AtomicPtr::default(),
-        };
-        // SAFETY: the memory has a page's layout, and no other thread knows it yet.
+        let memory = unsafe { System.alloc_zeroed(Layout::new::<Self>()) };
+        let page = NonNull::new(memory)?.cast::<Self>();
+        // A page that was built as a value would overflow a small stack.
+        // SAFETY: zeros are an empty page of a running thread, and no other thread knows it yet.
         let next = unsafe {
-            page.write(empty);
+            (*page.as_ptr()).owner = owner;
             &page.as_ref().next
         };
         PAGES.fetch_add(1, Relaxed);
@@ -89,16 +88,44 @@ impl Page {
     pub(super) unsafe fn retire(page: NonNull<Self>) {
         // SAFETY: the page is not retired yet (invariant 2).
         unsafe { &page.as_ref().is_retired }.store(true, Release);
+        quota::count_left_page();
         // Retired pages then make up at most a quarter of the list before the next sweep.
         pay_for_sweep(4);
     }
 
     pub(super) fn mark_ended(&self) {
         self.life.store(ENDED, Relaxed);
+        if !self.is_empty() {
+            quota::count_left_page();
+            count_lines_if_due();
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.entries.iter().all(Entry::is_free) && self.slots.iter().all(|it| it.key() == Key::FREE)
+    }
+
+    /// Returns whether the owner has ended, or has replaced the page.
+    fn is_left(&self) -> bool {
+        self.is_retired.load(Acquire) || self.life.load(Relaxed) != RUNNING
+    }
+
+    /// Returns the site of the first hold.
+    fn first_hold(&self) -> Option<Site> {
+        self.records().find(|(contents, ..)| contents.has(HOLDS)).map(|(it, ..)| it.call.site)
+    }
+
+    /// Returns a copy of each slot and entry in use, with its mark and the time of that mark.
+    fn records(&self) -> impl Iterator<Item = (Contents, &MarkedSite, &AtomicU64)> {
+        let slots = self.slots.iter().map(|it| Some((Contents::bound(it.read()?), &it.site)));
+        let entries = self.entries.iter().map(|it| Some((it.read()?, &it.site)));
+        let records = slots.chain(entries).zip(&self.marked_at);
+        records.filter_map(|(record, at)| record.map(|(contents, site)| (contents, site, at)))
+    }
+
+    /// Returns whether the owner belongs to this process.
+    fn is_here(&self) -> bool {
+        self.life.load(Relaxed) != IN_PARENT
     }
 }
 
@@ -134,27 +161,58 @@ pub(crate) struct Seen {
     pub(crate) has_ended: bool,
     /// Whether this is a page's `wait`, and stayed unchanged while all holds were copied.
     pub(crate) is_steady: bool,
+    /// With `HOLDS`: the value of [`now`] when a snapshot first saw this hold.
+    pub(crate) held_since: u64,
 }
 
-/// Copies all entries that are in use.
-pub(crate) fn copy_all() -> Vec<Seen> {
+impl Seen {
+    pub(super) fn new(contents: Contents, owner: Owner) -> Self {
+        Self::of_thread(contents, owner.to_thread())
+    }
+
+    fn of_thread(contents: Contents, thread: Thread) -> Self {
+        Self { contents, thread, has_ended: false, is_steady: false, held_since: 0 }
+    }
+}
+
+/// Which locks a snapshot copies.
+pub(crate) enum Scope {
+    All,
+    /// The locks that have a waiter, and those with these addresses.
+    Wanted(BTreeSet<usize>),
+}
+
+/// Copies the entries in use that belong to `scope`, and marks all holds.
+pub(crate) fn copy(mut scope: Scope) -> Vec<Seen> {
     let mut list = List::take();
     list.sweep();
-    let is_here = |page: &Page| page.life.load(Relaxed) != IN_PARENT;
     let seen = |page: &Page, thread, contents| {
         let has_ended = page.life.load(Relaxed) != RUNNING;
-        Seen { contents, thread, has_ended, is_steady: false }
+        Seen { has_ended, ..Seen::of_thread(contents, thread) }
     };
-    let waiting = list.pages().filter(|page| is_here(page));
-    let waits: Vec<_> = waiting.filter_map(|page| Some((page, page.wait.read()?))).collect();
+    let waiting = || list.pages().filter(|page| page.is_here());
+    let waits: Vec<_> = waiting().filter_map(|page| Some((page, page.wait.read()?))).collect();
+    if let Scope::Wanted(locks) = &mut scope {
+        let movable = waiting().flat_map(|page| &page.entries).filter(|entry| entry.has(WAITS));
+        let bound = waits.iter().map(|(_, wait)| *wait).filter(|wait| !wait.has(IDLE));
+        locks.extend(movable.filter_map(Entry::read).chain(bound).map(|wait| wait.call.lock));
+    }
     let mut all = Vec::new();
     for page in list.pages() {
         let mut thread = None;
-        let bound = page.slots.iter().filter_map(Slot::read).map(Contents::bound);
-        let used = bound.chain(page.entries.iter().filter_map(Entry::read));
-        for contents in used.filter(|contents| contents.has(HOLDS) || is_here(page)) {
-            let thread = thread.get_or_insert_with(|| page.owner.to_thread());
-            all.push(seen(page, thread.clone(), contents));
+        for (contents, site, marked_at) in page.records() {
+            if contents.has(HOLDS) && !site.mark() {
+                marked_at.store(now(), Relaxed);
+            }
+            let is_in_scope = match &scope {
+                Scope::All => true,
+                Scope::Wanted(locks) => locks.contains(&contents.call.lock),
+            };
+            if is_in_scope && (contents.has(HOLDS) || page.is_here()) {
+                let thread = thread.get_or_insert_with(|| page.owner.to_thread());
+                let held_since = marked_at.load(Relaxed);
+                all.push(Seen { held_since, ..seen(page, thread.clone(), contents) });
+            }
         }
     }
     for (page, contents) in waits {
@@ -172,6 +230,25 @@ pub(crate) fn unrecorded() -> u64 {
 #[cold]
 pub(super) fn count_unrecorded() {
     UNRECORDED.fetch_add(1, Relaxed);
+}
+
+/// Sweeps the list if [`quota`] needs a new count. Returns `false` if that count is still missing.
+pub(super) fn count_lines_if_due() -> bool {
+    if !quota::needs_count() {
+        return true;
+    }
+    let Some(mut list) = List::try_take() else { return false };
+    list.sweep();
+    true
+}
+
+/// Returns the stacks that records name, or `None` if another call walks the list.
+pub(crate) fn stacks_in_use() -> Option<BTreeSet<StackId>> {
+    let list = List::try_take()?;
+    let entries = list.pages().flat_map(|page| &page.entries);
+    let waits = entries.filter(|entry| entry.has(WAITS) || entry.has(GRANTED));
+    let stacks = waits.chain(list.pages().map(|page| &page.wait)).map(Entry::stack);
+    Some(stacks.chain(ended::contents().map(|wait| wait.stack)).collect())
 }
 
 /// Pays for looking at this many pages, and sweeps the list once all its pages are paid for. So
@@ -225,8 +302,14 @@ impl List {
         iter::successors(follow(&HEAD), move |page| follow(&page.next))
     }
 
-    /// Frees the pages that are retired and empty.
+    /// Frees the pages that are retired and empty, and counts the left pages that remain.
     fn sweep(&mut self) {
+        self.free_unused();
+        let left = || self.pages().filter(|page| page.is_left());
+        quota::count(left().count(), left().filter_map(Page::first_hold));
+    }
+
+    fn free_unused(&mut self) {
         let mut link = &HEAD;
         loop {
             let pointer = link.load(Acquire);
@@ -253,12 +336,13 @@ impl Drop for List {
 #[cfg(test)]
 mod tests {
     use std::panic::Location;
-    use std::thread;
+    use std::{mem, thread};
 
     use super::*;
     use crate::record::{self, Call, Record};
     use crate::{Kind, Mode};
 
+    #[track_caller]
     fn call(lock: usize) -> Call {
         Call { lock, kind: Kind::Mutex, mode: Mode::Exclusive, site: Location::caller() }
     }
@@ -295,9 +379,29 @@ mod tests {
 
         let burst = move || (0..many).map(|_| Record::hold(call(8), 1, None)).collect::<Vec<_>>();
         let guards = thread::spawn(burst).join().unwrap();
-        assert_eq!(copy_all().len(), many);
+        assert_eq!(copy(Scope::All).len(), many);
         drop(guards);
         assert_few();
         assert_eq!(unrecorded(), 0);
+
+        if cfg!(miri) {
+            return;
+        }
+        // Leaks: in a row, one for each page, and one for each thread.
+        let assert_bounded = || assert!(PAGES.load(Relaxed) < 2_400, "{PAGES:?} pages");
+        (0..3 * many).for_each(|_| mem::forget(Record::hold(call(8), 1, None)));
+        assert_bounded();
+        for _ in 0..1_000 {
+            mem::forget(Record::hold(call(8), 1, None));
+            drop([(); ENTRIES].map(|()| Record::wait(call(8), 1, None)));
+        }
+        assert_bounded();
+        let leak = || {
+            mem::forget(Record::hold(call(8), 1, None));
+            record::hold(Key::new(&8_usize, Kind::Mutex, Mode::Exclusive), Location::caller());
+        };
+        (0..1_000).for_each(|_| thread::spawn(leak).join().unwrap());
+        assert_bounded();
+        assert!(Record::hold(call(8), 1, None).entry().is_some(), "a new line has room");
     }
 }

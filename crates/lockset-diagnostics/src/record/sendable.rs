@@ -11,7 +11,7 @@ use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use core::sync::atomic::{AtomicPtr, AtomicUsize};
 
 use super::entry::{Call, Entry, Site};
-use super::{Record, pages};
+use super::{Record, pages, row_of};
 
 /// Records that a mutex is held, by a guard that any thread may drop.
 pub fn hold_sendable(call: Call) {
@@ -19,8 +19,10 @@ pub fn hold_sendable(call: Call) {
     release_sendable(call.lock);
     let claim = |row: &&Row| row.lock.compare_exchange(0, call.lock, Acquire, Relaxed).is_ok();
     let Some(row) = bucket(call.lock).iter().find(claim) else { return pages::count_unrecorded() };
-    let record = ManuallyDrop::new(Record::hold(call, 1, None));
-    row.entry.store(record.0.map_or(ptr::null_mut(), NonNull::as_ptr), Relaxed);
+    match ManuallyDrop::new(Record::hold(call, 1, None)).0 {
+        Some(entry) => row.entry.store(entry.as_ptr(), Relaxed),
+        None => row.lock.store(0, Release),
+    }
 }
 
 /// Undoes [`hold_sendable`], and returns where the mutex was taken.
@@ -28,7 +30,7 @@ pub fn release_sendable(lock: usize) -> Option<Site> {
     let row = bucket(lock).iter().find(|row| row.lock.load(Relaxed) == lock)?;
     let record = Record(NonNull::new(row.entry.swap(ptr::null_mut(), Relaxed)));
     row.lock.store(0, Release);
-    record.entry()?.site()
+    record.entry()?.site.get()
 }
 
 struct Row {
@@ -45,7 +47,5 @@ fn bucket(lock: usize) -> &'static [Row; ROWS] {
         Row { lock: AtomicUsize::new(0), entry: AtomicPtr::new(ptr::null_mut()) }
     }
     static TABLE: [[Row; ROWS]; BUCKETS] = [const { [const { free() }; ROWS] }; BUCKETS];
-    // Fibonacci hashing spreads the mutexes of an array evenly.
-    let hash = (lock as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    &TABLE[(hash >> (u64::BITS - BUCKETS.ilog2())) as usize]
+    row_of(&TABLE, lock)
 }

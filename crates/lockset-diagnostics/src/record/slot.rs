@@ -7,12 +7,12 @@
 //! thread loads the key, the site and the key again, with Acquire. It gets the site of another lock
 //! only if the slot goes to that lock and back between these loads. A waiting owner changes nothing.
 
-use core::panic::Location;
 use core::ptr;
+use core::sync::atomic::AtomicUsize;
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use core::sync::atomic::{AtomicPtr, AtomicUsize};
 
 use super::entry::{Call, Site};
+use super::mark::MarkedSite;
 use crate::{Kind, Mode};
 
 /// The address of a mutex or an `RwLock`. Its two lowest bits say how the lock is held.
@@ -44,18 +44,24 @@ impl Key {
     pub(super) fn is_shared(self) -> bool {
         WAYS[self.0 % WAYS.len()].1 == Mode::Shared
     }
+
+    pub(super) fn call(self, site: Site) -> Call {
+        let way = self.0 % WAYS.len();
+        let (kind, mode) = WAYS[way];
+        Call { lock: self.0 - way, kind, mode, site }
+    }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Slot {
     key: AtomicUsize,
-    site: AtomicPtr<Location<'static>>,
+    pub(super) site: MarkedSite,
 }
 
 impl Slot {
     /// Returns a slot that is not free, and has the key of no lock.
     pub(super) const fn unusable() -> Self {
-        Self { key: AtomicUsize::new(1), site: AtomicPtr::new(ptr::null_mut()) }
+        Self { key: AtomicUsize::new(1), site: MarkedSite::none() }
     }
 
     #[inline]
@@ -70,21 +76,14 @@ impl Slot {
 
     #[inline]
     pub(super) fn fill(&self, key: Key, site: Site) {
-        self.site.store(ptr::from_ref(site).cast_mut(), Release);
+        self.site.set(site);
         self.set_key(key);
-    }
-
-    pub(super) fn site(&self) -> Option<Site> {
-        // SAFETY: the pointer is null, or comes from a static reference.
-        unsafe { self.site.load(Acquire).as_ref() }
     }
 
     /// Copies the slot, on any thread. Returns `None` if it is free, or changes meanwhile.
     pub(super) fn read(&self) -> Option<Call> {
         let key = Some(self.key.load(Acquire)).filter(|key| *key != Key::FREE.0)?;
-        let site = self.site()?;
-        let way = key % WAYS.len();
-        let (kind, mode) = WAYS[way];
-        (self.key.load(Acquire) == key).then_some(Call { lock: key - way, kind, mode, site })
+        let site = self.site.get()?;
+        (self.key.load(Acquire) == key).then(|| Key(key).call(site))
     }
 }

@@ -1,15 +1,18 @@
 //! Recording works wherever a lock does: in an allocator, in destructors, deeply nested, after a fork.
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::backtrace::Backtrace;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 use std::{mem, thread};
 
 use lockset::diagnostics::snapshot;
 use lockset::mutex::{Bounded, MutexWith, Sendable};
-use lockset::{Mutex, MutexGuard, Semaphore};
+use lockset::{Condvar, Mutex, MutexGuard, Semaphore};
 
 use crate::child::{alone, running, stderr_of};
+use crate::stacks::{assert_calls, reports, with_stacks};
 use crate::{state_of, until, until_waiters};
 
 /// Takes [`HEAP`] for each call, once a test has set the flag.
@@ -58,6 +61,52 @@ fn the_global_allocator_locks() {
     let folder = tempfile::tempdir().unwrap();
     command.env("LOCKSET_STALL", "1m").env("LOCKSET_PROFILE", folder.path().join("locks"));
     assert_eq!(stderr_of(&mut command), "");
+}
+
+#[test]
+fn stacks_work_while_the_global_allocator_locks() {
+    static OTHER: Mutex<()> = Mutex::new(());
+    fn hang_at_last() {
+        let _twice = (OTHER.lock(), OTHER.lock());
+    }
+    with_stacks(|| {
+        // Relaxed: the flag carries no data.
+        ALLOCATOR.0.store(true, Relaxed);
+        let wait = || drop((OTHER.try_lock(), OTHER.try_lock_for(Duration::ZERO)));
+        // The allocator did not lock at the start, so this capture is the first to notice it.
+        wait();
+        let work = move || {
+            for _ in 0..100 {
+                // This allocates under std's lock for stacks.
+                drop(Backtrace::force_capture());
+                wait();
+                // The program takes the allocator's lock, and waits.
+                let _heap = HEAP.lock();
+                wait();
+            }
+        };
+        [work; 4].map(thread::spawn).into_iter().for_each(|thread| thread.join().unwrap());
+        thread::spawn(hang_at_last);
+        assert_calls(&reports()().to_string(), "hang_at_last");
+    });
+}
+
+#[test]
+fn a_stack_of_16_kib_suffices() {
+    let mut command = running(|| {
+        let work = || {
+            let mutex = Mutex::new(());
+            let pool = Semaphore::new(1);
+            let mut held = (mutex.lock(), pool.acquire(1));
+            assert!(mutex.try_lock_for(Duration::from_millis(1)).is_none());
+            assert!(pool.acquire_until(1, Duration::from_millis(1).into()).unwrap().is_none());
+            Condvar::new().wait_for(&mut held.0, Duration::from_millis(1));
+        };
+        thread::Builder::new().stack_size(16 << 10).spawn(work).unwrap().join().unwrap();
+    });
+    for stacks in ["0", "1"] {
+        assert_eq!(stderr_of(command.env("LOCKSET_STACKS", stacks)), "");
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub(crate) fn running(program: impl FnOnce()) -> Command {
     }
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--exact", &test_name(), "--nocapture", "--include-ignored"]).env(IS_CHILD, "1");
-    command.env_remove("LOCKSET_STALL").env_remove("LOCKSET_PROFILE");
+    command.env_remove("LOCKSET_STALL").env_remove("LOCKSET_PROFILE").env_remove("LOCKSET_STACKS");
     command
 }
 

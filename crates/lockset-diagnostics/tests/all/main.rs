@@ -4,8 +4,11 @@ mod anywhere;
 mod child;
 mod hangs;
 mod lines;
+mod plugins;
 mod profiles;
+mod reports;
 mod settings;
+mod stacks;
 mod torn;
 
 use std::ptr;
@@ -40,6 +43,15 @@ fn until<T>(mut found: impl FnMut() -> Option<T>) -> T {
         assert!(Instant::now() < end, "it never happened");
         nap(1);
     }
+}
+
+/// Repeats `step` on a new thread, until the process ends.
+fn forever(step: impl Fn() + Send + 'static) {
+    thread::spawn(move || {
+        loop {
+            step();
+        }
+    });
 }
 
 #[allow(clippy::disallowed_methods, reason = "stands for slow work, or spaces out a poll")]

@@ -24,6 +24,25 @@ fn a_bad_limit_gives_one_message() {
 }
 
 #[test]
+fn a_bad_value_for_stacks_gives_one_message() {
+    let mut command = running(|| drop(Mutex::new(()).lock()));
+    let said = stderr_of(command.env("LOCKSET_STACKS", "yes\n"));
+    assert_eq!(said, "lockset: LOCKSET_STACKS=\"yes\\n\" is ignored: write 1 or 0\n");
+    for good in ["", "0", "1"] {
+        assert_eq!(stderr_of(command.env("LOCKSET_STACKS", good)), "");
+    }
+}
+
+#[test]
+fn each_process_can_have_a_profile_of_its_own() {
+    let mut command = running(|| eprint!("{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let id = stderr_of(command.current_dir(&folder).env("LOCKSET_PROFILE", "é%%p-%p%"));
+    assert!(folder.path().join(format!("é%{id}-{id}%")).exists());
+    assert!(folder.path().join(format!("é%{id}-{id}%.folded")).exists());
+}
+
+#[test]
 fn an_unwritable_path_gives_one_message() {
     let mut command = running(|| drop(Mutex::new(()).lock()));
     let folder = tempfile::tempdir().unwrap();

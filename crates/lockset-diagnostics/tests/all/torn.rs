@@ -1,10 +1,10 @@
-//! Snapshots of correct programs have no deadlock, although the threads run on meanwhile.
+//! Snapshots of correct programs have no deadlock and no stuck lock, although the threads run on meanwhile.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset::diagnostics::snapshot;
+use lockset::diagnostics::{Finding, on_report, snapshot};
 use lockset::{Condvar, Mutex, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard, Semaphore};
 
 use crate::child::alone;
@@ -29,6 +29,10 @@ fn watch(span: Duration) {
             step(random.u8(..));
         }
     };
+    // No holder is preempted for this long. A report on stderr fails the test.
+    on_report(Duration::from_secs(1), |report| {
+        assert_eq!(report.finding, Finding::Busy, "{report}")
+    });
     let workers: Vec<_> = (0..8).map(|seed| thread::spawn(move || work(seed))).collect();
     let end = Instant::now() + span;
     let mut waiters = 0;

@@ -29,6 +29,10 @@ impl Caller {
         Wait
     }
 
+    pub(crate) fn record_wait_to_resume<L>(self, _: &L) -> Wait {
+        Wait
+    }
+
     pub(crate) fn record_idle<L, T>(self, _: &L, sleep: impl FnOnce() -> T) -> T {
         sleep()
     }

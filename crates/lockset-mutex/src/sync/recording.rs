@@ -46,19 +46,31 @@ impl Caller {
             return None;
         }
         let patience = deadline.map_or(Patience::Endless, |_| Patience::Limited);
-        Wait::begin(self.call(lock, access), patience)
+        self.begin_wait(lock, access, patience)
     }
 
     /// Like [`record_wait`](Self::record_wait), for a wait that another thread can end.
     #[must_use]
     pub(crate) fn record_cancellable_wait<L: Recorded>(self, mutex: &L) -> Option<Wait> {
-        Wait::begin(self.call(mutex, Access::Exclusive), Patience::Limited)
+        self.begin_wait(mutex, Access::Exclusive, Patience::Limited)
+    }
+
+    /// Like [`record_wait`](Self::record_wait), after [`suspend_hold`] has captured the stack.
+    #[must_use]
+    pub(crate) fn record_wait_to_resume<L: Recorded>(self, mutex: &L) -> Option<Wait> {
+        Wait::begin(self.call(mutex, Access::Exclusive), Patience::Endless)
     }
 
     /// Runs `sleep`, and records that the thread waits on a condition variable meanwhile.
     pub(crate) fn record_idle<L: Recorded, T>(self, mutex: &L, sleep: impl FnOnce() -> T) -> T {
         let _idle = Wait::idle(self.call(mutex, Access::Exclusive));
         sleep()
+    }
+
+    fn begin_wait<L: Recorded>(self, lock: &L, mode: Access, patience: Patience) -> Option<Wait> {
+        let call = self.call(lock, mode);
+        record::capture_stack(call);
+        Wait::begin(call, patience)
     }
 
     #[inline]
@@ -89,7 +101,10 @@ pub(crate) fn suspend_hold<L: Recorded>(mutex: &L) -> Caller {
         Guards::Sendable => record::release_sendable(ptr::from_ref(mutex).addr()),
         Guards::Internal => None,
     };
-    Caller(site.unwrap_or(Location::caller()))
+    let caller = Caller(site.unwrap_or(Location::caller()));
+    // The mutex is still held, so no later waiter overtakes this thread meanwhile.
+    record::capture_stack(caller.call(mutex, Access::Exclusive));
+    caller
 }
 
 /// Changes the record of a hold. Call it after an upgrade, and before a downgrade.

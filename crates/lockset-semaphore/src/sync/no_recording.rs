@@ -44,6 +44,8 @@ pub(crate) struct Record {}
 impl Record {
     pub(crate) fn grant(&mut self) {}
 
+    pub(crate) fn give_up(&mut self) {}
+
     #[inline]
     pub(crate) fn set_mode(&mut self, _: Mode) {}
 

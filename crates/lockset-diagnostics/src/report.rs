@@ -1,0 +1,129 @@
+//! Reports each cause of long waits, with the waits behind it.
+//!
+//! A check has three steps. `wanted.rs` tells which locks are stuck, and which have a long wait.
+//! `causes.rs` follows these locks to their causes. `repeats.rs` keeps the causes that are news.
+
+mod causes;
+mod repeats;
+mod wanted;
+
+use core::time::Duration;
+use std::time::Instant;
+
+use self::causes::Causes;
+use self::repeats::Repeats;
+use self::wanted::History;
+pub(crate) use self::wanted::obstacles;
+use crate::{LockState, Waiter, stacks, system, watcher};
+
+/// Reports hangs and long waits on stderr, as `LOCKSET_STALL` does.
+///
+/// ```
+/// lockset::diagnostics::report_stalls(std::time::Duration::from_secs(5));
+/// ```
+///
+/// [`on_report`] has the details.
+pub fn report_stalls(limit: Duration) {
+    on_report(limit, |report| system::say(report));
+}
+
+/// Calls `handler` for each cause that keeps threads or tasks waiting for `limit`, until the program
+/// ends. The handler gets the reports that `LOCKSET_STALL` prints.
+///
+/// A report comes when a deadlock or a stuck lock has lasted for `limit`, and when a lock with so
+/// long a wait changes hands. It is late by up to a quarter of `limit`, kept between 5 ms and 1 s.
+/// If a check takes long, the pause grows to twenty times that time, and to 2 s at most.
+///
+/// A cause at a new line is reported at once. Reports for the same lines repeat after a minute, and
+/// then after twice as long each time, up to about an hour. Another hang at those lines is reported
+/// sooner: once it has lasted twice as long as the previous one had to, or for a minute.
+///
+/// The call replaces an earlier one, [`on_stall`](crate::on_stall), and `LOCKSET_STALL`. The handler
+/// runs on a thread of its own, and must not need a lock that may be stuck. If it panics, later
+/// reports still come. If that thread cannot start, a message on stderr says so.
+///
+/// ```
+/// use lockset::diagnostics::{Finding, on_report};
+/// use std::time::Duration;
+///
+/// on_report(Duration::from_secs(5), |report| {
+///     eprintln!("{report}");
+///     if report.finding == Finding::Deadlock {
+///         std::process::abort();
+///     }
+/// });
+/// ```
+pub fn on_report(limit: Duration, handler: impl FnMut(&Report) + Send + 'static) {
+    let mut history = History::new(limit);
+    let mut causes = Causes::new(limit);
+    let mut repeats = Repeats::new(limit);
+    let check = move || {
+        let began = Instant::now();
+        let view = history.look();
+        let mut reports = repeats.keep_news(causes.find(&view), view.now);
+        if stacks::is_on() {
+            reports.extend(repeats.keep_new_idlers(&view));
+        }
+        let pause = (began.elapsed() * PAUSE_PER_COST).min(LONGEST_PAUSE);
+        (reports, pause.max(watcher::period(limit)))
+    };
+    watcher::start(check, handler);
+}
+
+/// A cause of long waits. Its `Display` is a report for people.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// What is wrong with the cause.
+    pub finding: Finding,
+    /// The lock at which the waits end, or the locks of a cycle. It is empty for [`Finding::Idle`].
+    pub cause: Vec<LockState>,
+    /// The locks of further causes, whose holders have the same lines.
+    pub alike: Vec<LockState>,
+    /// The locks whose holders wait for these causes, and further waiters for a deadlock's locks.
+    pub behind: Vec<LockState>,
+    /// For [`Finding::Idle`], the threads that wait, as in [`Snapshot::idle`](crate::Snapshot::idle).
+    pub idle: Vec<Waiter>,
+    /// The limit that was reached.
+    pub limit: Duration,
+    /// As [`Snapshot::unrecorded`](crate::Snapshot::unrecorded).
+    pub unrecorded: u64,
+}
+
+/// What a [`Report`] says about its cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Finding {
+    /// The waits form a [`Deadlock`](crate::Deadlock).
+    Deadlock,
+    /// The same holders have kept waiters out for the limit. Each single wait may be shorter, because
+    /// the waiters give up. For a semaphore, no permit was granted or returned meanwhile.
+    #[non_exhaustive]
+    Stuck {
+        /// The holders have not changed for at least this long.
+        unchanged: Duration,
+    },
+    /// A wait has lasted for the limit, but the lock changes hands, or has no holder on record.
+    Busy,
+    /// Threads have waited on a `Condvar` for the limit, as idle workers do. Only `LOCKSET_STACKS`
+    /// turns these reports on, and each line has one.
+    Idle,
+}
+
+impl Report {
+    fn new(finding: Finding, limit: Duration, unrecorded: u64) -> Self {
+        Self {
+            finding,
+            cause: Vec::new(),
+            alike: Vec::new(),
+            behind: Vec::new(),
+            idle: Vec::new(),
+            limit,
+            unrecorded,
+        }
+    }
+}
+
+/// So checks take about 5 % of one processor at most, up to [`LONGEST_PAUSE`].
+const PAUSE_PER_COST: u32 = 20;
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
