@@ -2,8 +2,8 @@
 //!
 //! `diagnostics PLAIN DIR` is built with the feature, and compares itself with its build `PLAIN`,
 //! which lacks it. Each measurement is a process of its own, and the two builds take turns. The
-//! build with the feature writes a profile and watches for stalls meanwhile. It takes a further turn
-//! with `LOCKSET_STACKS`.
+//! build with the feature writes a profile and watches for stalls meanwhile. It takes a further
+//! turn with `LOCKSET_STACKS`.
 
 #[allow(dead_code, reason = "this program has no rivals")]
 mod programs {
@@ -174,7 +174,8 @@ impl Builds {
         Ok(table)
     }
 
-    /// Returns the speed of a program with the feature, and with stacks, over all numbers of threads.
+    /// Returns the speed of a program with the feature, and with stacks, over all numbers of
+    /// threads.
     fn ratios(&self, round: usize, subject: usize, nth: usize, busy: usize) -> Result<[f64; 2]> {
         let rates =
             THREADS.map(|threads| self.measure(round, "race", &[subject, nth, threads, busy]));

@@ -17,8 +17,8 @@
 //! ```
 //!
 //! The variables are read once, before `main`. An empty value means off, and a set-user-ID or
-//! set-group-ID program ignores them. `%p` in `PATH` is the process id. Reports and each profile have
-//! a thread of their own, which receives no signals. Without them, no thread starts.
+//! set-group-ID program ignores them. `%p` in `PATH` is the process id. Reports and each profile
+//! have a thread of their own, which receives no signals. Without them, no thread starts.
 //!
 //! # Limits
 //!
@@ -28,8 +28,8 @@
 //! - A guard keeps the line that first took it, through upgrades, downgrades and waits on a
 //!   `Condvar`. If a thread has several read guards of one `RwLock`, their lines may be mixed up.
 //! - A thread records 64 guards of mutexes and `RwLock`s at a time, and the process a few thousand
-//!   with the policy `Sendable`. Once other guards, or leaked ones, fill 12 MB of records, a line that
-//!   has more than 200 kB of them records no further holds. Reports count what is missing. The
+//!   with the policy `Sendable`. Once other guards, or leaked ones, fill 12 MB of records, a line
+//!   that has more than 200 kB of them records no further holds. Reports count what is missing. The
 //!   ladders record nothing.
 //! - A semaphore is stuck only if it grants no permit. So a request for many permits that keeps
 //!   timing out is not reported while smaller ones succeed.
@@ -38,14 +38,15 @@
 //! - A forked child keeps recording, but has to start its own reports, and has no stacks. A program
 //!   that the process starts inherits the variables. Without `%p`, it writes to the same profile.
 //! - Two copies of this crate in a process, as in two plug-ins, overwrite each other's profile.
-//! - A plug-in stays loaded once it has started reports or a profile. Otherwise, each reload costs a
-//!   key for thread-locals, of which glibc has 1,024.
+//! - A plug-in stays loaded once it has started reports or a profile. Otherwise, each reload costs
+//!   a key for thread-locals, of which glibc has 1,024.
 //! - `process::exit` loses the last second of a guard's profile. On Windows it does so for any
 //!   profile, as does each exit if this crate is in a DLL.
 //! - Recording uses the system's allocator, so a global allocator can use a lock, but a replacement
 //!   for `malloc` cannot. Reports use the global allocator, so none comes if its lock is stuck.
 //! - Capturing a stack allocates. So the program has to be able to allocate wherever it waits for a
-//!   lock, except for the allocator's own locks, which the captures notice and leave without stacks.
+//!   lock, except for the allocator's own locks, which the captures notice and leave without
+//!   stacks.
 //! - A wait has no stack if it begins while a report looks up symbols, or if it is a task's and
 //!   8,192 stacks are stored.
 //! - A thread's first lock asks std for the thread's name. If that is in a destructor of C code,

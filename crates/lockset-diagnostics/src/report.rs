@@ -27,8 +27,8 @@ pub fn report_stalls(limit: Duration) {
     on_report(limit, |report| system::say(report));
 }
 
-/// Calls `handler` for each cause that keeps threads or tasks waiting for `limit`, until the program
-/// ends. The handler gets the reports that `LOCKSET_STALL` prints.
+/// Calls `handler` for each cause that keeps threads or tasks waiting for `limit`, until the
+/// program ends. The handler gets the reports that `LOCKSET_STALL` prints.
 ///
 /// A report comes when a deadlock or a stuck lock has lasted for `limit`, and when a lock with so
 /// long a wait changes hands. It is late by up to a quarter of `limit`, kept between 5 ms and 1 s.
@@ -38,9 +38,9 @@ pub fn report_stalls(limit: Duration) {
 /// then after twice as long each time, up to about an hour. Another hang at those lines is reported
 /// sooner: once it has lasted twice as long as the previous one had to, or for a minute.
 ///
-/// The call replaces an earlier one, [`on_stall`](crate::on_stall), and `LOCKSET_STALL`. The handler
-/// runs on a thread of its own, and must not need a lock that may be stuck. If it panics, later
-/// reports still come. If that thread cannot start, a message on stderr says so.
+/// The call replaces an earlier one, [`on_stall`](crate::on_stall), and `LOCKSET_STALL`. The
+/// handler runs on a thread of its own, and must not need a lock that may be stuck. If it panics,
+/// later reports still come. If that thread cannot start, a message on stderr says so.
 ///
 /// ```
 /// use lockset::diagnostics::{Finding, on_report};
@@ -82,7 +82,8 @@ pub struct Report {
     pub alike: Vec<LockState>,
     /// The locks whose holders wait for these causes, and further waiters for a deadlock's locks.
     pub behind: Vec<LockState>,
-    /// For [`Finding::Idle`], the threads that wait, as in [`Snapshot::idle`](crate::Snapshot::idle).
+    /// For [`Finding::Idle`], the threads that wait, as in
+    /// [`Snapshot::idle`](crate::Snapshot::idle).
     pub idle: Vec<Waiter>,
     /// The limit that was reached.
     pub limit: Duration,
@@ -96,8 +97,8 @@ pub struct Report {
 pub enum Finding {
     /// The waits form a [`Deadlock`](crate::Deadlock).
     Deadlock,
-    /// The same holders have kept waiters out for the limit. Each single wait may be shorter, because
-    /// the waiters give up. For a semaphore, no permit was granted or returned meanwhile.
+    /// The same holders have kept waiters out for the limit. Each single wait may be shorter,
+    /// because the waiters give up. For a semaphore, no permit was granted or returned meanwhile.
     #[non_exhaustive]
     Stuck {
         /// The holders have not changed for at least this long.

@@ -57,7 +57,8 @@ pub struct Snapshot {
     /// The cycles among these holders and waiters. No thread is in two of them.
     pub deadlocks: Vec<Deadlock>,
     /// The threads that wait on a `Condvar`, from the one that has waited longest. Each request is
-    /// the call that took the mutex. These threads are not among the waiters of [`locks`](Self::locks).
+    /// the call that took the mutex. These threads are not among the waiters of
+    /// [`locks`](Self::locks).
     pub idle: Vec<Waiter>,
     /// How many holds and waits have found no room in the records since the program began.
     pub unrecorded: u64,
@@ -129,7 +130,8 @@ pub struct Waiter {
     pub request: Request,
     /// For how long it has waited.
     pub waited: Duration,
-    /// Whether the wait has ended without the lock. Only a [`Report`](crate::Report) has such waiters.
+    /// Whether the wait has ended without the lock. Only a [`Report`](crate::Report) has such
+    /// waiters.
     pub has_given_up: bool,
     /// When the wait began. This tells it from an earlier wait of the same caller.
     pub(crate) since: u64,

@@ -10,8 +10,8 @@ use crate::{LockId, LockState, Request, Snapshot, Waiter, snapshot, watcher};
 ///
 /// Each wait is reported once, and once more if it later becomes part of a deadlock. A report is
 /// late by up to a quarter of `limit`, kept between 5 ms and 1 s. A thread that waits on a `Condvar`
-/// is not reported, nor is a waiter that gives up early. [`on_report`](crate::on_report) finds stuck
-/// locks even then, and has one report for each cause.
+/// is not reported, nor is a waiter that gives up early. [`on_report`](crate::on_report) finds
+/// stuck locks even then, and has one report for each cause.
 ///
 /// The call replaces an earlier one, `on_report`, and `LOCKSET_STALL`. The handler runs on a thread
 /// of its own, and must not need a lock that may be stuck. If it panics, later stalls are still

@@ -1,7 +1,8 @@
 //! Keeps waits that may have given up, until the watcher takes them.
 //!
 //! A short wait begins and ends between two snapshots. Without this table, the watcher would miss a
-//! stuck lock whose waiters all time out. A row keeps the first wait since the watcher's last visit.
+//! stuck lock whose waiters all time out. A row keeps the first wait since the watcher's last
+//! visit.
 //!
 //! # Notes about memory ordering
 //!

@@ -10,7 +10,8 @@
 //!
 //! Adding a page, retiring it and giving up [`List`] are Release, and their readers are Acquire. So
 //! a reader sees a whole page, and a page is freed after its last use. The counters and `life` are
-//! Relaxed, since they guard no data. So are `next` and `marked_at`, which the head or `List` orders.
+//! Relaxed, since they guard no data. So are `next` and `marked_at`, which the head or `List`
+//! orders.
 
 use core::alloc::{GlobalAlloc, Layout};
 use core::iter;

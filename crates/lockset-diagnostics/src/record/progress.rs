@@ -1,8 +1,9 @@
 //! Tells since when a semaphore has granted no permit.
 //!
 //! The holders on record cannot tell that. A permit may come and go between two snapshots, or be
-//! forgotten. So the watcher stores the time in the semaphore's row of a table, and each acquisition
-//! clears that row. If two semaphores share a row, a stuck one may seem busy, but never the reverse.
+//! forgotten. So the watcher stores the time in the semaphore's row of a table, and each
+//! acquisition clears that row. If two semaphores share a row, a stuck one may seem busy, but never
+//! the reverse.
 //!
 //! # Notes about memory ordering
 //!

@@ -1,8 +1,8 @@
 //! Follows the locks with long waits to their causes.
 //!
-//! A lock is *behind* another if most of its holders wait for other locks. Following these steps ends
-//! at one lock, or in a cycle. That is the cause. It is busy if it changes hands before it is stuck,
-//! so the report of a busy lock waits for that change.
+//! A lock is *behind* another if most of its holders wait for other locks. Following these steps
+//! ends at one lock, or in a cycle. That is the cause. It is busy if it changes hands before it is
+//! stuck, so the report of a busy lock waits for that change.
 
 use core::mem;
 use core::time::Duration;

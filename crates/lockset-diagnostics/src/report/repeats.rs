@@ -1,8 +1,8 @@
 //! Joins the causes that have the same lines, and keeps those that are news.
 //!
-//! The lines of a cause are those of its holders. An earlier report delays another hang at its lines,
-//! but never hides one that lasts. The delay doubles with each report, so a line that often holds its
-//! lock a little too long has few reports.
+//! The lines of a cause are those of its holders. An earlier report delays another hang at its
+//! lines, but never hides one that lasts. The delay doubles with each report, so a line that often
+//! holds its lock a little too long has few reports.
 
 use core::mem::{self, Discriminant};
 use core::time::Duration;

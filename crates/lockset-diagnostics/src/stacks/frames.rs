@@ -1,4 +1,5 @@
-//! Picks the program's own frames from the text of a `Backtrace`. Stable Rust offers only that text.
+//! Picks the program's own frames from the text of a `Backtrace`. Stable Rust offers only that
+//! text.
 
 use core::fmt::{self, Display, Formatter, Write};
 use std::env;

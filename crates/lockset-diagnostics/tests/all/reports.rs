@@ -1,6 +1,7 @@
 //! Which reports a program gets: stuck or busy, one for each cause, and none for a healthy lock.
 //!
-//! To show that no further report comes, a test plants a last hang, whose report has to be the next.
+//! To show that no further report comes, a test plants a last hang, whose report has to be the
+//! next.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

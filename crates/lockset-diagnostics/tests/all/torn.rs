@@ -1,4 +1,5 @@
-//! Snapshots of correct programs have no deadlock and no stuck lock, although the threads run on meanwhile.
+//! Snapshots of correct programs have no deadlock and no stuck lock, although the threads run on
+//! meanwhile.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
