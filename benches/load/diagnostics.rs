@@ -25,7 +25,7 @@ use std::hint::black_box;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::{Command, Stdio};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
@@ -75,7 +75,7 @@ const WAITS: &[(&str, Pair)] = &[
         let task = runtime.spawn(async {
             let mutex = tasks::Mutex::new(());
             let _held = mutex.try_lock();
-            time_of(WAIT_TIMES, || assert!(poll(mutex.lock()).is_pending()))
+            time_of(WAIT_TIMES, || pending(mutex.lock()))
         });
         runtime.block_on(task).expect("the task does not panic")
     }),
@@ -278,9 +278,11 @@ fn time_of(times: u32, step: impl Fn()) -> f64 {
 }
 
 fn ready(future: impl Future) {
-    assert!(poll(future).is_ready(), "the lock is free");
+    let polled = pin!(future).poll(&mut Context::from_waker(Waker::noop()));
+    assert!(polled.is_ready(), "the lock is free");
 }
 
-fn poll<F: Future>(future: F) -> Poll<F::Output> {
-    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+fn pending(future: impl Future) {
+    let polled = pin!(future).poll(&mut Context::from_waker(Waker::noop()));
+    assert!(polled.is_pending(), "the lock is held");
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::process::{self, Command};
+use std::sync::Barrier;
 use std::{env, thread};
 
 use crate::{LONG, nap};
@@ -11,10 +12,14 @@ const IS_CHILD: &str = "LOCKSET_TEST_IS_CHILD";
 /// Returns a command that runs the current test again. There, this call runs `program` and exits.
 pub(crate) fn running(program: impl FnOnce()) -> Command {
     if env::var_os(IS_CHILD).is_some() {
+        static STARTED: Barrier = Barrier::new(2);
         thread::spawn(|| {
+            STARTED.wait();
             nap(LONG.as_millis() as u64);
             process::abort();
         });
+        // A thread cannot start any more once the allocator is stuck.
+        STARTED.wait();
         program();
         process::exit(0);
     }

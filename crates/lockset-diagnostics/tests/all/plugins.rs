@@ -3,8 +3,9 @@
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs, mem, thread};
+use std::{env, fs, thread};
 
+use self::loader::{find_work, load, unload};
 use crate::child::{running, stderr_of};
 use crate::until;
 
@@ -18,10 +19,14 @@ fn the_host_of_a_plugin_unloads_it_and_exits() {
             env::set_var(&name, env::var("VALUE").unwrap());
             env::set_var("LOCKSET_STACKS", "1");
         }
-        // A thread that has ended keeps no plug-in loaded.
-        let call = || thread::spawn(load_call_and_unload).join().unwrap();
-        assert_eq!(call(), 1);
-        assert_eq!(call(), 2, "the plug-in stays loaded for its thread");
+        // A thread that has ended keeps no plug-in loaded. The plug-in's thread may not run yet.
+        unload(thread::spawn(load).join().unwrap());
+        for calls in 1..=2 {
+            let plugin = load();
+            let work = find_work(plugin);
+            assert_eq!(thread::spawn(move || work()).join().unwrap(), calls, "it stays loaded");
+            unload(plugin);
+        }
         if name == "LOCKSET_PROFILE" {
             until(|| fs::read_to_string("locks").ok()?.find("samples in"));
         }
@@ -29,7 +34,9 @@ fn the_host_of_a_plugin_unloads_it_and_exits() {
     let folder = tempfile::tempdir().unwrap();
     command.current_dir(&folder).env("PLUGIN", build());
     for (name, value) in [("LOCKSET_STALL", "1m"), ("LOCKSET_PROFILE", "locks")] {
-        assert_eq!(stderr_of(command.env("VARIABLE", name).env("VALUE", value)), "");
+        command.env("VARIABLE", name).env("VALUE", value);
+        // The host races with the start of the plug-in's thread.
+        (0..5).for_each(|_| assert_eq!(stderr_of(&mut command), ""));
     }
 }
 
@@ -49,33 +56,53 @@ fn build() -> PathBuf {
 
 type Work = extern "C" fn() -> u32;
 
+// A plug-in is passed as the address of its handle, so that it can move between threads.
 #[cfg(unix)]
-fn load_call_and_unload() -> u32 {
-    let path = std::ffi::CString::new(env::var("PLUGIN").unwrap()).unwrap();
-    // SAFETY: the plug-in has this function, and the call ends before the plug-in is closed.
-    unsafe {
-        let plugin = libc::dlopen(path.as_ptr(), libc::RTLD_NOW);
+mod loader {
+    use std::ffi::CString;
+    use std::{env, mem};
+
+    pub(super) fn load() -> usize {
+        let path = CString::new(env::var("PLUGIN").unwrap()).unwrap();
+        // SAFETY: the test has built this library.
+        let plugin = unsafe { libc::dlopen(path.as_ptr(), libc::RTLD_NOW) };
         assert!(!plugin.is_null());
-        let work: Option<Work> = mem::transmute(libc::dlsym(plugin, c"work".as_ptr()));
-        let calls = thread::spawn(move || work.unwrap()()).join().unwrap();
-        assert_eq!(libc::dlclose(plugin), 0);
-        calls
+        plugin as usize
+    }
+
+    pub(super) fn find_work(plugin: usize) -> super::Work {
+        // SAFETY: the plug-in is loaded, and its function has this type.
+        unsafe { mem::transmute(libc::dlsym(plugin as _, c"work".as_ptr())) }
+    }
+
+    pub(super) fn unload(plugin: usize) {
+        // SAFETY: the plug-in is loaded, and no call of the test runs in it.
+        assert_eq!(unsafe { libc::dlclose(plugin as _) }, 0);
     }
 }
 
 #[cfg(windows)]
-fn load_call_and_unload() -> u32 {
+mod loader {
+    use std::{env, mem};
+
     use windows_sys::Win32::Foundation::FreeLibrary;
     use windows_sys::Win32::System::LibraryLoader::{GetProcAddress, LoadLibraryW};
 
-    let path: Vec<_> = env::var("PLUGIN").unwrap().encode_utf16().chain([0]).collect();
-    // SAFETY: the plug-in has this function, and the call ends before the plug-in is freed.
-    unsafe {
-        let plugin = LoadLibraryW(path.as_ptr());
+    pub(super) fn load() -> usize {
+        let path: Vec<_> = env::var("PLUGIN").unwrap().encode_utf16().chain([0]).collect();
+        // SAFETY: the test has built this library.
+        let plugin = unsafe { LoadLibraryW(path.as_ptr()) };
         assert!(!plugin.is_null());
-        let work: Option<Work> = mem::transmute(GetProcAddress(plugin, c"work".as_ptr().cast()));
-        let calls = thread::spawn(move || work.unwrap()()).join().unwrap();
-        assert_ne!(FreeLibrary(plugin), 0);
-        calls
+        plugin as usize
+    }
+
+    pub(super) fn find_work(plugin: usize) -> super::Work {
+        // SAFETY: the plug-in is loaded, and its function has this type.
+        unsafe { mem::transmute(GetProcAddress(plugin as _, c"work".as_ptr().cast()).unwrap()) }
+    }
+
+    pub(super) fn unload(plugin: usize) {
+        // SAFETY: the plug-in is loaded, and no call of the test runs in it.
+        assert_ne!(unsafe { FreeLibrary(plugin as _) }, 0);
     }
 }
