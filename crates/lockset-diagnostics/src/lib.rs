@@ -31,6 +31,7 @@
 //!   with the policy `Sendable`. Once other guards, or leaked ones, fill 12 MB of records, a line
 //!   that has more than 200 kB of them records no further holds. Reports count what is missing. The
 //!   ladders record nothing.
+//! - If a holder sleeps between its attempts at a stuck lock, its own lock has a report too.
 //! - A semaphore is stuck only if it grants no permit. So a request for many permits that keeps
 //!   timing out is not reported while smaller ones succeed.
 //! - A lock is known by its address. So if a lock with a leaked guard is moved or dropped, the guard
@@ -38,8 +39,8 @@
 //! - A forked child keeps recording, but has to start its own reports, and has no stacks. A program
 //!   that the process starts inherits the variables. Without `%p`, it writes to the same profile.
 //! - Two copies of this crate in a process, as in two plug-ins, overwrite each other's profile.
-//! - A plug-in stays loaded once it has started reports or a profile. Otherwise, each reload costs
-//!   a key for thread-locals, of which glibc has 1,024.
+//! - A plug-in stays loaded once it has started reports or a profile. Otherwise each reload uses up
+//!   a key for thread-locals, so with glibc, the host aborts after about 1,000 reloads.
 //! - `process::exit` loses the last second of a guard's profile. On Windows it does so for any
 //!   profile, as does each exit if this crate is in a DLL.
 //! - Recording uses the system's allocator, so a global allocator can use a lock, but a replacement
@@ -47,8 +48,9 @@
 //! - Capturing a stack allocates. So the program has to be able to allocate wherever it waits for a
 //!   lock, except for the allocator's own locks, which the captures notice and leave without
 //!   stacks.
-//! - A wait has no stack if it begins while a report looks up symbols, or if it is a task's and
-//!   8,192 stacks are stored.
+//! - A capture blocks while any thread looks up the symbols of a stack, as a report does. The first
+//!   lookup can take a second, and a wait with a timeout is then late.
+//! - A task gets no stack while 8,192 are stored.
 //! - A thread's first lock asks std for the thread's name. If that is in a destructor of C code,
 //!   after all of Rust's, std panics. The panic is caught, unless panics abort.
 //! - The locks keep their sizes. A permit or a guard of tasks grows by one word, and their futures

@@ -36,7 +36,7 @@ pub use slot::Key;
 
 /// Returns the row for an address. Fibonacci hashing spreads the elements of an array evenly.
 #[inline]
-fn row_of<T, const ROWS: usize>(table: &[T; ROWS], address: usize) -> &T {
+pub(crate) fn row_of<T, const ROWS: usize>(table: &[T; ROWS], address: usize) -> &T {
     const { assert!(ROWS.is_power_of_two()) };
     let hash = (address as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     &table[(hash >> (u64::BITS - ROWS.ilog2())) as usize]

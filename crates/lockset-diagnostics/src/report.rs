@@ -31,8 +31,9 @@ pub fn report_stalls(limit: Duration) {
 /// program ends. The handler gets the reports that `LOCKSET_STALL` prints.
 ///
 /// A report comes when a deadlock or a stuck lock has lasted for `limit`, and when a lock with so
-/// long a wait changes hands. It is late by up to a quarter of `limit`, kept between 5 ms and 1 s.
-/// If a check takes long, the pause grows to twenty times that time, and to 2 s at most.
+/// long a wait changes hands. If the waiters give up early, it comes with the first one that is
+/// `limit` later than another. Checks are a quarter of `limit` apart, kept between 5 ms and 1 s. If
+/// a check takes long, the pause grows to twenty times that time, and to 2 s at most.
 ///
 /// A cause at a new line is reported at once. Reports for the same lines repeat after a minute, and
 /// then after twice as long each time, up to about an hour. Another hang at those lines is reported
@@ -60,11 +61,13 @@ pub fn on_report(limit: Duration, handler: impl FnMut(&Report) + Send + 'static)
     let check = move || {
         let began = Instant::now();
         let view = history.look();
-        let mut reports = repeats.keep_news(causes.find(&view), view.now);
+        let mut reports = repeats.keep_news(causes.find(&view), &history, view.now);
+        let pause = (began.elapsed() * PAUSE_PER_COST).min(LONGEST_PAUSE);
         if stacks::is_on() {
             reports.extend(repeats.keep_new_idlers(&view));
+            // This looks up the symbols, which a handler would do under the lock of its log.
+            reports.iter().for_each(|report| drop(report.to_string()));
         }
-        let pause = (began.elapsed() * PAUSE_PER_COST).min(LONGEST_PAUSE);
         (reports, pause.max(watcher::period(limit)))
     };
     watcher::start(check, handler);

@@ -7,16 +7,18 @@
 
 pub(crate) mod allocator;
 mod frames;
+mod turns;
 
 use core::fmt;
 use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 pub(crate) use frames::Frames;
 
 use crate::record::{self, Call, pages};
+use crate::system;
 
 /// The number of a stack.
 pub(crate) type StackId = u64;
@@ -33,11 +35,8 @@ impl Stack {
     /// Looks up the functions and lines. The first call in a process has to read its symbols.
     pub(crate) fn frames(&self) -> &Frames {
         self.frames.get_or_init(|| {
-            let text = record::allocating(|| {
-                let _lookup = LOOKUP.write();
-                format!("{:#}", self.backtrace)
-            });
-            Frames::parse(&text)
+            let look_up = || record::allocating(|| format!("{:#}", self.backtrace));
+            Frames::parse(&system::with_large_stack(look_up))
         })
     }
 }
@@ -80,17 +79,16 @@ pub(crate) fn capture(call: Call, task: Option<usize>) -> StackId {
     if allocator::notice(call) || allocator::is_in_the_way(call) {
         return NO_STACK;
     }
-    record::allocating(|| {
+    let capture = || {
         let (id, stored) = table().next_id();
         if task.is_some() && stored >= MOST_FOR_TASKS {
             return NO_STACK;
         }
-        // During a lookup, std would block this thread, and later waiters could overtake it.
-        let Ok(_no_lookup) = LOOKUP.try_read() else { return NO_STACK };
         let stack = Stack { backtrace: Backtrace::force_capture(), frames: OnceLock::new() };
         table().stacks.insert(id, Arc::new(stack));
         id
-    })
+    };
+    turns::in_order(call.lock, || record::allocating(capture))
 }
 
 pub(crate) fn find(id: StackId) -> Option<Arc<Stack>> {
@@ -106,7 +104,6 @@ const MOST_FOR_TASKS: usize = 8_192;
 const SWEEP_WAITS: u64 = 1_024;
 
 static IS_ON: AtomicBool = AtomicBool::new(false);
-static LOOKUP: RwLock<()> = RwLock::new(());
 
 struct Table {
     latest: StackId,

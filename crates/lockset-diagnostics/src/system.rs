@@ -15,6 +15,15 @@ pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Resu
         .map_err(|error| io::Error::new(error.kind(), format!("no thread can start: {error}")))
 }
 
+/// Runs `work` on a thread of its own, or on this one if no thread can start.
+pub(crate) fn with_large_stack<T: Send>(work: impl Fn() -> T + Sync) -> T {
+    thread::scope(|scope| {
+        let builder = thread::Builder::new().stack_size(1 << 20);
+        let thread = imp::without_signals(|| builder.spawn_scoped(scope, &work));
+        thread.ok().and_then(|thread| thread.join().ok()).unwrap_or_else(&work)
+    })
+}
+
 /// Writes a message to stderr, in one piece. A closed stderr is no reason to fail.
 pub(crate) fn say(message: impl Display) {
     let _ = imp::stderr().write_all(format!("lockset: {message}\n").as_bytes());

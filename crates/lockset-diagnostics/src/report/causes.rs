@@ -18,6 +18,8 @@ pub(super) struct Cause {
     /// The first lock of the cause, and when its trouble began. Both tell one hang from another.
     pub(super) lock: LockId,
     pub(super) since: Duration,
+    /// The same for all locks of the report.
+    pub(super) members: Vec<(LockId, Duration)>,
 }
 
 pub(super) struct Causes {
@@ -42,7 +44,7 @@ impl Causes {
         let (undecided, mut causes): (Vec<_>, _) =
             self.trace(view).into_iter().partition(|it| it.report.finding == Finding::Busy);
         causes.sort_by_key(|cause| (cause.report.finding != Finding::Deadlock, cause.since));
-        for id in causes.iter().flat_map(locks_of) {
+        for id in causes.iter().flat_map(Cause::locks) {
             self.undecided.remove(&id);
             self.explained.insert(id, view.now);
         }
@@ -52,7 +54,7 @@ impl Causes {
             if is_unchanged(&cause) {
                 self.undecided.insert(cause.lock, cause);
             } else {
-                self.explained.extend(locks_of(&cause).map(|id| (id, view.now + BUSY_PAUSE)));
+                self.explained.extend(cause.locks().map(|id| (id, view.now + BUSY_PAUSE)));
                 causes.push(cause);
             }
         }
@@ -93,6 +95,7 @@ impl Causes {
             if let Some(end) = path.iter().position(|it| it.state.id == lock.state.id) {
                 causes.push(self.stall(view, &path.split_off(end)));
             }
+            causes[index].members.extend(path.iter().map(|lock| (lock.state.id, lock.since)));
             causes[index].report.behind.extend(path.iter().rev().map(|lock| lock.state.clone()));
             if self.has_trouble(start) {
                 reached.insert(index);
@@ -127,8 +130,10 @@ impl Causes {
     /// Returns the cause for the locks of a deadlock, with their other waiters behind it.
     fn deadlock(&self, view: &View, cycle: &[LockState]) -> Cause {
         let mut report = Report::new(Finding::Deadlock, self.limit, view.unrecorded);
+        let mut members = Vec::new();
         for lock in cycle {
             let Some(wanted) = view.locks.get(&lock.id) else { continue };
+            members.push((lock.id, wanted.since));
             let mut rest = LockState { holders: lock.holders.clone(), ..wanted.state.clone() };
             rest.waiters
                 .retain(|waiter| lock.waiters.iter().all(|it| it.request != waiter.request));
@@ -137,8 +142,7 @@ impl Causes {
             }
         }
         report.cause = cycle.to_vec();
-        let began = cycle.iter().flat_map(|lock| &lock.waiters).map(|waiter| waiter.since).max();
-        Cause { report, lock: cycle[0].id, since: Duration::from_nanos(began.unwrap_or(0)) }
+        Cause::new(report, members)
     }
 
     /// Returns the cause for one lock, or for a cycle that proves no deadlock.
@@ -147,11 +151,18 @@ impl Causes {
         let finding = unchanged.map_or(Finding::Busy, |unchanged| Finding::Stuck { unchanged });
         let mut report = Report::new(finding, self.limit, view.unrecorded);
         report.cause = locks.iter().map(|lock| lock.state.clone()).collect();
-        let first = locks.iter().min_by_key(|lock| lock.since).unwrap_or(&locks[0]);
-        Cause { report, lock: first.state.id, since: first.since }
+        Cause::new(report, locks.iter().map(|lock| (lock.state.id, lock.since)).collect())
     }
 }
 
-fn locks_of(cause: &Cause) -> impl Iterator<Item = LockId> {
-    cause.report.cause.iter().chain(&cause.report.behind).map(|lock| lock.id)
+impl Cause {
+    fn new(report: Report, members: Vec<(LockId, Duration)>) -> Self {
+        let first = members.iter().copied().min_by_key(|(_, since)| *since);
+        let (lock, since) = first.unwrap_or((report.cause[0].id, Duration::ZERO));
+        Self { report, lock, since, members }
+    }
+
+    fn locks(&self) -> impl Iterator<Item = LockId> {
+        self.members.iter().map(|(lock, _)| *lock)
+    }
 }

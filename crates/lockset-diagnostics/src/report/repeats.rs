@@ -6,10 +6,10 @@
 
 use core::mem::{self, Discriminant};
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::causes::Cause;
-use super::wanted::{View, obstacles};
+use super::wanted::{History, View, obstacles};
 use super::{Finding, Report};
 use crate::LockId;
 use crate::record::Site;
@@ -17,8 +17,8 @@ use crate::record::Site;
 pub(super) struct Repeats {
     limit: Duration,
     lines: HashMap<(Sort, Site), Said>,
-    /// The hangs that were reported, each with the latest time at which a check found it.
-    hangs: HashMap<(Sort, LockId, Duration), Duration>,
+    /// The locks of the reported causes and those behind them, each with the start of its trouble.
+    hangs: HashSet<(Sort, LockId, Duration)>,
     idle_lines: BTreeSet<Site>,
 }
 
@@ -37,17 +37,22 @@ struct Said {
 const PAUSE: Duration = Duration::from_secs(60);
 /// The pause doubles this often, to 64 minutes.
 const DOUBLINGS: u32 = 6;
-/// A line or a hang that no check has found for this long is news again.
+/// A line that no check has found for this long is news again.
 const MEMORY: Duration = Duration::from_secs(600);
 
 impl Repeats {
     pub(super) fn new(limit: Duration) -> Self {
-        Self { limit, lines: HashMap::new(), hangs: HashMap::new(), idle_lines: BTreeSet::new() }
+        Self { limit, lines: HashMap::new(), hangs: HashSet::new(), idle_lines: BTreeSet::new() }
     }
 
-    pub(super) fn keep_news(&mut self, causes: Vec<Cause>, now: Duration) -> Vec<Report> {
+    pub(super) fn keep_news(
+        &mut self,
+        causes: Vec<Cause>,
+        history: &History,
+        now: Duration,
+    ) -> Vec<Report> {
         self.lines.retain(|_, said| now - said.seen < MEMORY);
-        self.hangs.retain(|_, seen| now - *seen < MEMORY);
+        self.hangs.retain(|(_, lock, since)| history.is_unchanged(*lock, *since));
         let mut groups: Vec<(BTreeSet<Site>, Vec<Cause>)> = Vec::new();
         for cause in causes {
             let lines = lines_of(&cause.report);
@@ -86,9 +91,9 @@ impl Repeats {
         let sort = sort(&group[0]);
         let hang = |cause: &Cause| (sort, cause.lock, cause.since);
         // The causes that are not reported yet come first.
-        group.sort_by_key(|cause| self.hangs.contains_key(&hang(cause)));
+        group.sort_by_key(|cause| self.hangs.contains(&hang(cause)));
         let is_busy = group[0].report.finding == Finding::Busy;
-        let is_new_hang = !is_busy && !self.hangs.contains_key(&hang(&group[0]));
+        let is_new_hang = !is_busy && !self.hangs.contains(&hang(&group[0]));
         let lasted = is_new_hang.then(|| now.saturating_sub(group[0].since));
         let is_news = lines.iter().any(|line| {
             self.lines.get(&(sort, line)).is_none_or(|said| said.is_due(self.limit, lasted, now))
@@ -102,9 +107,9 @@ impl Repeats {
                 said.latest = now;
             }
         }
-        for hang in group.iter().map(hang) {
-            if is_news || self.hangs.contains_key(&hang) {
-                self.hangs.insert(hang, now);
+        for cause in &group {
+            if is_news || self.hangs.contains(&hang(cause)) {
+                self.hangs.extend(cause.members.iter().map(|(lock, since)| (sort, *lock, *since)));
             }
         }
         let mut reports = group.into_iter().map(|cause| cause.report);

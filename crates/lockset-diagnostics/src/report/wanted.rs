@@ -74,10 +74,15 @@ impl History {
         View { now, locks: judged.collect(), deadlocks, idle, unrecorded }
     }
 
+    /// Returns whether the holders of a lock are still those that have kept waiters out `since`.
+    pub(super) fn is_unchanged(&self, lock: LockId, since: Duration) -> bool {
+        self.locks.get(&lock).is_some_and(|earlier| earlier.since == since)
+    }
+
     /// Remembers the lock, and returns it if it has waiters.
     fn judge(
         &mut self,
-        state: LockState,
+        mut state: LockState,
         earlier: Option<Earlier>,
         now: Duration,
     ) -> Option<Wanted> {
@@ -102,6 +107,13 @@ impl History {
         let since = if since == Duration::MAX { now } else { since };
         self.locks.insert(state.id, Earlier { since, latest: now, holders });
         let is_stuck = now.saturating_sub(since) >= self.limit && unchanged_since <= now;
+        if is_stuck && state.id.kind != Kind::Semaphore {
+            // Readers that come and go are not the cause.
+            state
+                .holders
+                .retain(|it| now.saturating_sub(Duration::from_nanos(it.since)) >= self.limit);
+            state.holders.sort_by_key(|holder| holder.since);
+        }
         Some(Wanted { state, since, stuck: is_stuck.then(|| now - unchanged_since) })
     }
 }

@@ -93,6 +93,7 @@ fn stacks_work_while_the_global_allocator_locks() {
 
 #[test]
 fn a_stack_of_16_kib_suffices() {
+    static WANTED: Mutex<()> = Mutex::new(());
     let mut command = running(|| {
         let work = || {
             let mutex = Mutex::new(());
@@ -101,7 +102,11 @@ fn a_stack_of_16_kib_suffices() {
             assert!(mutex.try_lock_for(Duration::from_millis(1)).is_none());
             assert!(pool.acquire_until(1, Duration::from_millis(1).into()).unwrap().is_none());
             Condvar::new().wait_for(&mut held.0, Duration::from_millis(1));
+            assert!(snapshot().to_string().contains("1 waiter"));
         };
+        let _held = WANTED.lock();
+        thread::spawn(|| drop(WANTED.lock()));
+        until_waiters(&WANTED, 1);
         thread::Builder::new().stack_size(16 << 10).spawn(work).unwrap().join().unwrap();
     });
     for stacks in ["0", "1"] {

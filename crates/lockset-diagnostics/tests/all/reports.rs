@@ -3,6 +3,7 @@
 //! To show that no further report comes, a test plants a last hang, whose report has to be the
 //! next.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{self, Receiver};
@@ -137,7 +138,24 @@ fn one_reader_that_stays_is_stuck_while_others_come_and_go() {
         forever(|| keep(BOOK.read(), 1));
         let _held = BOOK.read();
         requests(|| drop(BOOK.try_write_for(BRIEF)));
-        reports.stuck_at(line!() - 2);
+        let report = reports.stuck_at(line!() - 2);
+        assert_eq!(report.cause[0].holders.len(), 1, "{report}");
+        reports.has_no_more();
+    });
+}
+
+#[test]
+fn many_stuck_locks_do_not_hide_each_other() {
+    static SHARDS: [AsyncMutex<()>; 300] = [const { AsyncMutex::new(()) }; 300];
+    alone(|| {
+        let reports = Reports::after(LIMIT);
+        let _held: Vec<_> = SHARDS.iter().map(AsyncMutex::try_lock).collect();
+        requests(|| SHARDS.iter().for_each(|shard| poll_once(shard.lock())));
+        let mut named = BTreeSet::new();
+        while named.len() < SHARDS.len() {
+            let report = reports.next();
+            named.extend(report.cause.iter().chain(&report.alike).map(|lock| lock.id));
+        }
     });
 }
 
