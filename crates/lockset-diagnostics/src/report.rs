@@ -90,7 +90,8 @@ pub struct Report {
     pub idle: Vec<Waiter>,
     /// The limit that was reached.
     pub limit: Duration,
-    /// As [`Snapshot::unrecorded`](crate::Snapshot::unrecorded).
+    /// As [`Snapshot::unrecorded`](crate::Snapshot::unrecorded). A report also leaves out a
+    /// semaphore's holders beyond 4,096 for each line, and counts them here.
     pub unrecorded: u64,
 }
 

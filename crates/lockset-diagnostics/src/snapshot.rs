@@ -31,7 +31,7 @@ pub fn snapshot() -> Snapshot {
 pub(crate) fn take(scope: Scope) -> Snapshot {
     // A wait that is copied later has lasted at least until now.
     let now = entry::now();
-    let all = pages::copy(scope);
+    let (all, left_out) = pages::copy(scope);
     let holds = |seen: &&Seen| seen.contents.has(HOLDS);
     let holders: BTreeSet<_> = all.iter().filter(holds).map(Actor::of).collect();
     let waits = all.iter().filter(|seen| !holds(seen) && holders.contains(&Actor::of(seen)));
@@ -44,7 +44,7 @@ pub(crate) fn take(scope: Scope) -> Snapshot {
         locks: context.locks(&all),
         deadlocks: cycles.map(|cycle| Deadlock { locks: context.locks(cycle) }).collect(),
         idle,
-        unrecorded: pages::unrecorded(),
+        unrecorded: pages::unrecorded() + left_out,
     }
 }
 

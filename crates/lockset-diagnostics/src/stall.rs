@@ -30,8 +30,8 @@ use crate::{LockId, LockState, Request, Snapshot, Waiter, snapshot, watcher};
 pub fn on_stall(limit: Duration, handler: impl FnMut(&Stall) + Send + 'static) {
     let mut watch = Watch { limit, reported: HashMap::new() };
     let check = move || {
-        let stalls = watch.new_stalls(snapshot::take(Scope::Wanted(BTreeSet::new())));
-        (stalls, watcher::period(limit))
+        let scope = Scope::Wanted { locks: BTreeSet::new(), permits: usize::MAX };
+        (watch.new_stalls(snapshot::take(scope)), watcher::period(limit))
     };
     watcher::start(check, handler);
 }

@@ -13,6 +13,8 @@
 //! Relaxed, since they guard no data. So are `next` and `marked_at`, which the head or `List`
 //! orders.
 
+mod copy;
+
 use core::alloc::{GlobalAlloc, Layout};
 use core::iter;
 use core::ptr::{self, NonNull};
@@ -22,7 +24,8 @@ use core::time::Duration;
 use std::alloc::System;
 use std::collections::BTreeSet;
 
-use super::entry::{Contents, Entry, GRANTED, HOLDS, IDLE, Site, WAITS, now};
+pub(crate) use self::copy::{Scope, Seen, copy};
+use super::entry::{Contents, Entry, GRANTED, HOLDS, Site, WAITS};
 use super::mark::MarkedSite;
 use super::slot::{Key, Slot};
 use super::{ended, quota};
@@ -123,11 +126,6 @@ impl Page {
         let records = slots.chain(entries).zip(&self.marked_at);
         records.filter_map(|(record, at)| record.map(|(contents, site)| (contents, site, at)))
     }
-
-    /// Returns whether the owner belongs to this process.
-    fn is_here(&self) -> bool {
-        self.life.load(Relaxed) != IN_PARENT
-    }
 }
 
 /// A [`Thread`] that needs no allocation.
@@ -152,75 +150,6 @@ impl Owner {
         let name = String::from_utf8_lossy(&self.name[..self.length]);
         Thread { number: self.number, name: (self.length > 0).then(|| name.into()) }
     }
-}
-
-/// A copy of an entry, with what its page says about it.
-#[derive(Debug)]
-pub(crate) struct Seen {
-    pub(crate) contents: Contents,
-    pub(crate) thread: Thread,
-    pub(crate) has_ended: bool,
-    /// Whether this is a page's `wait`, and stayed unchanged while all holds were copied.
-    pub(crate) is_steady: bool,
-    /// With `HOLDS`: the value of [`now`] when a snapshot first saw this hold.
-    pub(crate) held_since: u64,
-}
-
-impl Seen {
-    pub(super) fn new(contents: Contents, owner: Owner) -> Self {
-        Self::of_thread(contents, owner.to_thread())
-    }
-
-    fn of_thread(contents: Contents, thread: Thread) -> Self {
-        Self { contents, thread, has_ended: false, is_steady: false, held_since: 0 }
-    }
-}
-
-/// Which locks a snapshot copies.
-pub(crate) enum Scope {
-    All,
-    /// The locks that have a waiter, and those with these addresses.
-    Wanted(BTreeSet<usize>),
-}
-
-/// Copies the entries in use that belong to `scope`, and marks all holds.
-pub(crate) fn copy(mut scope: Scope) -> Vec<Seen> {
-    let mut list = List::take();
-    list.sweep();
-    let seen = |page: &Page, thread, contents| {
-        let has_ended = page.life.load(Relaxed) != RUNNING;
-        Seen { has_ended, ..Seen::of_thread(contents, thread) }
-    };
-    let waiting = || list.pages().filter(|page| page.is_here());
-    let waits: Vec<_> = waiting().filter_map(|page| Some((page, page.wait.read()?))).collect();
-    if let Scope::Wanted(locks) = &mut scope {
-        let movable = waiting().flat_map(|page| &page.entries).filter(|entry| entry.has(WAITS));
-        let bound = waits.iter().map(|(_, wait)| *wait).filter(|wait| !wait.has(IDLE));
-        locks.extend(movable.filter_map(Entry::read).chain(bound).map(|wait| wait.call.lock));
-    }
-    let mut all = Vec::new();
-    for page in list.pages() {
-        let mut thread = None;
-        for (contents, site, marked_at) in page.records() {
-            if contents.has(HOLDS) && !site.mark() {
-                marked_at.store(now(), Relaxed);
-            }
-            let is_in_scope = match &scope {
-                Scope::All => true,
-                Scope::Wanted(locks) => locks.contains(&contents.call.lock),
-            };
-            if is_in_scope && (contents.has(HOLDS) || page.is_here()) {
-                let thread = thread.get_or_insert_with(|| page.owner.to_thread());
-                let held_since = marked_at.load(Relaxed);
-                all.push(Seen { held_since, ..seen(page, thread.clone(), contents) });
-            }
-        }
-    }
-    for (page, contents) in waits {
-        let is_steady = page.wait.is_still(&contents);
-        all.push(Seen { is_steady, ..seen(page, page.owner.to_thread(), contents) });
-    }
-    all
 }
 
 /// Returns how many holds and waits have found no entry.
@@ -380,7 +309,7 @@ mod tests {
 
         let burst = move || (0..many).map(|_| Record::hold(call(8), 1, None)).collect::<Vec<_>>();
         let guards = thread::spawn(burst).join().unwrap();
-        assert_eq!(copy(Scope::All).len(), many);
+        assert_eq!(copy(Scope::All).0.len(), many);
         drop(guards);
         assert_few();
         assert_eq!(unrecorded(), 0);

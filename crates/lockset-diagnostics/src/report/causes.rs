@@ -48,10 +48,8 @@ impl Causes {
             self.undecided.remove(&id);
             self.explained.insert(id, view.now);
         }
-        let is_unchanged =
-            |it: &Cause| view.locks.get(&it.lock).is_some_and(|l| l.since == it.since);
         for cause in mem::take(&mut self.undecided).into_values() {
-            if is_unchanged(&cause) {
+            if view.locks.get(&cause.lock).is_some_and(|lock| lock.since == cause.since) {
                 self.undecided.insert(cause.lock, cause);
             } else {
                 self.explained.extend(cause.locks().map(|id| (id, view.now + BUSY_PAUSE)));

@@ -49,6 +49,9 @@ struct Earlier {
 /// A lock that had no waiter for this long is forgotten. It may not exist any more.
 const MEMORY: Duration = Duration::from_secs(600);
 
+/// Further holders of a semaphore at one line would tell nothing new.
+const MOST_PERMITS: usize = 4_096;
+
 impl History {
     pub(super) fn new(limit: Duration) -> Self {
         Self { limit, locks: HashMap::new() }
@@ -57,7 +60,8 @@ impl History {
     pub(super) fn look(&mut self) -> View {
         let ended = ended::take_all();
         let known = ended.iter().map(|it| it.wait.lock()).chain(self.locks.keys().copied());
-        let scope = Scope::Wanted(known.clone().map(|id| id.address).collect());
+        let locks = known.clone().map(|id| id.address).collect();
+        let scope = Scope::Wanted { locks, permits: MOST_PERMITS };
         let Snapshot { locks, deadlocks, idle, unrecorded } = snapshot::take(scope);
         // A semaphore whose permits are forgotten has no record between two waits.
         let mut states: BTreeMap<_, _> = known.map(|id| (id, LockState::unused(id))).collect();
@@ -86,35 +90,34 @@ impl History {
         earlier: Option<Earlier>,
         now: Duration,
     ) -> Option<Wanted> {
+        let id = state.id;
         let holders = state.holders.len();
-        if state.id.kind == Kind::Semaphore
-            && earlier.as_ref().is_some_and(|it| it.holders != holders)
-        {
-            progress::record_change(state.id.address);
+        if id.kind == Kind::Semaphore && earlier.as_ref().is_some_and(|it| it.holders != holders) {
+            progress::record_change(id.address);
         }
-        let unchanged_since = unchanged_since(&state).map_or(Duration::MAX, Duration::from_nanos);
+        let Some(unchanged_since) = unchanged_since(&state).map(Duration::from_nanos) else {
+            // Without a holder on record, nothing shows that the lock stays in the same hands.
+            return (!state.waiters.is_empty()).then_some(Wanted {
+                state,
+                since: now,
+                stuck: None,
+            });
+        };
         let earlier = earlier.filter(|it| unchanged_since <= it.since);
-        if state.waiters.is_empty() {
-            self.locks
-                .extend(earlier.filter(|it| now - it.latest < MEMORY).map(|it| (state.id, it)));
+        let Some(began) = state.waiters.iter().map(|waiter| waiter.since).min() else {
+            let recent = earlier.filter(|it| now - it.latest < MEMORY);
+            self.locks.extend(recent.map(|it| (id, it)));
             return None;
-        }
-        let since = earlier.map(|it| it.since).unwrap_or_else(|| {
-            let began = state.waiters.iter().map(|it| Duration::from_nanos(it.since)).min();
-            began.unwrap_or(now).max(unchanged_since)
-        });
-        // Without a holder on record, nothing shows that the lock stays in the same hands.
-        let since = if since == Duration::MAX { now } else { since };
-        self.locks.insert(state.id, Earlier { since, latest: now, holders });
-        let is_stuck = now.saturating_sub(since) >= self.limit && unchanged_since <= now;
-        if is_stuck && state.id.kind != Kind::Semaphore {
+        };
+        let since = earlier.map_or(unchanged_since.max(Duration::from_nanos(began)), |it| it.since);
+        self.locks.insert(id, Earlier { since, latest: now, holders });
+        let is_old = |time| now.checked_sub(time).is_some_and(|age| age >= self.limit);
+        if is_old(since) && id.kind != Kind::Semaphore {
             // Readers that come and go are not the cause.
-            state
-                .holders
-                .retain(|it| now.saturating_sub(Duration::from_nanos(it.since)) >= self.limit);
+            state.holders.retain(|holder| is_old(Duration::from_nanos(holder.since)));
             state.holders.sort_by_key(|holder| holder.since);
         }
-        Some(Wanted { state, since, stuck: is_stuck.then(|| now - unchanged_since) })
+        Some(Wanted { state, since, stuck: is_old(since).then(|| now - unchanged_since) })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Lets the waiters of a lock line up in the order in which they came, although each first captures
 //! a stack.
 //!
-//! A capture may block on std's lock for stacks or in the allocator, and neither keeps the order. So
-//! a waiter draws a ticket before its capture, and afterwards waits for the earlier tickets.
+//! A capture may block on std's lock for stacks or in the allocator, and neither keeps the order.
+//! So a waiter draws a ticket before its capture, and afterwards waits for the earlier tickets.
 //!
 //! # Notes about memory ordering
 //!

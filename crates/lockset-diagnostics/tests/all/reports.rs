@@ -369,6 +369,11 @@ fn leaked_guards_do_not_crowd_out_a_later_hang() {
         requests(|| poll_once(LOG.lock()));
         reports.stuck_at(line!() - 2);
 
+        let _last = TOKENS.acquire(1);
+        thread::spawn(|| drop(TOKENS.acquire(1)));
+        let report = reports.stuck_at(line!() - 2);
+        assert_eq!(report.cause[0].holders.len(), 4_097);
+
         let leaked = [const { Mutex::new(()) }; 100];
         leaked.iter().for_each(|mutex| mem::forget(mutex.lock()));
         let mutex = Mutex::new(());
