@@ -132,16 +132,17 @@ fn a_thread_starts_only_if_it_is_asked_for_and_takes_no_signals() {
         let _held = (mutex.lock(), mutex.try_lock_for(Duration::ZERO), state_of(&mutex));
         let threads = || fs::read_dir("/proc/self/task").unwrap();
         eprint!("{}", threads().count());
-        if env::var_os("LOCKSET_STALL").is_some() {
-            let status = crate::until(|| {
-                let read = |it: fs::DirEntry| fs::read_to_string(it.path().join("status"));
-                threads().flatten().flat_map(read).find(|it| it.contains("lockset-stall"))
-            });
+        let read = |it: fs::DirEntry| fs::read_to_string(it.path().join("status"));
+        let ours = || threads().flatten().flat_map(read).find(|it| it.contains("Name:\tlockset-"));
+        if env::var_os("LOCKSET_STALL").is_none() {
+            assert_eq!(ours(), None);
+        } else {
+            let status = crate::until(ours);
             let blocked = status.lines().find_map(|line| line.strip_prefix("SigBlk:\t")).unwrap();
             assert_ne!(u64::from_str_radix(blocked, 16).unwrap() & 1 << (libc::SIGTERM - 1), 0);
         }
     });
-    // The main thread, the test, and its guard against hangs.
-    assert_eq!(stderr_of(&mut command), "3");
-    assert_eq!(stderr_of(command.env("LOCKSET_STALL", "1m")), "4");
+    // The number depends on the build: ThreadSanitizer has a thread of its own.
+    let without: u32 = stderr_of(&mut command).parse().unwrap();
+    assert_eq!(stderr_of(command.env("LOCKSET_STALL", "1m")), (without + 1).to_string());
 }
