@@ -302,12 +302,13 @@ fn a_busy_lock_has_one_report_and_another_when_it_gets_stuck() {
 
 #[test]
 fn a_queue_behind_a_holder_that_hangs_is_never_called_busy() {
-    static MUTEX: FairMutex<()> = FairMutex::new(());
+    // This mutex serves its waiters in order on every system.
+    static MUTEX: AsyncMutex<()> = AsyncMutex::new(());
     alone(|| {
         let reports = Reports::after(GENEROUS);
-        (0..8).for_each(|_| forever(|| keep(MUTEX.lock(), 40)));
+        (0..8).for_each(|_| forever(|| keep(MUTEX.blocking_lock(), 40)));
         nap(500);
-        let held = MUTEX.lock();
+        let held = MUTEX.blocking_lock();
         reports.stuck_at(line!() - 1);
         // The waits that the hang has made long need no report of their own.
         drop(held);
@@ -334,14 +335,14 @@ fn a_further_hang_at_the_same_lines_is_reported() {
 #[test]
 fn a_holder_that_keeps_using_a_busy_lock_is_its_own_cause() {
     static KEPT: Mutex<()> = Mutex::new(());
-    static BUSY: FairMutex<()> = FairMutex::new(());
+    static BUSY: AsyncMutex<()> = AsyncMutex::new(());
     alone(|| {
         let reports = Reports::after(GENEROUS);
-        (0..4).for_each(|_| forever(|| keep(BUSY.lock(), 10)));
+        (0..4).for_each(|_| forever(|| keep(BUSY.blocking_lock(), 10)));
         thread::spawn(|| {
             let _kept = KEPT.lock();
             loop {
-                drop(BUSY.lock());
+                drop(BUSY.blocking_lock());
             }
         });
         until(|| KEPT.is_locked().then_some(()));
