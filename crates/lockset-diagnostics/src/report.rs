@@ -30,10 +30,12 @@ pub fn report_stalls(limit: Duration) {
 /// Calls `handler` for each cause that keeps threads or tasks waiting for `limit`, until the
 /// program ends. The handler gets the reports that `LOCKSET_STALL` prints.
 ///
-/// A report comes when a deadlock or a stuck lock has lasted for `limit`, and when a lock with so
-/// long a wait changes hands. If the waiters give up early, it comes with the first one that is
-/// `limit` later than another. Checks are a quarter of `limit` apart, kept between 5 ms and 1 s. If
-/// a check takes long, the pause grows to twenty times that time, and to 2 s at most.
+/// A deadlock or a stuck lock is reported once it has lasted for `limit`. If all waiters give up
+/// early, that takes two waiters which come at least `limit` apart. A busy lock is reported when it
+/// next changes hands.
+///
+/// The pause between two checks is a quarter of `limit`, kept between 5 ms and 1 s. After a slow
+/// check, it is twenty times as long as that check, but at most 2 s.
 ///
 /// A cause at a new line is reported at once. Reports for the same lines repeat after a minute, and
 /// then after twice as long each time, up to about an hour. Another hang at those lines is reported
@@ -65,7 +67,7 @@ pub fn on_report(limit: Duration, handler: impl FnMut(&Report) + Send + 'static)
         let pause = (began.elapsed() * PAUSE_PER_COST).min(LONGEST_PAUSE);
         if stacks::is_on() {
             reports.extend(repeats.keep_new_idlers(&view));
-            // This looks up the symbols, which a handler would do under the lock of its log.
+            // Look up the symbols now. A handler would do that while it holds the lock of its log.
             reports.iter().for_each(|report| drop(report.to_string()));
         }
         (reports, pause.max(watcher::period(limit)))
@@ -129,6 +131,6 @@ impl Report {
     }
 }
 
-/// So checks take about 5 % of one processor at most, up to [`LONGEST_PAUSE`].
+/// This keeps the checks to about 5 % of one processor, unless [`LONGEST_PAUSE`] cuts the pause.
 const PAUSE_PER_COST: u32 = 20;
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);

@@ -33,8 +33,9 @@ pub(super) fn keep(contents: Contents, owner: Owner) {
     let visits = VISITS.load(Relaxed);
     let store = |wait: &mut Kept| *wait = Some((contents, owner, now()));
     for attempt in 0..ATTEMPTS {
-        let row =
-            row_of(&TABLE, key.wrapping_mul(visits.wrapping_add(attempt).wrapping_mul(2) | 1));
+        // Each odd factor gives another hash of the key.
+        let factor = visits.wrapping_add(attempt).wrapping_mul(2) | 1;
+        let row = row_of(&TABLE, key.wrapping_mul(factor));
         if row.state() == key || row.change(EMPTY, key, store).is_some() {
             return;
         }

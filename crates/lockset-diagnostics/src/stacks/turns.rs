@@ -51,6 +51,18 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+    use crate::record::Call;
+    use crate::{Kind, Mode, stacks};
+
+    #[test]
+    fn a_capture_takes_its_turn() {
+        let site = core::panic::Location::caller();
+        let call = Call { lock: 16, kind: Kind::Mutex, mode: Mode::Exclusive, site };
+        let done = || row_of(&TABLE, call.lock).done.load(Relaxed);
+        let before = done();
+        stacks::capture(call, None);
+        assert_eq!(done(), before + 1);
+    }
 
     #[test]
     fn no_waiter_overtakes_a_capture_that_blocks() {
