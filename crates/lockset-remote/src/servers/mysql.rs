@@ -177,6 +177,15 @@
 //! Debian's stable release does not have MySQL. Under a version number of MySQL, MariaDB also runs
 //! the waits for MySQL, which last for whole seconds.
 //!
+//! # Logins
+//!
+//! The book's page on URLs lists the login methods. If a user has several, the client changes from
+//! the server's default method only once.
+//!
+//! The crate `mysql_async` panics at `parsec` without a password. Without TLS, it may also panic at
+//! `caching_sha2_password` with more than 213 bytes. The store turns both into an error that names
+//! the method, but the panic hook still runs, and a program with `panic = "abort"` ends.
+//!
 //! # Permissions
 //!
 //! The user needs `SELECT` and `UPDATE` on the table, and `INSERT` for a lock that has no row.
@@ -190,6 +199,7 @@ mod config;
 mod connection;
 mod error;
 mod hosts;
+mod login;
 mod requests;
 mod session;
 mod slots;

@@ -6,6 +6,7 @@ mod failover;
 mod growth;
 mod library;
 mod list;
+mod logins;
 mod prefix;
 mod queue;
 mod repeats;

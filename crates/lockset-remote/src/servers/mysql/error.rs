@@ -4,6 +4,7 @@
 use mysql_async::{DriverError, Error, ServerError};
 
 use super::config::Config;
+use super::login;
 use super::tables::Tables;
 use crate::servers::credentials::rejected_certificate;
 use crate::store::StoreError;
@@ -64,6 +65,9 @@ pub(super) fn failed(error: Error, tables: &Tables) -> StoreError {
 /// protocol, the error is a refusal, because the server was reached.
 pub(super) fn not_connected(error: Error, config: &Config) -> StoreError {
     const CERTIFICATE: &str = "for a client certificate, add ssl-cert=FILE&ssl-key=FILE to the URL";
+    if let Some(why) = login::explain(&error) {
+        return StoreError::refused(why);
+    }
     let has_tls = config.hosts[0].ssl_opts().is_some() || !config.tls.certificates.is_empty();
     match &error {
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),

@@ -13,7 +13,7 @@ use tokio::task::unconstrained;
 
 use super::config::Replicas;
 use super::error::is_broken;
-use super::tls;
+use super::login;
 use crate::RequestId;
 use crate::servers::net::Connection;
 use crate::servers::pool::{Permit, Pooled};
@@ -110,7 +110,7 @@ impl Session {
     pub(super) async fn open(opts: Opts, replicas: Replicas) -> Result<Self, Error> {
         let token = Token(RequestId::random().map_err(|error| Error::Other(error.into()))?);
         let mut session = Self {
-            conn: Some(tls::connect(opts).await?),
+            conn: Some(login::connect(opts).await?),
             permit: Permit::default(),
             token,
             identity: String::new(),

@@ -1,0 +1,90 @@
+//! Each login method either works, or is refused by its name.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+
+use lockset_api::ErrorKind;
+use testbed::MariaDb;
+
+use super::{ask, server};
+use crate::server::{LONG, job, locks, refused, use_every_operation};
+
+const ED25519: &str = "ed25519 USING PASSWORD('hunter2')";
+
+#[test]
+fn supported_methods_log_in() {
+    let server = with_plugins();
+    for method in [
+        ED25519,
+        &format!("unix_socket OR {ED25519}"),
+        &format!("mysql_native_password USING PASSWORD('other') OR {ED25519}"),
+    ] {
+        identify(&server, method);
+        use_every_operation(&locks(&server.url_of("app:hunter2")));
+        for wrong in ["app", "app:hunter3"] {
+            refused(job(&server.url_of(wrong), LONG).lock(), ErrorKind::Denied, "Access denied");
+        }
+    }
+}
+
+#[test]
+fn other_methods_are_refused_by_name() {
+    let server = with_plugins();
+    ask(&server, "SET GLOBAL secure_auth = 0");
+    for (method, name) in [
+        ("pam", "`pam`"),
+        ("unix_socket", "`unix_socket`"),
+        ("mysql_old_password USING PASSWORD('hunter2')", "`mysql_old_password`"),
+        ("ed25519 USING PASSWORD('other') OR pam", "`pam`"),
+    ] {
+        identify(&server, method);
+        refused(job(&server.url_of("app:hunter2"), LONG).lock(), ErrorKind::Denied, name);
+    }
+}
+
+/// Debian 12 has no server with these methods, so a script plays the server's part.
+#[test]
+fn methods_of_other_servers_are_answered_or_named() {
+    const SALT: &[u8] = b"\x01P\0eighteen-salt-byte";
+    const DENIED: &[u8] = b"\xff\x15\x04#28000Access denied";
+    for (user, method, then, said) in [
+        ("app:hunter2", "parsec", &[SALT, DENIED][..], "Access denied"),
+        ("app", "parsec", &[SALT], "`parsec`"),
+        ("app:hunter2", "sha256_password", &[], "`sha256_password`"),
+        ("app:hunter2", "mysql_clear_password", &[], "enable_cleartext_plugin=true"),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("mysql://{user}@{}/app", listener.local_addr().unwrap());
+        thread::spawn(move || ask_for(method, then, listener.accept().unwrap().0));
+        refused(job(&url, LONG).try_lock(), ErrorKind::Denied, said);
+    }
+}
+
+fn with_plugins() -> MariaDb {
+    let server = server();
+    ask(&server, "INSTALL SONAME 'auth_ed25519'");
+    // Unlike `auth_pam`, this version needs no helper that runs as root.
+    ask(&server, "INSTALL SONAME 'auth_pam_v1'");
+    server
+}
+
+fn identify(server: &MariaDb, method: &str) {
+    ask(server, &format!("CREATE OR REPLACE USER app IDENTIFIED VIA {method}"));
+    ask(server, "GRANT ALL ON lockset.* TO app");
+}
+
+/// Greets a client, asks for a login by `method`, and answers its next packets with `then`.
+fn ask_for(method: &str, then: &[&[u8]], mut client: TcpStream) {
+    const GREETING: &[u8] = b"\x0a8.4.0\0\x01\0\0\0scramble\0\xff\xf7\x2d\x02\0\xff\0\x15\
+        \0\0\0\0\0\0\0\0\0\0twelve-bytes\0mysql_native_password\0";
+    let switch = [b"\xfe", method.as_bytes(), b"\0", &[1; 32]].concat();
+    for (packet, number) in [GREETING, &switch].iter().chain(then).zip((0..).step_by(2)) {
+        let mut header = [packet.len().try_into().unwrap(), 0, 0, number];
+        client.write_all(&[&header, *packet].concat()).unwrap();
+        if client.read_exact(&mut header).is_ok() {
+            let length = u16::from_le_bytes([header[0], header[1]]);
+            client.read_exact(&mut vec![0; length.into()]).unwrap();
+        }
+    }
+}
