@@ -356,6 +356,11 @@ fn with_port(host: &str, default: u16) -> Result<String, Reason> {
     Ok(format!("{name}:{port}"))
 }
 
+/// Returns the host of `HOST:PORT` as a resolver and a certificate name it: without brackets.
+pub(crate) fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
 /// Decodes `USER:PASSWORD` for a server that needs both.
 pub(crate) fn credentials(user: &str) -> Result<(String, String), Reason> {
     let (name, password) = user.split_once(':').ok_or("a user needs a password: USER:PASSWORD@")?;

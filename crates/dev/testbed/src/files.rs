@@ -164,7 +164,7 @@ keyUsage = critical,keyCertSign
 basicConstraints = critical,CA:FALSE
 keyUsage = critical,digitalSignature
 extendedKeyUsage = serverAuth
-subjectAltName = IP:127.0.0.1,DNS:localhost
+subjectAltName = IP:127.0.0.1,IP:::1,IP:::ffff:127.0.0.1,DNS:localhost
 [nameless]
 basicConstraints = critical,CA:FALSE
 [client]

@@ -4,7 +4,7 @@
 //! minutes, and must not reach the server or proxy of a later test.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
@@ -70,8 +70,10 @@ pub(crate) fn on_free_ports<const N: usize, S>(
 }
 
 /// Listens on a port that no other test gets while this process runs.
-pub(crate) fn listen() -> io::Result<TcpListener> {
-    next_port(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
+pub(crate) fn listen(ip: IpAddr) -> io::Result<TcpListener> {
+    // If the system lacks the address, the search would use up all ports.
+    drop(TcpListener::bind((ip, 0))?);
+    next_port(|port| TcpListener::bind((ip, port)).ok())
 }
 
 /// Returns a free port that no other test gets while this process runs.

@@ -14,7 +14,7 @@ mod link;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -79,7 +79,20 @@ impl Proxy {
     ///
     /// If the system cannot provide a port, a timer or a thread.
     pub fn with_delay(upstream: SocketAddr, one_way: Duration) -> io::Result<Self> {
-        let listener = crate::port::listen()?;
+        Self::at(Ipv4Addr::LOCALHOST.into(), upstream, one_way)
+    }
+
+    /// Like [`start`](Self::start), at the address `::1`.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start), and if the system has no IPv6.
+    pub fn start_on_ipv6(upstream: SocketAddr) -> io::Result<Self> {
+        Self::at(Ipv6Addr::LOCALHOST.into(), upstream, Duration::ZERO)
+    }
+
+    fn at(ip: IpAddr, upstream: SocketAddr, one_way: Duration) -> io::Result<Self> {
+        let listener = crate::port::listen(ip)?;
         let addr = listener.local_addr()?;
         let wire = Arc::new(Mutex::new(Wire { delay: one_way, ..Wire::default() }));
         let forwarder = Forwarder::new(listener, upstream, Arc::clone(&wire))?;

@@ -23,6 +23,13 @@ mod common;
     feature = "postgres-tls",
     feature = "redis-tls"
 ))]
+mod addresses;
+#[cfg(all(
+    feature = "etcd-tls",
+    feature = "mysql-tls",
+    feature = "postgres-tls",
+    feature = "redis-tls"
+))]
 mod certificates;
 mod conformance;
 mod coordinators;

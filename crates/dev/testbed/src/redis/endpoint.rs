@@ -21,7 +21,7 @@ impl RedisEndpoint {
     ///
     /// If the system cannot provide a port.
     pub fn start(server: SocketAddr) -> io::Result<Self> {
-        let listener = crate::port::listen()?;
+        let listener = crate::port::listen(server.ip())?;
         listener.set_nonblocking(false)?;
         let addr = listener.local_addr()?;
         let server = Arc::new(Mutex::new(Some(server)));

@@ -122,11 +122,11 @@ fn endpoint(config: &Config, host: &str) -> Result<Endpoint, Error> {
         .tcp_keepalive_retries(Some(KEEPALIVE.probes))
         .http2_keep_alive_interval(KEEPALIVE.idle)
         .keep_alive_timeout(KEEPALIVE.interval * KEEPALIVE.probes);
-    secured(endpoint, config)
+    secured(endpoint, config, host)
 }
 
 #[cfg(feature = "etcd-store-tls")]
-fn secured(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Error> {
+fn secured(endpoint: Endpoint, config: &Config, host: &str) -> Result<Endpoint, Error> {
     use crate::servers::tls;
     use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
@@ -145,7 +145,8 @@ fn secured(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Error> {
         tls::identity(identity)?;
         options = options.identity(Identity::from_pem(&identity.certificate, &identity.key));
     }
-    endpoint.tls_config(options).map_err(|error| {
+    // Early versions of tonic 0.14 would keep the brackets of an IPv6 address.
+    endpoint.tls_config(options.domain_name(crate::url::host_of(host))).map_err(|error| {
         let why = "these certificates cannot be used for TLS";
         Error::new(ErrorKind::Config, why).with_source(error)
     })
@@ -153,6 +154,6 @@ fn secured(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Error> {
 
 /// Without TLS built in, there is nothing to do: [`parse`] refuses URLs that ask for it.
 #[cfg(not(feature = "etcd-store-tls"))]
-fn secured(endpoint: Endpoint, _: &Config) -> Result<Endpoint, Error> {
+fn secured(endpoint: Endpoint, _: &Config, _: &str) -> Result<Endpoint, Error> {
     Ok(endpoint)
 }

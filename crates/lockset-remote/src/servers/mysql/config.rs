@@ -11,7 +11,7 @@ use super::tls::{self, Tls};
 use crate::servers::credentials::{self, Password, Secured};
 use crate::servers::pool::limit_of;
 use crate::servers::prefix;
-use crate::url::{Url, encode, file, is_in, part, with_parameter};
+use crate::url::{Url, encode, file, host_of, is_in, part, with_parameter};
 
 /// How long a connection may be idle before the system sends a TCP keep-alive probe.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -42,8 +42,8 @@ pub(super) struct Config {
     pub(super) tls: Tls,
     /// The client's form of `tls`.
     pub(super) ssl: Secured<Option<SslOpts>>,
-    /// `HOST:PORT,HOST:PORT`.
-    pub(super) addresses: String,
+    /// `HOST:PORT` of each host.
+    pub(super) addresses: Vec<String>,
 }
 
 impl Config {
@@ -51,7 +51,7 @@ impl Config {
     pub(super) fn label(&self) -> String {
         let Tables { database, prefix, .. } = &self.tables;
         let key = if prefix.is_empty() { "" } else { "?prefix=" };
-        let label = format!("mysql://{}/{}{key}{prefix}", self.addresses, part(database));
+        let label = format!("mysql://{}/{}{key}{prefix}", self.addresses.join(","), part(database));
         match self.hosts[0].socket() {
             Some(socket) => with_parameter(&label, "socket", &file(socket.as_ref())),
             None => label,
@@ -115,23 +115,23 @@ pub(super) fn parse(url: &str) -> Result<Config, Error> {
             key => query += &format!("&{}={}", encode(key), encode(value)),
         }
     }
-    let options = |address| options(&url, &format!("mysql://{address}{path}?{query}"));
+    let options =
+        |address: &String| options(&url, address, &format!("mysql://{address}{path}?{query}"));
     let hosts: Vec<_> = addresses.iter().map(options).collect::<Result<_, _>>()?;
     let prefix = url.only("prefix").map_err(|why| refuse(&why))?;
     let prefix = prefix.map(prefix::of_tables).transpose()?.unwrap_or_default();
     let tables = Tables::new(hosts[0].db_name().unwrap_or_default(), prefix);
     let tls = Tls::of(&url, &hosts[0])?;
     let (user, password) = credentials::login(&url)?;
-    let addresses = addresses.join(",");
     let ssl = tls.secure(&hosts[0])?;
     let with_user = |opts| OptsBuilder::from_opts(opts).user(user.clone()).into();
     let hosts = hosts.into_iter().map(with_user).collect();
     Ok(Config { hosts, connection_limit, replicas, tables, password, tls, ssl, addresses })
 }
 
-/// Returns the client's settings for one host of `url`. `plain` is the URL of that host in the
+/// Returns the client's settings for one `address` of `url`. `plain` is the URL of that host in the
 /// client's own form.
-fn options(url: &Url, plain: &str) -> Result<Opts, Error> {
+fn options(url: &Url, address: &str, plain: &str) -> Result<Opts, Error> {
     // The user and the password are left out of `plain` and added later, so that the client's error
     // messages cannot contain them.
     let opts = Opts::from_url(plain).map_err(|error| {
@@ -142,6 +142,8 @@ fn options(url: &Url, plain: &str) -> Result<Opts, Error> {
         })
     })?;
     let opts = OptsBuilder::from_opts(opts)
+        // The client would keep the brackets of an IPv6 address.
+        .ip_or_hostname(host_of(address))
         // Without these three settings, the client would ask for the server's values on every new
         // connection.
         .prefer_socket(Some(false))

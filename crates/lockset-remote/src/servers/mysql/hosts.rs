@@ -153,8 +153,7 @@ impl Hosts {
         }
     }
 
-    fn address(&self, host: usize) -> String {
-        let opts = &self.config.hosts[host];
-        format!("{}:{}", opts.ip_or_hostname(), opts.tcp_port())
+    fn address(&self, host: usize) -> &str {
+        &self.config.addresses[host]
     }
 }

@@ -89,6 +89,12 @@ impl Tls {
             return Err(refuse("certificates need TLS, which is not used with `socket`"));
         }
         let ssl = match &self.mode {
+            Mode::On(_) if opts.socket().is_some() => {
+                return Err(refuse(
+                    "the URL demands TLS, which is not used with `socket`; remove `ssl-mode` or \
+                     `require_ssl`, or else remove `socket`",
+                ));
+            }
             Mode::On(ssl) => ssl.clone(),
             _ if self.certificates.is_empty() => return Ok(None),
             Mode::Off => {

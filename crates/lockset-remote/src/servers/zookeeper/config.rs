@@ -159,9 +159,7 @@ pub(super) mod tls {
     /// Refuses host names that cannot appear in a certificate, because the ZooKeeper client would
     /// panic on such names.
     pub(crate) fn check_names(hosts: &str) -> Result<(), Error> {
-        for host in hosts.split(',') {
-            let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
-            let name = name.trim_start_matches('[').trim_end_matches(']');
+        for name in hosts.split(',').map(crate::url::host_of) {
             ServerName::try_from(name).map_err(|error| {
                 let why = format!("{name:?} cannot be the name in a server's certificate");
                 Error::new(ErrorKind::Config, why).with_source(error)
