@@ -237,7 +237,7 @@ pub(crate) fn login(url: &Url) -> Result<(Option<String>, Option<Password>), Err
 
 /// Returns the password that follows this file.
 pub(crate) fn password_in(path: &Path) -> Result<Password, Error> {
-    Ok(Password::of_file(read_password(path)?, path, |path| read_password(path).ok()))
+    Ok(Password::of_file(read_password(path)?, path, |path, _| read_password(path).ok()))
 }
 
 /// Reads a password from a file that has nothing else. A byte order mark before it and line ends

@@ -572,9 +572,7 @@ impl LeaseStore for Postgres {
     }
 
     fn redact(&self, text: &mut String) {
-        let hosts = self.settings.hosts();
-        let passwords = hosts.iter().flat_map(|host| self.settings.passwords.recent(host));
-        Secrets::new(passwords).redact(text);
+        Secrets::new(self.settings.passwords.recent()).redact(text);
     }
 
     fn check(&self, names: &[Name], mode: Mode) -> Result<(), Error> {

@@ -10,6 +10,7 @@ mod failover;
 mod growth;
 mod library;
 mod limit;
+mod logins;
 mod neighbours;
 mod passwords;
 mod pooler;

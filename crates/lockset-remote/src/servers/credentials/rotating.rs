@@ -65,11 +65,15 @@ impl<T: Clone> Rotating<T> {
     }
 }
 
-impl Rotating<String> {
-    /// Follows the file at `path`, from which `read` has returned `first`.
-    pub(crate) fn of_file(first: String, path: &Path, read: fn(&Path) -> Option<String>) -> Self {
+impl<T: Clone + PartialEq> Rotating<T> {
+    /// Follows the file at `path`, whose value is `first` now. `read` also gets the last value.
+    pub(crate) fn of_file(
+        first: T,
+        path: &Path,
+        read: impl Fn(&Path, &T) -> Option<T> + Send + Sync + 'static,
+    ) -> Self {
         let source = Source::new(path);
-        Self::new(first, move |last| read(source.path()?).filter(|text| text != last))
+        Self::new(first, move |last| read(source.path()?, last).filter(|next| next != last))
     }
 }
 
@@ -104,7 +108,7 @@ mod tests {
     use super::*;
 
     fn following(path: &Path) -> Rotating<String> {
-        Rotating::of_file("first".into(), path, |path| fs::read_to_string(path).ok())
+        Rotating::of_file("first".into(), path, |path, _| fs::read_to_string(path).ok())
     }
 
     #[test]

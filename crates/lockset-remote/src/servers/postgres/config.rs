@@ -211,7 +211,7 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
     let parameter = config.get_password().map(|it| String::from_utf8_lossy(it).into_owned());
     let passwords = match parameter.map(Password::fixed).or(password) {
         Some(password) => Passwords::One(password),
-        None => Passwords::read(url.parameter(&["passfile"]))?,
+        None => Passwords::read(url.parameter(&["passfile"]), each_host(&config))?,
     };
     let only = |key| url.only(key).map_err(|why| not_a_url(&why));
     let leases = match only("leases")? {

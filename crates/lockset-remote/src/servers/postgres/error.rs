@@ -121,7 +121,7 @@ const MAINTENANCE: &str = "a table of Lockset is locked, by maintenance such as 
 /// Whether the client has given up a connection because of `target_session_attrs=read-write`. The
 /// error has no code of its own.
 fn has_found_read_only(error: &Error) -> bool {
-    causes(error).any(|cause| cause.to_string() == "database does not allow writes")
+    has_cause(error, "database does not allow writes")
 }
 
 /// Whether the server refuses only temporarily: it is starting, stopping or recovering, has ended a
@@ -155,10 +155,18 @@ fn refused(error: Error) -> StoreError {
             return StoreError::refused(Missing(described(&error)));
         }
         Some("28000") if described(&error).contains("client certificate") => CERTIFICATE,
-        None if causes(&error).any(|cause| cause.to_string() == "password missing") => {
-            return StoreError::refused(format!("it asks for a password; {}", password::ADVICE));
+        // The client looks for a password before it reads which method the server wants.
+        None if has_cause(&error, "password missing") => {
+            return StoreError::refused(format!(
+                "it asks for a password (or for `oauth`, which Lockset does not support); {}",
+                password::ADVICE
+            ));
         }
-        None if causes(&error).any(|cause| cause.to_string() == "server does not support TLS") => {
+        None if has_cause(&error, "unsupported authentication method") => {
+            &unsupported("`gss` or `sspi`")
+        }
+        None if has_cause(&error, "unsupported SASL mechanism") => &unsupported("`oauth`"),
+        None if has_cause(&error, "server does not support TLS") => {
             "the server does not support TLS, which the URL or a setting for psql such as PGSSLMODE \
              demands: turn on its `ssl`, or write `sslmode=disable` in the URL"
         }
@@ -172,6 +180,13 @@ fn refused(error: Error) -> StoreError {
         _ => return StoreError::refused(error),
     };
     StoreError::refused(format!("{}; {advice}", described(&error)))
+}
+
+fn unsupported(method: &str) -> String {
+    format!(
+        "the server asks for the login method {method}, which Lockset does not support; give the \
+         user `scram-sha-256` or `cert` in pg_hba.conf"
+    )
 }
 
 /// Whether a permission is missing for anything but the login.
@@ -202,6 +217,10 @@ pub(super) fn described(error: &Error) -> String {
 
 pub(super) fn is_connection_error(error: &Error) -> bool {
     causes(error).any(<dyn StdError>::is::<io::Error>)
+}
+
+fn has_cause(error: &Error, text: &str) -> bool {
+    causes(error).any(|cause| cause.to_string() == text)
 }
 
 fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {

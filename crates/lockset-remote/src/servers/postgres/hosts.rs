@@ -87,7 +87,7 @@ impl Hosts {
 
     pub(super) async fn connect(&self, host: usize) -> Result<Link, StoreError> {
         let config = &self.configs[host];
-        let connected = self.log_in(config);
+        let connected = self.log_in(host, config);
         match config.get_connect_timeout() {
             // The client's own limit does not include the login.
             Some(limit) if self.configs.len() > 1 => timeout(*limit, connected)
@@ -160,9 +160,9 @@ impl Hosts {
     }
 
     /// Connects with the current password and certificates.
-    async fn log_in(&self, config: &Config) -> Result<Link, StoreError> {
+    async fn log_in(&self, host: usize, config: &Config) -> Result<Link, StoreError> {
         let mut config = config.clone();
-        if let Some(password) = self.passwords.current(&config) {
+        if let Some(password) = self.passwords.current(host) {
             config.password(password);
         }
         self.transport.current().connect(&config).await
@@ -275,7 +275,7 @@ impl Hosts {
             let asked = async {
                 let link = match link {
                     Some(link) => link,
-                    None => self.log_in(&config).await?,
+                    None => self.log_in(host, &config).await?,
                 };
                 Ok::<_, StoreError>((Lineage::ask(&link.client).await?, link))
             };

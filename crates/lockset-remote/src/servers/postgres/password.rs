@@ -15,8 +15,8 @@ use crate::servers::credentials::{Password, Rotating, read};
 pub(super) enum Passwords {
     /// From the URL, its `password_file`, or `PGPASSWORD`.
     One(Password),
-    /// The content of a password file of `libpq`.
-    Lines(Rotating<String>),
+    /// From a password file of `libpq`, in the order of the URL's hosts.
+    PerHost(Rotating<Vec<Option<String>>>),
 }
 
 /// What the error for a missing password advises.
@@ -26,39 +26,43 @@ pub(super) const ADVICE: &str = "put the password into the URL, into a file that
 impl Passwords {
     /// Reads the environment. `passfile` is that parameter of the URL. Only a file that the URL
     /// names has to be readable.
-    pub(super) fn read(passfile: Option<&str>) -> Result<Self, Error> {
+    pub(super) fn read(passfile: Option<&str>, hosts: Vec<Config>) -> Result<Self, Error> {
         let variable = env::var("PGPASSWORD").ok().filter(|password| !password.is_empty());
-        let follow = |first, path: &Path| {
-            let again = |path: &Path| content(path).ok().filter(|text| !text.trim().is_empty());
-            Rotating::of_file(first, path, again)
+        let of_file = match (passfile.map(Path::new), usual_file()) {
+            (Some(path), _) => Self::follow(&content(path)?, path, hosts),
+            (None, Some(path)) => Self::follow(&content(&path).unwrap_or_default(), &path, hosts),
+            (None, None) => Self::PerHost(Rotating::fixed(vec![None; hosts.len()])),
         };
-        let lines = match (passfile.map(Path::new), usual_file()) {
-            (Some(path), _) => follow(content(path)?, path),
-            (None, Some(path)) => follow(content(&path).unwrap_or_default(), &path),
-            (None, None) => Rotating::fixed(String::new()),
-        };
-        Ok(variable.map_or(Self::Lines(lines), |password| Self::One(Password::fixed(password))))
+        Ok(variable.map_or(of_file, |password| Self::One(Password::fixed(password))))
     }
 
-    /// Returns the password for a new connection to the only host of `config`.
-    pub(super) fn current(&self, config: &Config) -> Option<String> {
+    /// Returns the password for a new connection to the host with this position in the URL.
+    pub(super) fn current(&self, host: usize) -> Option<String> {
         match self {
             Self::One(password) => Some(password.current()),
-            // Another program may have rewritten the file without this host's line.
-            Self::Lines(file) => {
-                password(&file.current(), config).or_else(|| self.recent(config).pop())
+            Self::PerHost(passwords) => passwords.current().swap_remove(host),
+        }
+    }
+
+    /// Returns the passwords that a host may still quote in an error.
+    pub(super) fn recent(&self) -> Vec<String> {
+        match self {
+            Self::One(password) => password.recent(),
+            Self::PerHost(passwords) => {
+                passwords.recent().into_iter().flatten().flatten().collect()
             }
         }
     }
 
-    /// Returns the passwords that this host may still quote in an error.
-    pub(super) fn recent(&self, config: &Config) -> Vec<String> {
-        match self {
-            Self::One(password) => password.recent(),
-            Self::Lines(file) => {
-                file.recent().iter().filter_map(|it| password(it, config)).collect()
-            }
-        }
+    /// Follows the file at `path`, whose content is `first` now. A host keeps its last password if
+    /// another program rewrites the file without that host's line.
+    fn follow(first: &str, path: &Path, hosts: Vec<Config>) -> Self {
+        let first: Vec<_> = hosts.iter().map(|host| password(first, host)).collect();
+        Self::PerHost(Rotating::of_file(first, path, move |path, last| {
+            let file = content(path).ok()?;
+            let hosts = hosts.iter().zip(last.clone());
+            Some(hosts.map(|(host, last)| password(&file, host).or(last)).collect())
+        }))
     }
 }
 
@@ -181,10 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn password_stays_when_its_line_is_removed() {
-        let config = "postgres://me@db.example/app".parse().unwrap();
-        let file = Rotating::new("*:*:*:me:mine".to_owned(), |_| Some("*:*:*:you:yours".into()));
-        assert_eq!(Passwords::Lines(file).current(&config).as_deref(), Some("mine"));
+    fn each_host_keeps_its_last_password() {
+        let hosts = ["postgres://me@a", "postgres://me@b"].map(|url| url.parse().unwrap());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let passwords = Passwords::follow("*:*:*:me:first", file.path(), hosts.into());
+        for text in ["b:*:*:me:second", "*:*:*:you:third", "*:*:*:you:fourth", ""] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!([0, 1].map(|host| passwords.current(host).unwrap()), ["first", "second"]);
+        }
     }
 
     /// Tries all texts of up to four of the characters that have a meaning in the file.

@@ -1,8 +1,8 @@
 //! Prepares a session, and creates the tables.
 
 use tokio::time::timeout;
-use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::connection::{KEEP, Server};
 use crate::RequestId;
@@ -164,12 +164,17 @@ async fn refuse_poolers(primary: &Primary, name: &str, server: &Server) -> Resul
     // This needs no permit: the store has no other session yet, and may have at least two.
     let second = server.hosts.connect(primary.host).await?;
     let other = &second.client;
-    let begun = timeout(FIRST_ANSWER, other.batch_execute("BEGIN")).await;
-    begun.map_err(|_| StoreError::not_now(NO_SESSION))?.map_err(no_transaction)?;
-    // Ask `other` first: if it has the session of `client`, a query of `client` could wait for
-    // the end of the transaction.
-    let keep_their_sessions =
-        session_name(other).await? != name && session_name(client).await? == name;
+    let begun = timeout(FIRST_ANSWER, other.simple_query(&format!("BEGIN; {NAME}"))).await;
+    let answer = begun.map_err(|_| StoreError::not_now(NO_SESSION))?.map_err(no_transaction)?;
+    let has_same_session = answer.iter().any(|message| {
+        matches!(message, SimpleQueryMessage::Row(row) if row.try_get(0).ok() == Some(Some(name)))
+    });
+    // If `other` has the session of `client`, a query of `client` could wait for the end of the
+    // transaction.
+    let keep_their_sessions = !has_same_session && session_name(client).await? == name;
+    // Without this, the server would log an error, and a pooler would discard the session. A
+    // failure changes nothing else, because the connection closes anyway.
+    drop(other.batch_execute("ROLLBACK").await);
     keep_their_sessions.then_some(()).ok_or_else(|| StoreError::refused(POOLED))
 }
 
@@ -180,9 +185,10 @@ fn no_transaction(error: tokio_postgres::Error) -> StoreError {
     if is_forbidden { StoreError::refused(POOLED) } else { failed(error) }
 }
 
+const NAME: &str = "SELECT coalesce(current_setting('lockset.session', true), '') AS session";
+
 /// Returns the name of the session that answers.
 async fn session_name(client: &Client) -> Result<String, StoreError> {
-    const NAME: &str = "SELECT coalesce(current_setting('lockset.session', true), '') AS session";
     one(client.query_typed(NAME, &[]).await)?.try_get(0).map_err(StoreError::refused)
 }
 
