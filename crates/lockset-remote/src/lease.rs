@@ -105,6 +105,23 @@ impl RemoteLease {
         self.held.term.lost()
     }
 
+    /// Returns why the renewals in the background fail, for example because the server refuses the
+    /// login. Returns `None` if none has failed since the lease was last renewed.
+    ///
+    /// The error stays when the lease is lost, so it gives the cause of [`Loss::Expired`].
+    ///
+    /// ```
+    /// let lease = lockset::Locks::in_memory().mutex("report")?.lock()?;
+    /// if let Some(cause) = lease.renewal_error() {
+    ///     eprintln!("the lease ends in {:?}: {cause}", lease.remaining());
+    /// }
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    #[must_use]
+    pub fn renewal_error(&self) -> Option<Error> {
+        self.held.renewal_error()
+    }
+
     /// Renews the lease, so that it lasts for its TTL from now. Needed only if the background
     /// renewal is off or has reached its limit: see [`Renewal`](crate::Renewal).
     ///
@@ -150,7 +167,7 @@ impl RemoteLease {
     /// # Errors
     ///
     /// The [`Loss`], if the lease was lost before the work ended. `?` converts it into an
-    /// [`Error`].
+    /// [`Error`]. [`renewal_error`](Self::renewal_error) says why a lease has expired.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Loss> {
         let mut work = pin!(work);
         let mut lost = pin!(self.held.term.lost());

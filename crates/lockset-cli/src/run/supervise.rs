@@ -106,7 +106,8 @@ impl Wrapper<'_> {
         let report = |event| match event {
             Event::Started => observer.started(),
             Event::LossIgnored(loss) => {
-                warn("lost", &format!("the lease is lost, but the command goes on: {loss}"));
+                let text = format!("the lease is lost, but the command goes on: {loss}");
+                warn("lost", &(text + &cause_of_loss(lease)));
             }
             Event::Lingering(text) => warn("lingering", &text),
             Event::LeftBehind(text) => {
@@ -147,6 +148,7 @@ impl Wrapper<'_> {
                 return Ok(Outcome::Code(self.cannot_run(&error)));
             }
         };
+        let cause = cause_of_loss(lease);
         // A lost lease is dropped without waiting for its release, because its server may not
         // answer. The daemons of a failed or stopped leader must not keep a standby out.
         let steps_down = self.job.is_leader && (was_asked_to_end || !status.success());
@@ -168,7 +170,7 @@ impl Wrapper<'_> {
                 loss => loss.to_string(),
             };
             let text = format!("the lease was lost, so the command may not have finished: {why}");
-            self.warn("lost", &text, json!({}));
+            self.warn("lost", &(text + &cause), json!({}));
             return Ok(Outcome::Lost { was_asked_to_end });
         }
         let (code, signal) = child::code_and_signal(status, &self.signals);
@@ -227,6 +229,12 @@ impl Wrapper<'_> {
         }
         None
     }
+}
+
+/// Returns the end of a message about a lost lease: why its renewals have failed, if they have.
+fn cause_of_loss(lease: Option<&RemoteLease>) -> String {
+    let error = lease.and_then(RemoteLease::renewal_error);
+    error.map(|error| format!(": {error}")).unwrap_or_default()
 }
 
 /// Sets the fence in the command's environment. If there is no fence, removes the variable: an

@@ -162,6 +162,8 @@ pub(crate) struct Held {
     next: Mutex<Next>,
     /// `None` if the lease cannot be passed on.
     fences: Mutex<Option<ReservedFences>>,
+    /// Why the renewals in the background fail, since the last renewal that has succeeded.
+    renewal_error: Mutex<Option<StoreError>>,
     _span: telemetry::Span,
 }
 
@@ -180,8 +182,18 @@ impl Held {
         let next = Mutex::new(Next::New);
         let _span = telemetry::Span::lease(&*engine.store, &request, fence);
         let fences = Mutex::new(None);
-        let held =
-            Arc::new(Self { engine, request, config, term, fence, since, next, fences, _span });
+        let held = Arc::new(Self {
+            engine,
+            request,
+            config,
+            term,
+            fence,
+            since,
+            next,
+            fences,
+            renewal_error: Mutex::new(None),
+            _span,
+        });
         held.engine.store.watch(&held.request, LossNotice(Arc::<Self>::downgrade(&held)));
         held
     }
@@ -282,12 +294,13 @@ impl Held {
             vec![limited(until, engine.store.renew(&held.request)).await]
         } else {
             let requests: Vec<&Request> = leases.iter().map(|held| &held.request).collect();
-            limited(until, engine.store.renew_many(&requests)).await.unwrap_or_default()
+            let answers = limited(until, engine.store.renew_many(&requests)).await;
+            answers.unwrap_or_else(|error| leases.iter().map(|_| Err(error.copy())).collect())
         };
+        let mut answers = answers.into_iter();
         let mut was_late = None;
-        for (nth, held) in leases.iter().enumerate() {
-            let answer = answers.get(nth).and_then(|answer| answer.as_ref().ok()).copied();
-            telemetry::renewed(&*engine.store, &held.request, asked, answer);
+        for held in leases {
+            let answer = answers.next().and_then(|answer| held.record_renewal(asked, answer));
             if answer == Some(Renewed::Yes) {
                 was_late.get_or_insert_with(|| held.is_stale());
             }
@@ -300,6 +313,32 @@ impl Held {
             }
         }
         was_late
+    }
+
+    /// Reports a renewal in the background, and keeps its error for the holder.
+    fn record_renewal(
+        &self,
+        asked: Instant,
+        answer: Result<Renewed, StoreError>,
+    ) -> Option<Renewed> {
+        telemetry::renewed(&*self.engine.store, &self.request, asked, &answer);
+        let error = match answer {
+            Ok(answer) => return Some(answer),
+            Err(error) => error,
+        };
+        let mut kept = self.renewal_error.lock();
+        // The lease's deadline may cut the last renewal short. That must not hide a refusal.
+        if kept.is_none() || !error.may_have_acted() {
+            *kept = Some(error);
+        }
+        None
+    }
+
+    pub(crate) fn renewal_error(&self) -> Option<Error> {
+        // In a forked child, the mutex may be locked forever.
+        let store = &*self.engine.own().ok()?.store;
+        let error = self.renewal_error.lock().as_ref()?.copy();
+        Some(error.explain(store, "renew the lease"))
     }
 
     fn unschedule(&self) {
@@ -315,7 +354,10 @@ impl Held {
             // The lease was put into a ticket, or is being released. The release may be why the
             // server answers `Gone`, so that answer is not reported as a loss.
             _ if self.is_stopped() => Renewed::Gone,
-            Renewed::Yes if self.term.extend(self.config.deadline(asked)).is_ok() => Renewed::Yes,
+            Renewed::Yes if self.term.extend(self.config.deadline(asked)).is_ok() => {
+                *self.renewal_error.lock() = None;
+                Renewed::Yes
+            }
             Renewed::Yes => Renewed::Gone,
             Renewed::Gone => {
                 self.term.end(End::Lost(Loss::Revoked));
@@ -330,15 +372,17 @@ impl Held {
         let suspended = self.engine.suspended();
         let asked = now();
         let answer = limited(asked + self.config.time_limit(), store.renew(&self.request)).await;
-        telemetry::renewed(store, &self.request, asked, answer.as_ref().ok().copied());
-        match answer.map(|answer| self.apply(answer, asked + suspended)) {
-            Ok(Renewed::Yes) => Ok(()),
-            Ok(_) => {
-                let why = "the lease was lost before it was renewed";
-                Err(Error::new(ErrorKind::Lost, why).with_lock(self.request.display_names()))
-            }
-            Err(error) => Err(self.explain(error, "renew the lease")),
+        telemetry::renewed(store, &self.request, asked, &answer);
+        let answer = answer.map_err(|error| self.explain(error, "renew the lease"))?;
+        if self.apply(answer, asked + suspended) == Renewed::Yes {
+            return Ok(());
         }
+        let lost = Error::new(ErrorKind::Lost, "the lease was lost before it was renewed")
+            .with_lock(self.request.display_names());
+        Err(match self.renewal_error() {
+            Some(cause) => lost.with_source(cause),
+            None => lost,
+        })
     }
 
     /// Passes the lease on if that needs no exchange, and otherwise says what the holder has to do.

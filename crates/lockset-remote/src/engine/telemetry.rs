@@ -10,7 +10,7 @@ use lockset_api::{End, Fence};
 use crate::Request;
 #[cfg(any(feature = "tracing", feature = "metrics"))]
 use crate::clock::now;
-use crate::store::{LeaseStore, Renewed};
+use crate::store::{LeaseStore, Renewed, StoreError};
 
 /// A `tracing` span; empty without the feature `tracing`.
 pub(super) struct Span {
@@ -88,27 +88,27 @@ impl Drop for Wait {
 }
 
 pub(super) fn acquired(store: &dyn LeaseStore, request: &Request, outcome: &str, began: Instant) {
-    report("acquire", "lockset_acquire_seconds", store, request, outcome, began);
+    report("acquire", "lockset_acquire_seconds", store, request, outcome, None, began);
 }
 
 pub(super) fn renewed(
     store: &dyn LeaseStore,
     request: &Request,
     asked: Instant,
-    answer: Option<Renewed>,
+    answer: &Result<Renewed, StoreError>,
 ) {
     let outcome = match answer {
-        Some(Renewed::Yes) => "renewed",
-        Some(Renewed::Gone) => "gone",
-        None => "failed",
+        Ok(Renewed::Yes) => "renewed",
+        Ok(Renewed::Gone) => "gone",
+        Err(_) => "failed",
     };
-    report("renew", "lockset_renew_seconds", store, request, outcome, asked);
+    report("renew", "lockset_renew_seconds", store, request, outcome, answer.as_ref().err(), asked);
 }
 
 /// Reports the release of a lease, and whether the lease had been lost before.
 pub(super) fn ended(store: &dyn LeaseStore, request: &Request, since: Instant, end: Option<End>) {
     let outcome = if matches!(end, Some(End::Lost(_))) { "lost" } else { "released" };
-    report("end", "lockset_hold_seconds", store, request, outcome, since);
+    report("end", "lockset_hold_seconds", store, request, outcome, None, since);
 }
 
 #[cfg(any(feature = "tracing", feature = "metrics"))]
@@ -118,10 +118,10 @@ fn report(
     store: &dyn LeaseStore,
     request: &Request,
     outcome: &str,
+    error: Option<&StoreError>,
     began: Instant,
 ) {
     let took = (now() - began).as_secs_f64();
-    let store = store.label();
     let outcome = outcome.to_owned();
     #[cfg(feature = "tracing")]
     tracing::event!(
@@ -130,16 +130,27 @@ fn report(
         what,
         outcome,
         took,
-        store,
+        store = store.label(),
         lock = %request.display_names(),
+        error = error.map(|error| tracing::field::display(error.copy().explain(store, what))),
     );
     #[cfg(not(feature = "tracing"))]
-    let _ = (what, request);
+    let _ = (what, request, error);
     #[cfg(feature = "metrics")]
-    metrics::histogram!(metric, "store" => store.to_owned(), "outcome" => outcome).record(took);
+    metrics::histogram!(metric, "store" => store.label().to_owned(), "outcome" => outcome)
+        .record(took);
     #[cfg(not(feature = "metrics"))]
     let _ = metric;
 }
 
 #[cfg(not(any(feature = "tracing", feature = "metrics")))]
-fn report(_: &'static str, _: &'static str, _: &dyn LeaseStore, _: &Request, _: &str, _: Instant) {}
+fn report(
+    _: &'static str,
+    _: &'static str,
+    _: &dyn LeaseStore,
+    _: &Request,
+    _: &str,
+    _: Option<&StoreError>,
+    _: Instant,
+) {
+}

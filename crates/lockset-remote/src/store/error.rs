@@ -82,7 +82,6 @@ impl StoreError {
     }
 
     /// Returns an error of the same kind, with the same text.
-    #[cfg(any(feature = "mysql", feature = "postgres", feature = "redlock"))]
     pub(crate) fn copy(&self) -> Self {
         Self { fault: self.fault, source: with_causes(String::new(), Some(&*self.source)).into() }
     }

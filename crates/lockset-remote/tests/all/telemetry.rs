@@ -27,6 +27,11 @@ fn check_every_step() {
     let lease = lock.lock().unwrap();
     assert!(lock.lock_until(Deadline::after(Duration::from_millis(5))).unwrap().is_none());
     lease.renew().unwrap();
+    let admin = rusqlite::Connection::open(dir.path().join("locks.db")).unwrap();
+    let refuse = "BEFORE UPDATE ON lockset_lease BEGIN SELECT RAISE(ABORT, 'not today'); END";
+    admin.execute_batch(&format!("CREATE TRIGGER refuse {refuse}")).unwrap();
+    lease.renew().unwrap_err();
+    admin.execute_batch("DROP TRIGGER refuse").unwrap();
     assert_eq!(lease.release().unwrap(), Released::InTime);
     let brief = lock.with_renewal(Renewal::Never).with_ttl(Duration::from_secs(2)).unwrap();
     let lost = brief.lock().unwrap();
@@ -39,6 +44,7 @@ fn check_every_step() {
         &["event", "what=\"acquire\"", "outcome=\"granted\"", "lock=job"],
         &["event", "what=\"acquire\"", "outcome=\"refused\""],
         &["event", "what=\"renew\"", "outcome=\"renewed\""],
+        &["event", "what=\"renew\"", "outcome=\"failed\"", "error=", "not today"],
         &["event", "what=\"end\"", "outcome=\"released\""],
         &["event", "what=\"end\"", "outcome=\"lost\""],
     ] {

@@ -152,6 +152,12 @@ impl Leadership {
         self.0.lost()
     }
 
+    /// Returns why the renewals fail, as [`RemoteLease::renewal_error`] does.
+    #[must_use]
+    pub fn renewal_error(&self) -> Option<Error> {
+        self.0.renewal_error()
+    }
+
     /// Runs `work`. If the leadership ends first, drops the work. Cancel-safe if `work` is
     /// cancel-safe.
     ///
