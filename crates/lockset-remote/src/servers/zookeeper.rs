@@ -171,8 +171,8 @@
 //! containers included. So clients that share locks must log in as the same user, and different
 //! users need different paths. A client certificate alone does not restrict the nodes.
 //!
-//! Nodes belong to a user and a password together. If the password's file changes, each new
-//! connection adds the new login, and keeps the store's first one. New nodes belong to both.
+//! Nodes belong to a user and a password together. If the password's file changes, the next request
+//! or connection adds the new login, and keeps the store's first one. New nodes belong to both.
 //!
 //! A user needs the permission `c` on CHROOT, or on its nearest parent that exists. Alternatively,
 //! an administrator creates `CHROOT/lockset` and `CHROOT/lockset-slots`, and grants `cdrw` on them.
@@ -261,8 +261,8 @@ impl ZooKeeper {
         Self::at(config::parse(url)?)
     }
 
-    /// Reads the password of the URL's user from a file, now and for each new connection. It
-    /// replaces a password in the URL. Line ends after the password do not count.
+    /// Reads the password of the URL's user from a file, now and for each request and connection.
+    /// It replaces a password in the URL. Line ends after the password do not count.
     ///
     /// # Errors
     ///

@@ -1,13 +1,15 @@
-//! Passwords and certificates change under a store that holds a lease.
+//! Passwords and certificates change under a store that holds a lease. A restarted instance, which
+//! knows only the new ones, shares its locks with that store.
 
 use std::fs;
 use std::path::PathBuf;
 
-use lockset_remote::{Locks, RemoteLease};
+use lockset_api::{Deadline, End, ErrorKind, Loss};
+use lockset_remote::{Locks, RemoteLease, SlotState};
 use tempfile::TempDir;
 use testbed::eventually;
 
-use crate::server::{LONG, Server, behind, locks, release, runtime};
+use crate::server::{BRIEF, LONG, Server, behind, locks, release, runtime, unique};
 
 #[cfg(feature = "redis")]
 mod redis {
@@ -47,11 +49,17 @@ mod redis {
         servers.servers_mut()[1].kill().unwrap();
         let file = PasswordFile::new();
         let url = format!("redis+sentinel://{}/{}", servers.addr(), servers.master_name());
-        let path = file.path.display();
+        // The store reconnects to a sentinel in the background, and may miss a password that is
+        // removed from its file at once. So this file keeps each password.
+        let of_sentinel = PasswordFile::new();
+        let path = of_sentinel.path.display();
         let url =
             format!("{}&sentinel_username=app&sentinel_password_file={path}", file.behind(&url));
         rotates_by(&file, &url, |words| {
             servers.command(words).unwrap();
+            if let Some(password) = words.iter().find_map(|word| word.strip_prefix('>')) {
+                of_sentinel.write(password);
+            }
             servers.servers()[0].command(words).unwrap();
         });
     }
@@ -77,7 +85,12 @@ mod redis {
             command(&Vec::from_iter(words.split(' ')));
         };
         let cut = || command(&["CLIENT", "KILL", "USER", "app"]);
-        outlives_new_password(file, &url.replace("://", "://app@"), set, cut);
+        let url = url.replace("://", "://app@");
+        outlives_new_password(file, &url, set, cut);
+        set(OLD);
+        let accept = || command(&["ACL", "SETUSER", "app", &format!(">{NEW}")]);
+        follows_the_manual(file, &url, accept, || set(NEW));
+        loss_names_the_login(file, &url, set, cut);
     }
 }
 
@@ -97,6 +110,42 @@ mod postgres {
         let file = PasswordFile::new();
         let url = file.behind(&url.replace("postgres@", "app@")) + "&leases=rows";
         outlives_new_password(&file, &url, |password| set(&server, password), || wire.cut());
+        loss_names_the_login(&file, &url, |password| set(&server, password), || wire.cut());
+    }
+
+    #[test]
+    fn instances_share_locks_after_a_new_password() {
+        let server = Postgres::own();
+        demand(&server, "host all app all scram-sha-256");
+        let file = PasswordFile::new();
+        let url = file.behind(&server.url().replace("postgres@", "app@"));
+        for leases in ["sessions", "rows"] {
+            set(&server, OLD);
+            follows_the_manual(
+                &file,
+                &format!("{url}&leases={leases}"),
+                || set(&server, NEW),
+                || {},
+            );
+        }
+    }
+
+    /// Each further lease needs a new connection, which reads the file.
+    #[test]
+    fn latest_password_stays_when_its_line_is_removed() {
+        let server = Postgres::own();
+        demand(&server, "host all app all password");
+        let file = PasswordFile::new();
+        fs::set_permissions(&file.path, fs::Permissions::from_mode(0o600)).unwrap();
+        file.write(&format!("*:*:*:app:{OLD}"));
+        let url = server.url().replace("postgres@", "app@");
+        let locks = locks(&format!("{url}?passfile={}", file.path.display()));
+        set(&server, NEW);
+        let leases = ["app", "second", "third", "fourth"].map(|user| {
+            file.write(&format!("*:*:*:{user}:{NEW}"));
+            locks.mutex(user).unwrap().with_ttl(LONG).unwrap().lock().unwrap()
+        });
+        leases.into_iter().for_each(release);
     }
 
     /// Each further lease needs a new connection.
@@ -157,6 +206,11 @@ mod mysql {
         let url = file.behind(&url.replace("lockset:secret", "app"));
         let set = |new: &str| drop(ask(&server, &format!("ALTER USER app IDENTIFIED BY '{new}'")));
         outlives_new_password(&file, &url, set, || wire.cut());
+        set(OLD);
+        let both = [OLD, NEW].map(|it| format!("mysql_native_password USING PASSWORD('{it}')"));
+        let accept = format!("ALTER USER app IDENTIFIED VIA {}", both.join(" OR "));
+        follows_the_manual(&file, &url, || drop(ask(&server, &accept)), || set(NEW));
+        loss_names_the_login(&file, &url, set, || wire.cut());
     }
 
     #[cfg(feature = "mysql-tls")]
@@ -191,10 +245,13 @@ mod etcd {
             runtime.block_on(root.clone().user_change_password("app", password)).unwrap();
         };
         let (wire, url) = behind(&server);
-        for cut in [&(|| wire.cut()) as &dyn Fn(), &|| {}] {
-            let file = PasswordFile::new();
-            outlives_new_password(&file, &file.behind(&url.replace("://", "://app@")), set, cut);
-        }
+        let file = PasswordFile::new();
+        let url = file.behind(&url.replace("://", "://app@"));
+        outlives_new_password(&file, &url, set, || wire.cut());
+        outlives_new_password(&file, &url, set, || {});
+        set(OLD);
+        follows_the_manual(&file, &url, || set(NEW), || {});
+        loss_names_the_login(&file, &url, set, || wire.cut());
     }
 
     #[cfg(feature = "etcd-tls")]
@@ -209,9 +266,36 @@ mod etcd {
 #[cfg(feature = "zookeeper")]
 mod zookeeper {
     use testbed::ZooKeeper;
-    use zookeeper_client::{Acl, AuthId, Client, Permission};
+    use zookeeper_client::{Acl, AuthId, Client, Error, Permission};
 
     use super::*;
+
+    /// The user, and the SHA-1 of `USER:PASSWORD` in Base64.
+    const OLD_LOGIN: &str = "app:iOP3B+pUrcBZysiBUhcHPOz0lJU=";
+    const NEW_LOGIN: &str = "app:5O62v1Y9uNDkO1Oy1EsodBt242s=";
+
+    /// The running instance keeps its connection, and creates nodes after each step of the manual.
+    #[test]
+    fn instances_share_locks_after_a_new_password() {
+        let server = ZooKeeper::own();
+        let file = PasswordFile::new();
+        let url = file.behind(&(server.url().replace("://", "://app@") + "/shop"));
+        let running = locks(&url);
+        let lease = hold(&running);
+        let add_login = || give_nodes_to(&server, &[OLD_LOGIN, NEW_LOGIN]);
+        let names = [&add_login as &dyn Fn(), &|| file.write(NEW), &add_login].map(|step| {
+            step();
+            let name = unique();
+            use_name(&running, &name, 1);
+            name
+        });
+        let restarted = locks(&url);
+        names.iter().for_each(|name| use_name(&restarted, name, 2));
+        share_locks(&running, &restarted);
+        release(lease);
+        give_nodes_to(&server, &[NEW_LOGIN]);
+        share_locks(&locks(&url), &restarted);
+    }
 
     /// The server knows no passwords. An administrator gives all nodes to the new login instead.
     #[test]
@@ -222,7 +306,7 @@ mod zookeeper {
         let url = file.behind(&url.replace("://", "://app@"));
         let set = |password: &str| {
             if password == NEW {
-                runtime().block_on(give_nodes_to_new_login(&server));
+                give_nodes_to(&server, &[NEW_LOGIN]);
             }
         };
         outlives_new_password(&file, &url, set, || wire.cut());
@@ -248,18 +332,25 @@ mod zookeeper {
         outlives_new_certificates(server, &url);
     }
 
-    async fn give_nodes_to_new_login(server: &ZooKeeper) {
-        let client = Client::connect(&server.addr().to_string()).await.unwrap();
-        client.auth("digest", format!("app:{OLD}").as_bytes()).await.unwrap();
-        // The SHA-1 of `app:hunter3`, in Base64.
-        let owner =
-            [Acl::new(Permission::ALL, AuthId::new("digest", "app:5O62v1Y9uNDkO1Oy1EsodBt242s="))];
-        let mut nodes = vec!["/lockset".to_owned()];
-        while let Some(node) = nodes.pop() {
-            let children = client.list_children(&node).await.unwrap();
-            nodes.extend(children.iter().map(|child| format!("{node}/{child}")));
-            client.set_acl(&node, &owner, None).await.unwrap();
-        }
+    /// Does what `setAcl -R` of ZooKeeper's own client does, for all of Lockset's nodes.
+    fn give_nodes_to(server: &ZooKeeper, logins: &[&str]) {
+        let owner = |login: &&str| Acl::new(Permission::ALL, AuthId::new("digest", login));
+        let owners: Vec<_> = logins.iter().map(owner).collect();
+        runtime().block_on(async {
+            let client = Client::connect(&server.addr().to_string()).await.unwrap();
+            for password in [OLD, NEW] {
+                client.auth("digest", format!("app:{password}").as_bytes()).await.unwrap();
+            }
+            let mut nodes = vec!["/lockset".to_owned(), "/shop".to_owned()];
+            while let Some(node) = nodes.pop() {
+                let changed = client.set_acl(&node, &owners, None).await;
+                let children = match changed.and(client.list_children(&node).await) {
+                    Err(Error::NoNode) => continue,
+                    children => children.unwrap(),
+                };
+                nodes.extend(children.iter().map(|child| format!("{node}/{child}")));
+            }
+        });
     }
 }
 
@@ -292,6 +383,7 @@ impl PasswordFile {
 /// `set` makes a password the only valid one, and `cut` closes the store's connections.
 fn outlives_new_password(file: &PasswordFile, url: &str, set: impl Fn(&str), cut: impl Fn()) {
     set(OLD);
+    file.write(OLD);
     let locks = locks(url);
     let lease = hold(&locks);
     set(NEW);
@@ -302,6 +394,60 @@ fn outlives_new_password(file: &PasswordFile, url: &str, set: impl Fn(&str), cut
         goes_on(&locks, &lease);
     }
     release(lease);
+}
+
+/// The server's password changes, but the file does not. Two leases are renewed in one batch, if the
+/// store has batches.
+fn loss_names_the_login(file: &PasswordFile, url: &str, set: impl Fn(&str), cut: impl Fn()) {
+    set(OLD);
+    file.write(OLD);
+    let locks = locks(url);
+    let leases =
+        [(); 2].map(|()| locks.mutex(&unique()).unwrap().with_ttl(BRIEF).unwrap().lock().unwrap());
+    set(NEW);
+    cut();
+    for lease in &leases {
+        assert_eq!(lease.lost().wait(Deadline::after(LONG)), Some(End::Lost(Loss::Expired)));
+        let cause = lease.renewal_error().unwrap().to_string();
+        assert!(cause.contains("password"), "{cause}");
+        assert!(!cause.contains(OLD), "{cause}");
+    }
+    file.write(NEW);
+    eventually("a renewal reports the loss and its cause", || {
+        let error = leases[0].renew().unwrap_err();
+        error.kind() == ErrorKind::Lost && error.to_string().contains("password")
+    });
+}
+
+/// `accept` lets the server accept the new password. If the server can have two, `revoke` then
+/// removes the old one.
+fn follows_the_manual(file: &PasswordFile, url: &str, accept: impl Fn(), revoke: impl Fn()) {
+    file.write(OLD);
+    let running = locks(url);
+    let lease = hold(&running);
+    accept();
+    file.write(NEW);
+    let restarted = locks(url);
+    share_locks(&running, &restarted);
+    revoke();
+    share_locks(&running, &restarted);
+    assert!(restarted.mutex("job").unwrap().try_lock().unwrap().is_none());
+    lease.renew().unwrap();
+    release(lease);
+}
+
+/// Each instance uses a name after the other one.
+fn share_locks(running: &Locks, restarted: &Locks) {
+    for [first, second] in [[restarted, running], [running, restarted]] {
+        let name = unique();
+        use_name(first, &name, 1);
+        use_name(second, &name, 2);
+    }
+}
+
+fn use_name(locks: &Locks, name: &str, slot: u64) {
+    release(locks.mutex(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap());
+    assert_eq!(locks.record_slot(name, slot).unwrap(), SlotState::New);
 }
 
 /// `url` ends where a parameter can follow.
@@ -317,18 +463,18 @@ fn outlives_new_certificates<S: Server>(mut server: testbed::Tls<S>, url: &str) 
     copy();
     let [roots, certificate, key] = &files;
     let old_key = fs::read(key).unwrap();
-    let locks = locks(&format!("{url}sslrootcert={roots}&sslcert={certificate}&sslkey={key}"));
-    let lease = hold(&locks);
+    let url = format!("{url}sslrootcert={roots}&sslcert={certificate}&sslkey={key}");
+    let running = locks(&url);
+    let lease = hold(&running);
     server.replace_certificates().unwrap();
-    let damage = || {
-        fs::write(key, &old_key).unwrap();
-        fs::remove_file(roots).unwrap();
-    };
-    for change in [&copy as &dyn Fn(), &damage] {
-        change();
-        server.server_mut().restart().unwrap();
-        goes_on(&locks, &lease);
-    }
+    copy();
+    server.server_mut().restart().unwrap();
+    goes_on(&running, &lease);
+    share_locks(&running, &locks(&url));
+    fs::write(key, &old_key).unwrap();
+    fs::remove_file(roots).unwrap();
+    server.server_mut().restart().unwrap();
+    goes_on(&running, &lease);
     release(lease);
 }
 

@@ -58,6 +58,7 @@ pub(super) struct Session {
     /// The session's timeout: how long the servers keep it without hearing from this process.
     pub(super) lasts: Duration,
     pub(super) budget: Budget,
+    logins: Option<Logins>,
     _rotation: JoinSet<()>,
 }
 
@@ -100,9 +101,17 @@ impl Session {
             check_unused(&client, chroot).await?;
         }
         let acls = if logins.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
-        let _rotation = rotation::follow(client.clone(), transport.clone(), logins);
+        let _rotation = rotation::follow(client.clone(), transport.clone(), logins.clone());
         let lasts = client.session_timeout();
-        Ok(Self { lasts, client, acls, budget: Budget::default(), _rotation })
+        Ok(Self { lasts, client, acls, budget: Budget::default(), logins, _rotation })
+    }
+
+    /// Adds the login of a changed password. A request needs it before it uses or creates nodes,
+    /// because restarted programs have only that login.
+    pub(super) fn refresh_login(&self) {
+        if let Some(logins) = &self.logins {
+            logins.refresh(&self.client);
+        }
     }
 
     /// Fails if the session's timeout is too short for leases of this TTL.

@@ -1,7 +1,8 @@
-//! Gives each connection of a session the current password and certificates.
+//! Gives a session the current password and certificates.
 //!
 //! The client reconnects by itself, so a task has to give it the new ones.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -9,6 +10,7 @@ use tokio::time::timeout;
 use zookeeper_client::{Client, Connector, SessionState};
 
 use super::connection::Transport;
+use crate::mutex::Mutex;
 use crate::servers::credentials::Password;
 
 /// How often the files are read while a session has no connection.
@@ -18,30 +20,34 @@ const INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// The servers check no password. Nodes belong to a user and a password together, and a session can
 /// have several such logins. So it adds a new password to the store's first one, and keeps its nodes.
+#[derive(Clone)]
 pub(super) struct Logins {
     user: String,
     password: Password,
-    shown: Vec<String>,
+    shown: Arc<Mutex<Vec<String>>>,
 }
 
 impl Logins {
     pub(super) fn new((user, password): (&str, &Password)) -> Self {
         let mut shown = vec![password.first(), password.current()];
         shown.dedup();
+        let shown = Arc::new(Mutex::new(shown));
         Self { user: user.to_owned(), password: password.clone(), shown }
     }
 
     pub(super) fn add_to(&self, connector: Connector) -> Connector {
         let add = |to: Connector, password: &String| to.with_auth("digest", &self.text(password));
-        self.shown.iter().fold(connector, add)
+        self.shown.lock().iter().fold(connector, add)
     }
 
-    fn refresh(&mut self, client: &Client) {
+    /// Reads the password's file. The client's later requests have the login that it finds there.
+    pub(super) fn refresh(&self, client: &Client) {
         let password = self.password.current();
-        if !self.shown.contains(&password) {
+        let mut shown = self.shown.lock();
+        if !shown.contains(&password) {
             // The call queues the login, and the client repeats it on each later connection.
             drop(client.auth("digest", &self.text(&password)));
-            self.shown.push(password);
+            shown.push(password);
         }
     }
 
@@ -51,11 +57,7 @@ impl Logins {
 }
 
 /// Follows the files until the session ends, or the returned value is dropped.
-pub(super) fn follow(
-    client: Client,
-    transport: Transport,
-    mut logins: Option<Logins>,
-) -> JoinSet<()> {
+pub(super) fn follow(client: Client, transport: Transport, logins: Option<Logins>) -> JoinSet<()> {
     let mut states = client.state_watcher();
     let mut task = JoinSet::new();
     task.spawn(async move {
@@ -66,7 +68,7 @@ pub(super) fn follow(
                 states.changed().await;
             }
             transport.refresh();
-            if let Some(logins) = &mut logins {
+            if let Some(logins) = &logins {
                 logins.refresh(&client);
             }
         }

@@ -121,6 +121,7 @@ impl Sessions {
     ) -> Result<(Arc<Session>, R), StoreError> {
         if let Found::Session(session, room) = self.living(&choose, &admit)? {
             self.connected(&session, until).await?;
+            session.refresh_login();
             return Ok((session, room));
         }
         let begun = self.connecting(until, async {
