@@ -1,7 +1,14 @@
 //! Which nodes of a quorum fail. Reports each change, and keeps most calls from a failing minority.
+//!
+//! A node that keeps failing *rests*: only one call in a while, the *probe*, reaches it. The other
+//! calls wait for the next probe, and go on if it succeeds. They must not fail at once, because the
+//! node may be back, and the majority may need it. A majority without the node does not wait for them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+use tokio::time::timeout_at;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -10,7 +17,7 @@ use crate::store::{LeaseStore, StoreError};
 /// A node rests after this many failed calls in a row. Fewer failures may be one broken connection.
 const FAILURES: u32 = 3;
 
-/// A node that rests gets one call in this time.
+/// The time between two probes, unless a call has less than twice this time.
 const REST: Duration = Duration::from_millis(100);
 
 /// The health of one node.
@@ -18,6 +25,8 @@ pub(super) struct Health {
     quorum: Arc<str>,
     /// The states of all nodes, because only a minority may rest.
     states: Arc<Mutex<Vec<State>>>,
+    /// Wakes the waiting calls when any node has failed or recovered.
+    changed: Arc<Notify>,
     node: usize,
 }
 
@@ -33,7 +42,10 @@ struct State {
 struct Failures {
     count: u32,
     latest: StoreError,
-    next_call: Instant,
+    /// When the latest call has failed.
+    failed: Instant,
+    /// When a call was last admitted.
+    called: Instant,
 }
 
 impl Health {
@@ -41,44 +53,67 @@ impl Health {
     pub(super) fn of_all(quorum: &str, nodes: usize) -> impl Iterator<Item = Self> {
         let quorum = Arc::from(quorum);
         let states = Arc::new(Mutex::new((0..nodes).map(|_| State::default()).collect()));
+        let changed = Arc::default();
         (0..nodes).map(move |node| Self {
             quorum: Arc::clone(&quorum),
             states: Arc::clone(&states),
+            changed: Arc::clone(&changed),
             node,
         })
     }
 
-    /// Returns the node's latest error if the node rests. No node rests if the quorum may need it.
-    pub(super) fn admit(&self) -> Result<(), StoreError> {
-        let mut states = self.states.lock();
-        let failing = states.iter().filter(|state| state.failures.is_some()).count();
-        let is_minority = failing <= states.len() / 2;
-        let Some(failures) = &mut states[self.node].failures else { return Ok(()) };
-        if is_minority && failures.count >= FAILURES && now() < failures.next_call {
-            return Err(failures.latest.for_another());
+    /// Waits until a call may reach the node. Returns the node's error if it fails again instead.
+    pub(super) async fn admit(&self, until: Instant) -> Result<(), StoreError> {
+        let mut probe_due = None;
+        loop {
+            let changed = self.changed.notified();
+            let now = now();
+            let wake_at = {
+                let mut states = self.states.lock();
+                let failing = states.iter().filter(|state| state.failures.is_some()).count();
+                let is_minority = failing <= states.len() / 2;
+                let Some(failures) = &mut states[self.node].failures else { return Ok(()) };
+                let rest = REST.min(until.saturating_duration_since(now) / 2);
+                let due = *probe_due.get_or_insert(failures.called + rest);
+                let is_probe = now >= due && failures.called < due;
+                if is_probe || !is_minority || failures.count < FAILURES {
+                    failures.called = now;
+                    return Ok(());
+                }
+                if failures.failed >= due || now >= until {
+                    return Err(failures.latest.for_another());
+                }
+                if now < due { due } else { until }
+            };
+            drop(timeout_at(wake_at.into(), changed).await);
         }
-        failures.next_call = now() + REST;
-        Ok(())
     }
 
     /// Records the end of a call that began at `asked`.
     pub(super) fn record_call(&self, asked: Instant, error: Option<&StoreError>) {
         let error = error.map(StoreError::copy);
-        let state = &mut self.states.lock()[self.node];
+        let now = now();
+        let mut states = self.states.lock();
+        let state = &mut states[self.node];
         match (error, &mut state.failures) {
             (None, _) => {
-                state.answered = Some(now());
-                state.failures = None;
+                state.answered = Some(now);
+                if state.failures.take().is_none() {
+                    return;
+                }
             }
-            (Some(_), _) if state.answered > Some(asked) => {}
+            (Some(_), _) if state.answered > Some(asked) => return,
             (Some(latest), Some(failures)) => {
                 failures.count = failures.count.saturating_add(1);
                 failures.latest = latest;
+                failures.failed = now;
             }
             (Some(latest), None) => {
-                state.failures = Some(Failures { count: 1, latest, next_call: now() + REST });
+                state.failures = Some(Failures { count: 1, latest, failed: now, called: now });
             }
         }
+        drop(states);
+        self.changed.notify_waiters();
     }
 
     /// Records whether the node can vote, and reports a change. Other answers say too little: a

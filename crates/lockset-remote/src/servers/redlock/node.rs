@@ -52,13 +52,13 @@ impl Node {
         Health::of_all(label, stores.len()).zip(stores).map(node).collect()
     }
 
-    /// Runs an exchange with this node, unless the node [rests](Health::admit).
+    /// Runs an exchange with this node, once its health [admits](Health::admit) that.
     pub(super) async fn call<'a, T>(
         &'a self,
         until: Instant,
         exchange: impl FnOnce(&'a dyn LeaseStore) -> Op<'a, T>,
     ) -> Result<T, StoreError> {
-        self.health.admit()?;
+        self.health.admit(until).await?;
         let asked = now();
         let answer = limited(until, exchange(&*self.store)).await;
         self.health.record_call(asked, answer.as_ref().err());

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use lockset_remote::{Locks, RemoteLease, SlotState};
 use testbed::eventually;
 
 use super::Masters;
@@ -23,6 +24,45 @@ fn failing_masters_are_not_dialled_for_each_call() {
         masters.entries(0) == 1
     });
     release(lease);
+}
+
+#[test]
+fn master_that_is_back_replaces_one_that_is_cut_off() {
+    returning_master_replaces(|masters| masters.wires[2].sever());
+}
+
+#[test]
+fn master_that_is_back_replaces_one_that_hangs() {
+    returning_master_replaces(|masters| masters.server(2).pause().unwrap());
+}
+
+#[test]
+fn master_that_is_back_replaces_one_that_has_lost_its_data() {
+    returning_master_replaces(|masters| drop(masters.ask(2, &["FLUSHALL"])));
+}
+
+/// Two of five masters keep failing. One of them comes back, and at once `fail` takes out a third.
+/// Each kind of call is once the first call after that.
+fn returning_master_replaces(fail: fn(&Masters)) {
+    let calls: [fn(&Locks, RemoteLease); 6] = [
+        |locks, _held| release(locks.mutex("free").unwrap().try_lock().unwrap().unwrap()),
+        |locks, _held| assert!(locks.mutex("job").unwrap().try_lock().unwrap().is_none()),
+        |locks, _held| assert_eq!(locks.inspect("job").unwrap().holders.len(), 1),
+        |locks, _held| assert_eq!(locks.record_slot("job", 1).unwrap(), SlotState::New),
+        |_, held| held.renew().unwrap(),
+        |_, held| release(held),
+    ];
+    for call in calls {
+        let masters = Masters::enrolled(HOUR);
+        let locks = masters.locks();
+        let held = locks.mutex("job").unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+        eventually("all masters have voted", || (0..5).all(|node| masters.entries(node) == 1));
+        masters.wires[..2].iter().for_each(testbed::Proxy::sever);
+        (0..20).for_each(|_| held.renew().unwrap());
+        masters.wires[0].heal();
+        fail(&masters);
+        call(&locks, held);
+    }
 }
 
 #[test]
