@@ -9,16 +9,18 @@ use std::time::{Duration, Instant};
 use lockset::{Deadline, Error, ErrorKind, FileGuard, FileLock, RemoteLease, RemoteLock};
 use serde_json::{Value, json};
 
-use super::server::{SILENCE, within};
+use super::server::within;
 use super::signals::Signal;
 use super::timing::OnLost;
 use super::{Run, Wrapper, leftovers};
 use crate::lock::{AnyLock, refuse};
 use crate::state::{State, roughly, seconds};
 
-/// The time limit of the try after an expired wait. It is that of any try, but includes the
-/// withdrawal of the wait.
-const LAST_TRY: Duration = Duration::from_secs(5);
+/// How long the library lets a server take to answer an attempt.
+const LONGEST_ATTEMPT: Duration = Duration::from_secs(5);
+
+/// How long the wrapper waits to learn the holders, which it needs only for a message.
+const LONGEST_LOOK: Duration = Duration::from_secs(2);
 
 /// How much of a lock the wrapper asks for.
 #[derive(Clone, Copy)]
@@ -60,7 +62,7 @@ impl Wrapper<'_> {
     pub(super) fn report_busy(&self, options: &Run, began: Instant, more: &str) -> u8 {
         let waited = seconds(began.elapsed());
         let (state, is_left_over) =
-            match self.signals.run(within(SILENCE, self.ask(leftovers::inspect))) {
+            match self.signals.run(within(LONGEST_LOOK, self.ask(leftovers::inspect))) {
                 Ok(answer) => answer.and_then(Result::ok).unwrap_or_default(),
                 Err(signal) => return self.signals.code_of(signal),
             };
@@ -96,20 +98,24 @@ impl Wrapper<'_> {
             if deadline.has_passed() {
                 return self.request(share, deadline).await;
             }
-            let wait = async {
+            let is_lease = matches!(self.lock, AnyLock::Lease(_));
+            let try_now = || self.request(share, Deadline::after(Duration::ZERO));
+            // A short wait may end before the server's first answer. A try waits for that answer.
+            if is_lease && deadline.remaining().is_some_and(|left| left <= LONGEST_ATTEMPT) {
+                match try_now().await {
+                    answer if deadline.has_passed() => return answer,
+                    Ok(None) => {}
+                    Err(error) if self.is_outage(&error) => {}
+                    answer => return answer,
+                }
+            }
+            let request = async {
                 if self.job.is_verbose() {
                     self.announce(deadline).await;
                 }
-                self.request(share, deadline).await
-            };
-            let request = async {
-                match self.unless_silent(deadline, wait).await? {
-                    // The time may have passed before the server was even asked. A try waits for
-                    // its answer.
-                    None if matches!(self.lock, AnyLock::Lease(_)) => {
-                        let tried = self.request(share, Deadline::after(Duration::ZERO));
-                        within(LAST_TRY, tried).await.unwrap_or_else(|| Err(self.silence()))
-                    }
+                match self.request(share, deadline).await? {
+                    // The server may have fallen silent, and the lock may be free.
+                    None if is_lease => try_now().await,
                     granted => Ok(granted),
                 }
             };
@@ -128,7 +134,7 @@ impl Wrapper<'_> {
 
     /// Reports the holders of the lock, if it has any. Leaves half of the time to the request.
     async fn announce(&self, deadline: Deadline) {
-        let limit = deadline.remaining().map_or(SILENCE, |left| SILENCE.min(left / 2));
+        let limit = deadline.remaining().map_or(LONGEST_LOOK, |left| LONGEST_LOOK.min(left / 2));
         if let Some(Ok(state)) = within(limit, self.look()).await
             && !state.holders.is_empty()
         {

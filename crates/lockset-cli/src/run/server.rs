@@ -1,6 +1,5 @@
 //! How the wrapper deals with a server that is not there yet, or does not answer.
 
-use std::pin::pin;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,13 +11,8 @@ use super::{Run, Wrapper, fail_with_advice};
 use crate::lock::AnyLock;
 use crate::state::State;
 
-/// How long a server has to answer, however short the wait is. This is enough for a new connection
-/// with TLS to another continent.
-pub(super) const SILENCE: Duration = Duration::from_secs(2);
 /// The pause between two attempts to reach a server.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Most requests are granted within this time, and then need no check of their server.
-const HEAD_START: Duration = Duration::from_millis(100);
 
 impl Wrapper<'_> {
     /// With `--wait-for-server`, returns when the server answers. A refusal, as of a password, is an
@@ -62,47 +56,12 @@ impl Wrapper<'_> {
         answer.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Other, "cannot start a thread")))
     }
 
-    /// Returns the result of `request`, which ends at `deadline`. Fails if the request has timed out
-    /// and the server does not answer, because the lock may then be free.
-    pub(super) async fn unless_silent<T>(
-        &self,
-        deadline: Deadline,
-        request: impl Future<Output = Result<Option<T>, Error>>,
-    ) -> Result<Option<T>, Error> {
-        let Some(left) = deadline.remaining().filter(|_| matches!(self.lock, AnyLock::Lease(_)))
-        else {
-            return request.await;
-        };
-        let mut request = pin!(request);
-        // The check runs during the last part of the wait, so that it does not prolong the wait.
-        let mut check = pin!(async {
-            pause(left.saturating_sub(SILENCE).max(HEAD_START.min(left))).await;
-            self.answers(Some(SILENCE)).await
-        });
-        tokio::select! {
-            biased;
-            granted = &mut request => match granted? {
-                None => check.await.map(|()| None),
-                granted => Ok(granted),
-            },
-            checked = &mut check => match request.await? {
-                None => checked.map(|()| None),
-                granted => Ok(granted),
-            },
-        }
-    }
-
-    /// Returns the error for a server that has not answered in time.
-    pub(super) fn silence(&self) -> Error {
-        Error::new(ErrorKind::Unavailable, "the server does not answer")
-            .with_lock(self.lock.label())
-    }
-
+    /// Each question has the library's time limit, however near the deadline is.
     async fn until_it_answers(&self, deadline: Deadline) -> Result<(), Error> {
         let mut is_first = true;
-        loop {
-            let limit = deadline.remaining().map(|left| left.max(SILENCE));
-            let Err(error) = self.answers(limit).await else { return Ok(()) };
+        while let Err(error) = self.look().await
+            && self.is_outage(&error)
+        {
             if deadline.has_passed() {
                 return Err(error);
             }
@@ -111,19 +70,7 @@ impl Wrapper<'_> {
             }
             pause(deadline.remaining().map_or(PAUSE, |left| left.min(PAUSE))).await;
         }
-    }
-
-    /// Fails if the server has an outage, or does not answer within `limit`.
-    async fn answers(&self, limit: Option<Duration>) -> Result<(), Error> {
-        let state = match limit {
-            Some(limit) => within(limit, self.look()).await,
-            None => Some(self.look().await),
-        };
-        match state {
-            Some(Err(error)) if self.is_outage(&error) => Err(error),
-            Some(_) => Ok(()),
-            None => Err(self.silence()),
-        }
+        Ok(())
     }
 }
 

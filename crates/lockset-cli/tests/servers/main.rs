@@ -19,7 +19,7 @@ use testbed::{Etcd, MariaDb, Postgres, Redis, ZooKeeper};
 static PROCESSORS: Semaphore = Semaphore::new(MOST_SCRIPTS);
 
 /// How many scripts run at once. Each starts many processes. Beside more scripts, a server may need
-/// over two seconds for an answer, and the command then reports that it is silent.
+/// over two seconds for a login, and the command then reports that it cannot be reached.
 const MOST_SCRIPTS: usize = 3;
 
 /// The scripts whose cases run with each kind of lock.
@@ -66,6 +66,28 @@ kinds! {
     postgres: with_url(Postgres::start().unwrap(), Postgres::url);
     #[ignore = "slow: cargo xtask prove"]
     mariadb: with_url(MariaDb::start().unwrap(), MariaDb::url);
+}
+
+#[test]
+fn short_wait_reaches_a_slow_postgres() {
+    script("waits.py", &Postgres::start().unwrap().url(), &["short_wait_reaches"]);
+}
+
+/// The command changes the password, and ends its wrapper's connection.
+#[test]
+fn lease_that_is_lost_to_a_refused_login_names_it() {
+    let _shared = PROCESSORS.acquire(1).unwrap();
+    let redis = Redis::start().unwrap();
+    redis.add_user("app", "hunter2", &["~*", "&*", "+@all"]).unwrap();
+    let lock = format!("redis://app:hunter2@{}#job", redis.addr());
+    let ask = format!("redis-cli -p {}", redis.addr().port());
+    let job = format!("{ask} ACL SETUSER app resetpass; {ask} CLIENT KILL USER app; sleep 60");
+    let done = lockset(&["run", "--ttl", "9", &lock, "sh", "-c", &job]);
+    assert_eq!(done.status.code(), Some(79), "{done:?}");
+    let said = String::from_utf8(done.stderr).unwrap();
+    assert!(said.contains("refused to renew the lease"), "{said}");
+    assert!(said.contains("password"), "{said}");
+    assert!(!said.contains("hunter2"), "{said}");
 }
 
 #[test]

@@ -219,8 +219,21 @@ def short_wait_skips_only_a_busy_lock(b):
         equal((done.returncode, done.stdout), (0, b"ran\n"))
 
 
+@case(KIND in ("mysql", "postgres"))
+def short_wait_reaches_a_server_that_a_try_reaches(b):
+    equal(b.call([LOCKSET, "once", "--every", "1d", b.lock, "true"]).returncode, 0)
+    short = ["-w", "0.1"]
+    for verb in ["run"], ["once", "--every", "1d"]:
+        # As with a distant server, the first session takes seconds.
+        answers_at = time.monotonic() + 2.5
+        slow, _ = b.behind_a_wire(lambda _: time.sleep(max(0, answers_at - time.monotonic())))
+        ways = ["-n"], short, [*short, "-v"], [*short, "--wait-for-server"]
+        calls = [b.start([LOCKSET, *verb, *way, slow + way[-1], "echo", "ran"]) for way in ways]
+        equal([(line(call), end(call)) for call in calls], [(["ran"], 0)] * len(ways))
+
+
 @case(HAS_SERVER)
-def silent_server_holds_up_no_deadline_and_no_signal(b):
+def silent_server_costs_one_try_and_holds_up_no_signal(b):
     url, ports = behind_closed_ports(b)
     for listener, _ in ports:
         listener.listen()
@@ -229,9 +242,9 @@ def silent_server_holds_up_no_deadline_and_no_signal(b):
     waiter.terminate()
     began = time.monotonic()
     equal(waiter.wait(PATIENCE), 128 + SIGTERM)
-    equal(b.call([LOCKSET, "run", "-v", "-w", "1", url, "true"]).returncode, 69)
-    # An exchange times out after five seconds, and neither call may wait for that.
-    assert time.monotonic() - began < 6
+    equal(b.call([LOCKSET, "run", "-v", "-w", "3.5", "--skip-ok", url, "true"]).returncode, 69)
+    # An exchange times out after five seconds. Only the second call may wait for that, and only once.
+    assert time.monotonic() - began < 9
     connection[0].close()
 
 
