@@ -56,6 +56,8 @@ use crate::waiter::WaitKind;
 ///    once, and ends. A waiter that gives up leaves nothing else behind.
 ///
 /// Limits:
+/// - On Unix, closing the file drops the `fcntl` locks that this process has on it. SQLite relies on
+///   those, so do not lock the files of a database that this process has open.
 /// - The lock does not exclude programs that ignore it, or programs that use `fcntl` record locks.
 /// - If the file is removed or replaced while the lock is held, another process or another
 ///   `FileLock` can lock the new file at the same time. So a holder may replace the file only as

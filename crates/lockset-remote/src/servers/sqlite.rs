@@ -124,6 +124,14 @@
 //! file systems, Linux's stores refuse well-known remote ones by their type, such as sshfs,
 //! GlusterFS, rclone and virtiofs. Others cannot be told from local ones.
 //!
+//! **The process must not open the database's files except through this SQLite.** On Unix, closing
+//! any descriptor of a file drops SQLite's locks on it, and a lock can then get two holders. So do
+//! not read or copy these files, and put no `FileLock` on them. Make a backup with `VACUUM INTO`, or
+//! from another process.
+//!
+//! SQLite before 3.51.3, which comes with rusqlite before 0.39, can lose commits in rare cases (the
+//! WAL-reset bug). That can also give a lock two holders.
+//!
 //! Fences rise as long as the file exists. While the machine runs, the file must not lose written
 //! data, as it would on a disk that is unplugged, or if a backup were restored. If the file or its
 //! log is deleted or replaced while a process has the file open, the process refuses to acquire,
@@ -188,7 +196,8 @@
 //! may be. But a wait continues until its deadline, and a release is repeated. Waits and releases
 //! continue in the same way while the disk is full. No lease can be renewed meanwhile, so a
 //! transaction or a `VACUUM` that takes longer than two thirds of a TTL may cost a holder its
-//! lease. Readers, such as backups, are never in the way.
+//! lease. A transaction that only reads, such as `VACUUM INTO`, is not in the way. A copy of the
+//! files [can be unsafe](#what-bounds-its-safety).
 
 mod acquire;
 mod clock;

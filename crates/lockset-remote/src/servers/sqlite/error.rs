@@ -155,7 +155,9 @@ impl Problem {
             }
             Self::Replaced => {
                 "the file or its log was deleted or replaced while it was open, so programs that \
-                 open it now have other locks; end all programs that use it, and start them again"
+                 open it now have other locks; end all programs that use it, and start them again; \
+                 a likely cause is that this program has read, copied or locked the database's \
+                 files, which drops SQLite's own locks: make backups with `VACUUM INTO`"
             }
             Self::Linked => {
                 "the file has another name, a hard link, and SQLite would keep a separate log for \

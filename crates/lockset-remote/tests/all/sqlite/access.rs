@@ -125,7 +125,7 @@ fn deleted_file_is_not_used() {
     }
     let error = lock.try_lock().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
-    says(&error, &path, &["deleted or replaced", "start them again"]);
+    says(&error, &path, &["deleted or replaced", "start them again", "copied", "VACUUM INTO"]);
     // Creates a new file with its own locks. The client above must not use the new file, so it
     // cannot renew its lease, and the lease expires.
     drop(Sqlite::open(&path).unwrap());

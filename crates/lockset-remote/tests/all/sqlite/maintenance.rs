@@ -31,6 +31,46 @@ fn holder_and_waiter_outlast_maintenance() {
     }
 }
 
+/// A process loses its `fcntl` locks on a file when it closes any descriptor of that file.
+// Not on Windows: there, a lock belongs to its handle. Only Linux lists the locks.
+#[cfg(target_os = "linux")]
+#[test]
+fn stores_and_safe_backups_keep_the_locks_of_sqlite() {
+    use std::fs;
+
+    use lockset_remote::{Locks, sqlite::Sqlite};
+
+    let file = File::new();
+    let lease = job(&file).with_ttl(LONG).unwrap().lock().unwrap();
+    let path = file.path().canonicalize().unwrap();
+    let files = [path.clone(), format!("{}-shm", path.display()).into()];
+    let is_locked = |path| {
+        fs::read_dir("/proc/self/fd").unwrap().flatten().any(|descriptor| {
+            let info = format!("/proc/self/fdinfo/{}", descriptor.file_name().display());
+            fs::read_link(descriptor.path()).ok().as_ref() == Some(path)
+                && fs::read_to_string(info).is_ok_and(|info| info.contains("POSIX"))
+        })
+    };
+
+    let second = file.locks();
+    release(second.mutex("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap());
+    second.record_slot("other", 1).unwrap();
+    assert_eq!(second.list("").count(), 1);
+    drop(second);
+    let holders =
+        |path| Locks::new(Sqlite::open_to_read(path).unwrap()).inspect("job").unwrap().holders;
+    assert_eq!(holders(&path).len(), 1);
+    let backup = path.with_extension("backup");
+    admin(&file).execute("VACUUM INTO ?1", [backup.to_str()]).unwrap();
+    assert_eq!(holders(&backup).len(), 1);
+    assert_eq!(files.each_ref().map(is_locked), [true, true]);
+    assert_eq!(super::Child::start(&path).ask("try job"), "busy");
+    lease.renew().unwrap();
+
+    files.iter().for_each(|path| drop(fs::read(path).unwrap()));
+    assert_eq!(files.each_ref().map(is_locked), [false, false]);
+}
+
 #[test]
 fn only_a_new_database_gets_small_pages() {
     let page_size = |file: &File| -> u32 {
