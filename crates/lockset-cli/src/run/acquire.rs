@@ -47,7 +47,7 @@ impl Wrapper<'_> {
     pub(super) fn acquire(&self, options: &Run) -> Result<Held, u8> {
         let began = Instant::now();
         let deadline = options.deadline();
-        self.reach(options, deadline)?;
+        self.reach(options, deadline).map_err(|signal| self.signals.code_of(signal))?;
         match self.wait(options.share(), deadline) {
             Ok(Waited::Granted(held)) => Ok(held),
             Ok(Waited::Interrupted(signal)) => Err(self.signals.code_of(signal)),

@@ -175,9 +175,7 @@ impl<'w> Call<'w> {
     fn run(&self) -> Result<u32, Stop> {
         let began = Instant::now();
         let deadline = self.options.run.deadline();
-        if let Err(code) = self.wrapper.reach(&self.options.run, deadline) {
-            return Ok(code.into());
-        }
+        self.wrapper.reach(&self.options.run, deadline)?;
         // If the history cannot be read, the wait for the lock deals with the server.
         if let Some(history) = self.look(FIRST_LOOK)?
             && let Verdict::Settled(why) = self.wish.verdict(&history, Others::MayBeAtWork)

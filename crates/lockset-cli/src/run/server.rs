@@ -7,6 +7,7 @@ use lockset::{Deadline, Error, ErrorKind, Term};
 use serde_json::json;
 use tokio::sync::oneshot;
 
+use super::signals::Signal;
 use super::{Run, Wrapper, fail_with_advice};
 use crate::lock::AnyLock;
 use crate::state::State;
@@ -15,17 +16,16 @@ use crate::state::State;
 const PAUSE: Duration = Duration::from_millis(250);
 
 impl Wrapper<'_> {
-    /// With `--wait-for-server`, returns when the server answers. A refusal, as of a password, is an
-    /// answer too, and the next exchange reports it. If the server does not answer in time, reports
-    /// that, and returns the exit code. `deadline` is the end of the wait for the lock.
-    pub(super) fn reach(&self, options: &Run, deadline: Deadline) -> Result<(), u8> {
+    /// With `--wait-for-server`, returns when the server answers or the time is over. `deadline` is
+    /// the end of the wait for the lock.
+    ///
+    /// Only the request for the lock reports an outage, or a refusal, as of a password. On a distant
+    /// server, that request may succeed although the question about the state has timed out.
+    pub(super) fn reach(&self, options: &Run, deadline: Deadline) -> Result<(), Signal> {
         if !options.wait_for_server || !matches!(self.lock, AnyLock::Lease(_)) {
             return Ok(());
         }
-        match self.signals.run(self.until_it_answers(options.server_deadline(deadline))) {
-            Ok(answered) => answered.map_err(|error| self.report_failure(options, &error)),
-            Err(signal) => Err(self.signals.code_of(signal)),
-        }
+        self.signals.run(self.until_it_answers(options.server_deadline(deadline)))
     }
 
     /// Reports an error, and returns its exit code. For an outage, names the option that waits.
@@ -56,21 +56,19 @@ impl Wrapper<'_> {
         answer.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Other, "cannot start a thread")))
     }
 
-    /// Each question has the library's time limit, however near the deadline is.
-    async fn until_it_answers(&self, deadline: Deadline) -> Result<(), Error> {
+    /// The deadline does not end a question. It would go on in the background, and keep the first
+    /// connection from the request for the lock.
+    async fn until_it_answers(&self, deadline: Deadline) {
         let mut is_first = true;
-        while let Err(error) = self.look().await
+        while !deadline.has_passed()
+            && let Err(error) = self.look().await
             && self.is_outage(&error)
         {
-            if deadline.has_passed() {
-                return Err(error);
-            }
             if std::mem::take(&mut is_first) {
                 self.warn("retrying", &format!("waiting for the server: {error}"), json!({}));
             }
             pause(deadline.remaining().map_or(PAUSE, |left| left.min(PAUSE))).await;
         }
-        Ok(())
     }
 }
 

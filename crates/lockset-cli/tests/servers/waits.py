@@ -232,6 +232,15 @@ def short_wait_reaches_a_server_that_a_try_reaches(b):
         equal([(line(call), end(call)) for call in calls], [(["ran"], 0)] * len(ways))
 
 
+@case(KIND == "postgres")
+def short_wait_reaches_a_server_that_is_too_slow_for_its_status(b):
+    assert b.is_free()
+    # Only the status begins with this question.
+    slow, _ = b.behind_a_wire(lambda data: b"WHERE to_regclass" in data and threading.Event().wait())
+    equal(b.call([LOCKSET, "status", slow]).returncode, 69)
+    equal(b.call([LOCKSET, "run", "-w", "0.5", "--wait-for-server", slow, "true"]).returncode, 0)
+
+
 @case(HAS_SERVER)
 def silent_server_costs_one_try_and_holds_up_no_signal(b):
     url, ports = behind_closed_ports(b)
