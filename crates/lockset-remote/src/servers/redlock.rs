@@ -107,7 +107,8 @@ use quorum::{Quorum, Verdict};
 /// second round of messages raises the lower fences.
 ///
 /// After three failed calls in a row, a node gets only ten new calls a second, until it answers
-/// one. That applies only while a majority answers. The features `tracing` and `metrics` report a
+/// one. The other calls to that node wait for the next of these, so a node that is back counts for
+/// them. That applies only while a majority answers. The features `tracing` and `metrics` report a
 /// node that stops voting.
 ///
 /// # Waiting

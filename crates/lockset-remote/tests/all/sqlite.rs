@@ -100,9 +100,11 @@ fn failed_renewals_are_repeated() {
         admin.execute_batch("BEGIN IMMEDIATE").unwrap();
         // This wait is so long that at least one renewal fails.
         assert_eq!(lease.lost().wait(Deadline::after(ttl * 6 / 10)), None);
+        eventually("the failure is reported", || lease.renewal_error().is_some());
         let before = total();
         admin.execute_batch("ROLLBACK").unwrap();
         eventually("the lease is renewed", || total() > before + ttl / 4);
+        eventually("the failure is forgotten", || lease.renewal_error().is_none());
     }
     release(lease);
 }
