@@ -15,10 +15,10 @@ use tokio::time::sleep;
 
 use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 
-pub(crate) use error::Fault;
 pub use error::StoreError;
 #[allow(unused_imports, reason = "only some servers need it")]
 pub(crate) use error::with_causes;
+pub(crate) use error::{Fault, NotForQuorums};
 pub use limits::Limits;
 pub use notice::LossNotice;
 pub(crate) use notice::Revocable;
@@ -413,7 +413,7 @@ pub enum Relayed {
 const REVOCATION: Duration = Duration::from_secs(10);
 
 fn unsupported_in_quorum<'a, T>() -> Op<'a, T> {
-    Box::pin(async { Err(StoreError::refused("it cannot belong to a quorum")) })
+    Box::pin(async { Err(StoreError::refused(NotForQuorums)) })
 }
 
 /// The server's answer to an attempt.

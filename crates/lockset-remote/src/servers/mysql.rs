@@ -182,9 +182,12 @@
 //! The book's page on URLs lists the login methods. If a user has several, the client changes from
 //! the server's default method only once.
 //!
-//! The crate `mysql_async` panics at `parsec` without a password. Without TLS, it may also panic at
-//! `caching_sha2_password` with more than 213 bytes. The store turns both into an error that names
-//! the method, but the panic hook still runs, and a program with `panic = "abort"` ends.
+//! The crate `mysql_async` fails one login in 256 by `ed25519` or `parsec`. So the store repeats a
+//! denied login once, and the server counts a wrong password twice.
+//!
+//! With `parsec`, that failure is a panic, and so is a missing password. Without TLS, the crate may
+//! also panic at a password of more than 213 bytes for `caching_sha2_password`. The store catches
+//! these panics, but the panic hook still runs, and a program with `panic = "abort"` ends.
 //!
 //! # Permissions
 //!

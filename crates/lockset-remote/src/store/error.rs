@@ -12,23 +12,25 @@ use super::LeaseStore;
 #[derive(Debug)]
 pub struct StoreError {
     fault: Fault,
+    /// Whether the error came before the store had sent any request.
+    is_before_requests: bool,
     source: Box<dyn StdError + Send + Sync>,
 }
 
 impl StoreError {
     /// Creates the error for a server that could not be reached, and so has not seen the request.
     pub fn unreachable(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::Unreachable, source: source.into() }
+        Self::new(Fault::Unreachable, source)
     }
 
     /// Creates the error for a request that may have reached the server, but was not answered.
     pub fn interrupted(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::Interrupted, source: source.into() }
+        Self::new(Fault::Interrupted, source)
     }
 
     /// Creates the error for a server that refused, cannot do what was asked, or answered nonsense.
     pub fn refused(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::Refused, source: source.into() }
+        Self::new(Fault::Refused, source)
     }
 
     /// Creates the error for a server that refuses only temporarily, for example because it is out
@@ -38,7 +40,18 @@ impl StoreError {
     /// The engine repeats a release that fails in this way, and a waiter continues to wait, even
     /// if this is the answer to its first attempt.
     pub fn not_now(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault: Fault::NotNow, source: source.into() }
+        Self::new(Fault::NotNow, source)
+    }
+
+    fn new(fault: Fault, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self { fault, is_before_requests: false, source: source.into() }
+    }
+
+    /// Marks the error of a store's first login. If that is refused, the engine has nothing to undo,
+    /// and need not log in again.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn before_requests(self) -> Self {
+        Self { is_before_requests: true, ..self }
     }
 
     pub(crate) const fn fault(&self) -> Fault {
@@ -54,7 +67,7 @@ impl StoreError {
     pub(crate) fn may_leave_trace(&self) -> bool {
         // Even a server that refuses may have done a part of the work.
         self.may_have_acted()
-            || self.is_refusal()
+            || self.is_refusal() && !self.is_before_requests
             || self.is_not_now() && self.source.downcast_ref().is_some_and(Self::may_have_acted)
     }
 
@@ -83,7 +96,7 @@ impl StoreError {
 
     /// Returns an error of the same kind, with the same text.
     pub(crate) fn copy(&self) -> Self {
-        Self { fault: self.fault, source: with_causes(String::new(), Some(&*self.source)).into() }
+        Self::new(self.fault, with_causes(String::new(), Some(&*self.source)))
     }
 
     /// Returns an error of the same kind, whose text names the one of several servers that failed.
@@ -101,8 +114,7 @@ impl StoreError {
         let fault = faults.into_iter().find(|&fault| any(fault));
         let reason = |error: &Self| with_causes(String::new(), Some(&*error.source));
         let reasons: Vec<_> = errors.iter().map(reason).collect();
-        let source = format!("{summary}: {}", reasons.join("; ")).into();
-        Self { fault: fault.unwrap_or(Fault::Refused), source }
+        Self::new(fault.unwrap_or(Fault::Refused), format!("{summary}: {}", reasons.join("; ")))
     }
 
     /// Converts the error into an [`Error`] for the user. `doing` says what was attempted.
@@ -150,6 +162,18 @@ pub(crate) enum Fault {
     NotNow,
     Refused,
 }
+
+/// The refusal of a store that lacks one of the methods for quorums.
+#[derive(Debug)]
+pub(crate) struct NotForQuorums;
+
+impl fmt::Display for NotForQuorums {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("it cannot belong to a quorum")
+    }
+}
+
+impl StdError for NotForQuorums {}
 
 /// Returns `source` itself, or its text without passwords if it shows any.
 fn redacted(

@@ -28,7 +28,7 @@ pub(super) async fn attempt(
     request: &Request,
     time_left: Duration,
 ) -> Result<Attempt, StoreError> {
-    store.server.start(request.ttl).await?;
+    store.server.start(request.ttl).await.map_err(StoreError::before_requests)?;
     let session = store.requests.get_or_insert(request);
     let mut session = session.lock().await;
     let attempt = session.attempt(store, request, time_left).await;
