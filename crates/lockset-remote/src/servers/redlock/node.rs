@@ -4,6 +4,7 @@ use core::future::poll_fn;
 use core::pin::Pin;
 use core::task::Poll;
 use std::collections::VecDeque;
+use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -14,7 +15,7 @@ use super::health::Health;
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
 use crate::process::spawn_unfinished;
-use crate::store::{Attempt, LeaseStore, StoreError, Withdrawn};
+use crate::store::{Attempt, LeaseStore, NotForQuorums, StoreError, Withdrawn};
 use crate::{Op, Request};
 
 /// The greatest number of unconfirmed releases that are kept for a node. This bounds the memory if
@@ -103,13 +104,20 @@ impl Node {
 
     /// Asks whether the node is a member of the quorum.
     pub(super) async fn is_member(&self) -> Result<bool, StoreError> {
-        // Not by `call`: a healthy node may always refuse this.
-        match limited(now() + READ_TIME_LIMIT, self.store.recall()).await {
-            Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
-            // A node that cannot lose its data has no membership. Any other refusal comes again.
-            Err(error) if error.is_refusal() => Ok(true),
-            Err(error) => Err(error),
-        }
+        let answer = self.call(now() + READ_TIME_LIMIT, |store| {
+            Box::pin(async move {
+                match store.recall().await {
+                    Ok(memory) => Ok(memory.is_some_and(|memory| !memory.is_outdated)),
+                    // A node that cannot lose its data has no membership.
+                    Err(error) if error.source().is_some_and(<dyn Error>::is::<NotForQuorums>) => {
+                        Ok(true)
+                    }
+                    Err(error) => Err(error),
+                }
+            })
+        });
+        // A refusal comes again, as the answer to the caller's next exchange.
+        answer.await.or_else(|error| if error.is_refusal() { Ok(true) } else { Err(error) })
     }
 
     /// Releases what a request has been granted. If the release fails, repeats the release in the

@@ -6,7 +6,7 @@ use lockset_remote::{Locks, RemoteLease, SlotState};
 use testbed::eventually;
 
 use super::Masters;
-use crate::server::{HOUR, LONG, job, release};
+use crate::server::{HOUR, LONG, job, locks, release};
 
 #[test]
 fn failing_masters_are_not_dialled_for_each_call() {
@@ -24,6 +24,16 @@ fn failing_masters_are_not_dialled_for_each_call() {
         masters.entries(0) == 1
     });
     release(lease);
+}
+
+#[test]
+fn failing_masters_are_not_dialled_for_each_slot() {
+    let masters = Masters::enrolled(HOUR);
+    let locks = locks(&masters.url().replacen("://", "://app:hunter2@", 1));
+    let began = Instant::now();
+    (0..200).for_each(|slot| assert_eq!(locks.record_slot("job", slot).unwrap(), SlotState::New));
+    let logins = masters.wires[0].traffic().len() as u128;
+    assert!(logins <= 50 + began.elapsed().as_millis() / 50, "{logins} in {:?}", began.elapsed());
 }
 
 #[test]
