@@ -36,6 +36,10 @@ fn of_redis() {
     all_forms_work_with_tls("rediss://HOST?", &server);
     let socket = format!("unix://{}/socket", server.server().dir().display());
     are_one_lock(&server.server().url(), &socket);
+    for demand in ["ssl=true".into(), format!("sslrootcert={}", value(server.authority()))] {
+        let store = lockset_remote::redis::Redis::new(&format!("{socket}?{demand}"));
+        refused(store, ErrorKind::Config, "socket");
+    }
 }
 
 /// The node lists itself by an IPv6 address.
@@ -115,6 +119,7 @@ fn socket_of_mysql_has_no_tls() {
     let server = MariaDb::shared();
     let url = format!("{}?socket={}", server.url(), value(server.dir().join("socket")));
     are_one_lock(&server.url(), &format!("{url}&ssl-mode=PREFERRED"));
+    are_one_lock(&server.url(), &url.replace(&server.addr().to_string(), ""));
     for demand in ["ssl-mode=REQUIRED", "ssl-mode=VERIFY_IDENTITY", "require_ssl=true"] {
         refused(Mysql::new(&format!("{url}&{demand}")), ErrorKind::Config, "`socket`");
     }

@@ -79,9 +79,12 @@ pub(super) enum Replicas {
 }
 
 pub(super) fn parse(url: &str) -> Result<Config, Error> {
-    let url = Url::parse(url).map_err(refuse)?;
+    let mut url = Url::parse(url).map_err(refuse)?;
     if !["mysql", "mariadb"].contains(&&*url.scheme) {
         return Err(refuse("it does not begin with mysql://"));
+    }
+    if url.hosts.is_empty() && url.parameter(&["socket"]).is_some() {
+        url.hosts = "localhost".into();
     }
     let addresses = url.addresses(3306).map_err(refuse)?;
     let path = &url.path;

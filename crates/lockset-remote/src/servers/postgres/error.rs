@@ -166,6 +166,10 @@ fn refused(error: Error) -> StoreError {
             &unsupported("`gss` or `sspi`")
         }
         None if has_cause(&error, "unsupported SASL mechanism") => &unsupported("`oauth`"),
+        None if has_cause(&error, "server did not use channel binding") => {
+            "channel binding needs the login method `scram-sha-256`, and TLS, as with \
+             ?sslmode=verify-full in the URL"
+        }
         None if has_cause(&error, "server does not support TLS") => {
             "the server does not support TLS, which the URL or a setting for psql such as PGSSLMODE \
              demands: turn on its `ssl`, or write `sslmode=disable` in the URL"

@@ -329,13 +329,18 @@ fn read(url: &str) -> Result<Url, Error> {
         return Err(not_a_url("it does not begin with redis://"));
     }
     let asks_for_tls = |value: &str| ["1", "true", "yes"].contains(&&*value.to_lowercase());
+    let advice = if url.scheme.ends_with("unix") {
+        "a socket has no TLS, so remove that parameter"
+    } else {
+        "the URL of a Redis server with TLS begins with rediss://"
+    };
     if !is_tls(&url) && url.parameter(&["ssl", "tls"]).is_some_and(asks_for_tls) {
-        return Err(refuse("for TLS, the URL of a Redis server begins with rediss://"));
+        return Err(refuse(&format!("a parameter asks for TLS, but {advice}")));
     }
     parameters::check(&url)?;
     if let Some((key, _)) = url.parameters.iter().find(|(key, _)| is_for_tls(key) && !is_tls(&url))
     {
-        return Err(refuse(&format!("`{key}` needs TLS: begin the URL with rediss://")));
+        return Err(refuse(&format!("`{key}` needs TLS, but {advice}")));
     }
     if is_tls(&url) && !cfg!(feature = "redis-tls") {
         return Err(built_without("redis-tls"));

@@ -27,6 +27,9 @@ fn methods_log_in_or_are_refused_by_name() {
         release(lock(method).lock().unwrap());
     }
     refused(lock("gss").lock(), ErrorKind::Denied, "`gss`");
+    let bound = server.url().replace("postgres@", "scram-sha-256:hunter2@");
+    let bound = job(&format!("{bound}?channel_binding=require"), LONG);
+    refused(bound.lock(), ErrorKind::Denied, "sslmode=verify-full");
 }
 
 /// `sspi` needs Windows, and `oauth` PostgreSQL 18. So a script plays the server's part.
