@@ -138,12 +138,13 @@ fn of_etcd() {
     all_forms_work_with_tls("etcds://HOSTS?", &EtcdTls::start().unwrap());
 }
 
-#[cfg(feature = "zookeeper-tls")]
+#[cfg(feature = "zookeeper")]
 #[test]
 fn of_zookeeper() {
-    let server = testbed::ZooKeeperTls::start().unwrap();
-    all_forms_work("zk://HOSTS/app", server.server().addr());
-    all_forms_work_with_tls("zks://HOSTS/app?", &server);
+    let server = testbed::ZooKeeper::own();
+    all_forms_work("zk://HOSTS/app", server.addr());
+    #[cfg(feature = "zookeeper-tls")]
+    all_forms_work_with_tls("zks://HOSTS/app?", &testbed::ZooKeeperTls::start().unwrap());
 }
 
 /// `url` ends where a parameter can follow.

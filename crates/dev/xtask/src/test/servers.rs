@@ -226,7 +226,9 @@ fn with_all_features() -> Result<Tally> {
     let programs = programs::build(cargo_test().args(["--test", "servers", "--test", "api"]))?;
     let remote = Program::named(&programs, "servers")?;
     let mut tally = remote.run_named("zookeeper::access::tls", LIMIT)?;
-    tally += remote.run_named("::sqlx::", LIMIT)?;
+    for part in ["::of_zookeeper", "rotation::zookeeper::certificates", "::sqlx::"] {
+        tally += remote.run_named(part, LIMIT)?;
+    }
     tally += Tally::of_command(&mut Program::named(&programs, "api")?.command())?;
     tally += doc_tests(cargo_test().args(["--doc", "sqlx"]))?;
     Ok(tally)
