@@ -19,6 +19,9 @@ use crate::state::{State, roughly, seconds};
 /// How long the library lets a server take to answer an attempt.
 const LONGEST_ATTEMPT: Duration = Duration::from_secs(5);
 
+/// An attempt that fails sooner has not timed out. A wait may then outlast a failover.
+const SHORTEST_SILENCE: Duration = Duration::from_secs(1);
+
 /// How long the wrapper waits to learn the holders, which it needs only for a message.
 const LONGEST_LOOK: Duration = Duration::from_secs(2);
 
@@ -102,10 +105,11 @@ impl Wrapper<'_> {
             let try_now = || self.request(share, Deadline::after(Duration::ZERO));
             // A short wait may end before the server's first answer. A try waits for that answer.
             if is_lease && deadline.remaining().is_some_and(|left| left <= LONGEST_ATTEMPT) {
+                let asked = Instant::now();
                 match try_now().await {
                     answer if deadline.has_passed() => return answer,
                     Ok(None) => {}
-                    Err(error) if self.is_outage(&error) => {}
+                    Err(error) if self.is_outage(&error) && !is_silence(&error, asked) => {}
                     answer => return answer,
                 }
             }
@@ -206,6 +210,12 @@ pub(super) fn busy(options: &Run, state: State, waited: f64) -> (String, Value) 
         text += &format!("; gave up after {}", roughly(waited));
     }
     (text, json!({ "waited": waited, "status": state }))
+}
+
+/// Returns whether the attempt that began at `asked` has timed out. A server that refuses for now
+/// has answered, however late, and the library gives that error the same kind.
+fn is_silence(error: &Error, asked: Instant) -> bool {
+    asked.elapsed() >= SHORTEST_SILENCE && !error.to_string().contains("refuses for now")
 }
 
 /// Returns whether either side has rejected the other's certificate, which waiting does not mend.
