@@ -7,10 +7,11 @@ import json
 import re
 import shlex
 import socket
+import sqlite3
 import ssl
 import threading
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from signal import SIGTERM
 
 from bench import BUSY, KIND, LOCKSET, PATIENCE, case, end, equal, line, main
@@ -239,6 +240,19 @@ def short_wait_reaches_a_server_that_is_too_slow_for_its_status(b):
     slow, _ = b.behind_a_wire(lambda data: b"WHERE to_regclass" in data and threading.Event().wait())
     equal(b.call([LOCKSET, "status", slow]).returncode, 69)
     equal(b.call([LOCKSET, "run", "-w", "0.5", "--wait-for-server", slow, "true"]).returncode, 0)
+
+
+@case(KIND == "sqlite")
+def slow_refusal_does_not_end_a_short_wait(b):
+    path = b.dir / "own.db"
+    call = [LOCKSET, "run", "-w", "5", f"sqlite:{path}#job", "true"]
+    equal(b.call(call).returncode, 0)
+    with closing(sqlite3.connect(path, isolation_level=None)) as other:
+        # A try is refused after 4.5 seconds.
+        other.execute("BEGIN IMMEDIATE")
+        began = time.monotonic()
+        equal(b.call(call).returncode, 69)
+        assert time.monotonic() - began >= 5
 
 
 @case(HAS_SERVER)
