@@ -1,5 +1,5 @@
-//! The traits that every Lockset lock implements. Use them to write code that is generic over
-//! locks, or to implement a new lock.
+//! The traits behind Lockset's mutexes, semaphores, file locks and leases. Use them to write code
+//! that is generic over locks, or to implement a new lock.
 //!
 //! ```
 //! fn counted<L: lockset::Lock>(lock: &L, job: impl FnOnce() -> u32) -> Result<u32, L::Error> {
@@ -7,12 +7,15 @@
 //!     Ok(job())
 //! }
 //!
-//! // parking_lot's mutex is a `Lock`, and so is every other mutex with timeouts that is built on
-//! // the crate `lock_api`.
+//! // The mutex of parking_lot 0.13 is a `Lock`, as are other mutexes with timeouts that are built
+//! // on `lock_api` 0.5.
 //! assert_eq!(counted(&parking_lot::Mutex::new(()), || 7).unwrap(), 7);
 //! ```
 //!
 //! The examples import from the crate `lockset`, which re-exports this crate.
+//!
+//! The teaching locks get the traits from their adapter `Polled`. `ReentrantMutex` and the locks of
+//! `std_sync` lack them, as do those of std, tokio and parking_lot 0.12.
 //!
 //! # Which trait to ask for
 //!
@@ -72,31 +75,39 @@
 
 mod adapters;
 mod admission;
+mod async_lock;
 mod block_on;
+mod deadline;
 mod dynamic;
 mod error;
 mod fence;
 mod foreign;
 mod lease;
 mod lock;
+mod name;
 mod poison;
 mod polling;
+mod term;
 mod timer;
 
 pub use adapters::{Blocking, OnThread, OnThreadGuard};
 #[doc(hidden)]
 pub use admission::Admission;
+pub use async_lock::{AsyncLock, AsyncPermits, AsyncSharedLock};
 pub use block_on::block_on;
+pub use deadline::Deadline;
+#[doc(hidden)]
+pub use deadline::until;
 pub use dynamic::{DynGuard, DynLease, DynLeaseLock, DynLock};
 pub use error::{Error, ErrorKind};
 pub use fence::{Fence, Fenced, StaleFence};
-pub use lease::{End, Lease, LeaseLock, Loss, Lost, Name, Released, Term};
-#[doc(hidden)]
-pub use lock::until;
-pub use lock::{AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, SharedLock};
+pub use lease::{End, Lease, LeaseLock, Loss, Released};
+pub use lock::{Lock, Permits, SharedLock};
+pub use name::Name;
 pub use poison::{Poison, PoisonGuard, Poisoned};
 #[doc(hidden)]
 pub use polling::poll_until;
+pub use term::{Lost, Term};
 
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]

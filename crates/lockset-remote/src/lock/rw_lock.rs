@@ -1,0 +1,357 @@
+//! The readers-writer lock on a server.
+
+use core::fmt;
+use std::time::Duration;
+
+use lockset_api::{
+    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, Lock, Name, Released, SharedLock,
+};
+
+use super::Claim;
+use crate::Mode;
+#[cfg(doc)]
+use crate::RemoteLock;
+use crate::engine::acquire::Acquire;
+use crate::engine::renewal::Renewal;
+use crate::engine::wait_mode::WaitMode;
+use crate::lease::RemoteLease;
+
+/// A readers-writer lock on a server: readers share it, and a writer has it alone.
+///
+/// Requests are served in the order of their arrival. A waiting writer blocks the readers that come
+/// after it, so neither writers nor readers starve. Every lease has a fence, a number that rises
+/// with each grant. Readers get fences too, but a resource need only check the fences of writers.
+///
+/// ```
+/// let ledger = lockset::Locks::in_memory().rw_lock("ledger")?;
+/// let _reader = ledger.read()?;
+/// let _other = ledger.try_read()?.expect("readers share the lock");
+/// assert!(ledger.try_lock()?.is_none(), "a writer has to wait");
+/// # Ok::<(), lockset::Error>(())
+/// ```
+#[derive(Clone)]
+#[must_use = "this only names the lock; call `read` or `write` on it"]
+pub struct RemoteRwLock {
+    pub(crate) claim: Claim,
+}
+
+impl RemoteRwLock {
+    /// Sets how long a grant lasts if it is not renewed, like [`RemoteLock::with_ttl`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_ttl`].
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_ttl(ttl)? })
+    }
+
+    /// Sets the margin, like [`RemoteLock::with_margin`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_margin`].
+    pub fn with_margin(self, margin: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_margin(margin)? })
+    }
+
+    /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
+    pub fn with_renewal(self, renewal: Renewal) -> Self {
+        Self { claim: self.claim.with_renewal(renewal) }
+    }
+
+    /// Adds a note about the lock's purpose, which [`inspect`](crate::Locks::inspect) shows.
+    pub fn with_note(self, note: &str) -> Self {
+        Self { claim: self.claim.with_note(note) }
+    }
+
+    /// Returns the lock's name.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.claim.names[0]
+    }
+
+    /// Blocks until the lock is granted exclusively.
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::lock`].
+    pub fn lock(&self) -> Result<RemoteLease, Error> {
+        self.claim.block(Mode::Exclusive)
+    }
+
+    /// Takes the lock exclusively if it is free; returns `Ok(None)` otherwise.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Exclusive, WaitMode::Try)
+    }
+
+    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
+    /// passed already, makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Exclusive, self.claim.wait_mode(deadline))
+    }
+
+    /// Like [`lock`](Self::lock), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn lock_async(&self) -> Result<RemoteLease, Error> {
+        self.claim.acquire(Mode::Exclusive).await
+    }
+
+    /// Like [`try_lock`](Self::try_lock), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn try_lock_async(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.try_acquire(Mode::Exclusive).await
+    }
+
+    /// Like [`lock_until`](Self::lock_until), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.acquire_until(Mode::Exclusive, deadline).await
+    }
+
+    /// Blocks until the lock can be shared with other readers.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn read(&self) -> Result<RemoteLease, Error> {
+        self.claim.block(Mode::Shared)
+    }
+
+    /// Shares the lock if that is possible at once; returns `Ok(None)` otherwise.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub fn try_read(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Shared, WaitMode::Try)
+    }
+
+    /// Like [`read`](Self::read), but returns `Ok(None)` once `deadline` has passed. If it has
+    /// passed already, makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub fn read_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(Mode::Shared, self.claim.wait_mode(deadline))
+    }
+
+    /// Like [`read`](Self::read), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub async fn read_async(&self) -> Result<RemoteLease, Error> {
+        self.claim.acquire(Mode::Shared).await
+    }
+
+    /// Like [`try_read`](Self::try_read), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub async fn try_read_async(&self) -> Result<Option<RemoteLease>, Error> {
+        self.claim.try_acquire(Mode::Shared).await
+    }
+
+    /// Like [`read_until`](Self::read_until), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`read`](Self::read).
+    pub async fn read_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.claim.acquire_until(Mode::Shared, deadline).await
+    }
+
+    /// Starts to wait as a writer until `deadline`. If the deadline has passed, makes one attempt.
+    pub fn request(&self, deadline: Deadline) -> Acquire {
+        self.claim.acquire_until(Mode::Exclusive, deadline)
+    }
+
+    /// The former name of [`request`](Self::request).
+    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
+    pub fn acquire(&self, deadline: Deadline) -> Acquire {
+        self.request(deadline)
+    }
+
+    /// Like [`request`](Self::request), as a reader.
+    pub fn request_shared(&self, deadline: Deadline) -> Acquire {
+        self.claim.acquire_until(Mode::Shared, deadline)
+    }
+
+    /// The former name of [`request_shared`](Self::request_shared).
+    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request_shared`")]
+    pub fn acquire_shared(&self, deadline: Deadline) -> Acquire {
+        self.request_shared(deadline)
+    }
+}
+
+/// The exclusive methods, under the names that other reader-writer locks have for them.
+impl RemoteRwLock {
+    /// The same as [`lock`](Self::lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write(&self) -> Result<RemoteLease, Error> {
+        self.lock()
+    }
+
+    /// The same as [`lock_async`](Self::lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_async(&self) -> Result<RemoteLease, Error> {
+        self.lock_async().await
+    }
+
+    /// The same as [`try_lock`](Self::try_lock).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn try_write(&self) -> Result<Option<RemoteLease>, Error> {
+        self.try_lock()
+    }
+
+    /// The same as [`try_lock_async`](Self::try_lock_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn try_write_async(&self) -> Result<Option<RemoteLease>, Error> {
+        self.try_lock_async().await
+    }
+
+    /// The same as [`lock_until`](Self::lock_until).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub fn write_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        self.lock_until(deadline)
+    }
+
+    /// The same as [`lock_until_async`](Self::lock_until_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`lock`](Self::lock).
+    pub async fn write_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> Result<Option<RemoteLease>, Error> {
+        self.lock_until_async(deadline).await
+    }
+}
+
+impl Lock for RemoteRwLock {
+    type Guard<'a> = RemoteLease;
+    type Error = Error;
+
+    fn lock(&self) -> Result<RemoteLease, Error> {
+        Self::lock(self)
+    }
+
+    fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+        Self::try_lock(self)
+    }
+
+    fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        Self::lock_until(self, deadline)
+    }
+
+    fn release<'a>(lease: RemoteLease) -> Result<Released, Error>
+    where
+        Self: 'a,
+    {
+        lease.release()
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
+    }
+}
+
+impl AsyncLock for RemoteRwLock {
+    type Guard<'a> = RemoteLease;
+    type Error = Error;
+
+    fn lock_async(&self) -> impl Future<Output = Result<RemoteLease, Error>> + Send {
+        Self::lock_async(self)
+    }
+
+    fn try_lock_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::try_lock_async(self)
+    }
+
+    fn lock_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::lock_until_async(self, deadline)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::WritersFirst
+    }
+}
+
+impl SharedLock for RemoteRwLock {
+    type SharedGuard<'a> = RemoteLease;
+
+    fn read(&self) -> Result<RemoteLease, Error> {
+        Self::read(self)
+    }
+
+    fn try_read(&self) -> Result<Option<RemoteLease>, Error> {
+        Self::try_read(self)
+    }
+
+    fn read_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        Self::read_until(self, deadline)
+    }
+}
+
+impl AsyncSharedLock for RemoteRwLock {
+    type SharedGuard<'a> = RemoteLease;
+
+    fn read_async(&self) -> impl Future<Output = Result<RemoteLease, Error>> + Send {
+        Self::read_async(self)
+    }
+
+    fn try_read_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::try_read_async(self)
+    }
+
+    fn read_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::read_until_async(self, deadline)
+    }
+}
+
+impl fmt::Debug for RemoteRwLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.claim.debug(f, "RemoteRwLock")
+    }
+}

@@ -1,0 +1,225 @@
+//! The counting semaphore on a server.
+
+use core::fmt;
+use std::time::Duration;
+
+use lockset_api::{Admission, AsyncPermits, Deadline, Error, ErrorKind, Name, Permits};
+
+use super::Claim;
+use crate::Mode;
+#[cfg(doc)]
+use crate::RemoteLock;
+use crate::engine::acquire::Acquire;
+use crate::engine::renewal::Renewal;
+use crate::engine::wait_mode::WaitMode;
+use crate::lease::RemoteLease;
+
+/// A counting semaphore that several machines can share. Its permits are leases.
+///
+/// Requests are served in the order of their arrival, even if a later request asks for fewer
+/// permits. The permits of one request are one [`RemoteLease`]: they can be lost, and return to the
+/// semaphore if their holder dies.
+///
+/// ```
+/// use lockset::{Deadline, Locks, block_on};
+/// use std::time::Duration;
+///
+/// let exports = Locks::in_memory().semaphore("exports", 3)?;
+/// let _two = exports.acquire(2)?;
+/// let _third = exports.try_acquire(1)?.expect("one permit is left");
+/// let soon = Deadline::after(Duration::from_millis(10));
+/// assert!(exports.acquire_until(1, soon)?.is_none());
+/// assert!(block_on(exports.request(1, soon)?)?.is_none());
+/// # Ok::<(), lockset::Error>(())
+/// ```
+#[derive(Clone)]
+#[must_use = "this only names the lock; call `acquire` on it"]
+pub struct RemoteSemaphore {
+    pub(crate) claim: Claim,
+    pub(crate) permits: u32,
+}
+
+impl RemoteSemaphore {
+    /// Sets how long a grant lasts if it is not renewed, like [`RemoteLock::with_ttl`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_ttl`].
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_ttl(ttl)?, ..self })
+    }
+
+    /// Sets the margin, like [`RemoteLock::with_margin`].
+    ///
+    /// # Errors
+    ///
+    /// As [`RemoteLock::with_margin`].
+    pub fn with_margin(self, margin: Duration) -> Result<Self, Error> {
+        Ok(Self { claim: self.claim.with_margin(margin)?, ..self })
+    }
+
+    /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
+    pub fn with_renewal(self, renewal: Renewal) -> Self {
+        Self { claim: self.claim.with_renewal(renewal), ..self }
+    }
+
+    /// Adds a note about the semaphore's purpose, which [`inspect`](crate::Locks::inspect) shows.
+    pub fn with_note(self, note: &str) -> Self {
+        Self { claim: self.claim.with_note(note), ..self }
+    }
+
+    /// Returns the semaphore's name.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.claim.names[0]
+    }
+
+    /// Returns how many permits the semaphore has.
+    #[must_use]
+    pub fn permits(&self) -> u32 {
+        self.permits
+    }
+
+    /// Blocks until `n` permits are granted.
+    ///
+    /// # Errors
+    ///
+    /// As [`request`](Self::request) and [`RemoteLock::lock`].
+    pub fn acquire(&self, n: usize) -> Result<RemoteLease, Error> {
+        self.claim.block(self.mode(n)?)
+    }
+
+    /// Takes `n` permits if they are free and no earlier request is waiting; returns `Ok(None)`
+    /// otherwise.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub fn try_acquire(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(self.mode(n)?, WaitMode::Try)
+    }
+
+    /// Like [`acquire`](Self::acquire), but returns `Ok(None)` once `deadline` has passed. If it
+    /// has passed already, makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub fn acquire_until(
+        &self,
+        n: usize,
+        deadline: Deadline,
+    ) -> Result<Option<RemoteLease>, Error> {
+        self.claim.block_for(self.mode(n)?, self.claim.wait_mode(deadline))
+    }
+
+    /// Like [`acquire`](Self::acquire), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub async fn acquire_async(&self, n: usize) -> Result<RemoteLease, Error> {
+        self.claim.acquire(self.mode(n)?).await
+    }
+
+    /// Like [`try_acquire`](Self::try_acquire), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub async fn try_acquire_async(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+        self.claim.try_acquire(self.mode(n)?).await
+    }
+
+    /// Like [`acquire_until`](Self::acquire_until), for async code. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire`](Self::acquire).
+    pub async fn acquire_until_async(
+        &self,
+        n: usize,
+        deadline: Deadline,
+    ) -> Result<Option<RemoteLease>, Error> {
+        self.claim.acquire_until(self.mode(n)?, deadline).await
+    }
+
+    /// Starts to wait for `n` permits until `deadline`. If the deadline has passed, makes one
+    /// attempt.
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](ErrorKind::Config) if `n` is zero, or more than the semaphore's number of
+    /// permits.
+    pub fn request(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
+        Ok(self.claim.acquire_until(self.mode(n)?, deadline))
+    }
+
+    /// The former name of [`request`](Self::request).
+    ///
+    /// # Errors
+    ///
+    /// As [`request`](Self::request).
+    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
+    pub fn acquire_by(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
+        self.request(n, deadline)
+    }
+
+    fn mode(&self, n: usize) -> Result<Mode, Error> {
+        match u32::try_from(n) {
+            Ok(n) if (1..=self.permits).contains(&n) => Ok(Mode::Permits { n, of: self.permits }),
+            _ => {
+                let why = format!("{n} permits of {} can never be granted", self.permits);
+                Err(Error::new(ErrorKind::Config, why).with_lock(self.name()))
+            }
+        }
+    }
+}
+
+impl Permits for RemoteSemaphore {
+    type Permit<'a> = RemoteLease;
+    type Error = Error;
+
+    fn acquire(&self, n: usize) -> Result<RemoteLease, Error> {
+        Self::acquire(self, n)
+    }
+
+    fn try_acquire(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+        Self::try_acquire(self, n)
+    }
+
+    fn acquire_until(&self, n: usize, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+        Self::acquire_until(self, n, deadline)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.permits as usize)
+    }
+}
+
+impl AsyncPermits for RemoteSemaphore {
+    type Permit<'a> = RemoteLease;
+    type Error = Error;
+
+    fn acquire_async(&self, n: usize) -> impl Future<Output = Result<RemoteLease, Error>> + Send {
+        Self::acquire_async(self, n)
+    }
+
+    fn acquire_until_async(
+        &self,
+        n: usize,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+        Self::acquire_until_async(self, n, deadline)
+    }
+
+    fn admission_rules(&self) -> Admission {
+        Admission::Permits(self.permits as usize)
+    }
+}
+
+impl fmt::Debug for RemoteSemaphore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.claim.debug(f, "RemoteSemaphore")
+    }
+}
