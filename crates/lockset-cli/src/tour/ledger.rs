@@ -10,6 +10,7 @@
 //! [`audit`] compares the balances at the end with the correct balances, which result from booking
 //! the same payments one after another.
 
+mod cents;
 mod file;
 mod name;
 

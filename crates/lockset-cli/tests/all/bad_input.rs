@@ -204,8 +204,8 @@ fn malformed_ledger_is_refused() {
 #[test]
 fn ambiguous_ledger_is_refused() {
     let line = |line: &str| format!("from,to,cents,note\n\nanna,ben,5,lunch\r\n\r\n{line}\n");
-    // These numbers may have separators between thousands, or may have been rounded.
-    for cents in ["\"1,000\"", "1.000", "1\u{a0}000", "2.36E+03"] {
+    // These numbers may have separators between thousands, or fractions of a cent.
+    for cents in ["\"1,000\"", "1.000", "12\u{a0}50", "2.365E+02"] {
         refuses_ledger(&line(&format!("anna,ben,{cents},tea")), &["line 5", "number of cents"]);
     }
     refuses_ledger(&line("anna,ben,1,000,tea"), &["line 5", "more fields"]);

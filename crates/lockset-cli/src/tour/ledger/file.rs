@@ -11,6 +11,7 @@ use std::path::Path;
 use csv::{ReaderBuilder, StringRecord, StringRecordsIntoIter};
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
+use super::cents::whole;
 use super::name::{self, quoted, trim};
 use super::{Ledger, Payment};
 use crate::error::{Context, Result};
@@ -224,15 +225,6 @@ fn payment([from, to, cents]: [&str; 3], number: u32, accounts: &mut Accounts) -
     Ok(Payment { number, from: payer, to: receiver, cents })
 }
 
-/// Reads a whole number, which some programs write as `12.0` or `12,00`.
-///
-/// Refuses separators between thousands, because `1.000` may be one or a thousand. Also refuses
-/// exponents, because a spreadsheet that writes `2.36E+03` has rounded the number.
-fn whole(text: &str) -> Option<i64> {
-    let (digits, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
-    digits.parse().ok().filter(|_| matches!(fraction, "0" | "00"))
-}
-
 /// The accounts, in the order in which the ledger first names them.
 #[derive(Default)]
 struct Accounts {
@@ -299,6 +291,8 @@ mod tests {
         ("a header in full width", "ｆｒｏｍ,ｔｏ,ｃｅｎｔｓ\nanna,Ben,1200\nBen,chen,5\n"),
         ("a period", "from,to,cents\nanna,Ben,1200\nBen.,chen,5\n"),
         ("decimal places", "from,to,cents\nanna,Ben,1200.00\nBen,chen,\"5,0\"\n"),
+        ("exponents", "from,to,cents\nanna,Ben,1.20E+03\nBen,chen,5.000000e+00\n"),
+        ("spaces between thousands", "from;to;cents\nanna;Ben;1\u{202f}200,00\nBen;chen;5\n"),
     ];
 
     #[test]
