@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fastrand::Rng;
 use lockset_compare::internal::{self, Apart, Run};
 use lockset_compare::{Result, Sample};
 
@@ -25,22 +26,18 @@ pub(crate) trait Program: Sync {
 pub(crate) struct Worker {
     /// The thread's number, from 0.
     pub(crate) nth: usize,
-    seed: u64,
+    generator: Rng,
     /// A buffer that is kept from step to step.
     pub(crate) text: String,
 }
 
 impl Worker {
-    /// Returns the next number of Marsaglia's xorshift generator.
     pub(crate) fn random(&mut self) -> u64 {
-        self.seed ^= self.seed << 13;
-        self.seed ^= self.seed >> 7;
-        self.seed ^= self.seed << 17;
-        self.seed
+        self.generator.u64(..)
     }
 
     pub(crate) fn below(&mut self, limit: usize) -> usize {
-        self.random() as usize % limit
+        self.generator.usize(..limit)
     }
 }
 
@@ -64,7 +61,8 @@ pub(crate) fn race<P: Program>(threads: u32, busy: u32, span: Duration) -> Resul
     let race = &internal::Race::new(threads, busy, span, span);
     let run = |nth: usize| -> Run<'_, (u64, Duration)> {
         Box::new(move || {
-            let mut worker = Worker { nth, seed: digest(nth as u64 + 1, 4), text: String::new() };
+            let generator = Rng::with_seed(nth as u64);
+            let mut worker = Worker { nth, generator, text: String::new() };
             let mut steps = 0;
             let mut total = 0_u64;
             while race.goes_on(nth, steps) {

@@ -4,11 +4,13 @@
 
 use std::fmt::Write;
 
+use lockset_trace::internal::escaped;
+
 use crate::plot::{self, Svg};
 use crate::ranking::{Ranking, overall_verdict};
 use crate::report::Report;
 use crate::table::{KEY, RANGES, ranges, warnings};
-use crate::text::{Table, escaped};
+use crate::text::Table;
 
 const STYLE: &str = include_str!("../assets/page.css");
 

@@ -6,11 +6,12 @@ mod rows;
 
 use std::fmt::Write;
 
+use lockset_trace::internal::escaped;
+
 use crate::entry::{Origin, Primitive};
 use crate::report::Report;
 use crate::stats::Ratio;
 use crate::sweep::Scaling;
-use crate::text::escaped;
 
 /// Returns the plots for which the run has figures, each with the name of its file: Lockset against
 /// its best rivals, the time that each kind of lock takes, maps of who wins where, and scaling.

@@ -21,7 +21,7 @@ use crate::mutexes::control;
 use crate::options::{FEWEST_ROUNDS, Options};
 use crate::report::{Outcome, Report};
 use crate::scenario::Scenario;
-use crate::stats::{Random, median};
+use crate::stats::median;
 use crate::{Result, Server};
 
 /// A function that returns the locks to compare. Its argument lists the servers that can keep
@@ -132,7 +132,7 @@ pub fn round(mut plan: impl Read, mut answers: impl Write, entries: Entries) -> 
     let entries = entries(&plan.servers);
     let control = control();
     let dir = tempfile::Builder::new().prefix("lockset-compare").tempdir_in(directory_on_disk())?;
-    let mut random = Random::new(plan.seed + u64::from(plan.round));
+    let mut random = fastrand::Rng::with_seed(plan.seed + u64::from(plan.round));
     let mut faulty = Vec::new();
     for (nth, (lock, scenario)) in plan.steps.into_iter().enumerate() {
         if faulty.contains(&lock) {
@@ -143,7 +143,7 @@ pub fn round(mut plan: impl Read, mut answers: impl Write, entries: Entries) -> 
         let task = Task {
             span: plan.span.unwrap_or(entry.span(&scenario)),
             figures: if plan.round == 0 { Figures::AllAfterTryOut } else { Figures::All },
-            seed: random.below(1 << 32),
+            seed: random.u64(..1 << 32),
             ..entry.task(&scenario, dir.path(), name)
         };
         let Some(outcome) = entry.run_task(task) else { continue };
@@ -245,7 +245,7 @@ fn order(options: &Options, entries: &[Entry], report: &Report, round: u32) -> V
         }
     }
     let mut cells: Vec<_> = cells.into_values().collect();
-    let mut random = Random::new(report.seed + u64::from(round));
+    let mut random = fastrand::Rng::with_seed(report.seed + u64::from(round));
     random.shuffle(&mut cells);
     cells.iter_mut().for_each(|cell| random.shuffle(cell));
     cells.concat()

@@ -139,35 +139,3 @@ impl From<Sparse> for Histogram {
         histogram
     }
 }
-
-/// Pseudo-random numbers, the same for the same seed: Marsaglia's xorshift.
-#[derive(Debug)]
-pub(crate) struct Random(u64);
-
-impl Random {
-    /// Creates a generator with different numbers for each seed.
-    pub(crate) fn new(seed: u64) -> Self {
-        // The state must not be 0, since it would stay 0 forever. Here it is the product of two odd
-        // numbers, which is odd. Similar seeds produce similar numbers at first, so the first few
-        // numbers are skipped.
-        let mut random = Self(0x9E37_79B9_7F4A_7C15_u64.wrapping_mul(2 * seed + 1));
-        (0..8).for_each(|_| _ = random.below(2));
-        random
-    }
-
-    /// Returns a number below `bound`. All numbers are equally likely only if `bound` is far below
-    /// 2^53.
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) % bound
-    }
-
-    /// Shuffles a list (Fisher and Yates).
-    pub(crate) fn shuffle<T>(&mut self, list: &mut [T]) {
-        for last in (1..list.len()).rev() {
-            list.swap(last, self.below(last as u64 + 1) as usize);
-        }
-    }
-}

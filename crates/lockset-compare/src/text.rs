@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use lockset_trace::internal::escaped;
+
 /// A table of texts. Its first row has the headings.
 #[derive(Debug)]
 pub struct Table(Vec<Vec<String>>);
@@ -73,12 +75,6 @@ impl Table {
 #[must_use]
 pub fn block(name: &str, text: &str) -> String {
     format!("<!-- figures: {name} -->\n{text}<!-- end of figures -->\n")
-}
-
-/// Escapes text for the content of an element, or for the value of an attribute.
-pub(crate) fn escaped(text: &str) -> String {
-    let text = one_line(text).replace('&', "&amp;");
-    text.replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 /// Replaces line breaks and other control characters.

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use crate::report::Fault;
 use crate::scenario::{Group, Scenario};
-use crate::stats::Random;
 
 /// Does `turns` multiplications, each of which needs the previous result.
 #[inline(never)]
@@ -90,7 +89,7 @@ impl Work {
     pub(crate) fn new(scenario: &Scenario) -> Self {
         let mut modes = [Mode::Read; MODES];
         modes[..MODES * scenario.writers.min(100) as usize / 100].fill(Mode::Write);
-        Random::new(0).shuffle(&mut modes);
+        fastrand::Rng::with_seed(0).shuffle(&mut modes);
         let witness = Witness::of(scenario.permits);
         let sleep = (scenario.group == Group::HeldOverIo)
             .then(|| Duration::from_nanos(scenario.section.into()));
@@ -172,11 +171,11 @@ pub(crate) struct Payment {
 impl Ledger {
     /// Creates the same payments each time.
     pub(crate) fn new() -> Self {
-        let mut random = Random::new(2_026);
+        let mut random = fastrand::Rng::with_seed(2_026);
         let line = |nth| {
-            let from = random.below(ACCOUNTS as u64) as usize;
-            let to = (from + 1 + random.below(ACCOUNTS as u64 - 1) as usize) % ACCOUNTS;
-            format!("{from},{to},{},invoice {nth}", 1 + random.below(9_999))
+            let from = random.usize(..ACCOUNTS);
+            let to = (from + random.usize(1..ACCOUNTS)) % ACCOUNTS;
+            format!("{from},{to},{},invoice {nth}", random.u32(1..10_000))
         };
         let accounts = (0..ACCOUNTS).map(|_| AtomicI64::new(OPENING_CENTS)).collect();
         Self { lines: (0..PAYMENTS).map(line).collect(), accounts }

@@ -186,6 +186,7 @@ fn times(text: &str) -> Parsed<Sweep> {
     sweep(text, 10, nanoseconds).ok_or_else(|| form.into())
 }
 
+/// Parses a time. humantime and jiff would refuse some of its forms, such as `1e3ns` and `.5us`.
 fn with_unit(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
     let seconds = match unit {
@@ -226,7 +227,6 @@ fn steps(first: u32, last: u32, factor: u32) -> Vec<u32> {
 mod tests {
     use super::{Sweep, counts, percentages, times};
     use crate::scenario::Short;
-    use crate::stats::Random;
 
     #[test]
     fn lists_and_ranges_include_their_ends() {
@@ -237,9 +237,9 @@ mod tests {
 
     #[test]
     fn each_time_is_read_as_the_name_of_a_scenario_shows_it() {
-        let mut random = Random::new(1);
+        let mut random = fastrand::Rng::with_seed(1);
         for digits in (1..=8).cycle().take(10_000) {
-            let ns = random.below(10_u64.pow(digits)) as u32;
+            let ns = random.u32(..10_u32.pow(digits));
             assert_eq!(times(&Short(ns).to_string()), Ok(Sweep(vec![ns])));
         }
     }
@@ -248,10 +248,10 @@ mod tests {
     fn any_text_is_refused_or_gives_rising_values_within_the_limits() {
         let parts =
             ["0", "7", "99999", "5us", "1ms", ",", "..", ".", "-", " ", "µ", "s", "e", "inf"];
-        let mut random = Random::new(2);
+        let mut random = fastrand::Rng::with_seed(2);
         let mut accepted = 0;
         for length in (0..6).cycle().take(20_000) {
-            let text: String = (0..length).map(|_| parts[random.below(14) as usize]).collect();
+            let text: String = (0..length).map(|_| parts[random.usize(..parts.len())]).collect();
             for (parsed, allowed) in
                 [(counts(&text, 1..=99), 1..=99), (times(&text), 0..=100_000_000)]
             {

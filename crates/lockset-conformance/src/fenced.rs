@@ -75,12 +75,13 @@ pub fn fences_are_compared_as_whole_numbers<S: FencedSubject>(subject: &S) -> Re
 pub fn writes_by_chance_end_as_they_would_in_memory<S: FencedSubject>(
     subject: &S,
 ) -> Result<(), String> {
-    let (model, mut chance) = (Fenced::new(0), Chance(0x9E37_79B9_7F4A_7C15));
+    let model = Fenced::new(0);
+    let mut random = fastrand::Rng::with_seed(1);
     accepted(subject, 0, 0)?;
     for round in 1..=S::ROUNDS as u64 {
         // The fences rise slowly, and each is chosen at random near the newest accepted fence. So a
         // write's fence may be lower than that fence, equal to it, or higher.
-        let fence = Fence::new((round / 4 + chance.below(8)).min(S::MOST));
+        let fence = Fence::new((round / 4 + random.u64(..8)).min(S::MOST));
         let wanted = model.write(fence, |kept| *kept = round);
         match (wanted, subject.write(fence, round)) {
             (Ok(()), Ok(())) => {}
@@ -148,16 +149,4 @@ fn is_refusal(error: &Error, stale: StaleFence) -> Result<(), String> {
 
 fn same<T: PartialEq + fmt::Debug>(what: &str, expected: T, seen: T) -> Result<(), String> {
     ensure(seen == expected, &format!("{what}: {seen:?} instead of {expected:?}"))
-}
-
-/// A pseudo-random sequence that is the same in each run (xorshift64; G. Marsaglia, 2003).
-struct Chance(u64);
-
-impl Chance {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % end
-    }
 }

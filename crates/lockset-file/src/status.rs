@@ -462,21 +462,15 @@ mod tests {
     #[test]
     fn random_changes_make_a_record_invalid_or_a_different_valid_one() {
         let text = record().to_text().into_bytes();
-        let mut seed = 0x9E37_79B9_7F4A_7C15_u64;
-        let mut random = move || {
-            seed ^= seed << 13;
-            seed ^= seed >> 7;
-            seed ^= seed << 17;
-            seed
-        };
+        let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..100_000 {
             let mut bytes = text.clone();
-            for _ in 0..=random() % 4 {
-                let place = random() as usize % bytes.len();
-                match random() % 3 {
-                    0 => bytes[place] = random() as u8,
+            for _ in 0..random.u8(1..=4) {
+                let place = random.usize(..bytes.len());
+                match random.u8(..3) {
+                    0 => bytes[place] = random.u8(..),
                     1 => bytes.truncate(place.max(1)),
-                    _ => bytes.insert(place, random() as u8),
+                    _ => bytes.insert(place, random.u8(..)),
                 }
             }
             if let Some(read) = Record::parse(&bytes) {

@@ -66,6 +66,12 @@ pub use recorder::{Actor, Recorder};
 pub use svg::SvgOptions;
 pub use timeline::Hold;
 
+/// The parts that Lockset's other pictures and pages use. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::text::{escaped, lines};
+}
+
 // The examples of the README, as documentation tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

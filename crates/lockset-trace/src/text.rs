@@ -1,4 +1,4 @@
-//! Formats numbers for people, such as `1.2 ms` and `1,204`, and escapes text for XML.
+//! Formats numbers for people, such as `1.2 ms` and `1,204`, and escapes and wraps text.
 
 use std::time::Duration;
 
@@ -53,9 +53,12 @@ pub(crate) fn counted(n: usize, one: &str, many: &str) -> String {
     format!("{} {}", count(n), if n == 1 { one } else { many })
 }
 
-/// Escapes `text` for the content or a quoted attribute of an XML element. Replaces all control
-/// characters with U+FFFD. Also replaces U+FFFE and U+FFFF, because XML 1.0 forbids them.
-pub(crate) fn escaped(text: &str) -> String {
+/// Escapes `text` for the content of an XML or HTML element, or for an attribute in double quotes.
+///
+/// Replaces all control characters with U+FFFD. Also replaces U+FFFE and U+FFFF, because XML 1.0
+/// forbids them.
+#[must_use]
+pub fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -63,10 +66,23 @@ pub(crate) fn escaped(text: &str) -> String {
             '<' => out.push_str("&lt;"),
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
             c if c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') => out.push('\u{fffd}'),
             c => out.push(c),
         }
     }
     out
+}
+
+/// Joins `pieces` into lines, each as long as `fits` allows. A piece is never split.
+///
+/// A piece that begins a word begins with a space, which is dropped at the start of a line.
+pub fn lines(pieces: impl IntoIterator<Item = String>, fits: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for piece in pieces {
+        match lines.last_mut() {
+            Some(line) if fits(&format!("{line}{piece}")) => *line += &piece,
+            _ => lines.push(piece.strip_prefix(' ').unwrap_or(&piece).to_owned()),
+        }
+    }
+    lines
 }

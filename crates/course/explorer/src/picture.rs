@@ -15,6 +15,8 @@
 
 #![allow(clippy::exhaustive_structs, reason = "callers write the data as literals")]
 
+use lockset_trace::internal::{escaped, lines};
+
 /// A run. Time runs downwards, and each actor has a column.
 ///
 /// With up to three actors, the text of an event stands in its actor's column. With more, the
@@ -376,23 +378,11 @@ fn colour(actor: usize) -> String {
 
 /// Breaks text into lines: at each newline, between words, and inside a word that fits no line.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    for paragraph in text.lines() {
-        let mut line = String::new();
-        for word in words(paragraph) {
-            let mut gap = if line.is_empty() { "" } else { " " };
-            for piece in pieces(&word, width) {
-                if !line.is_empty() && text_width(&format!("{line}{gap}{piece}")) > width {
-                    lines.push(std::mem::take(&mut line));
-                    gap = "";
-                }
-                line += std::mem::take(&mut gap);
-                line += piece;
-            }
-        }
-        lines.push(line);
-    }
-    lines
+    let wrap = |paragraph| {
+        let pieces = words(paragraph).into_iter().flat_map(|word| pieces(&word, width));
+        lines(pieces, |line| text_width(line) <= width)
+    };
+    text.lines().flat_map(wrap).collect()
 }
 
 /// Splits text into words. A digit stays with the word before it, as in `Thread 2`, and so does a
@@ -411,18 +401,19 @@ fn words(text: &str) -> Vec<String> {
     words
 }
 
-/// Splits a word that is too wide after its punctuation, and if need be, into characters.
-fn pieces(word: &str, width: usize) -> Vec<&str> {
+/// Splits a word that is too wide after its punctuation, and if need be, into characters. The
+/// first piece begins with a space.
+fn pieces(word: &str, width: usize) -> Vec<String> {
     if text_width(word) <= width {
-        return vec![word];
+        return vec![format!(" {word}")];
     }
-    let parts = word.split_inclusive(['.', '_', '(', '/', '-']);
-    parts
-        .flat_map(|part| {
-            let is_too_wide = text_width(part) > width;
-            part.split_inclusive(move |_| is_too_wide)
-        })
-        .collect()
+    let parts = word.split_inclusive(['.', '_', '(', '/', '-']).flat_map(|part| {
+        let is_too_wide = text_width(part) > width;
+        part.split_inclusive(move |_| is_too_wide)
+    });
+    let mut pieces: Vec<String> = parts.map(str::to_owned).collect();
+    pieces[0].insert(0, ' ');
+    pieces
 }
 
 /// Estimates the width of text. The viewer chooses the font, so the estimate is generous.
@@ -437,12 +428,6 @@ fn text_width(text: &str) -> usize {
         _ => 130,
     });
     tenths.sum::<usize>().div_ceil(10)
-}
-
-/// Escapes text for XML, which has no way to write most control characters.
-fn escaped(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    text.replace(|c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}'), "\u{fffd}")
 }
 
 /// Formats a figure: with up to two decimals if it is small, and in groups of three digits if not.

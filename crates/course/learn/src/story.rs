@@ -11,6 +11,8 @@ use std::sync::{Once, OnceLock};
 use std::time::Duration;
 use std::{env, fmt, thread};
 
+use lockset_trace::internal::lines;
+
 /// A failure: what went wrong, and the steps that led there.
 #[derive(Clone, Debug, Default)]
 pub struct Story {
@@ -155,18 +157,8 @@ impl fmt::Display for Story {
 
 /// Breaks a paragraph into lines of at most 80 columns, and escapes its control characters.
 pub(crate) fn wrap(text: &str) -> String {
-    let (mut wrapped, mut column) = (String::new(), 0);
-    for word in text.split_whitespace().map(plain) {
-        let width = word.chars().count();
-        if column > 0 {
-            let fits = column + 1 + width <= 80;
-            wrapped.push(if fits { ' ' } else { '\n' });
-            column = if fits { column + 1 } else { 0 };
-        }
-        wrapped += &word;
-        column += width;
-    }
-    wrapped
+    let words = text.split_whitespace().map(|word| format!(" {}", plain(word)));
+    lines(words, |line| line.chars().count() <= 80).join("\n")
 }
 
 pub(crate) fn plain(text: &str) -> String {

@@ -68,10 +68,10 @@ const CRATES: &[(&str, &[&str])] = &[
             "lockset-remote",
         ],
     ),
-    ("lockset-compare", &["lockset", "lockset-mutex", "lockset-semaphore"]),
+    ("lockset-compare", &["lockset", "lockset-mutex", "lockset-semaphore", "lockset-trace"]),
     ("lockset-cli", &["lockset", "lockset-compare", "lockset-trace"]),
     ("book", &["explorer"]),
-    ("explorer", &[]),
+    ("explorer", &["lockset-trace"]),
     (
         "learn",
         &[
@@ -82,6 +82,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "lockset-mutex",
             "lockset-semaphore",
             "lockset-sync",
+            "lockset-trace",
         ],
     ),
     (

@@ -309,18 +309,6 @@ const LOCKS: usize = 8;
 const THREADS: u64 = 4;
 const ROUNDS: usize = 500;
 
-/// Pseudo-random numbers, the same in each run (xorshift64; G. Marsaglia, 2003).
-struct Chance(u64);
-
-impl Chance {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % end as u64) as usize
-    }
-}
-
 /// Takes the locks with these numbers, one after the other, and holds them all at once.
 fn take(locks: &[Checked<Mutex<i32>>], chosen: &[usize]) {
     if let [first, rest @ ..] = chosen {
@@ -341,13 +329,11 @@ fn random_reports(arrange: impl Fn(&mut Vec<usize>) + Sync) -> usize {
             let reports = &reports;
             let arrange = &arrange;
             scope.spawn(move || {
-                let mut chance = Chance(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+                let mut random = fastrand::Rng::with_seed(seed);
                 for _ in 0..ROUNDS {
                     let mut chosen: Vec<usize> = (0..LOCKS).collect();
-                    for at in 0..LOCKS {
-                        chosen.swap(at, at + chance.below(LOCKS - at));
-                    }
-                    chosen.truncate(2 + chance.below(3));
+                    random.shuffle(&mut chosen);
+                    chosen.truncate(random.usize(2..=4));
                     arrange(&mut chosen);
                     if report(|| take(locks, &chosen)).is_some() {
                         // Relaxed: the count is read after all threads have ended.

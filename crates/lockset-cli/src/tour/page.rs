@@ -4,6 +4,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use clap::ValueEnum;
+use lockset_trace::internal::escaped;
 
 use super::book::Book;
 use super::report::{Figures, Pictures, Record, count, money};
@@ -194,9 +195,4 @@ fn numbers(step: Step, figures: &Figures) -> Vec<(&'static str, String)> {
         figures.paused_ms.map(|ms| ("paused", format!("{ms} ms"))),
     ];
     rows.into_iter().flatten().collect()
-}
-
-/// Escapes text for the content of an element.
-pub(super) fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

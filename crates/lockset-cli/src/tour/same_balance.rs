@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::fmt::{self, Display, Formatter};
 
+use lockset_trace::internal::escaped;
+
 use super::ledger::{Book, Entry, Ledger};
-use super::page::escaped;
 use super::report::money;
 
 /// Two payments that started from the same balance of one account.

@@ -20,7 +20,7 @@ use super::processes::{Process, as_fault};
 use super::{Contender, Pace, Task, failed, process_time, since};
 use crate::Result;
 use crate::report::{Fault, Outcome, Sample};
-use crate::stats::{Histogram, Random};
+use crate::stats::Histogram;
 use crate::system::monotonic as now;
 use crate::work::{Hold, without_overlap};
 
@@ -62,8 +62,8 @@ fn pauses(pace: Pace, round_trip: Duration) -> (Duration, Duration) {
 fn random_pauses(task: &Task) -> impl FnMut() -> Duration {
     let (least, most) = pauses(task.pace, task.round_trip);
     let spread = (most.saturating_sub(least).as_nanos() as u64).max(1);
-    let mut random = Random::new(task.seed);
-    move || least + Duration::from_nanos(random.below(spread))
+    let mut random = fastrand::Rng::with_seed(task.seed);
+    move || least + Duration::from_nanos(random.u64(..spread))
 }
 
 /// The smallest number of repetitions that gives a useful median.

@@ -184,7 +184,7 @@ fn killed_processes_leave_nothing_locked() {
     let path = database.path();
     let both = database.locks().mutex_of_all(&["a", "b"]).unwrap();
     let deeper = env::var_os("LOCKSET_DEEPER").map_or(1, |_| 10);
-    let mut random: u64 = 1;
+    let mut random = fastrand::Rng::with_seed(1);
     let mut seen: [BTreeSet<u64>; 2] = Default::default();
     let mut kills = 0;
     for round in 0..ROUNDS * deeper {
@@ -196,9 +196,8 @@ fn killed_processes_leave_nothing_locked() {
         let first = children[0].answer().expect("a grant");
         record(&mut seen, &first);
         for mut child in children {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             // Kill the child at a random moment within the next 33 ms.
-            let moment = Instant::now() + Duration::from_micros(random >> 33 & 0x7fff);
+            let moment = Instant::now() + Duration::from_micros(random.u64(..33_000));
             while Instant::now() < moment {
                 thread::yield_now();
             }

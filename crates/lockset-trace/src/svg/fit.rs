@@ -3,7 +3,7 @@
 //! SVG does not wrap text, and the reader's font is unknown here. So all widths are estimates,
 //! which are large enough for the usual sans-serif fonts.
 
-use crate::text::escaped;
+use crate::text::{escaped, lines};
 
 /// The width of a column of text in pixels: in a title, in the name of an event, and elsewhere.
 pub(super) const TITLE: f64 = 9.8;
@@ -23,19 +23,11 @@ pub(super) fn wrapped(text: &str, column: f64, most: f64) -> Vec<String> {
             matches!(word.trim_end_matches([',', ';']), "ns" | "µs" | "ms" | "s" | "·");
         match phrases.last_mut() {
             Some(phrase) if is_attached => *phrase += &format!(" {word}"),
-            _ => phrases.push(word.to_owned()),
+            _ => phrases.push(format!(" {word}")),
         }
     }
-    let mut lines: Vec<String> = Vec::new();
-    for phrase in phrases {
-        match lines.last_mut() {
-            Some(line) if width(&format!("{line} {phrase}"), column) <= most => {
-                *line += &format!(" {phrase}");
-            }
-            _ => lines.push(cut(&phrase, (most / column) as usize)),
-        }
-    }
-    lines
+    let lines = lines(phrases, |line| width(line, column) <= most);
+    lines.iter().map(|line| cut(line, (most / column) as usize)).collect()
 }
 
 /// Shortens a label to at most `most` columns, and escapes it.

@@ -28,32 +28,22 @@ fn history(events: &[(u64, &str, What)]) -> History {
     events.iter().map(|&(at, actor, what)| Event::new(us(at), actor, "ledger", what)).collect()
 }
 
-/// A small random number generator that gives the same numbers in every run.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, most: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % most
-    }
-}
-
 /// Returns the history of a correct lock. In each turn, a random actor holds the lock. The fences
 /// rise. Each turn has four events.
 fn turns(actors: u64, turns: u64) -> History {
-    let mut dice = Dice(7);
+    let mut dice = fastrand::Rng::with_seed(7);
     let (mut now, mut free_since) = (10, vec![0; actors as usize]);
     let mut events = Vec::new();
     for turn in 0..turns {
-        let who = dice.below(actors) as usize;
+        let who = dice.u64(..actors) as usize;
         let actor = format!("worker {}", who + 1);
-        let want = free_since[who].max(now - dice.below(8).min(now));
-        now += 1 + dice.below(3);
+        let want = free_since[who].max(now - dice.u64(..8).min(now));
+        now += 1 + dice.u64(..3);
         let mut note = |at, what| events.push(Event::new(us(at), &*actor, "ledger", what));
         note(want, WANT);
         note(now, fenced(turn + 1));
         let sent = now;
-        now += 2 + dice.below(9);
+        now += 2 + dice.u64(..9);
         note(now - 1, What::Wrote { since: us(sent), fence: Some(turn + 1) });
         note(now, RELEASED);
         free_since[who] = now;

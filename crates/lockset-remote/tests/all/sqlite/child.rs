@@ -164,14 +164,14 @@ fn obey(order: &str, locks: &Locks, held: &mut Vec<RemoteLease>) -> Result<Strin
 const CHURN_TTL: Duration = Duration::from_millis(300);
 
 /// Acquires and releases locks in several ways until the process is killed, and reports each grant.
-fn churn(locks: &Locks, mut seed: u64) -> ! {
+fn churn(locks: &Locks, seed: u64) -> ! {
     let lock = locks.mutex("a").unwrap().with_ttl(CHURN_TTL).unwrap();
     let both = locks.mutex_of_all(&["b", "a"]).unwrap().with_ttl(CHURN_TTL).unwrap();
     let readers = locks.rw_lock("a").unwrap().with_ttl(CHURN_TTL).unwrap();
+    let mut random = fastrand::Rng::with_seed(seed);
     loop {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let soon = Deadline::after(Duration::from_millis(seed >> 33 & 15));
-        let (names, acquire) = match seed >> 60 & 3 {
+        let soon = Deadline::after(Duration::from_millis(random.u64(..16)));
+        let (names, acquire) = match random.u8(..4) {
             0 => ("ab", both.request(Deadline::NEVER)),
             1 => ("a", readers.request_shared(Deadline::NEVER)),
             2 => ("a", lock.request(soon)),
