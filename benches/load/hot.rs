@@ -20,7 +20,7 @@ pub(crate) fn in_redis(_: &[String]) -> Result<Vec<Figures>> {
     let server = testbed::Redis::start()?;
     let wire = testbed::Proxy::with_delay(server.addr(), Duration::from_millis(1))?;
     let url = format!("redis://{}", wire.addr());
-    compare("Redis 1 ms away", || Ok(Locks::new(lockset_remote::redis::Redis::new(&url)?)))
+    compare("Redis, 2 ms round trip", || Ok(Locks::new(lockset_remote::redis::Redis::new(&url)?)))
 }
 
 pub(crate) fn in_sqlite(_: &[String]) -> Result<Vec<Figures>> {

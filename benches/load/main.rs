@@ -18,7 +18,7 @@ use std::{env, fs};
 use lockset_compare::internal::{Table, block};
 use lockset_compare::{Machine, Result};
 use measure::{Figures, Value};
-use programs::Subject;
+use programs::{Subject, stalls};
 
 /// Measures once. The arguments are for scenarios that start further processes of their own.
 type Scenario = fn(&[String]) -> Result<Vec<Figures>>;
@@ -35,12 +35,14 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     (Subject::Condvar.scenario(), |arguments| Subject::Condvar.run(arguments)),
     (Subject::Queue.scenario(), |arguments| Subject::Queue.run(arguments)),
     (Subject::StdSync.scenario(), |arguments| Subject::StdSync.run(arguments)),
+    ("stalls", stalls::run),
     ("hot lock, Redis", hot::in_redis),
     ("hot lock, SQLite", hot::in_sqlite),
 ];
 
 /// The tables that the book shows.
-const IN_THE_BOOK: [&str; 4] = [held::TABLE, tasks::TABLE, programs::TABLE, hot::TABLE];
+const IN_THE_BOOK: [&str; 5] =
+    [held::TABLE, tasks::TABLE, programs::TABLE, stalls::TABLE, hot::TABLE];
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();

@@ -9,6 +9,7 @@
 
 mod locks;
 mod race;
+pub(crate) mod stalls;
 
 mod condvar {
     pub(super) mod judging;

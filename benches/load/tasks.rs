@@ -55,8 +55,8 @@ pub(crate) fn far(_: &[String]) -> Result<Vec<Figures>> {
     let secure = Proxy::with_delay(tls.addr(), ONE_WAY)?;
     let clients = clients(&tls, plain.addr(), secure.addr())?;
     Ok(vec![
-        row("64 tasks, 0.2 ms away", &clients, Setup::OneThread, TASKS)?,
-        row("one task, 0.2 ms away", &clients, Setup::OneThread, 1)?,
+        row("64 tasks, 0.5 ms round trip", &clients, Setup::OneThread, TASKS)?,
+        row("one task, 0.5 ms round trip", &clients, Setup::OneThread, 1)?,
     ])
 }
 

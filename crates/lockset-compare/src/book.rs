@@ -1,15 +1,17 @@
 //! The tables of the book (the documentation in `docs/`). Each is a named block of Markdown, which
 //! can be replaced separately.
 
+use lockset_trace::internal::escaped;
+
 use crate::entry::{Origin, Primitive};
-use crate::headlines::headlines;
+use crate::headlines::{headlines, longest_wait_of_mutex, workload};
 use crate::ranking::Ranking;
 use crate::report::{LockReport, Report};
 use crate::scenario::{
     ALONE, CROWD, ELSEWHERE, HANDED_OVER, HELD_OVER_IO, HUNG, MANY_THREADS, MOSTLY_HELD,
     TIMED_ELSEWHERE,
 };
-use crate::text::{Table, digits, escaped, time};
+use crate::text::{Table, digits, time};
 use crate::verdict::{Standing, distance, round_trip, subjects};
 
 /// Returns the book's tables, each with the name of its block. Omits tables for which the run has
@@ -31,12 +33,14 @@ pub fn results(report: &Report) -> Vec<(&'static str, String)> {
     measured.map(|(name, table)| (name, table.markdown())).chain([rankings]).collect()
 }
 
-/// Has the longest wait at some mutexes: in the median round, and in the worst.
+/// Has the longest wait at some mutexes: in the median round, and in the worst. The last column is
+/// the scenario in which `Mutex` compares worst.
 fn stalls(report: &Report) -> Table {
-    let mut table = Table::new(&["mutex", "held over I/O", "mostly held", "32 threads, 1 µs"]);
+    let worst = longest_wait_of_mutex(report).map_or(MANY_THREADS, |case| case.scenario);
+    let mut table = Table::new(&["mutex", "held over I/O", "mostly held", &workload(&worst)]);
     let names = ["Mutex", "Fifo", "std", "parking_lot", "parking_lot 0.12", "usync"];
     for lock in names.iter().filter_map(|name| report.lock(Primitive::Mutex, name)) {
-        let cells = [HELD_OVER_IO, MOSTLY_HELD, MANY_THREADS].map(|scenario| {
+        let cells = [HELD_OVER_IO, MOSTLY_HELD, worst].map(|scenario| {
             let row = lock.row(&scenario)?;
             Some(format!("{} ({})", row.longest(), time(*row.longest_ns.iter().max()? as f64)))
         });

@@ -1,109 +1,196 @@
-//! The README's table of speed: what each of the four locks gains and costs beside named rivals.
+//! The README's table of speed: what each of the four locks gains and loses beside a named rival.
+//!
+//! A gain is the scenario that the lock was built for. A loss is the worst of the whole run. In
+//! both, the rival is the one against which the lock does worst.
 
-use crate::entry::Primitive;
-use crate::report::Report;
+use crate::entry::{Origin, Primitive};
+use crate::report::{LockReport, Report, Row};
 use crate::scenario::{
-    ALONE, AWAITED, HANDED_OVER, HELD_OVER_IO, MANY_THREADS, Scenario, TIMED_ELSEWHERE,
+    AWAITED, Group, HANDED_OVER, HELD_OVER_IO, Scenario, Short, TIMED_ELSEWHERE,
 };
 use crate::text::{Table, time};
-use crate::verdict::{Standing, ratio};
+use crate::verdict::round_trip;
 
-/// Has a row for each lock whose figures are complete.
+/// Has the rows whose figures the run has.
 pub(crate) fn headlines(report: &Report) -> Table {
-    let mut table = Table::new(&["lock", "gain", "cost"]);
-    for row in [mutex, semaphore, file, lease].iter().filter_map(|row| row(report)) {
-        table.push(row);
+    let rows = [
+        ("`Mutex`", mutex_gain(report)),
+        ("", loss(longest_wait_of_mutex(report))),
+        ("", loss(slowest(report, Primitive::Mutex, "Mutex"))),
+        ("`Semaphore`", semaphore_gain(report)),
+        ("", loss(slowest(report, Primitive::Semaphore, "Semaphore"))),
+        ("`FileLock`", file_gain(report)),
+        ("", loss(slowest(report, Primitive::File, "FileLock"))),
+        ("lease in Redis", lease_gain(report)),
+        ("", lease_loss(report)),
+    ];
+    let mut table = Table::new(&["lock", "measurement", "Lockset", "rival"]);
+    for (lock, row) in rows {
+        if let Some((measurement, case)) = row {
+            table.push([lock.to_owned(), measurement].into_iter().chain(case.cells()));
+        }
     }
     table
 }
 
-fn mutex(report: &Report) -> Option<[String; 3]> {
-    let lock = |name| report.lock(Primitive::Mutex, name);
-    let wait = |name, scenario| Some(lock(name)?.row(scenario)?.longest().replace('≥', "over"));
-    let gain = format!(
-        "If 8 threads each hold it over 100 µs of I/O, the longest wait is {}. std: {}; \
-         parking_lot: {}; parking_lot 0.12: {}.",
-        wait("Mutex", &HELD_OVER_IO)?,
-        wait("std", &HELD_OVER_IO)?,
-        wait("parking_lot", &HELD_OVER_IO)?,
-        wait("parking_lot 0.12", &HELD_OVER_IO)?,
-    );
-    let worst = |rival| worst_percent(report, Primitive::Mutex, "Mutex", rival);
-    let cost = format!(
-        "Waiters use more processor time. At worst, it has {:.0} % of std's throughput, {:.0} % of \
-         parking_lot 0.12's, and {:.0} % of spin's. Among 32 threads, the longest wait is {}; \
-         parking_lot: {}.",
-        worst("std")?,
-        worst("parking_lot 0.12")?,
-        worst("spin")?,
-        wait("Mutex", &MANY_THREADS)?,
-        wait("parking_lot", &MANY_THREADS)?,
-    );
-    Some(["`Mutex`".into(), gain, cost])
+/// Returns the scenario and the rival in which the longest wait at `Mutex` compares worst.
+pub(crate) fn longest_wait_of_mutex(report: &Report) -> Option<Case<'_>> {
+    let lock = report.lock(Primitive::Mutex, "Mutex")?;
+    Case::worst(report, lock, Figure::LongestWait, &throughputs(report))
 }
 
-fn semaphore(report: &Report) -> Option<[String; 3]> {
-    let [ours, tokio] = times(report, Primitive::Semaphore, ["Semaphore", "tokio"], &AWAITED)?;
-    let gain = format!("A task takes and returns a free permit in {ours}; with tokio, in {tokio}.");
-    let cost = format!(
-        "Like tokio's, it serves in order, so at worst it has {:.0} % of async-lock's throughput. \
-         Without order, as `UnfairSemaphore`, it has at worst {:.0} %.",
-        worst_percent(report, Primitive::Semaphore, "Semaphore", "async-lock")?,
-        worst_percent(report, Primitive::Semaphore, "Barging", "async-lock")?,
-    );
-    Some(["`Semaphore`".into(), gain, cost])
+/// One figure of a lock and of a rival, in one scenario.
+pub(crate) struct Case<'r> {
+    pub(crate) scenario: Scenario,
+    figure: Figure,
+    ours: &'r Row,
+    theirs: &'r Row,
+    rival: &'r LockReport,
 }
 
-fn file(report: &Report) -> Option<[String; 3]> {
-    let kind = Primitive::File;
-    let [ours, polled] = times(report, kind, ["FileLock", "std, polled"], &TIMED_ELSEWHERE)?;
-    let gain = format!(
-        "A waiter with a deadline gets a released lock in {ours}; polling std's each millisecond, in \
-         {polled}."
-    );
-    let [ours, std] = times(report, kind, ["FileLock", "std"], &ALONE)?;
-    let cost = format!(
-        "It also checks its path, so lock and unlock take {ours}; with std, {std}. At worst, it has \
-         {:.0} % of the poller's throughput.",
-        worst_percent(report, kind, "FileLock", "std, polled")?
-    );
-    Some(["`FileLock`".into(), gain, cost])
+impl<'r> Case<'r> {
+    /// Returns the case in which the lock's figure is the greatest multiple of a rival's. A lock
+    /// that promises no order is not compared with rivals that do.
+    fn worst(
+        report: &'r Report,
+        lock: &'r LockReport,
+        figure: Figure,
+        scenarios: &[Scenario],
+    ) -> Option<Self> {
+        let rivals = report.of(lock.primitive).filter(|rival| {
+            rival.origin == Origin::Rival
+                && rival.server == lock.server
+                && (lock.is_ordered || !rival.is_ordered)
+        });
+        let cases = rivals.flat_map(|rival| {
+            scenarios.iter().filter_map(move |&scenario| {
+                let ours = lock.row(&scenario)?;
+                Some(Self { scenario, figure, ours, theirs: rival.row(&scenario)?, rival })
+            })
+        });
+        let measured = cases.filter(|case| case.multiple().is_finite());
+        measured.max_by(|one, other| one.multiple().total_cmp(&other.multiple()))
+    }
+
+    fn multiple(&self) -> f64 {
+        self.figure.ns(self.ours) / self.figure.ns(self.theirs)
+    }
+
+    /// Returns the lock's figure and the rival's. The better one is bold.
+    fn cells(&self) -> [String; 2] {
+        let [ours, theirs] = [self.ours, self.theirs].map(|row| self.figure.text(row));
+        let rival = self.rival.label(&self.scenario);
+        // The names of these rivals already say that they are written in Python.
+        let rival = rival.trim_end_matches(" (python)");
+        if self.multiple() < 1.0 {
+            [format!("**{ours}**"), format!("{rival}: {theirs}")]
+        } else {
+            [ours, format!("{rival}: **{theirs}**")]
+        }
+    }
 }
 
-fn lease(report: &Report) -> Option<[String; 3]> {
-    let kind = Primitive::Lease;
-    let far = ["redis, 1 ms away", "rslock, redis, 1 ms away"];
-    let [ours, rslock] = times(report, kind, far, &HANDED_OVER)?;
-    let best = Standing::of(report, report.lock(kind, far[0])?, HANDED_OVER)?.rival;
-    let gain = format!(
-        "With the server 1 ms away, a waiter gets a released lock in {ours}; with rslock, which \
-         polls, in {rslock}; with the best rival, {}, in {}.",
-        best.label(&HANDED_OVER),
-        time(best.row(&HANDED_OVER)?.time_ns()),
-    );
-    let [ours, rslock] = times(report, kind, ["redis", "rslock, redis"], &ALONE)?;
-    let cost = format!(
-        "It keeps a queue and a fence. With a local server, lock and unlock take {ours}; with \
-         rslock, {rslock}."
-    );
-    Some(["a lease in Redis".into(), gain, cost])
+/// Returns who locks in a scenario, and how, in plain words.
+pub(crate) fn workload(scenario: &Scenario) -> String {
+    let contenders = scenario.contenders();
+    let time = |ns| Short(ns).to_string().replace("us", "µs");
+    let mut words = match scenario.group {
+        Group::Uncontended => "1 thread".to_owned(),
+        Group::Awaited => "1 task".to_owned(),
+        Group::Real => format!("{contenders} book payments"),
+        Group::Many => format!("{contenders} have a lock each"),
+        Group::HeldOverIo => format!("{contenders} hold it over I/O"),
+        _ if scenario.section == 0 => contenders,
+        _ => format!("{contenders} hold it for {}", time(scenario.section)),
+    };
+    if scenario.think > scenario.section {
+        words += &format!(", {} apart", time(scenario.think));
+    }
+    if scenario.permits > 1 {
+        words += &format!(", {} permits", scenario.permits);
+    }
+    if scenario.busy > 0 {
+        words += ", busy machine";
+    }
+    words
 }
 
-/// Returns the time of one operation for each of two locks.
-fn times(
-    report: &Report,
-    kind: Primitive,
-    names: [&str; 2],
-    scenario: &Scenario,
-) -> Option<[String; 2]> {
-    let of = |name| Some(time(report.lock(kind, name)?.row(scenario)?.time_ns()));
-    Some([of(names[0])?, of(names[1])?])
+/// What a row compares. Less is better.
+#[derive(Clone, Copy)]
+enum Figure {
+    Time,
+    LongestWait,
 }
 
-/// Returns a lock's throughput as a percentage of a rival's, in the scenario where that is lowest.
-fn worst_percent(report: &Report, kind: Primitive, name: &str, rival: &str) -> Option<f64> {
-    let lock = report.lock(kind, name)?;
-    let rival = report.lock(kind, rival)?;
-    let scenarios = report.scenarios().into_iter().filter(|it| it.group.is_throughput());
-    scenarios.filter_map(|it| Some(100.0 * ratio(lock, rival, &it)?.value)).reduce(f64::min)
+impl Figure {
+    fn ns(self, row: &Row) -> f64 {
+        match self {
+            Self::Time => row.time_ns(),
+            Self::LongestWait => row.median_longest_ns(),
+        }
+    }
+
+    fn text(self, row: &Row) -> String {
+        match self {
+            Self::Time => time(row.time_ns()),
+            Self::LongestWait => row.longest().replace('≥', "over"),
+        }
+    }
+}
+
+/// What was measured, in words, and the figures.
+type Headline<'r> = Option<(String, Case<'r>)>;
+
+fn mutex_gain(report: &Report) -> Headline<'_> {
+    let lock = report.lock(Primitive::Mutex, "Mutex")?;
+    let case = Case::worst(report, lock, Figure::LongestWait, &[HELD_OVER_IO])?;
+    Some((format!("longest wait; {}", workload(&HELD_OVER_IO)), case))
+}
+
+fn semaphore_gain(report: &Report) -> Headline<'_> {
+    let lock = report.lock(Primitive::Semaphore, "Semaphore")?;
+    let case = Case::worst(report, lock, Figure::Time, &[AWAITED])?;
+    Some((format!("lock and unlock; {}", workload(&AWAITED)), case))
+}
+
+fn file_gain(report: &Report) -> Headline<'_> {
+    let lock = report.lock(Primitive::File, "FileLock")?;
+    let case = Case::worst(report, lock, Figure::Time, &[TIMED_ELSEWHERE])?;
+    Some(("hand-over to a waiter with a deadline".to_owned(), case))
+}
+
+fn lease_gain(report: &Report) -> Headline<'_> {
+    let lock = report.lock(Primitive::Lease, "redis, 1 ms away")?;
+    let case = Case::worst(report, lock, Figure::Time, &[HANDED_OVER])?;
+    let trip_ms = round_trip(report, lock)? / 1e6;
+    Some((format!("hand-over to a waiter; round trip of {trip_ms:.1} ms"), case))
+}
+
+fn lease_loss(report: &Report) -> Headline<'_> {
+    let servers = [("redis", "local server"), ("redis, 1 ms away", "distant server")];
+    let cases = servers
+        .into_iter()
+        .filter_map(|(name, place)| Some((slowest(report, Primitive::Lease, name)?, place)));
+    let (case, place) =
+        cases.max_by(|one, other| one.0.multiple().total_cmp(&other.0.multiple()))?;
+    loss(Some(case)).map(|(words, case)| (format!("{words}, {place}"), case))
+}
+
+fn loss(case: Option<Case<'_>>) -> Headline<'_> {
+    let case = case?;
+    let figure = match case.figure {
+        Figure::LongestWait => "longest wait",
+        Figure::Time if case.scenario.group.is_race() => "time per turn",
+        Figure::Time => "lock and unlock",
+    };
+    Some((format!("at worst: {figure}; {}", workload(&case.scenario)), case))
+}
+
+/// Returns the scenario and the rival in which a lock's throughput compares worst.
+fn slowest<'r>(report: &'r Report, kind: Primitive, name: &str) -> Option<Case<'r>> {
+    Case::worst(report, report.lock(kind, name)?, Figure::Time, &throughputs(report))
+}
+
+fn throughputs(report: &Report) -> Vec<Scenario> {
+    report.scenarios().into_iter().filter(|scenario| scenario.group.is_throughput()).collect()
 }

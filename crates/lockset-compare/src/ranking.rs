@@ -1,7 +1,7 @@
 //! Ranks the locks that ran one scenario, and names the best of them.
 
 use crate::entry::{Origin, Primitive, is_called};
-use crate::report::{LockReport, Report, Row};
+use crate::report::{LockReport, Report, Row, shown_server};
 use crate::scenario::{Group, Scenario};
 use crate::stats::{Ratio, geometric_mean, median};
 use crate::text::{Table, digits, one_line, rate, time};
@@ -48,7 +48,9 @@ impl<'r> Ranking<'r> {
         let locks = match (self.kind, &self.locks[0].0.server) {
             (None, _) => "Workload".to_owned(),
             (Some(kind), None) => kind.plural().to_owned(),
-            (Some(kind), Some(server)) => format!("{} on {}", kind.plural(), one_line(server)),
+            (Some(kind), Some(server)) => {
+                format!("{} on {}", kind.plural(), one_line(&shown_server(server)))
+            }
         };
         format!("{locks}: {}", self.scenario)
     }

@@ -176,7 +176,7 @@ impl LockReport {
     /// Returns the lock's name for a list that has all kinds of lock.
     pub(crate) fn title(&self) -> String {
         match (self.origin, self.primitive) {
-            (Origin::Ours, Primitive::Lease) => format!("lease: {}", self.name),
+            (Origin::Ours, Primitive::Lease) => format!("lease: {}", shown_server(&self.name)),
             _ => self.shown_name().into(),
         }
     }
@@ -279,15 +279,26 @@ impl Row {
         median(self.jain.iter().copied())
     }
 
-    /// Formats the median of the rounds' longest waits. Their maximum would show only one unlucky
-    /// moment. The text is empty if no wait was timed.
+    /// Returns the median of the rounds' longest waits. Their maximum would show only one unlucky
+    /// moment.
+    pub(crate) fn median_longest_ns(&self) -> f64 {
+        median(self.longest_ns.iter().map(|ns| *ns as f64))
+    }
+
+    /// Formats the median of the rounds' longest waits. The text is empty if no wait was timed.
     pub(crate) fn longest(&self) -> String {
-        match median(self.longest_ns.iter().map(|ns| *ns as f64)) {
+        match self.median_longest_ns() {
             0.0 => String::new(),
             ns if 2 * self.cut_waits >= self.longest_ns.len() => format!("≥ {}", time(ns)),
             ns => time(ns),
         }
     }
+}
+
+/// Returns the name under which a server is shown. Stored figures name the distant servers of
+/// Lockset's benchmark by their delay in one direction, but readers know a distance from `ping`.
+pub(crate) fn shown_server(name: &str) -> String {
+    name.replace(", 1 ms away", ", 2 ms round trip")
 }
 
 /// Rounds to five significant digits. More digits would be noise, and would enlarge the file.

@@ -110,7 +110,7 @@ const FIGURES: &str = "docs/comparison/figures.json";
 
 /// Begins a block of figures on the page. The block's name follows.
 const BLOCK: &str = "<!-- figures: ";
-/// Begins the one block that belongs into [`README`].
+/// Begins the one block that [`README`] repeats.
 const HEADLINES: &str = "<!-- figures: headlines";
 const README: &str = "README.md";
 /// Begins the last block, which is too long for the book.
@@ -214,10 +214,10 @@ fn compare(args: &Bench, only: &[Part]) -> Result<()> {
         }
         let blocks = fs::read_to_string(out.join("results.md"))?;
         let (blocks, _) = blocks.split_once(RANKINGS).ok_or("the results have no rankings")?;
-        let (headlines, others): (Vec<_>, Vec<_>) =
-            blocks.split_inclusive(END).partition(|block| block.starts_with(HEADLINES));
-        write(PAGE, &others.concat())?;
-        fs::write(README, with_blocks(&fs::read_to_string(README)?, &headlines.concat(), "")?)?;
+        write(PAGE, blocks)?;
+        let headlines = blocks.split_inclusive(END).find(|block| block.starts_with(HEADLINES));
+        let headlines = headlines.ok_or("the results have no headlines")?;
+        fs::write(README, with_blocks(&fs::read_to_string(README)?, headlines, "")?)?;
     }
     Ok(())
 }

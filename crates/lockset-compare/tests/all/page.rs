@@ -21,11 +21,12 @@ fn the_book_shows_the_stored_figures() {
         .map(|name| (book.join(name), fs::read_to_string(book.join(name)).unwrap()));
     for (name, table) in results(&report).into_iter().filter(|(name, _)| *name != "rankings") {
         let head = format!("<!-- figures: {name} -->\n");
-        let page = pages.iter_mut().find(|(_, text)| text.contains(&head));
-        let (_, text) = page.unwrap_or_else(|| panic!("no place for {head}"));
-        let begin = text.find(&head).unwrap() + head.len();
-        let length = text[begin..].find("<!-- end of figures -->").unwrap();
-        text.replace_range(begin..begin + length, &table);
+        assert!(pages[0].1.contains(&head), "Results has no place for {head}");
+        for (_, text) in &mut pages {
+            let Some(begin) = text.find(&head).map(|at| at + head.len()) else { continue };
+            let length = text[begin..].find("<!-- end of figures -->").unwrap();
+            text.replace_range(begin..begin + length, &table);
+        }
     }
     let plots = plots(&report).into_iter().map(|(name, svg)| (book.join("plots").join(name), svg));
     let plots: Vec<_> = plots.filter(|(path, _)| path.exists()).collect();
@@ -36,6 +37,32 @@ fn the_book_shows_the_stored_figures() {
         }
         let is_current = fs::read_to_string(&path).unwrap() == made;
         assert!(is_current, "{} does not show the figures: set LOCKSET_REDRAW=1", path.display());
+    }
+}
+
+/// Makes `Mutex` a thousand times worse in one scenario after another, which README must then show.
+#[test]
+fn the_headlines_show_the_worst_scenario() {
+    let stored = Report::load(Path::new(FIGURES)).unwrap();
+    for (scenario, words) in [
+        ("contended, 8 threads, section 20 us, think 20 us", "8 threads hold it for 20 µs |"),
+        (
+            "contended, 4 threads, section 1 us, think 20 us",
+            "4 threads hold it for 1 µs, 20 µs apart",
+        ),
+        ("real, 8 threads", "8 threads book payments"),
+    ] {
+        let mut report = stored.clone();
+        let mutex = report.locks.iter_mut().find(|lock| lock.name == "Mutex").unwrap();
+        let row = mutex.rows.iter_mut().find(|row| row.scenario == scenario).unwrap();
+        row.rate.iter_mut().for_each(|rate| *rate /= 1_000.0);
+        let has_waits = row.longest_ns.iter().any(|ns| *ns > 0);
+        row.longest_ns.iter_mut().for_each(|ns| *ns *= 1_000);
+
+        let (_, table) = results(&report).into_iter().find(|it| it.0 == "headlines").unwrap();
+        assert!(table.contains(&format!("at worst: time per turn; {words}")), "{table}");
+        let shows_wait = table.contains(&format!("at worst: longest wait; {words}"));
+        assert_eq!(shows_wait, has_waits, "{table}");
     }
 }
 
