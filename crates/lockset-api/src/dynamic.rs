@@ -191,7 +191,7 @@ impl Lock for dyn DynLock + '_ {
     }
 }
 
-/// Any [`LeaseLock`], as `&dyn DynLeaseLock` or in a `Box` or an `Arc`.
+/// A [`LeaseLock`] that threads can share, as `&dyn DynLeaseLock` or in a `Box` or an `Arc`.
 ///
 /// To pass a `&dyn DynLeaseLock` to generic code, let that code ask for `L: LeaseLock + ?Sized`.
 ///

@@ -50,6 +50,8 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 ///
 /// A checked `RwLock` also has `write` and [`upgradable_read`](Self::upgradable_read). To wait for
 /// a change under a checked mutex, wrap the `Condvar` as well: see [`wait`](Self::wait).
+/// `lock_until` replaces `try_lock_for`, and an upgrade is `CheckedGuard::upgrade`. Other methods,
+/// such as `is_locked` and `map`, need the bare lock or guard, which is not checked.
 ///
 /// # What is reported
 ///
@@ -74,7 +76,7 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 ///   [`Deadline::NEVER`](lockset_api::Deadline::NEVER) counts as a wait without a deadline.
 /// - **Waits between readers of another crate's lock**, unless
 ///   [`writers_first`](Self::writers_first) declares that a waiting writer blocks new readers.
-///   Lockset's own locks all do that, and `Checked` knows it.
+///   Lockset's own locks do that, except the teaching lock `ReadersFirst`, and `Checked` knows it.
 /// - **Spare permits**: a holder excludes a request only if the two together need more permits than
 ///   the semaphore has. A request that is blocked only by several holders together is not reported,
 ///   and neither is a request to a `growing` semaphore.

@@ -1,4 +1,4 @@
-//! A wrapper for any lock. The wrapper reports deadlocks before they happen.
+//! A wrapper that reports deadlocks before they happen, for locks with Lockset's traits.
 //!
 // `lockset::checked` shows a copy of this text.
 #![doc = include_str!("overview.md")]

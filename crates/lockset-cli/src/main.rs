@@ -1,4 +1,4 @@
-//! The command `lockset` runs any command under any lock, shows who holds a lock, gives a guided
+//! The command `lockset` runs a command under a lock, shows who holds a lock, gives a guided
 //! tour of locks, and compares Lockset's locks with their rivals.
 //!
 //! ```sh
@@ -96,7 +96,7 @@ fn exit(code: u32) -> ExitCode {
 
 #[derive(Parser)]
 #[command(name = "lockset", bin_name = "lockset", version, max_term_width = 100)]
-#[command(about = "Runs any command under any lock, and shows what locks do")]
+#[command(about = "Runs a command under a lock, and shows what locks do")]
 #[command(after_help = "Without a command, it runs the tour.")]
 struct Cli {
     /// The command to run; the guided tour by default.

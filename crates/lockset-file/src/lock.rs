@@ -73,6 +73,9 @@ use crate::waiter::WaitKind;
 ///   to a new file. If the file was removed or replaced, requests fail. If it was renamed, the
 ///   process does not notice, and goes on locking that file. A child that it forks cannot open the
 ///   file anew.
+/// - Some volumes of Windows, such as RAM disks of ImDisk and drives of Dokan, cannot report the
+///   final path of a file. File locks and SQLite use the absolute path there. Two spellings of one
+///   path still exclude each other, but waiters of one process that use both keep no order.
 /// - If the process cannot create more threads, a wait that needs a new helper fails with
 ///   `Unavailable`.
 /// - Except on Linux since 4.14, a fork handler tells a child from its parent. It runs after the

@@ -94,7 +94,7 @@ impl Options {
         self
     }
 
-    /// Accepts every path that flock(1) accepts: also a directory, a device or a symbolic link.
+    /// On Unix, also accepts a directory, a device or a symbolic link, as flock(1) does.
     ///
     /// The file is opened only for reading, so a script that is locked can still be started. A
     /// [`record`](Self::record) and a [network file system](Self::network) need more, so with those

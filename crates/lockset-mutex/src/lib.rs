@@ -1,4 +1,4 @@
-//! A mutex of 8 bytes and a reader-writer lock, which let no thread starve.
+//! A mutex of 8 bytes and a reader-writer lock. On Linux, they let no thread starve.
 //!
 //! ```
 //! use lockset_mutex::Mutex;

@@ -1,8 +1,8 @@
 //! All of `std::sync`, with Lockset's [`Mutex`], [`RwLock`] and [`Condvar`] in place of std's.
 //!
-//! Replace `std::sync` in the imports, and change nothing else. A bare `use std::sync;` becomes
-//! `use lockset::std_sync as sync;`. The locks have the stable signatures of std's. They are
-//! poisoned in the same cases, and return std's errors.
+//! Replace `std::sync` in the imports, and mind [the differences](#differences-from-std). A bare
+//! `use std::sync;` becomes `use lockset::std_sync as sync;`. The locks have the stable signatures
+//! of std's. They are poisoned in the same cases, and return std's errors.
 //!
 //! ```
 //! use lockset::std_sync::{Arc, Mutex}; // in place of `std::sync`

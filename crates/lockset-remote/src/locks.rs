@@ -65,6 +65,10 @@ use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 /// fails with `Unavailable` at its deadline, or if the server answers nothing for 5 s or one TTL,
 /// whichever is shorter.
 ///
+/// While hundreds of renewals are waiting, and arrive with less than half of the TTL left, a try
+/// fails with `Unavailable`, and waiters wait. That begins only when renewals are due. So a burst
+/// can take more leases with a short TTL than the process can renew, and many of them then expire.
+///
 /// # The order of calls
 ///
 /// If you drop a lease or give up a wait, your next request for that lock is sent after the release
@@ -74,6 +78,10 @@ use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 /// The waiters of one `Locks` join a lock's queue in the order of their calls, one round trip
 /// apart. A waiter of another process can join between them. Readers, and requests for permits that
 /// fit together, are sent together and may swap places. So may tries that are under way at once.
+///
+/// A server may hand a lock to a waiter whose process is frozen, or has died unnoticed. That costs
+/// the next waiter about as much time as a dead holder. The other waiters of that `Locks` for the
+/// same lock then lose their places. If the process continues, they queue again.
 ///
 /// # One lock, many threads
 ///

@@ -41,6 +41,8 @@
 //!   and reads of the count.
 //! - The part of an owned read guard has to be `'static`, and so does that of an owned guard which
 //!   is narrowed again. Otherwise a guard could outlive its part.
+//! - `MappedMutexGuard` and `RwLockMappedWriteGuard` are one type, so a trait cannot have an
+//!   implementation for each. In a turbofish, the type of the part comes first: `map::<U, _>`.
 //! - The errors have other texts, every guard is `#[must_use]`, and write guards are not
 //!   `RefUnwindSafe`.
 //! - `Mutex` and `Semaphore` take 88 bytes and `RwLock` 184, where tokio's take 40 and 48.

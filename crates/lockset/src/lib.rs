@@ -192,7 +192,7 @@ pub use opened::{Opened, OpenedGuard};
 pub use raw::{RawCondvar, RawMutex};
 
 pub mod checked {
-    //! A wrapper for any lock. The wrapper reports deadlocks before they happen.
+    //! A wrapper that reports deadlocks before they happen, for locks with Lockset's traits.
     //!
     #![doc = include_str!("checked.md")]
 
@@ -201,7 +201,7 @@ pub mod checked {
 }
 
 pub mod recipes {
-    //! Common patterns built on a lease, for any server.
+    //! Common patterns built on a lease.
     //!
     //! | to have | use | it is correct because |
     //! |---|---|---|

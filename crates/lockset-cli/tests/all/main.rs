@@ -94,7 +94,7 @@ fn page_manual_and_completions_have_every_option() {
     let (manual, completions) = (printed(&["man"]), printed(&["completions", "bash"]));
     let mut page = String::from(
         "# The command's options\n\nThis is the text of `lockset help VERB`. `lockset man` prints the \
-         same as a manual page.\n[Any command under any lock](run.md) explains the verbs.\n",
+         same as a manual page.\n[Run a command under a lock](run.md) explains the verbs.\n",
     );
     for verb in ["run", "once", "lead", "status", "unlock", "list", "tour", "compare"] {
         let help = printed(&["help", verb]);

@@ -108,8 +108,8 @@ use quorum::{Quorum, Verdict};
 ///
 /// After three failed calls in a row, a node gets only ten new calls a second, until it answers
 /// one. The other calls to that node wait for the next of these, so a node that is back counts for
-/// them. That applies only while a majority answers. The features `tracing` and `metrics` report a
-/// node that stops voting.
+/// them. That applies only while a majority answers, and not to listings and checks of the status.
+/// The features `tracing` and `metrics` report a node that stops voting.
 ///
 /// # Waiting
 ///
