@@ -21,8 +21,11 @@ const ROUNDS: usize = 21;
 /// About as long as a race of the comparison, so that the figures can be read beside its waits.
 const SPAN: Duration = Duration::from_millis(40);
 
+/// Returns the longest stall of one race, in milliseconds.
+type Measure = fn() -> Result<f64>;
+
 pub(crate) fn run(_: &[String]) -> Result<Vec<Figures>> {
-    let contestants: [(&str, fn() -> Result<f64>); 4] = [
+    let contestants: [(&str, Measure); 4] = [
         ("no lock", || longest_stall_ms(work)),
         ("`Mutex`", under::<Lockset>),
         ("std", under::<Std>),

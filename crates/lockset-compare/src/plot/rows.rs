@@ -24,7 +24,7 @@ pub(super) fn ranges(report: &Report) -> Svg {
         Some(Row { label: lock.title(), dots, interval: None, cells: vec![words] })
     });
     let plot = Plot {
-        axis: [190.0, 490.0],
+        axis: [240.0, 490.0],
         unit: Unit::Ratio,
         columns: &["worst and best, with intervals"],
         rows: rows.collect(),
@@ -68,7 +68,7 @@ pub(super) fn ratios(report: &Report, kind: Primitive) -> Svg {
     }
     let longest = rows.iter().map(|row| row.label.chars().count()).max().unwrap_or(0);
     let left = (34.0 + 5.75 * longest as f64).min(420.0);
-    let right = if kind == Primitive::Lease { 470.0 } else { 515.0 };
+    let right = if matches!(kind, Primitive::Lease | Primitive::RwLock) { 470.0 } else { 515.0 };
     let plot = Plot { axis: [left, right], unit: Unit::Ratio, columns: &[""], rows };
     let title = format!("{}: speed, as a multiple of the best rival's", kind.plural());
     let mut svg = plot.draw(&title, &format!("Lines are intervals of 99 %. {KEY}"));
@@ -124,7 +124,7 @@ pub(super) fn progression(report: &Report) -> Svg {
     let mut rows: Vec<Row> = rows.collect();
     rows.sort_by(|one, other| one.dots[0].0.total_cmp(&other.dots[0].0));
     let plot =
-        Plot { axis: [190.0, 570.0], unit: Unit::Time, columns: &["time", "in round trips"], rows };
+        Plot { axis: [240.0, 560.0], unit: Unit::Time, columns: &["time", "in round trips"], rows };
     plot.draw(
         "The time to lock and unlock",
         "One thread, without contention. The axis is logarithmic.",
