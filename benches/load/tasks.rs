@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::measure::{Figures, Value, interleaved};
 
-pub(crate) const TABLE: &str = "speed in Redis, of rslock";
+pub(crate) const TABLE: &str = "Lockset's speed in Redis";
 
 const TASKS: usize = 64;
 /// The pairs of each task in a round.

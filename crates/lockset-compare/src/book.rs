@@ -77,7 +77,7 @@ fn far_leases(report: &Report) -> Table {
         let cells = [ALONE, HANDED_OVER, CROWD].map(|scenario| {
             let trips = |lock: &LockReport| Some(digits(lock.row(&scenario)?.time_ns() / trip));
             let rival = Standing::of(report, lock, scenario)?.rival;
-            Some(format!("**{}**, {}", trips(lock)?, trips(rival)?))
+            Some(format!("{} ({})", trips(lock)?, trips(rival)?))
         });
         let name = server.split(',').next().map(str::to_owned);
         table.push([name].into_iter().chain(cells).map(Option::unwrap_or_default));

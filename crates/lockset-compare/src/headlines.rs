@@ -1,7 +1,10 @@
 //! The README's table of speed: what each of the four locks gains and loses beside a named rival.
 //!
-//! A gain is the scenario that the lock was built for. A loss is the worst of the whole run. In
-//! both, the rival is the one against which the lock does worst.
+//! A gain is the scenario that the lock was built for. A loss is its worst throughput or longest
+//! wait in the whole run; `Mutex` shows both. The rival is the one against which the lock does
+//! worst.
+
+use std::cmp::Ordering;
 
 use crate::entry::{Origin, Primitive};
 use crate::report::{LockReport, Report, Row};
@@ -16,11 +19,11 @@ pub(crate) fn headlines(report: &Report) -> Table {
     let rows = [
         ("`Mutex`", mutex_gain(report)),
         ("", loss(longest_wait_of_mutex(report))),
-        ("", loss(slowest(report, Primitive::Mutex, "Mutex"))),
+        ("", loss(worst_of(report, Primitive::Mutex, "Mutex", &[Figure::Time]))),
         ("`Semaphore`", semaphore_gain(report)),
-        ("", loss(slowest(report, Primitive::Semaphore, "Semaphore"))),
+        ("", loss(worst_of(report, Primitive::Semaphore, "Semaphore", BOTH))),
         ("`FileLock`", file_gain(report)),
-        ("", loss(slowest(report, Primitive::File, "FileLock"))),
+        ("", loss(worst_of(report, Primitive::File, "FileLock", BOTH))),
         ("lease in Redis", lease_gain(report)),
         ("", lease_loss(report)),
     ];
@@ -35,8 +38,7 @@ pub(crate) fn headlines(report: &Report) -> Table {
 
 /// Returns the scenario and the rival in which the longest wait at `Mutex` compares worst.
 pub(crate) fn longest_wait_of_mutex(report: &Report) -> Option<Case<'_>> {
-    let lock = report.lock(Primitive::Mutex, "Mutex")?;
-    Case::worst(report, lock, Figure::LongestWait, &throughputs(report))
+    worst_of(report, Primitive::Mutex, "Mutex", &[Figure::LongestWait])
 }
 
 /// One figure of a lock and of a rival, in one scenario.
@@ -69,7 +71,11 @@ impl<'r> Case<'r> {
             })
         });
         let measured = cases.filter(|case| case.multiple().is_finite());
-        measured.max_by(|one, other| one.multiple().total_cmp(&other.multiple()))
+        measured.max_by(Self::compare)
+    }
+
+    fn compare(&self, other: &Self) -> Ordering {
+        self.multiple().total_cmp(&other.multiple())
     }
 
     fn multiple(&self) -> f64 {
@@ -122,6 +128,8 @@ enum Figure {
     LongestWait,
 }
 
+const BOTH: &[Figure] = &[Figure::Time, Figure::LongestWait];
+
 impl Figure {
     fn ns(self, row: &Row) -> f64 {
         match self {
@@ -170,9 +178,8 @@ fn lease_loss(report: &Report) -> Headline<'_> {
     let servers = [("redis", "local server"), ("redis, 1 ms away", "distant server")];
     let cases = servers
         .into_iter()
-        .filter_map(|(name, place)| Some((slowest(report, Primitive::Lease, name)?, place)));
-    let (case, place) =
-        cases.max_by(|one, other| one.0.multiple().total_cmp(&other.0.multiple()))?;
+        .filter_map(|(name, place)| Some((worst_of(report, Primitive::Lease, name, BOTH)?, place)));
+    let (case, place) = cases.max_by(|one, other| one.0.compare(&other.0))?;
     loss(Some(case)).map(|(words, case)| (format!("{words}, {place}"), case))
 }
 
@@ -180,17 +187,22 @@ fn loss(case: Option<Case<'_>>) -> Headline<'_> {
     let case = case?;
     let figure = match case.figure {
         Figure::LongestWait => "longest wait",
-        Figure::Time if case.scenario.group.is_race() => "time per turn",
+        Figure::Time if case.scenario.group.is_race() => "time per acquisition",
         Figure::Time => "lock and unlock",
     };
     Some((format!("at worst: {figure}; {}", workload(&case.scenario)), case))
 }
 
-/// Returns the scenario and the rival in which a lock's throughput compares worst.
-fn slowest<'r>(report: &'r Report, kind: Primitive, name: &str) -> Option<Case<'r>> {
-    Case::worst(report, report.lock(kind, name)?, Figure::Time, &throughputs(report))
-}
-
-fn throughputs(report: &Report) -> Vec<Scenario> {
-    report.scenarios().into_iter().filter(|scenario| scenario.group.is_throughput()).collect()
+/// Returns the figure, the scenario and the rival in which a lock compares worst.
+fn worst_of<'r>(
+    report: &'r Report,
+    kind: Primitive,
+    name: &str,
+    figures: &[Figure],
+) -> Option<Case<'r>> {
+    let lock = report.lock(kind, name)?;
+    let mut scenarios = report.scenarios();
+    scenarios.retain(|scenario| scenario.group.is_throughput());
+    let cases = figures.iter().filter_map(|figure| Case::worst(report, lock, *figure, &scenarios));
+    cases.max_by(Case::compare)
 }

@@ -306,8 +306,8 @@ pub type CondvarWith<P> = lock_api::Condvar<RawCondvar<P>>;
 
 /// A lock and its data, which many threads may read at once, or one thread may change.
 ///
-/// Neither side starves: a waiting writer keeps new readers out, and a waiting reader keeps new
-/// writers out. So a thread that holds a read guard must not read again: if a writer arrives in
+/// A waiting writer keeps new readers out, and a waiting reader keeps new writers out. So on Linux,
+/// no thread starves. A thread that holds a read guard must not read again: if a writer arrives in
 /// between, each of the two threads waits for the other. While an upgradable reader holds the lock,
 /// a waiting writer does not keep readers out yet. A panic releases the lock. As with a [`Mutex`],
 /// an unlock does not touch the lock after it has released it.

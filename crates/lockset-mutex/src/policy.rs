@@ -42,8 +42,8 @@ pub trait Policy: sealed::Sealed + Debug + 'static {
     type Counters: Counters;
 }
 
-/// Newcomers may overtake a waiter for a while, and then the waiter gets the lock. No thread
-/// starves.
+/// Newcomers may overtake a waiter for a while, and then the waiter gets the lock. On Linux, no
+/// thread starves.
 ///
 /// This is the default policy. A thread that finds the lock held competes for some microseconds,
 /// and then lines up. The first waiter of the line reserves the lock. If that waiter is asleep,

@@ -33,7 +33,7 @@
 //! The page of each lock says what it guarantees. `docs/src/guarantees.md` in the sources compares
 //! all locks, servers and systems.
 //!
-//! # Code for any lock
+//! # Generic code
 //!
 //! Generic code asks for a [`Lock`], a [`SharedLock`] or [`Permits`], or for their async
 //! counterparts. Code that relies on a fence asks for a [`LeaseLock`].
@@ -52,8 +52,9 @@
 //! # Ok::<(), lockset::Error>(())
 //! ```
 //!
-//! [`Checked`] wraps any lock, and reports a lock order that could deadlock. [`Locks::in_memory`]
-//! has leases without a server, for tests. [`remote::backend`] has what a new kind of server needs.
+//! [`Checked`] wraps a lock that has these traits, and reports a lock order that could deadlock.
+//! [`Locks::in_memory`] has leases without a server, for tests. [`remote::backend`] has what a new
+//! kind of server needs.
 //!
 //! # Ways to wait with a limit
 //!

@@ -84,7 +84,7 @@ fn without_servers(report: &Report) {
         cargo
     };
     println!("Testing the mutexes, the semaphores, the file lock, and leases without a server.");
-    println!("The first run builds them, and takes up to seven minutes on two processors.");
+    println!("The first run builds them, and takes about five minutes on two processors.");
     thread::scope(|scope| {
         // The models are built separately. Their build uses the processors that are idle while the
         // tests are being built.

@@ -208,7 +208,9 @@ fn ambiguous_ledger_is_refused() {
     for cents in ["\"1,000\"", "1.000", "12\u{a0}50", "2.365E+02"] {
         refuses_ledger(&line(&format!("anna,ben,{cents},tea")), &["line 5", "number of cents"]);
     }
-    refuses_ledger(&line("anna,ben,1,000,tea"), &["line 5", "more fields"]);
+    for cents in ["1,000", "1,2E+03"] {
+        refuses_ledger(&line(&format!("anna,ben,{cents},tea")), &["line 5", "more fields"]);
+    }
     // The comma in the note shifts the following fields by one column.
     let moved = "note,cents,to,from\nmilk, 5,100,ben,anna\n";
     refuses_ledger(moved, &["line 2", "more fields", "quotes"]);

@@ -60,10 +60,20 @@ fn the_headlines_show_the_worst_scenario() {
         row.longest_ns.iter_mut().for_each(|ns| *ns *= 1_000);
 
         let (_, table) = results(&report).into_iter().find(|it| it.0 == "headlines").unwrap();
-        assert!(table.contains(&format!("at worst: time per turn; {words}")), "{table}");
+        assert!(table.contains(&format!("at worst: time per acquisition; {words}")), "{table}");
         let shows_wait = table.contains(&format!("at worst: longest wait; {words}"));
         assert_eq!(shows_wait, has_waits, "{table}");
     }
+}
+
+#[test]
+fn a_headline_shows_the_worse_of_throughput_and_longest_wait() {
+    let mut report = Report::load(Path::new(FIGURES)).unwrap();
+    let semaphore = report.locks.iter_mut().find(|lock| lock.name == "Semaphore").unwrap();
+    let row = semaphore.rows.iter_mut().find(|row| row.scenario.contains("4 permits")).unwrap();
+    row.longest_ns.iter_mut().for_each(|ns| *ns *= 1_000);
+    let (_, table) = results(&report).into_iter().find(|it| it.0 == "headlines").unwrap();
+    assert!(table.contains("longest wait; 8 threads hold it for 50 ns, 4 permits"), "{table}");
 }
 
 /// A script that records which texts are too small, cut off or covered by another text. It also

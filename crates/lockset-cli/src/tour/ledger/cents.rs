@@ -16,6 +16,16 @@ pub(super) fn whole(text: &str) -> Option<i64> {
     ungrouped(digits)?.parse().ok().filter(|_| matches!(fraction, "0" | "00"))
 }
 
+/// Returns whether `text` may be what follows a comma in a whole number: a group of three digits,
+/// or decimal places with an exponent.
+pub(super) fn may_end_a_number(text: &str) -> bool {
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    match text.split_once(['e', 'E']) {
+        Some((places, exponent)) => is_digits(places) && exponent.parse::<i32>().is_ok(),
+        None => is_digits(text) && text.len() == 3,
+    }
+}
+
 /// Returns `mantissa` times ten to the power of `exponent`, if that is a whole number. Computes on
 /// the digits, because a float would round a small fraction away.
 fn scaled(mantissa: &str, exponent: i32) -> Option<i64> {

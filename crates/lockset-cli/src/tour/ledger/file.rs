@@ -11,7 +11,7 @@ use std::path::Path;
 use csv::{ReaderBuilder, StringRecord, StringRecordsIntoIter};
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
-use super::cents::whole;
+use super::cents::{may_end_a_number, whole};
 use super::name::{self, quoted, trim};
 use super::{Ledger, Payment};
 use crate::error::{Context, Result};
@@ -183,11 +183,8 @@ impl Header {
         };
         if row.len() > self.width {
             // A comma in a note needs no quotes if the note comes last. But a row that ends in
-            // `1,234,rent` is ambiguous: it may be a payment of 1,234 cents.
-            let after_cents = &row[3];
-            let may_be_cents =
-                after_cents.len() == 3 && after_cents.bytes().all(|byte| byte.is_ascii_digit());
-            if self.places != [0, 1, 2] || may_be_cents {
+            // `1,234,rent` or `1,2E+03,rent` is ambiguous: the first comma may be part of the cents.
+            if self.places != [0, 1, 2] || may_end_a_number(&row[3]) {
                 return Err("it has more fields than the header; put a field that contains a \
                             separator into quotes, and write numbers without separators"
                     .into());
