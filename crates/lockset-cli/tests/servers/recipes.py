@@ -140,7 +140,7 @@ def each_recipe_has_a_test(_):
     equal(set(RECIPES) - TESTED, set())
 
 
-@recipe("Any command", KIND == "redis")
+@recipe("Run a command", KIND == "redis")
 def introduction_works(b, m):
     m.install(m.bin / "backup.sh", "echo backup")
     m.install("deploy", "echo deploy")
