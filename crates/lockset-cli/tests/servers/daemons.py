@@ -95,11 +95,12 @@ def orphan_of_a_shutdown_is_no_daemon(b):
 
 @case(HAS_LEASE, needs=[ROOT])
 def ctrl_c_ends_a_quiet_job_under_su(b):
-    job = "sh -c 'echo pid-$$.; exec sleep 600 >/dev/null 2>&1' & wait"
+    # The worker lets go of the job's output before it reports its id.
+    job = "sh -c 'echo pid-$$. >&3; exec sleep 600 3>&-' 3>&1 >/dev/null 2>&1 & wait"
     terminal = Terminal(b)
-    words = shlex.join(b.words([], ["su", "-s", "/bin/sh", "root", "-c", job]))
+    # For root, su(1) would start no new session.
+    words = shlex.join(b.words([], ["su", "-s", "/bin/sh", "nobody", "-c", job]))
     b.pids.append(worker := int(terminal.type(words + "\n", r"pid-(\d+)\.")[1]))
-    eventually("it is quiet", lambda: os.readlink(f"/proc/{worker}/fd/2") == "/dev/null")
     terminal.type("\x03", "ready> ")
     assert have_ended([worker])
 

@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 import sys
+from contextlib import suppress
 from pathlib import Path
 from signal import SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2
 
@@ -39,7 +40,7 @@ def script(text):
 def escapes(command):
     """Returns scripts that run `command` outside their group, session or environment."""
     words = shlex.join(command)
-    users = [f"su -s /bin/sh root -c {shlex.quote(words)}", f"runuser -u root -- {words}"]
+    users = [f"su -s /bin/sh nobody -c {shlex.quote(words)}", f"runuser -u root -- {words}"]
     others = [f"timeout 600 {words}", f"env -i setsid {words}"]
     others.append(f"(env -i setsid {words} &); sleep 600")
     return others + (users if IS_ROOT else [f"setsid -fw {words}"])
@@ -47,12 +48,11 @@ def escapes(command):
 
 def children(pid):
     found = []
-    for status in Path("/proc").glob("[0-9]*/status"):
-        try:
-            if f"\nPPid:\t{pid}\n" in status.read_text():
-                found.append(int(status.parent.name))
-        except OSError:
-            pass
+    for other in filter(str.isdigit, os.listdir("/proc")):
+        # That process may end at any moment.
+        with suppress(OSError):
+            if f"\nPPid:\t{pid}\n" in Path(f"/proc/{other}/status").read_text():
+                found.append(int(other))
     return found
 
 
