@@ -82,6 +82,12 @@ impl Outcome {
 
 pub(crate) fn unlock(options: &Unlock) -> Result<u8, Error> {
     let target = Target::open(&options.lock, Access::Change)?;
+    // A holder may end right after the state has named it, and leave its lock to an heir.
+    #[cfg(target_os = "linux")]
+    let earlier = match &target.lock {
+        Some(AnyLock::File(lock)) if options.force => lockset::file::Descriptors::of(lock)?.visible,
+        _ => Vec::new(),
+    };
     let state = match &target.lock {
         Some(AnyLock::File(lock)) => settled(lock, target.state()?)?,
         _ => target.state()?,
@@ -93,7 +99,11 @@ pub(crate) fn unlock(options: &Unlock) -> Result<u8, Error> {
     let chosen = options.choose(&state.holders)?;
     let outcomes = match &target.lock {
         Some(AnyLock::Lease(lock)) => lease::free(lock, &chosen, options),
-        Some(AnyLock::File(lock)) => free_file(lock, &chosen, &state, options)?,
+        #[cfg(target_os = "linux")]
+        Some(AnyLock::File(lock)) if options.force && !chosen.is_empty() => {
+            file::free(lock, &chosen, &state, &earlier, options)?
+        }
+        Some(AnyLock::File(_)) => keep_file(&chosen, options),
         None => Vec::new(),
     };
     let is_in_doubt = |outcome: &Outcome| options.wait.is_some() && outcome.job != Fate::Ended;
@@ -161,18 +171,9 @@ fn settled(lock: &FileLock, state: State) -> Result<State, Error> {
     Ok(State { unknown: false, ..state })
 }
 
-/// The kernel frees a lock file when its holders have ended, so only `--force` can do anything.
-#[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux ends holders"))]
-fn free_file(
-    lock: &FileLock,
-    chosen: &[&User],
-    state: &State,
-    options: &Unlock,
-) -> Result<Vec<Outcome>, Error> {
-    #[cfg(target_os = "linux")]
-    if options.force && !chosen.is_empty() {
-        return file::free(lock, chosen, state, options);
-    }
+/// Explains why a lock file stays locked. The kernel frees it when its holders have ended, so only
+/// `--force` can do anything.
+fn keep_file(chosen: &[&User], options: &Unlock) -> Vec<Outcome> {
     // Only Linux says reliably which process holds a file. Elsewhere, the holder's id comes from
     // the file, where another user may have written any id.
     let outcome = |holder: &&User| {
@@ -185,5 +186,5 @@ fn free_file(
             Outcome::kept(holder, Fate::Running, "has the file locked; end that process")
         }
     };
-    Ok(chosen.iter().map(outcome).collect())
+    chosen.iter().map(outcome).collect()
 }

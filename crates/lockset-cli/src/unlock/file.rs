@@ -18,13 +18,15 @@ use crate::state::{State, User};
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Ends the `chosen` holders of `before`, their heirs, and the jobs of those that are wrappers.
+/// `earlier` has the descriptors that were visible just before that state was read.
 pub(super) fn free(
     lock: &FileLock,
     chosen: &[&User],
     before: &State,
+    earlier: &[Descriptor],
     options: &Unlock,
 ) -> Result<Vec<Outcome>, Error> {
-    let mut holders = Holders::find(lock, chosen)?;
+    let mut holders = Holders::find(lock, chosen, earlier)?;
     let left = job::end(options.wait.unwrap_or(GRACE), || holders.look(lock));
     let why = if left.is_empty() {
         let Some(why) = holders.doubt(lock, chosen, before)? else {
@@ -58,18 +60,21 @@ struct Holders {
 }
 
 impl Holders {
-    fn find(lock: &FileLock, chosen: &[&User]) -> Result<Self, Error> {
+    fn find(lock: &FileLock, chosen: &[&User], earlier: &[Descriptor]) -> Result<Self, Error> {
         let all = Process::others();
         let Descriptors { visible, lockers: listed, .. } = Descriptors::of(lock)?;
         let is_chosen = |pid| chosen.iter().any(|holder| holder.pid == Some(pid));
-        let own: Vec<_> = visible.iter().filter(|it| is_chosen(it.pid)).collect();
-        let mut lockers: Vec<_> = own.iter().map(|it| it.locker).collect();
+        let seen = || visible.iter().chain(earlier);
+        let mut lockers: Vec<_> =
+            seen().filter(|it| is_chosen(it.pid)).map(|it| it.locker).collect();
         // The kernel also lists the locks whose holders are hidden.
         let is_hidden = |locker: &u32| visible.iter().all(|it| it.locker != *locker);
         let has_nameless = chosen.iter().any(|holder| holder.pid.is_none());
         let hidden = listed.into_iter().filter(is_hidden);
         lockers.extend(hidden.filter(|locker| has_nameless || is_chosen(*locker)));
         lockers.retain(|locker| *locker != 0);
+        let own: Vec<_> =
+            seen().filter(|it| is_chosen(it.pid) || lockers.contains(&it.locker)).collect();
         let known = all.into_iter().filter(|process| own.iter().any(|it| it.pid == process.pid));
         Ok(Self { lockers, known: known.collect(), job: Job::default(), has_seen_any: false })
     }

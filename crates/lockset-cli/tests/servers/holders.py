@@ -184,6 +184,36 @@ def heirs_are_ended(b):
     assert b.is_free()
 
 
+def force_while_it_ends(b, holder, finish):
+    """Ends a holder right after `unlock --force` has named it. Returns the code of `unlock`."""
+    paused = ["strace", "-Dqqo", os.devnull, "-e", "trace=write", "-e", "inject=write:signal=STOP:when=1"]
+    forced = b.start([*paused, LOCKSET, "unlock", "--force", b.lock])
+    equal(line(forced)[1:4], ["held", "by", str(holder.pid)])
+    finish(holder)
+    holder.wait(PATIENCE)
+    forced.send_signal(SIGCONT)
+    return end(forced)
+
+
+@case(KIND == "file")
+def heir_of_a_holder_that_ends_during_unlock_is_ended(b):
+    for options in [], ["-F"]:
+        # In a container, the kernel forgets who took a lock, unless that pid still names a session.
+        holder = b.hold(options, ["sh", "-c", "sleep 600 & echo $!; wait"], start_new_session=False)
+        equal(force_while_it_ends(b, holder, lambda it: it.kill()), 0)
+        assert have_ended(holder.pids)
+        assert b.is_free()
+
+
+@case(KIND == "file")
+def heir_that_starts_during_unlock_is_ended_or_reported(b):
+    script = "exec 9>>lock; flock 9; echo $$; read line; sleep 600 & echo $!"
+    holder = b.ready(b.start(["sh", "-c", script]))
+    code = force_while_it_ends(b, holder, lambda it: (it.stdin.close(), b.ready(it)))
+    # In a container, nothing links this orphan to the old holder.
+    equal((code == 0, b.is_free()), (have_ended(holder.pids),) * 2)
+
+
 @case(IS_LEASE)
 def job_that_ignores_the_loss_is_reported(b):
     for options, wanted in ([], 0), (["--wait", "1"], BUSY):
