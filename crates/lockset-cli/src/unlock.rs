@@ -85,8 +85,8 @@ pub(crate) fn unlock(options: &Unlock) -> Result<u8, Error> {
     // A holder may end right after the state has named it, and leave its lock to an heir.
     #[cfg(target_os = "linux")]
     let earlier = match &target.lock {
-        Some(AnyLock::File(lock)) if options.force => lockset::file::Descriptors::of(lock)?.visible,
-        _ => Vec::new(),
+        Some(AnyLock::File(lock)) if options.force => Some(lockset::file::Descriptors::of(lock)?),
+        _ => None,
     };
     let state = match &target.lock {
         Some(AnyLock::File(lock)) => settled(lock, target.state()?)?,
@@ -100,9 +100,12 @@ pub(crate) fn unlock(options: &Unlock) -> Result<u8, Error> {
     let outcomes = match &target.lock {
         Some(AnyLock::Lease(lock)) => lease::free(lock, &chosen, options),
         #[cfg(target_os = "linux")]
-        Some(AnyLock::File(lock)) if options.force && !chosen.is_empty() => {
-            file::free(lock, &chosen, &state, &earlier, options)?
-        }
+        Some(AnyLock::File(lock)) if options.force => match &earlier {
+            Some(earlier) if !chosen.is_empty() => {
+                file::free(lock, &chosen, &state, earlier, options)?
+            }
+            _ => Vec::new(),
+        },
         Some(AnyLock::File(_)) => keep_file(&chosen, options),
         None => Vec::new(),
     };

@@ -18,15 +18,15 @@ use crate::state::{State, User};
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Ends the `chosen` holders of `before`, their heirs, and the jobs of those that are wrappers.
-/// `earlier` has the descriptors that were visible just before that state was read.
+/// `earlier` is from just before that state was read.
 pub(super) fn free(
     lock: &FileLock,
     chosen: &[&User],
     before: &State,
-    earlier: &[Descriptor],
+    earlier: &Descriptors,
     options: &Unlock,
 ) -> Result<Vec<Outcome>, Error> {
-    let mut holders = Holders::find(lock, chosen, earlier)?;
+    let mut holders = Holders::find(lock, chosen, earlier, options)?;
     let left = job::end(options.wait.unwrap_or(GRACE), || holders.look(lock));
     let why = if left.is_empty() {
         let Some(why) = holders.doubt(lock, chosen, before)? else {
@@ -60,18 +60,25 @@ struct Holders {
 }
 
 impl Holders {
-    fn find(lock: &FileLock, chosen: &[&User], earlier: &[Descriptor]) -> Result<Self, Error> {
+    fn find(
+        lock: &FileLock,
+        chosen: &[&User],
+        earlier: &Descriptors,
+        options: &Unlock,
+    ) -> Result<Self, Error> {
         let all = Process::others();
         let Descriptors { visible, lockers: listed, .. } = Descriptors::of(lock)?;
         let is_chosen = |pid| chosen.iter().any(|holder| holder.pid == Some(pid));
-        let seen = || visible.iter().chain(earlier);
+        let seen = || visible.iter().chain(&earlier.visible);
         let mut lockers: Vec<_> =
             seen().filter(|it| is_chosen(it.pid)).map(|it| it.locker).collect();
-        // The kernel also lists the locks whose holders are hidden.
-        let is_hidden = |locker: &u32| visible.iter().all(|it| it.locker != *locker);
-        let has_nameless = chosen.iter().any(|holder| holder.pid.is_none());
-        let hidden = listed.into_iter().filter(is_hidden);
-        lockers.extend(hidden.filter(|locker| has_nameless || is_chosen(*locker)));
+        // The kernel also lists the locks whose holders are hidden, or were missed because they
+        // forked and ended during a search.
+        let is_hidden = |locker: u32| visible.iter().all(|it| it.locker != locker);
+        lockers.extend(listed.into_iter().filter(|&locker| {
+            (options.holder.is_none() && earlier.lockers.contains(&locker))
+                || (is_hidden(locker) && is_chosen(locker))
+        }));
         lockers.retain(|locker| *locker != 0);
         let own: Vec<_> =
             seen().filter(|it| is_chosen(it.pid) || lockers.contains(&it.locker)).collect();

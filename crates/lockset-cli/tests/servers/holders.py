@@ -31,6 +31,20 @@ if child:
     print(child)
 sys.stdin.read()
 """
+# Until its stdin ends, this keeps its locked descriptor in a socket, where no search finds it. A
+# search also misses a holder that forks and ends meanwhile.
+OUT_OF_SIGHT = """
+import fcntl, os, signal, socket, sys
+sender, receiver = socket.socketpair()
+with open("lock", "a") as file:
+    fcntl.flock(file, fcntl.LOCK_EX)
+    socket.send_fds(sender, [b"."], [file.fileno()])
+print(os.getpid())
+sys.stdin.read()
+socket.recv_fds(receiver, 1, 1)
+print(os.getpid())
+signal.pause()
+"""
 
 
 def unlock(b, *options):
@@ -184,13 +198,15 @@ def heirs_are_ended(b):
     assert b.is_free()
 
 
-def force_while_it_ends(b, holder, finish):
-    """Ends a holder right after `unlock --force` has named it. Returns the code of `unlock`."""
+def pause_unlock(b, holder):
+    """Starts `unlock --force`, which stops right after it has named this holder."""
     paused = ["strace", "-Dqqo", os.devnull, "-e", "trace=write", "-e", "inject=write:signal=STOP:when=1"]
     forced = b.start([*paused, LOCKSET, "unlock", "--force", b.lock])
-    equal(line(forced)[1:4], ["held", "by", str(holder.pid)])
-    finish(holder)
-    holder.wait(PATIENCE)
+    assert f"held by {holder} " in (said := " ".join(line(forced))), said
+    return forced
+
+
+def resume(forced):
     forced.send_signal(SIGCONT)
     return end(forced)
 
@@ -200,7 +216,10 @@ def heir_of_a_holder_that_ends_during_unlock_is_ended(b):
     for options in [], ["-F"]:
         # In a container, the kernel forgets who took a lock, unless that pid still names a session.
         holder = b.hold(options, ["sh", "-c", "sleep 600 & echo $!; wait"], start_new_session=False)
-        equal(force_while_it_ends(b, holder, lambda it: it.kill()), 0)
+        forced = pause_unlock(b, holder.pid)
+        holder.kill()
+        holder.wait()
+        equal(resume(forced), 0)
         assert have_ended(holder.pids)
         assert b.is_free()
 
@@ -209,9 +228,22 @@ def heir_of_a_holder_that_ends_during_unlock_is_ended(b):
 def heir_that_starts_during_unlock_is_ended_or_reported(b):
     script = "exec 9>>lock; flock 9; echo $$; read line; sleep 600 & echo $!"
     holder = b.ready(b.start(["sh", "-c", script]))
-    code = force_while_it_ends(b, holder, lambda it: (it.stdin.close(), b.ready(it)))
+    forced = pause_unlock(b, holder.pid)
+    equal(end(holder), 0)
+    heirs = b.ready(holder).pids
     # In a container, nothing links this orphan to the old holder.
-    equal((code == 0, b.is_free()), (have_ended(holder.pids),) * 2)
+    equal((resume(forced) == 0, b.is_free()), (have_ended(heirs),) * 2)
+
+
+@case(KIND == "file")
+def holder_that_shows_up_during_unlock_is_ended(b):
+    holder = b.ready(b.start([sys.executable, "-uISc", OUT_OF_SIGHT]))
+    forced = pause_unlock(b, "a hidden process")
+    holder.stdin.close()
+    b.ready(holder)
+    equal(resume(forced), 0)
+    assert have_ended([holder.pid])
+    assert b.is_free()
 
 
 @case(IS_LEASE)
