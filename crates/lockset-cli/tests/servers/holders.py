@@ -8,6 +8,7 @@ import socket
 import sqlite3
 import sys
 from contextlib import closing
+from itertools import product
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 from bench import BUSY, HOLD, KIND, LOCKSET, LONG_TTL, LOST, PATIENCE, SERVER, STUBBORN, TTL
@@ -198,10 +199,10 @@ def heirs_are_ended(b):
     assert b.is_free()
 
 
-def pause_unlock(b, holder):
+def pause_unlock(b, holder, *options):
     """Starts `unlock --force`, which stops right after it has named this holder."""
     paused = ["strace", "-Dqqo", os.devnull, "-e", "trace=write", "-e", "inject=write:signal=STOP:when=1"]
-    forced = b.start([*paused, LOCKSET, "unlock", "--force", b.lock])
+    forced = b.start([*paused, LOCKSET, "unlock", "--force", *options, b.lock])
     assert f"held by {holder} " in (said := " ".join(line(forced))), said
     return forced
 
@@ -213,15 +214,30 @@ def resume(forced):
 
 @case(KIND == "file")
 def heir_of_a_holder_that_ends_during_unlock_is_ended(b):
-    for options in [], ["-F"]:
+    for options, is_named in product([[], ["-F"]], [False, True]):
         # In a container, the kernel forgets who took a lock, unless that pid still names a session.
         holder = b.hold(options, ["sh", "-c", "sleep 600 & echo $!; wait"], start_new_session=False)
-        forced = pause_unlock(b, holder.pid)
+        forced = pause_unlock(b, holder.pid, *["--holder", str(holder.pid)] * is_named)
         holder.kill()
         holder.wait()
         equal(resume(forced), 0)
         assert have_ended(holder.pids)
         assert b.is_free()
+
+
+@case(KIND == "file", needs=[ROOT, NAMESPACES])
+def container_finds_that_heir_too(b):
+    done = b.call([*CONTAINER, sys.executable, "-B", __file__, LOCKSET, SERVER, "ends_during_unlock"])
+    assert done.returncode == 0, done
+
+
+@case(KIND == "file")
+def successor_that_starts_during_unlock_is_left_alone(b):
+    holder = b.hold()
+    forced = pause_unlock(b, holder.pid)
+    equal(end(holder), 0)
+    successor = b.hold()
+    equal((resume(forced), end(successor)), (0, 0))
 
 
 @case(KIND == "file")
