@@ -13,6 +13,7 @@ pub(crate) const RELEASES: &[&str] = &[
     "ccab69f1f34eac94c437d55e6d742044968a750e", // 0.1.2
     "a4693cf4e508c046bec46ac643a0a38bca693395", // 0.1.3
     "f93ea46ccf294bd019a4ebc99e7dd0218c311ec0", // 0.1.4
+    "ae7588b1ceea5fc4566314409dd1a1ab34a3410b", // 0.1.5
 ];
 
 /// The packages that users get: the libraries, and the command.
