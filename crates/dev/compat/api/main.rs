@@ -10,6 +10,8 @@ mod api;
 mod backend;
 mod checked;
 mod clients;
+#[cfg(feature = "diagnostics")]
+mod diagnostics;
 mod file;
 mod front;
 mod in_memory;
@@ -19,12 +21,14 @@ mod listing;
 mod methods;
 mod mutex;
 mod observed;
+mod polled;
 mod prefixes;
 mod recipes;
 mod redis_keys;
 mod remote;
 mod rwlock;
 mod semaphore;
+mod std_sync;
 mod stores;
 mod tasks;
 #[cfg(feature = "sqlx")]
@@ -35,6 +39,10 @@ use std::error::Error;
 type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 fn main() -> Result {
+    #[cfg(feature = "diagnostics")]
+    if std::env::args().any(|argument| argument == diagnostics::HANG) {
+        return diagnostics::hang();
+    }
     observed::run()?;
     api::run()?;
     mutex::run()?;
@@ -56,8 +64,12 @@ fn main() -> Result {
     clients::run()?;
     redis_keys::run()?;
     io_errors::run()?;
+    std_sync::run()?;
+    polled::run()?;
     #[cfg(feature = "sqlx")]
     with_sqlx::run()?;
+    #[cfg(feature = "diagnostics")]
+    diagnostics::run()?;
     println!("ok     programs against the API");
     Ok(())
 }

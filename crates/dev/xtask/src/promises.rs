@@ -19,6 +19,9 @@ const COMPAT: &str = "crates/dev/compat";
 pub(crate) fn run() -> Result<Tally> {
     let (programs, command) = build()?;
     let mut tally = check(&mut Program::named(&programs, "api")?.command())?;
+    // The feature adds to the API, and must not change the rest of it.
+    let with_diagnostics = test::servers::build(&["--test=api", "--features=compat/diagnostics"])?;
+    tally += check(&mut Program::named(&with_diagnostics, "api")?.command())?;
     for script in ["cli.sh", "cli-locks.sh"] {
         tally += check(Command::new(Path::new(COMPAT).join(script)).arg(&command))?;
     }
