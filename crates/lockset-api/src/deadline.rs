@@ -19,14 +19,14 @@ use crate::timer::Sleep;
 /// use lockset::Deadline;
 /// use std::time::Duration;
 ///
-/// let deadline = Deadline::after(Duration::from_secs(5));
+/// let deadline = Deadline::after(Duration::from_secs(3600));
 /// assert!(!deadline.has_passed());
 /// assert!(Deadline::NEVER.remaining().is_none());
 /// // A timeout beyond the range of the clock never expires.
 /// assert_eq!(Deadline::after(Duration::MAX), Deadline::NEVER);
 ///
 /// // A duration converts as with `after`, and an instant as with `at`.
-/// let later: Deadline = Duration::from_secs(60).into();
+/// let later: Deadline = Duration::from_secs(7200).into();
 /// assert!(later.instant() > deadline.instant());
 /// assert_eq!(Deadline::from(later.instant().unwrap()), later);
 /// ```

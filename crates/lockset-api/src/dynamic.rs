@@ -198,7 +198,9 @@ impl Lock for dyn DynLock + '_ {
 /// ```
 /// use lockset::{DynLeaseLock, Locks};
 ///
-/// let chosen: Box<dyn DynLeaseLock> = Box::new(Locks::in_memory().mutex("report")?);
+/// let lock = Locks::in_memory().mutex("report")?;
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+/// let chosen: Box<dyn DynLeaseLock> = Box::new(lock);
 /// let lease = chosen.lock()?;
 /// assert!(chosen.try_lock()?.is_none());
 /// lease.release()?;

@@ -209,7 +209,9 @@ impl From<Loss> for std::io::Error {
 /// ```
 /// use lockset::{Deadline, End, Locks};
 ///
-/// let lease = Locks::in_memory().mutex("report")?.lock()?;
+/// let lock = Locks::in_memory().mutex("report")?;
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+/// let lease = lock.lock()?;
 /// let notice = lease.lost();
 /// lease.release()?;
 /// assert_eq!(notice.wait(Deadline::NEVER), Some(End::Released));

@@ -38,7 +38,7 @@ use crate::{Admission, Deadline, Released};
 /// }
 ///
 /// three_ways(&Mutex::new(()))?;
-/// three_ways(&Locks::in_memory().mutex("report")?)?;
+/// three_ways(&Locks::in_memory().mutex("report")?.with_ttl(Duration::from_secs(600))?)?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
 pub trait Lock {

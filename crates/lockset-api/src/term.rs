@@ -151,7 +151,9 @@ impl Term {
 /// use lockset::{Deadline, End, Locks, Loss, block_on};
 ///
 /// let locks = Locks::in_memory();
-/// let lease = locks.mutex("report")?.lock()?;
+/// let lock = locks.mutex("report")?;
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+/// let lease = lock.lock()?;
 /// let notice = lease.lost();
 /// assert!(!notice.is_lost());
 ///

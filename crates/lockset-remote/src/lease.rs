@@ -156,7 +156,9 @@ impl RemoteLease {
     ///
     /// ```
     /// async fn report(locks: &lockset::Locks) -> Result<u32, lockset::Error> {
-    ///     let lease = locks.mutex("report")?.lock_async().await?;
+    ///     let lock = locks.mutex("report")?;
+    ///     # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+    ///     let lease = lock.lock_async().await?;
     ///     let rows = lease.run(async { 42 }).await?;
     ///     lease.release_async().await?;
     ///     Ok(rows)
@@ -320,11 +322,10 @@ impl fmt::Debug for RemoteLease {
 ///
 /// ```
 /// # use lockset::remote::Ticket;
-/// # use lockset::remote::sqlite::Sqlite;
-/// # use lockset::Locks;
-/// # let dir = tempfile::tempdir().unwrap();
-/// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
-/// let lease = locks.mutex("billing")?.lock()?;
+/// # let locks = lockset::Locks::in_memory();
+/// let lock = locks.mutex("billing")?;
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+/// let lease = lock.lock()?;
 /// let fence = lease.fence();
 /// let text = lease.into_ticket().to_string();
 ///

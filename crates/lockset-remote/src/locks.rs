@@ -434,7 +434,9 @@ impl Locks {
     ///
     /// ```
     /// let locks = lockset::Locks::in_memory();
-    /// let nightly = locks.mutex("billing/nightly")?.lock()?;
+    /// let lock = locks.mutex("billing/nightly")?;
+    /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+    /// let nightly = lock.lock()?;
     /// let report = locks.mutex("report")?.lock()?;
     ///
     /// let held = locks.list("billing/").collect::<Result<Vec<_>, _>>()?;
@@ -465,7 +467,9 @@ impl Locks {
     /// use lockset::remote::Withdrawn;
     ///
     /// let locks = lockset::Locks::in_memory();
-    /// let stuck = locks.mutex("nightly")?.lock()?;
+    /// let lock = locks.mutex("nightly")?;
+    /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+    /// let stuck = lock.lock()?;
     /// let holder = locks.inspect("nightly")?.holders[0].id;
     /// assert_eq!(locks.revoke("nightly", holder)?, Withdrawn::Freed);
     /// assert!(stuck.renew().is_err());
@@ -640,6 +644,7 @@ impl fmt::Debug for Locks {
 ///
 /// let locks = lockset::Locks::in_memory();
 /// let lock = locks.mutex("billing/nightly")?;
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
 /// let mut observer = lock.observe(Duration::from_millis(10));
 /// assert!(observer.changed()?.holders.is_empty(), "the first call returns at once");
 ///

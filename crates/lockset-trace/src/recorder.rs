@@ -191,8 +191,8 @@ impl Actor {
     ///
     /// let recorder = Recorder::new();
     /// let mut actor = recorder.actor("worker 1", "ledger");
-    /// let deadline = Stamp::now() + Duration::from_millis(10);
     /// actor.got_fenced(1);
+    /// let deadline = Stamp::now() + Duration::from_millis(10);
     /// actor.expired_at(deadline);
     /// actor.flush();
     /// assert_eq!(recorder.finish().holds()[0].to, Some(deadline));

@@ -24,6 +24,7 @@ use crate::locks::{Locks, Observer};
 /// ```
 /// # #![deny(unused_must_use)]
 /// let lock = lockset::Locks::in_memory().mutex("report")?;
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
 /// let lease = lock.lock()?;
 /// assert!(lock.try_lock()?.is_none());
 /// println!("working with fence {}", lease.fence());
@@ -134,6 +135,7 @@ impl RemoteLock {
     /// use std::time::Duration;
     ///
     /// let nightly = Locks::in_memory().mutex("report")?;
+    /// # let nightly = nightly.with_ttl(std::time::Duration::from_secs(600))?;
     /// let _held = nightly.lock()?;
     /// assert!(nightly.lock_until(Deadline::after(Duration::from_millis(10)))?.is_none());
     /// # Ok::<(), lockset::Error>(())
@@ -153,6 +155,7 @@ impl RemoteLock {
     /// use std::time::Duration;
     ///
     /// let nightly = Locks::in_memory().mutex("report")?;
+    /// # let nightly = nightly.with_ttl(std::time::Duration::from_secs(600))?;
     /// block_on(async {
     ///     let lease = nightly.lock_async().await?;
     ///     assert!(nightly.try_lock_async().await?.is_none());

@@ -24,6 +24,7 @@ use crate::lease::RemoteLease;
 ///
 /// ```
 /// let ledger = lockset::Locks::in_memory().rw_lock("ledger")?;
+/// # let ledger = ledger.with_ttl(std::time::Duration::from_secs(600))?;
 /// let _reader = ledger.read()?;
 /// let _other = ledger.try_read()?.expect("readers share the lock");
 /// assert!(ledger.try_lock()?.is_none(), "a writer has to wait");

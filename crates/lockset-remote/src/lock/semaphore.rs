@@ -25,6 +25,7 @@ use crate::lease::RemoteLease;
 /// use std::time::Duration;
 ///
 /// let exports = Locks::in_memory().semaphore("exports", 3)?;
+/// # let exports = exports.with_ttl(std::time::Duration::from_secs(600))?;
 /// let _two = exports.acquire(2)?;
 /// let _third = exports.try_acquire(1)?.expect("one permit is left");
 /// let soon = Deadline::after(Duration::from_millis(10));

@@ -35,7 +35,9 @@ use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 /// let store = InMemory::new();
 /// let one = Locks::new(store.clone());
 /// let other = Locks::new(store);
-/// let lease = one.mutex("report")?.lock()?;
+/// let lock = one.mutex("report")?;
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+/// let lease = lock.lock()?;
 /// assert!(other.mutex("report")?.try_lock()?.is_none());
 /// # drop(lease);
 /// # Ok::<(), lockset::Error>(())

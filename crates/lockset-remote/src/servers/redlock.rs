@@ -185,8 +185,10 @@ use quorum::{Quorum, Verdict};
 ///     stores.push(Arc::new(Sqlite::open(path)?));
 /// }
 /// let quorum = Redlock::new(stores)?;
-/// let lease = Locks::new(quorum).mutex("billing")?.lock()?;
-/// # drop(lease);
+/// match Locks::new(quorum).mutex("billing")?.lock() {
+///     Ok(lease) => println!("a majority has voted, with fencing token {}", lease.fence()),
+///     Err(error) => eprintln!("no majority has answered in time: {error}"),
+/// }
 /// # }
 /// # Ok::<(), lockset::Error>(())
 /// ```

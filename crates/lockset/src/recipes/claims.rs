@@ -15,9 +15,7 @@ use lockset_remote::{Locks, RemoteLease, RemoteLock};
 /// ```
 /// use std::cell::RefCell;
 /// use lockset::recipes::{Claims, JobState};
-/// # use lockset::{Locks, remote::sqlite::Sqlite};
-/// # let dir = tempfile::tempdir().unwrap();
-/// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+/// # let locks = lockset::Locks::in_memory();
 ///
 /// let open = RefCell::new(vec!["cat.png", "dog.png"]);
 /// let claims = Claims::new(&locks, "thumbnails");
@@ -104,6 +102,7 @@ impl Claims {
     ///
     /// # lockset::block_on(async {
     /// let claims = Claims::new(&Locks::in_memory(), "thumbnails");
+    /// # let claims = claims.with_ttl(std::time::Duration::from_secs(600));
     /// let mut jobs = ["cat.png", "dog.png"].into_iter();
     /// while let Some(claim) = claims.claim_async(&mut jobs, state).await? {
     ///     claim.lease().run(async { /* Do the job, and close it. */ }).await?;

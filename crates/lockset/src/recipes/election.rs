@@ -20,11 +20,10 @@ use lockset_remote::{Observer, RemoteLease, RemoteLock, Status};
 /// ```
 /// use std::time::Duration;
 /// use lockset::recipes::Election;
-/// # use lockset::{Locks, remote::sqlite::Sqlite};
-/// # let dir = tempfile::tempdir().unwrap();
-/// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+/// # let locks = lockset::Locks::in_memory();
 ///
 /// let lock = locks.mutex("scheduler")?.with_note("on host a");
+/// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
 /// let election = Election::new(lock.with_margin(Duration::from_secs(1))?);
 ///
 /// let leadership = election.campaign()?;

@@ -31,9 +31,8 @@ use lockset_remote::{RemoteLease, RemoteLock, SlotState};
 /// use std::time::{Duration, SystemTime};
 /// use lockset::Deadline;
 /// use lockset::recipes::{OncePerSlot, Slot, SlotFile, Turn};
-/// # use lockset::{Locks, remote::sqlite::Sqlite};
 /// # let dir = tempfile::tempdir().unwrap();
-/// # let locks = Locks::new(Sqlite::open(dir.path().join("locks.db"))?);
+/// # let locks = lockset::Locks::in_memory();
 /// # let path = dir.path().join("nightly.slots");
 ///
 /// let nightly = OncePerSlot::new(locks.mutex("nightly")?, SlotFile::open(&path)?);
@@ -61,7 +60,9 @@ impl OncePerSlot<SlotStore> {
     /// use lockset::{Deadline, Locks};
     ///
     /// # lockset::block_on(async {
-    /// let nightly = OncePerSlot::in_store(Locks::in_memory().mutex("nightly")?);
+    /// let lock = Locks::in_memory().mutex("nightly")?;
+    /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
+    /// let nightly = OncePerSlot::in_store(lock);
     /// let slot = Slot::new(20270328);
     /// if let Turn::Ours(lease) = nightly.begin_async(slot, Deadline::NEVER).await? {
     ///     lease.run(async { /* the job */ }).await?;
