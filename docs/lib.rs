@@ -105,6 +105,22 @@ mod the_semaphore_ladder {}
 mod the_semaphore_to_use {}
 
 #[cfg(doctest)]
+#[doc = include_str!("src/threads.md")]
+mod threads {}
+
+#[cfg(doctest)]
+#[doc = include_str!("src/async.md")]
+mod async_tasks {}
+
+#[cfg(doctest)]
+#[doc = include_str!("src/semaphores.md")]
+mod semaphores {}
+
+#[cfg(doctest)]
+#[doc = include_str!("src/fencing.md")]
+mod fencing {}
+
+#[cfg(doctest)]
 #[doc = include_str!("src/tasks.md")]
 mod tasks {}
 

@@ -1,46 +1,344 @@
 //! Runs the examples of the guides that need files, or more checks than a page should show.
 //!
 //! A page quotes the start of each module, with its imports, so that a reader can paste it.
-//! `pages.rs` checks that the quotes match.
+//! `pages.rs` checks that the quotes match. An example with a `main` runs as a process of its own.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
+
+/// Starts the `main` of `module` as a process in `folder`.
+fn start(module: &str, folder: &Path) -> Child {
+    let mut program = Command::new(std::env::current_exe().unwrap());
+    program.args(["--ignored", "--no-capture", "--exact", &format!("{module}::entry_point")]);
+    program.current_dir(folder).env_remove("LOCK_SERVER");
+    program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+/// Runs the `main` of `module` to its end, without any input.
+fn run(module: &str, folder: &Path) -> Output {
+    start(module, folder).wait_with_output().unwrap()
+}
+
+/// Reads the output of `program` up to the line that has `words`, and returns that line.
+fn line_with(words: &str, program: &mut Child) -> String {
+    let lines = BufReader::new(program.stdout.as_mut().unwrap()).lines();
+    lines.map(Result::unwrap).find(|line| line.contains(words)).expect(words)
+}
+
+fn text(bytes: &[u8]) -> &str {
+    str::from_utf8(bytes).unwrap()
+}
 
 mod one_instance {
-    use lockset::FileLock;
-    use std::path::Path;
+    use lockset_file::FileLock;
+    use std::{io, process};
 
-    fn back_up(path: &Path) -> Result<(), lockset::Error> {
-        let lock = FileLock::open(path)?; // For example "/run/lock/backup.lock".
-        let Some(_running) = lock.try_lock()? else {
+    fn main() -> io::Result<()> {
+        let lock = FileLock::open("backup.lock")?;
+        let Some(_guard) = lock.try_lock()? else {
             eprintln!("another backup is running");
-            return Ok(());
+            process::exit(1);
         };
-        // Work. The kernel frees the lock when the process ends, however it ends.
+        println!("backing up; press Enter to finish");
+        io::stdin().read_line(&mut String::new())?;
         Ok(())
     }
 
     #[test]
-    fn returns_whether_the_lock_is_free_or_held() -> Result<(), lockset::Error> {
+    #[ignore = "a child process"]
+    fn entry_point() {
+        main().unwrap();
+    }
+
+    #[test]
+    fn a_second_instance_fails_until_the_first_has_ended() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        back_up(&path)?;
-        let other = FileLock::open(&path)?;
-        let _running = other.lock()?;
-        back_up(&path)
+        let mut first = crate::start("one_instance", dir.path());
+        crate::line_with("backing up", &mut first);
+
+        let second = crate::run("one_instance", dir.path());
+        assert_eq!(second.status.code(), Some(1));
+        assert!(crate::text(&second.stderr).contains("another backup is running"));
+
+        assert!(first.wait().unwrap().success());
+        assert!(crate::run("one_instance", dir.path()).status.success());
     }
 }
 
-mod one_machine {
-    use lockset::{Error, Locks};
+mod pid_file {
+    use lockset_file::FileLock;
+    use std::{fs, io, process};
 
-    async fn report(locks: &Locks) -> Result<u32, Error> {
-        let lease = locks.mutex("report/nightly")?.lock_async().await?;
-        let rows = lease.run(async { 42 }).await?;
-        Ok(rows)
+    fn main() -> io::Result<()> {
+        let path = "server.pid";
+        let lock = FileLock::open(path)?;
+        let Some(_guard) = lock.try_lock()? else {
+            eprintln!("already running as process {}", fs::read_to_string(path)?.trim());
+            process::exit(1);
+        };
+        fs::write(path, format!("{}\n", process::id()))?;
+
+        println!("serving; press Enter to stop");
+        io::stdin().read_line(&mut String::new())?;
+        fs::write(path, "") // Empty the file while the guard still lives.
     }
 
     #[test]
-    fn returns_the_result_of_the_job() -> Result<(), lockset::Error> {
-        assert_eq!(lockset::block_on(report(&Locks::in_memory()))?, 42);
+    #[ignore = "a child process"]
+    fn entry_point() {
+        main().unwrap();
+    }
+
+    #[test]
+    fn names_the_running_process_and_needs_no_cleanup_after_a_kill() {
+        let dir = tempfile::tempdir().unwrap();
+        let content = || fs::read_to_string(dir.path().join("server.pid")).unwrap();
+        let mut first = crate::start("pid_file", dir.path());
+        crate::line_with("serving", &mut first);
+
+        let second = crate::run("pid_file", dir.path());
+        assert_eq!(second.status.code(), Some(1));
+        assert!(crate::text(&second.stderr).contains(&format!("as process {}", first.id())));
+        assert_eq!(content(), format!("{}\n", first.id()));
+
+        first.kill().unwrap();
+        first.wait().unwrap();
+        assert!(crate::run("pid_file", dir.path()).status.success());
+        assert_eq!(content(), "");
+    }
+}
+
+mod deadline {
+    use lockset_file::FileLock;
+    use std::path::Path;
+    use std::time::Duration;
+
+    fn migrate(path: &Path, patience: Duration) -> std::io::Result<()> {
+        let lock = FileLock::open(path)?;
+        let _guard = lock.lock_within(patience)?;
+        println!("migrating");
         Ok(())
+    }
+
+    #[test]
+    fn fails_only_if_the_lock_is_held() -> std::io::Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("job.lock");
+        migrate(&path, Duration::ZERO)?;
+        let _other = FileLock::open(&path)?.lock()?;
+        let error = migrate(&path, Duration::from_millis(10)).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
+        Ok(())
+    }
+}
+
+mod readers {
+    use lockset_file::FileLock;
+    use std::path::Path;
+    use std::{fs, io};
+
+    fn load(folder: &Path) -> io::Result<String> {
+        let _guard = FileLock::open(folder.join("settings.lock"))?.read()?;
+        fs::read_to_string(folder.join("settings.toml"))
+    }
+
+    fn save(folder: &Path, settings: &str) -> io::Result<()> {
+        let _guard = FileLock::open(folder.join("settings.lock"))?.lock()?;
+        fs::write(folder.join("settings.toml"), settings)
+    }
+
+    #[test]
+    fn share_the_lock() -> io::Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        save(dir.path(), "port = 80")?;
+        let _other = FileLock::open(dir.path().join("settings.lock"))?.read()?;
+        assert_eq!(load(dir.path())?, "port = 80");
+        Ok(())
+    }
+}
+
+mod file_record {
+    use lockset_file::{FileLock, Options};
+    use std::path::Path;
+
+    fn show(path: &Path) -> std::io::Result<String> {
+        let _guard = Options::new().record("the nightly backup").open(path)?.lock()?;
+
+        // In another program. The text is, for example:
+        // "held by 4123 (backup.sh) for 192.0s: the nightly backup, 1 waiting (4170)"
+        Ok(FileLock::open(path)?.status()?.to_string())
+    }
+
+    #[test]
+    fn names_the_purpose() {
+        let dir = tempfile::tempdir().unwrap();
+        let status = show(&dir.path().join("job.lock")).unwrap();
+        assert!(status.contains("held by"), "{status}");
+        assert!(status.contains("the nightly backup"), "{status}");
+    }
+}
+
+mod from_std {
+    use lockset_file::FileLock;
+    use std::path::Path;
+    use std::time::Duration;
+
+    fn run_alone(path: &Path) -> std::io::Result<()> {
+        let lock = FileLock::open(path)?;
+        let _guard = lock.lock_within(Duration::ZERO)?;
+        assert!(lock.lock_within(Duration::ZERO).is_err(), "a second instance stops here");
+        Ok(())
+    }
+
+    #[test]
+    fn a_held_lock_is_an_error() -> Result<(), std::io::Error> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("job.lock");
+        run_alone(&path)
+    }
+}
+
+mod lease {
+    use lockset::Released;
+    use std::env;
+
+    fn main() -> Result<(), lockset::Error> {
+        // For example LOCK_SERVER=redis://locks.example. SQLite needs no server.
+        let url = env::var("LOCK_SERVER").unwrap_or("sqlite:locks.db".into());
+        let locks = lockset::open_server(&url)?;
+
+        let report = locks.mutex("report")?; // This only names the lock.
+        let lease = report.lock()?; // This waits until no other machine holds it.
+        println!("writing the report, with fencing token {}", lease.fence());
+
+        if let Released::AlreadyLost(why) = lease.release()? {
+            eprintln!("another machine may have written the report, too: {why}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    #[ignore = "a child process"]
+    fn entry_point() {
+        main().unwrap();
+    }
+
+    #[test]
+    fn each_run_has_a_higher_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let [first, second] = [(); 2].map(|()| {
+            let mut program = crate::start("lease", dir.path());
+            let line = crate::line_with("fencing token", &mut program);
+            assert!(program.wait().unwrap().success());
+            line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
+        });
+        assert!(first < second);
+    }
+}
+
+mod stop_a_task {
+    use lockset::{Error, Locks};
+
+    async fn report(locks: &Locks, count_rows: impl Future<Output = u32>) -> Result<u32, Error> {
+        let lease = locks.mutex("report")?.lock_async().await?;
+        let rows = lease.run(count_rows).await?;
+        Ok(rows)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn returns_the_result_or_the_loss() -> Result<(), Error> {
+        let locks = Locks::in_memory();
+        assert_eq!(report(&locks, async { 42 }).await?, 42);
+        let endless = async {
+            let holder = locks.inspect_async("report").await.unwrap().holders[0].id;
+            locks.revoke_async("report", holder).await.unwrap();
+            std::future::pending().await
+        };
+        assert_eq!(report(&locks, endless).await.unwrap_err().kind(), lockset::ErrorKind::Lost);
+        Ok(())
+    }
+}
+
+mod stop_a_thread {
+    use lockset::{Error, Locks};
+
+    fn send_all(locks: &Locks, mails: &[&str], mut send: impl FnMut(&str)) -> Result<bool, Error> {
+        let lease = locks.mutex("newsletter")?.lock()?;
+        for mail in mails {
+            if lease.lost().is_lost() {
+                return Ok(false); // Another machine may have the lock by now.
+            }
+            send(mail);
+        }
+        Ok(true)
+    }
+
+    #[test]
+    fn sends_nothing_after_the_loss() -> Result<(), Error> {
+        let locks = Locks::in_memory();
+        let mut sent = Vec::new();
+        let is_complete = send_all(&locks, &["ada", "ben"], |mail| {
+            sent.push(mail.to_owned());
+            for holder in locks.inspect("newsletter").unwrap().holders {
+                locks.revoke("newsletter", holder.id).unwrap();
+            }
+        })?;
+        assert!(!is_complete);
+        assert_eq!(sent, ["ada"]);
+        Ok(())
+    }
+}
+
+mod slots {
+    use lockset::recipes::{OncePerSlot, Slot, Turn};
+    use lockset::{Deadline, Error, Locks};
+    use std::env;
+    use std::time::{Duration, SystemTime};
+
+    fn main() -> Result<(), Error> {
+        let url = env::var("LOCK_SERVER").unwrap_or("sqlite:locks.db".into());
+        let locks = lockset::open_server(&url)?;
+        let today = Slot::at(SystemTime::now(), Duration::from_secs(24 * 60 * 60))?;
+        nightly(&locks, today, || println!("cleaning up"))
+    }
+
+    fn nightly(locks: &Locks, today: Slot, maintain: impl FnOnce()) -> Result<(), Error> {
+        // One machine gets today's lock, and the others return at once.
+        let duty = locks.mutex(&format!("nightly/{}", today.number()))?;
+        let Some(_duty) = duty.try_lock()? else { return Ok(()) };
+
+        // `begin` waits for an earlier day's run to end, and records today's slot.
+        let job = OncePerSlot::in_store(locks.mutex("nightly")?);
+        if let Turn::Ours(_lease) = job.begin(today, Deadline::NEVER)? {
+            maintain();
+        }
+        Ok(())
+    }
+
+    #[test]
+    #[ignore = "a child process"]
+    fn entry_point() {
+        main().unwrap();
+    }
+
+    #[test]
+    fn the_first_process_runs_the_job() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(crate::text(&crate::run("slots", dir.path()).stdout).contains("cleaning up"));
+    }
+
+    #[test]
+    fn a_slot_runs_once_behind_an_earlier_run() -> Result<(), Error> {
+        let today = Slot::new(7);
+        let locks = Locks::in_memory();
+        let lock = locks.mutex("nightly")?.with_ttl(Duration::from_millis(500))?;
+        let _earlier = lock.with_renewal(lockset::Renewal::Never).lock()?;
+        // The others return while today's run goes on, and after it.
+        let mut other = None;
+        nightly(&locks, today, || other = Some(nightly(&locks, today, || panic!("a second run"))))?;
+        other.expect("the slot was left out")?;
+        nightly(&locks, today, || panic!("a late run"))
     }
 }
 
@@ -78,196 +376,70 @@ mod payments {
 }
 
 mod claims {
-    use lockset::Error;
     use lockset::recipes::{Claims, JobState};
+    use lockset::{Error, Locks};
 
+    /// Stands for your database.
     trait Outbox {
-        fn state(&self, job: &str) -> Result<JobState, Error>;
-        fn send(&self, job: &str);
-        async fn state_async(&self, job: &str) -> Result<JobState, Error>;
-        async fn send_async(&self, job: &str);
+        /// Returns `JobState::Closed` if the mail is marked as sent, and `JobState::Open` if not.
+        fn state(&self, mail: &str) -> Result<JobState, Error>;
+        /// Sends the mail, and marks it as sent.
+        fn send(&self, mail: &str);
     }
 
-    fn work(claims: &Claims, db: &impl Outbox, ids: &[String]) -> Result<(), Error> {
-        let mut jobs = ids.iter();
-        while let Some(claim) = claims.claim(&mut jobs, |job| db.state(job))? {
-            db.send(claim.job());
+    fn work(locks: &Locks, outbox: &impl Outbox, unsent: &[String]) -> Result<(), Error> {
+        let claims = Claims::new(locks, "mails");
+        let mut mails = unsent.iter();
+        while let Some(claim) = claims.claim(&mut mails, |mail| outbox.state(mail))? {
+            outbox.send(claim.job());
             claim.release()?;
         }
         Ok(())
     }
 
-    async fn work_async(claims: &Claims, db: &impl Outbox, ids: &[String]) -> Result<(), Error> {
-        let state = |job: String| async move { db.state_async(&job).await };
-        let mut jobs = ids.iter();
-        while let Some(claim) = claims.claim_async(&mut jobs, state).await? {
-            claim.lease().run(db.send_async(claim.job())).await?;
-            claim.release_async().await?;
-        }
-        Ok(())
-    }
-
     #[derive(Default)]
-    struct Sent(std::sync::Mutex<Vec<String>>);
+    struct Sent(std::cell::RefCell<Vec<String>>);
 
     impl Outbox for Sent {
-        fn state(&self, job: &str) -> Result<JobState, Error> {
-            let is_sent = self.0.lock().unwrap().iter().any(|sent| sent == job);
+        fn state(&self, mail: &str) -> Result<JobState, Error> {
+            let is_sent = self.0.borrow().iter().any(|sent| sent == mail);
             assert!(!is_sent, "a finished job was locked again");
             Ok(JobState::Open)
         }
-        fn send(&self, job: &str) {
-            self.0.lock().unwrap().push(job.into())
-        }
-        async fn state_async(&self, job: &str) -> Result<JobState, Error> {
-            self.state(job)
-        }
-        async fn send_async(&self, job: &str) {
-            self.send(job)
+        fn send(&self, mail: &str) {
+            self.0.borrow_mut().push(mail.into())
         }
     }
 
     #[test]
     fn a_claimed_job_is_skipped() -> Result<(), Error> {
-        let locks = lockset::Locks::in_memory();
-        let claims = Claims::new(&locks, "mails");
+        let locks = Locks::in_memory();
         let _other = locks.mutex("mails/b")?.lock()?;
-        let listed = ["a", "b", "c"].map(String::from);
         let outbox = Sent::default();
-        work(&claims, &outbox, &listed)?;
-        assert_eq!(std::mem::take(&mut *outbox.0.lock().unwrap()), ["a", "c"]);
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime
-            .block_on(runtime.spawn(async move {
-                work_async(&claims, &outbox, &listed).await.unwrap();
-                assert_eq!(*outbox.0.lock().unwrap(), ["a", "c"]);
-            }))
-            .unwrap();
+        work(&locks, &outbox, &["a", "b", "c"].map(String::from))?;
+        assert_eq!(outbox.0.into_inner(), ["a", "c"]);
         Ok(())
     }
 }
 
-mod slots {
-    use lockset::recipes::{OncePerSlot, Slot, Turn};
-    use lockset::{Deadline, Error, Locks};
-    use std::time::{Duration, SystemTime};
+mod other_leases {
+    fn examples(locks: &lockset::Locks) -> Result<(), lockset::Error> {
+        // Many readers at a time, or one writer, which calls `write`.
+        let _reader = locks.rw_lock("catalog")?.read()?;
 
-    fn nightly(locks: &Locks, today: Slot, maintain: impl FnOnce()) -> Result<(), Error> {
-        let duty = locks.mutex(&format!("nightly/{}", today.number()))?;
-        let Some(_duty) = duty.try_lock()? else { return Ok(()) };
-        let job = OncePerSlot::in_store(locks.mutex("nightly")?);
-        if let Turn::Ours(_lease) = job.begin(today, Deadline::NEVER)? {
-            maintain();
-        }
-        Ok(())
-    }
+        // At most three exports at a time, on all machines together.
+        let _export = locks.semaphore("exports", 3)?.acquire(1)?;
 
-    async fn nightly_async(
-        locks: &Locks,
-        today: Slot,
-        maintain: impl Future<Output = ()>,
-    ) -> Result<(), Error> {
-        let duty = locks.mutex(&format!("nightly/{}", today.number()))?;
-        let Some(_duty) = duty.try_lock_async().await? else { return Ok(()) };
-        let job = OncePerSlot::in_store(locks.mutex("nightly")?);
-        if let Turn::Ours(lease) = job.begin_async(today, Deadline::NEVER).await? {
-            lease.run(maintain).await?;
-        }
-        Ok(())
-    }
-
-    fn today() -> Result<Slot, Error> {
-        Slot::at(SystemTime::now(), Duration::from_secs(24 * 60 * 60))
-    }
-
-    #[test]
-    fn a_slot_runs_once_behind_an_earlier_run() -> Result<(), lockset::Error> {
-        let today = today()?;
-        // An earlier run still has the lock.
-        // The others return while today's run goes on, and after it.
-        let overrun = || {
-            let locks = Locks::in_memory();
-            let lock = locks.mutex("nightly")?.with_ttl(Duration::from_millis(500))?;
-            lock.with_renewal(lockset::Renewal::Never).lock().map(|lease| (locks, lease))
-        };
-        let (locks, _earlier) = overrun()?;
-        let mut other = None;
-        nightly(&locks, today, || other = Some(nightly(&locks, today, || panic!("a second run"))))?;
-        other.expect("the slot was left out")?;
-        nightly(&locks, today, || panic!("a late run"))?;
-        let (locks, _earlier) = overrun()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime
-            .block_on(runtime.spawn(async move {
-                let mut other = None;
-                let second = nightly_async(&locks, today, async { panic!("a second run") });
-                nightly_async(&locks, today, async { other = Some(second.await) }).await?;
-                other.expect("the slot was left out")?;
-                nightly_async(&locks, today, async { panic!("a late run") }).await
-            }))
-            .unwrap()?;
-        Ok(())
-    }
-}
-
-mod deadline {
-    use lockset::{Deadline, FileLock};
-    use std::path::Path;
-    use std::time::Duration;
-
-    fn work(path: &Path) -> Result<(), lockset::Error> {
-        let lock = FileLock::open(path)?;
-        match lock.lock_until(Deadline::after(Duration::from_secs(1)))? {
-            Some(_guard) => println!("working"),
-            None => println!("still locked after a second"),
-        }
+        // Both accounts or neither, so two transfers cannot each hold one of them.
+        let _both = locks.mutex_of_all(&["account/7", "account/9"])?.lock()?;
         Ok(())
     }
 
     #[test]
-    fn takes_a_free_lock() -> Result<(), lockset::Error> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        work(&path)
-    }
-}
-
-mod readers {
-    use lockset::FileLock;
-    use std::path::Path;
-
-    fn read(path: &Path, url: &str) -> Result<(), lockset::Error> {
-        let file = FileLock::open(path)?;
-        let _readers = (file.read()?, file.read()?);
-        assert!(file.try_lock()?.is_none(), "a writer waits");
-
-        // The same between machines, if the URL names a server:
-        let ledger = lockset::open_server(url)?.rw_lock("ledger")?;
-        let _reader = ledger.read()?;
-        Ok(())
-    }
-
-    #[test]
-    fn share_a_file_and_a_lease() -> Result<(), lockset::Error> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        let url = format!("sqlite:{}", dir.path().join("locks.db").display());
-        read(&path, &url)
-    }
-}
-
-mod several_names {
-    fn transfer(locks: &lockset::Locks) -> Result<(), lockset::Error> {
-        let both = locks.mutex_of_all(&["account/7", "account/9"])?;
-        let _lease = both.lock()?;
-        Ok(())
-    }
-
-    #[test]
-    fn are_locked_at_once() -> Result<(), lockset::Error> {
+    fn are_granted() -> Result<(), lockset::Error> {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", dir.path().join("locks.db").display());
-        transfer(&lockset::open_server(&url)?)
+        examples(&lockset::open_server(&url)?)
     }
 }
 
@@ -294,48 +466,6 @@ mod holders {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", dir.path().join("locks.db").display());
         show(&lockset::open_server(&url)?)
-    }
-}
-
-mod from_std {
-    use lockset_file::FileLock;
-    use std::path::Path;
-    use std::time::Duration;
-
-    fn run_alone(path: &Path) -> std::io::Result<()> {
-        let lock = FileLock::open(path)?;
-        let _guard = lock.lock_within(Duration::ZERO)?;
-        assert!(lock.lock_within(Duration::ZERO).is_err(), "a second instance stops here");
-        Ok(())
-    }
-
-    #[test]
-    fn a_held_lock_is_an_error() -> Result<(), std::io::Error> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        run_alone(&path)
-    }
-}
-
-mod lease {
-    use lockset::Released;
-    use std::time::Duration;
-
-    fn report(url: &str) -> Result<(), lockset::Error> {
-        let locks = lockset::open_server(url)?; // For example "redis://cache.example".
-        let nightly = locks.mutex("report/nightly")?.with_ttl(Duration::from_secs(10))?;
-
-        let lease = nightly.lock()?;
-        println!("fence {}, certain for another {:?}", lease.fence(), lease.remaining());
-        assert_eq!(lease.release()?, Released::InTime);
-        Ok(())
-    }
-
-    #[test]
-    fn is_released_in_time() -> Result<(), lockset::Error> {
-        let dir = tempfile::tempdir().unwrap();
-        let url = format!("sqlite:{}", dir.path().join("locks.db").display());
-        report(&url)
     }
 }
 
@@ -379,49 +509,5 @@ mod chosen_at_run_time {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("job.lock");
         nightly(&format!("file:{}", path.display()))
-    }
-}
-
-mod file {
-    fn back_up(path: &std::path::Path) -> Result<(), lockset::Error> {
-        let lock = lockset::FileLock::open(path)?;
-        let _guard = lock.lock()?;
-        // No other process of this machine is here.
-        Ok(())
-    }
-
-    #[test]
-    fn is_locked() -> Result<(), lockset::Error> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        back_up(&path)
-    }
-}
-
-mod file_record {
-    use lockset::FileLock;
-    use lockset::file::{Options, WaitError};
-    use std::path::Path;
-    use std::time::Duration;
-
-    fn show(path: &Path) -> Result<(), lockset::Error> {
-        let lock = Options::new().record("the nightly backup").open(path)?;
-        let _guard = lock.lock()?;
-        // In another program:
-        let other = FileLock::open(path)?;
-        if let Err(WaitError::TimedOut(why)) = other.lock_within(Duration::from_millis(20)) {
-            // "/run/backup.lock: held by 4123 (backup.sh) for 192.0s: the nightly backup,
-            // 1 waiting (4170); gave up after 20.1ms"
-            let said = why.to_string();
-            assert!(said.contains("the nightly backup"), "{said}");
-        }
-        Ok(())
-    }
-
-    #[test]
-    fn names_the_purpose() -> Result<(), lockset::Error> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        show(&path)
     }
 }

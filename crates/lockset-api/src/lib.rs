@@ -14,14 +14,15 @@
 //!
 //! The examples import from the crate `lockset`, which re-exports this crate.
 //!
-//! The teaching locks get the traits from their adapter `Polled`. `ReentrantMutex` and the locks of
-//! `std_sync` lack them, as do those of std, tokio and parking_lot 0.12.
-//!
 //! # Which trait to ask for
 //!
 //! Taking a lock returns a **guard**, and dropping the guard releases the lock. [`Lock`],
 //! [`SharedLock`] and [`Permits`] return guards to threads, and [`AsyncLock`], [`AsyncSharedLock`]
 //! and [`AsyncPermits`] return guards to tasks.
+//!
+//! Lockset's mutexes, semaphores, file locks and leases implement these traits. The teaching locks
+//! get them from their adapter `Polled`. `ReentrantMutex` and the locks of `std_sync` lack them, as
+//! do those of std, tokio and parking_lot 0.12.
 //!
 //! A guard that can be lost is a **lease**. A lease also implements [`Lease`], which adds
 //! [`Lease::fence`], [`Lease::remaining`], [`Lease::lost`], and a [`Lease::release`] that says

@@ -22,6 +22,10 @@
 //!
 //! # Limits
 //!
+//! - A pool may hide who keeps its connections. r2d2's callers wait on a `Condvar`, so they are
+//!   `idle`. deadpool forgets its permits, so its callers wait for "no holder".
+//! - Spend a permit with `permit.forget()`. `mem::forget` keeps its record, so it seems to be held.
+//!   After about 130,000 records, a line that keeps leaking is only counted.
 //! - `lock_api` does not pass on the caller's line in `ReentrantMutex`, `unlocked`, `bump` and
 //!   `with_upgraded`. Reports name the thread and the lock there, at "an unknown line".
 //!   Likewise, `OnThread` locks on a thread and at a line of its own.
@@ -39,8 +43,9 @@
 //! - A forked child keeps recording, but has to start its own reports, and has no stacks. A program
 //!   that the process starts inherits the variables. Without `%p`, it writes to the same profile.
 //! - Two copies of this crate in a process, as in two plug-ins, overwrite each other's profile.
-//! - A plug-in stays loaded once it has started reports or a profile. Otherwise each reload uses up
-//!   a key for thread-locals, so with glibc, the host aborts after about 1,000 reloads.
+//! - A plug-in is not unloaded while a thread that has locked in it lives, and never once it has
+//!   started reports or a profile. Otherwise each reload uses up a key for thread-locals, so with
+//!   glibc, the host aborts after about 1,000 reloads. Turn the feature off for hot reloads.
 //! - `process::exit` loses the last second of a guard's profile. On Windows it does so for any
 //!   profile, as does each exit if this crate is in a DLL.
 //! - Recording uses the system's allocator, so a global allocator can use a lock, but a replacement

@@ -3,7 +3,7 @@
 //! | to exclude | use | more of its kind |
 //! |---|---|---|
 //! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`ReentrantMutex`], [`FairMutex`], [`std_sync`], [`mutex`] |
-//! | all but N threads or tasks | [`Semaphore`] | [`UnfairSemaphore`], [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
+//! | threads or tasks beyond a fixed number | [`Semaphore`] | [`UnfairSemaphore`], [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
 //! | processes of one machine | [`FileLock`] | [`file`](mod@file) |
 //! | machines | [`Locks`] | [`open_server`], [`RemoteLock`], [`recipes`], [`remote`] |
 //!
@@ -24,7 +24,7 @@
 //! # #[cfg(feature = "sqlite")] {
 //! let locks = lockset::open_server("sqlite:locks.db")?; // or "redis://cache.example"
 //! let lease = locks.mutex("billing/nightly")?.lock()?;
-//! println!("send fence {} along with every write", lease.fence());
+//! println!("send fencing token {} along with every write", lease.fence());
 //! lease.release()?;
 //! # }
 //! # Ok::<(), lockset::Error>(())

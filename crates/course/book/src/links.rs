@@ -17,7 +17,7 @@ pub(crate) struct Report {
 }
 
 pub(crate) fn check(files: &[PathBuf]) -> Report {
-    let mut targets = Targets { levels: LazyCell::new(explorer::levels), anchors: HashMap::new() };
+    let mut targets = Targets::new();
     let mut report = Report { links: 0, dead: Vec::new() };
     for file in files {
         let name = file.display();
@@ -36,6 +36,12 @@ pub(crate) fn check(files: &[PathBuf]) -> Report {
     report
 }
 
+/// Checks one link, as if it stood in the file `from`.
+#[cfg(test)]
+pub(crate) fn follow(from: &Path, link: &str) -> Result<(), String> {
+    Targets::new().follow(from, link)
+}
+
 fn is_relative(link: &str) -> bool {
     let start = link.split(['/', '#', '?']).next().unwrap_or_default();
     !start.contains(':') && !link.starts_with("//")
@@ -47,6 +53,10 @@ struct Targets {
 }
 
 impl Targets {
+    fn new() -> Self {
+        Self { levels: LazyCell::new(explorer::levels), anchors: HashMap::new() }
+    }
+
     fn follow(&mut self, from: &Path, link: &str) -> Result<(), String> {
         let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
         let (path, anchor) = (decoded(path.split('?').next().unwrap_or(path)), decoded(anchor));

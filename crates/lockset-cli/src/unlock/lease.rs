@@ -173,7 +173,7 @@ impl Case<'_> {
                 format!("it is not known whether its job has ended; that takes up to {time}");
             return self.revoke(Fate::Unknown, &more);
         }
-        let outcome = self.revoke(Fate::Ended, "its guard must have ended its job");
+        let outcome = self.revoke(Fate::Ended, "its watchdog must have ended its job");
         if !outcome.freed {
             return Outcome { job: Fate::Unknown, ..outcome };
         }

@@ -129,6 +129,8 @@ fn the_address_of_a_released_page_leads_to_its_chapter() {
         ("learn/14-build-a-mutex.html", "course/08-build-a-mutex.html"),
         ("learn/11-fencing.html#it-fails", "course/18-fencing.html#it-fails"),
         ("learn/08-deadlock.html#tasks", "course/13-deadlines-and-tasks.html#tasks"),
+        ("tasks.html#limit-concurrent-calls", "semaphores.html#limit-concurrent-calls"),
+        ("redlock.html#the-fence", "redlock.html#the-fencing-token"),
         ("readers-and-writers.html", "course/10-readers-and-writers.html"),
     ] {
         assert_eq!(Browser::start(DESKTOP).redirect_of(&file_url(released)), file_url(today));

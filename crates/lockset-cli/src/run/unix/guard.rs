@@ -75,7 +75,7 @@ impl<'a> Guard<'a> {
         lease: &'a RemoteLease,
         timing: &'a Timing,
     ) -> io::Result<(Self, Pid)> {
-        let cannot = |error| io::Error::other(format!("cannot start its guard: {error}"));
+        let cannot = |error| io::Error::other(format!("cannot start its watchdog: {error}"));
         let (pid, channel) = spawn(command).map_err(cannot)?;
         let mut guard = Self { pid, lease, timing, channel, deadline: Duration::ZERO };
         let deadline = match timing.on_lost {
