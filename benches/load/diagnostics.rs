@@ -188,7 +188,7 @@ impl Builds {
     }
 
     fn pairs(&self) -> Result<Table> {
-        let mut table = Table::new(&["uncontended pair", "ns that the feature adds"]);
+        let mut table = Table::new(&["lock and unlock, one thread", "ns that the feature adds"]);
         for (nth, (name, _)) in PAIRS.iter().enumerate() {
             let [recording, _] = self.added("pair", nth)?;
             table.push([(*name).to_owned(), recording]);

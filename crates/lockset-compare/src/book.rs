@@ -6,6 +6,7 @@ use lockset_trace::internal::escaped;
 use crate::entry::{Origin, Primitive};
 use crate::headlines::{headlines, longest_wait_of_mutex, workload};
 use crate::ranking::Ranking;
+use crate::readme;
 use crate::report::{LockReport, Report};
 use crate::scenario::{
     ALONE, CROWD, ELSEWHERE, HANDED_OVER, HELD_OVER_IO, HUNG, MANY_THREADS, MOSTLY_HELD,
@@ -15,7 +16,8 @@ use crate::text::{Table, digits, time};
 use crate::verdict::{Standing, distance, round_trip, subjects};
 
 /// Returns the book's tables, each with the name of its block. Omits tables for which the run has
-/// no figures. The last block, `rankings`, has a table for each scenario, and is not in the book.
+/// no figures. The blocks whose names begin with `README` are for that file. The last block,
+/// `rankings`, has a table for each scenario, and is not in the book.
 #[must_use]
 pub fn results(report: &Report) -> Vec<(&'static str, String)> {
     let all = [
@@ -30,7 +32,8 @@ pub fn results(report: &Report) -> Vec<(&'static str, String)> {
         format!("\n### {}\n\n{}", escaped(&it.title()), it.table(None).markdown())
     };
     let rankings = ("rankings", Ranking::all(report).iter().map(ranking).collect());
-    measured.map(|(name, table)| (name, table.markdown())).chain([rankings]).collect()
+    let tables = measured.map(|(name, table)| (name, table.markdown()));
+    tables.chain(readme::blocks(report)).chain([rankings]).collect()
 }
 
 /// Has the longest wait at some mutexes: in the median round, and in the worst. The last column is
@@ -51,7 +54,8 @@ fn stalls(report: &Report) -> Table {
 
 /// Has the times of `FileLock`, and of three ways to use std's file lock.
 fn file_times(report: &Report) -> Table {
-    let mut table = Table::new(&["lock", "pair", "hand-over to a process", "… with a deadline"]);
+    let mut table =
+        Table::new(&["lock", "lock and unlock", "hand-over to a process", "… with a deadline"]);
     let names = ["FileLock", "std", "std, path checked", "std, polled"];
     for lock in names.iter().filter_map(|name| report.lock(Primitive::File, name)) {
         let cells =
@@ -70,7 +74,7 @@ fn push_measured(table: &mut Table, lock: &LockReport, cells: [Option<String>; 3
 
 /// Has the times of Lockset's leases on distant servers and of the best rivals, in round trips.
 fn far_leases(report: &Report) -> Table {
-    let mut table = Table::new(&["server", "pair", "hand-over", "section, 8 threads"]);
+    let mut table = Table::new(&["server", "lock and unlock", "hand-over", "section, 8 threads"]);
     for lock in subjects(report) {
         let server = lock.server.as_deref().filter(|server| !distance(server).is_empty());
         let Some((server, trip)) = server.zip(round_trip(report, lock)) else { continue };

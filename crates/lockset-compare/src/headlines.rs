@@ -1,4 +1,5 @@
-//! The README's table of speed: what each of the four locks gains and loses beside a named rival.
+//! The first table of the book's results: what each of the four locks gains and loses beside a named
+//! rival.
 //!
 //! A gain is the scenario that the lock was built for. A loss is its worst throughput or longest
 //! wait in the whole run; `Mutex` shows both. The rival is the one against which the lock does
@@ -27,7 +28,7 @@ pub(crate) fn headlines(report: &Report) -> Table {
         ("lease in Redis", lease_gain(report)),
         ("", lease_loss(report)),
     ];
-    let mut table = Table::new(&["lock", "measurement", "Lockset", "rival"]);
+    let mut table = Table::new(&["lock", "measurement", "Lockset", "best other library"]);
     for (lock, row) in rows {
         if let Some((measurement, case)) = row {
             table.push([lock.to_owned(), measurement].into_iter().chain(case.cells()));

@@ -86,6 +86,7 @@ pub mod semaphores;
 mod command;
 mod measure;
 mod race;
+mod readme;
 mod report;
 mod run;
 mod system;

@@ -285,11 +285,17 @@ impl Row {
         median(self.longest_ns.iter().map(|ns| *ns as f64))
     }
 
+    /// Returns whether a thread waited until the end in at least half of the rounds. The longest
+    /// wait is then only a lower bound.
+    pub(crate) fn is_longest_cut(&self) -> bool {
+        2 * self.cut_waits >= self.longest_ns.len()
+    }
+
     /// Formats the median of the rounds' longest waits. The text is empty if no wait was timed.
     pub(crate) fn longest(&self) -> String {
         match self.median_longest_ns() {
             0.0 => String::new(),
-            ns if 2 * self.cut_waits >= self.longest_ns.len() => format!("≥ {}", time(ns)),
+            ns if self.is_longest_cut() => format!("≥ {}", time(ns)),
             ns => time(ns),
         }
     }

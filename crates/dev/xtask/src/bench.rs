@@ -110,8 +110,8 @@ const FIGURES: &str = "docs/comparison/figures.json";
 
 /// Begins a block of figures on the page. The block's name follows.
 const BLOCK: &str = "<!-- figures: ";
-/// Begins the one block that [`README`] repeats.
-const HEADLINES: &str = "<!-- figures: headlines";
+/// Begins each block that belongs in [`README`].
+const OF_README: &str = "<!-- figures: README";
 const README: &str = "README.md";
 /// Begins the last block, which is too long for the book.
 const RANKINGS: &str = "<!-- figures: rankings";
@@ -214,10 +214,10 @@ fn compare(args: &Bench, only: &[Part]) -> Result<()> {
         }
         let blocks = fs::read_to_string(out.join("results.md"))?;
         let (blocks, _) = blocks.split_once(RANKINGS).ok_or("the results have no rankings")?;
-        write(PAGE, blocks)?;
-        let headlines = blocks.split_inclusive(END).find(|block| block.starts_with(HEADLINES));
-        let headlines = headlines.ok_or("the results have no headlines")?;
-        fs::write(README, with_blocks(&fs::read_to_string(README)?, headlines, "")?)?;
+        let (of_readme, of_page): (String, String) =
+            blocks.split_inclusive(END).partition(|block| block.starts_with(OF_README));
+        write(PAGE, &of_page)?;
+        fs::write(README, with_blocks(&fs::read_to_string(README)?, &of_readme, "")?)?;
     }
     Ok(())
 }

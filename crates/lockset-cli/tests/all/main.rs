@@ -59,6 +59,21 @@ fn a_comparison_can_be_the_baseline_of_the_next() {
     assert!(table.contains("figures changed by more than noise"), "{table}");
 }
 
+#[test]
+// Not on Windows: the line is for a shell of Unix.
+#[cfg(unix)]
+fn the_command_of_the_readme_runs_as_printed() {
+    let readme = fs::read_to_string("../../README.md").unwrap();
+    let line = readme.lines().find(|line| line.starts_with("lockset ")).unwrap();
+    let folder = Path::new(env!("CARGO_BIN_EXE_lockset")).parent().unwrap();
+    let path = format!("{}:{}", folder.display(), std::env::var("PATH").unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let done = Command::new("sh").args(["-c", line]).env("PATH", path).current_dir(&dir).output();
+    let done = done.unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    assert_eq!(done.stdout, b"deploying\n");
+}
+
 fn printed(args: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_lockset"));
     // Otherwise the width of the help would depend on the terminal.

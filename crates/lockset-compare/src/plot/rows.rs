@@ -100,7 +100,7 @@ pub(super) fn crowd(report: &Report, kind: Primitive) -> Svg {
             ],
         }));
     }
-    let columns = &["throughput", "longest wait", "CPU time", "Jain", "pair, alone"];
+    let columns = &["throughput", "longest wait", "CPU time", "Jain", "uncontended"];
     let plot = Plot { axis: [170.0, 370.0], unit: Unit::Rate, columns, rows };
     plot.draw(
         &ranking.title(),

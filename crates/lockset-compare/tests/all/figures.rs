@@ -121,7 +121,7 @@ fn leases_are_compared_with_the_rival_on_their_server() {
 
 #[test]
 fn the_book_shows_remote_leases_in_round_trips_to_their_own_server() {
-    let far = "| server | pair |\n|---|---|\n| etcd | 2.10 (4.20) |\n| mariadb | 2.00 (2.00) |\n";
+    let far = "| server | lock and unlock |\n|---|---|\n| etcd | 2.10 (4.20) |\n| mariadb | 2.00 (2.00) |\n";
     assert_eq!(results(&leases())[0], ("leases-far", far.to_owned()));
 }
 

@@ -21,12 +21,11 @@ fn the_book_shows_the_stored_figures() {
         .map(|name| (book.join(name), fs::read_to_string(book.join(name)).unwrap()));
     for (name, table) in results(&report).into_iter().filter(|(name, _)| *name != "rankings") {
         let head = format!("<!-- figures: {name} -->\n");
-        assert!(pages[0].1.contains(&head), "Results has no place for {head}");
-        for (_, text) in &mut pages {
-            let Some(begin) = text.find(&head).map(|at| at + head.len()) else { continue };
-            let length = text[begin..].find("<!-- end of figures -->").unwrap();
-            text.replace_range(begin..begin + length, &table);
-        }
+        let (path, text) = &mut pages[usize::from(name.starts_with("README"))];
+        let begin = text.find(&head).map(|at| at + head.len());
+        let begin = begin.unwrap_or_else(|| panic!("{} has no place for {head}", path.display()));
+        let length = text[begin..].find("<!-- end of figures -->").unwrap();
+        text.replace_range(begin..begin + length, &table);
     }
     let plots = plots(&report).into_iter().map(|(name, svg)| (book.join("plots").join(name), svg));
     let plots: Vec<_> = plots.filter(|(path, _)| path.exists()).collect();
@@ -40,7 +39,65 @@ fn the_book_shows_the_stored_figures() {
     }
 }
 
-/// Makes `Mutex` a thousand times worse in one scenario after another, which README must then show.
+/// README says in words where each lock gains and loses. If a new run fails this test, rewrite those
+/// words, or choose other scenarios in `src/readme.rs`.
+#[test]
+fn the_stored_figures_bear_out_the_words_of_the_readme() {
+    let report = Report::load(Path::new(FIGURES)).unwrap();
+    let blocks = results(&report);
+    assert_eq!(blocks.iter().filter(|(name, _)| name.starts_with("README")).count(), 3);
+
+    let row = |kind, name: &str, scenario: &str| {
+        let lock = report.of(kind).find(|lock| lock.name == name).expect(name);
+        lock.rows.iter().find(|row| row.scenario == scenario).expect(scenario)
+    };
+    let time = |kind, name, scenario| row(kind, name, scenario).time_ns();
+    let crowd = "contended, 8 threads, section 50 ns, think 50 ns";
+    let distant = "redis, 1 ms away";
+    let python = "python-redis-lock (python), redis, 1 ms away";
+    for (kind, scenario, faster, slower) in [
+        (Primitive::Mutex, "uncontended", "Mutex", "std"),
+        (Primitive::Semaphore, "uncontended, awaited", "Semaphore", "tokio"),
+        (Primitive::Semaphore, "uncontended, awaited", "Semaphore", "async-lock"),
+        (Primitive::Semaphore, crowd, "async-lock", "Semaphore"),
+        (Primitive::Semaphore, crowd, "Barging", "Semaphore"),
+        (Primitive::File, "handover between processes, timed", "FileLock", "std, polled"),
+        (Primitive::File, "uncontended", "std", "FileLock"),
+        (Primitive::Lease, "handover, 1 waiter", distant, python),
+        (Primitive::Lease, "handover, 1 waiter", distant, "rslock, redis, 1 ms away"),
+        (Primitive::Lease, "uncontended", "rslock, redis", "redis"),
+    ] {
+        let ratio = time(kind, slower, scenario) / time(kind, faster, scenario);
+        assert!(ratio > 1.1, "{faster} is not faster than {slower} in {scenario}");
+    }
+    let alone = |name| time(Primitive::Mutex, name, "uncontended");
+    assert!((0.9..1.1).contains(&(alone("Mutex") / alone("parking_lot"))));
+
+    let longest_wait = |name, scenario| {
+        let mut waits = row(Primitive::Mutex, name, scenario).longest_ns.clone();
+        waits.sort_unstable();
+        waits[waits.len() / 2]
+    };
+    let held = "held over I/O, 8 threads, section 100 us, think 1 us";
+    let often_free = "contended, 4 threads, section 1 us, think 1 us";
+    for (scenario, shorter, longer) in [
+        (held, "Mutex", "std"),
+        (held, "Mutex", "parking_lot"),
+        (held, "Mutex", "parking_lot 0.12"),
+        (often_free, "parking_lot", "Mutex"),
+        (often_free, "parking_lot", "std"),
+    ] {
+        let is_by_far = 3 * longest_wait(shorter, scenario) < longest_wait(longer, scenario);
+        assert!(is_by_far, "{shorter} does not have far shorter waits than {longer} in {scenario}");
+    }
+
+    // The last row of each table is the worst case.
+    let (_, headlines) = blocks.iter().find(|(name, _)| *name == "headlines").unwrap();
+    assert!(headlines.contains("at worst: time per acquisition; 32 threads hold it for 50 ns |"));
+    assert!(headlines.contains("at worst: longest wait; 4 threads hold it for 1 µs |"));
+}
+
+/// Makes `Mutex` a thousand times worse in one scenario after another, which Results must then show.
 #[test]
 fn the_headlines_show_the_worst_scenario() {
     let stored = Report::load(Path::new(FIGURES)).unwrap();

@@ -1,0 +1,139 @@
+//! The figures of the README: two tables for `Mutex`, and a few sentences for each other lock.
+//!
+//! The scenarios and the other libraries are fixed, so that each figure can have a label in plain
+//! words. The book has each lock's worst case, which [`headlines`](crate::headlines) computes.
+
+use lockset_trace::internal::lines;
+
+use crate::entry::Primitive;
+use crate::report::{Report, Row};
+use crate::scenario::{
+    ALONE, AWAITED, CROWD, HANDED_OVER, HELD_OVER_IO, MANY_THREADS, Scenario, TIMED_ELSEWHERE,
+};
+use crate::text::{Table, digits, time};
+use crate::verdict::round_trip;
+
+/// Returns the README's blocks, each with its name. Omits a block if the run lacks one of its
+/// figures.
+pub(crate) fn blocks(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
+    let blocks = [
+        ("README, time of a mutex", times(report)),
+        ("README, latency of a mutex", longest_waits(report)),
+        ("README, other locks", other_locks(report)),
+    ];
+    blocks.into_iter().filter_map(|(name, text)| Some((name, text?)))
+}
+
+/// The heading of each column, and the name of its mutex in the run.
+const MUTEXES: [(&str, &str); 4] = [
+    ("Lockset", "Mutex"),
+    ("std", "std"),
+    ("parking_lot 0.13", "parking_lot"),
+    ("parking_lot 0.12", "parking_lot 0.12"),
+];
+
+/// The most characters in a line of text.
+const LINE_WIDTH: usize = 100;
+
+fn times(report: &Report) -> Option<String> {
+    let rows = [
+        ("1 thread, which never waits", ALONE),
+        ("8 threads, each holds it for 1 µs", Scenario { threads: 8, ..MANY_THREADS }),
+        ("32 threads, each holds it for 50 ns", Scenario { threads: 32, ..CROWD }),
+    ];
+    let cell = |row: &Row| format!("{} ns", digits(row.time_ns()));
+    mutex_table(report, "Time per lock and unlock (lower is better)", &rows, cell)
+}
+
+fn longest_waits(report: &Report) -> Option<String> {
+    let rows = [
+        ("8 threads, each holds it for 100 µs of I/O and locks again at once", HELD_OVER_IO),
+        (
+            "4 threads, each holds it for 1 µs and locks again 1 µs later",
+            Scenario { threads: 4, ..MANY_THREADS },
+        ),
+    ];
+    let cell = |row: &Row| {
+        let bound = if row.is_longest_cut() { "over " } else { "" };
+        format!("{bound}{} ms", digits(row.median_longest_ns() / 1e6))
+    };
+    mutex_table(report, "Longest wait for the lock (lower is better)", &rows, cell)
+}
+
+fn mutex_table(
+    report: &Report,
+    measure: &str,
+    rows: &[(&str, Scenario)],
+    cell: impl Fn(&Row) -> String,
+) -> Option<String> {
+    let mut table = Table::new(&[&[measure][..], &MUTEXES.map(|(heading, _)| heading)].concat());
+    for (label, scenario) in rows {
+        let mut cells = vec![(*label).to_owned()];
+        for (_, name) in MUTEXES {
+            cells.push(cell(report.lock(Primitive::Mutex, name)?.row(scenario)?));
+        }
+        table.push(cells);
+    }
+    Some(table.markdown())
+}
+
+fn other_locks(report: &Report) -> Option<String> {
+    Some([semaphore(report)?, file_lock(report)?, lease(report)?].map(list_item).concat())
+}
+
+fn semaphore(report: &Report) -> Option<String> {
+    let time = |name, scenario| time_of(report, Primitive::Semaphore, name, scenario);
+    Some(format!(
+        "**`Semaphore`** is fast if a permit is free: an async task takes it and gives it back in \
+         {}, against {} with tokio and {} with async-lock. It is slow if 8 threads compete for one \
+         permit and hold it briefly, because it serves them in order: a turn takes {}, against {} \
+         with async-lock and {} with Lockset's `UnfairSemaphore`, which keep no order.",
+        time("Semaphore", AWAITED)?,
+        time("tokio", AWAITED)?,
+        time("async-lock", AWAITED)?,
+        time("Semaphore", CROWD)?,
+        time("async-lock", CROWD)?,
+        time("Barging", CROWD)?,
+    ))
+}
+
+fn file_lock(report: &Report) -> Option<String> {
+    let time = |name, scenario| time_of(report, Primitive::File, name, scenario);
+    Some(format!(
+        "**`FileLock`** is fast for a process that waits with a timeout: it has the lock {} after \
+         the unlock, against {} if it tries std's file lock every millisecond. It is slower if the \
+         lock is free: locking and unlocking takes {}, against {} with std.",
+        time("FileLock", TIMED_ELSEWHERE)?,
+        time("std, polled", TIMED_ELSEWHERE)?,
+        time("FileLock", ALONE)?,
+        time("std", ALONE)?,
+    ))
+}
+
+fn lease(report: &Report) -> Option<String> {
+    let distant = "redis, 1 ms away";
+    let trip_ms = round_trip(report, report.lock(Primitive::Lease, distant)?)? / 1e6;
+    let time = |name, scenario| time_of(report, Primitive::Lease, name, scenario);
+    Some(format!(
+        "**A lease on Redis** is fast for a waiter: over a network with a round trip of \
+         {trip_ms:.1} ms, it has the lock {} after the unlock, against {} with python-redis-lock \
+         and {} with rslock, which polls. It is slower if the lock is free and Redis runs on the \
+         same machine: locking and unlocking takes {}, against {} with rslock.",
+        time(distant, HANDED_OVER)?,
+        time("python-redis-lock (python), redis, 1 ms away", HANDED_OVER)?,
+        time("rslock, redis, 1 ms away", HANDED_OVER)?,
+        time("redis", ALONE)?,
+        time("rslock, redis", ALONE)?,
+    ))
+}
+
+fn time_of(report: &Report, kind: Primitive, name: &str, scenario: Scenario) -> Option<String> {
+    Some(time(report.lock(kind, name)?.row(&scenario)?.time_ns()))
+}
+
+/// Formats a text as an item of a list in Markdown.
+fn list_item(text: String) -> String {
+    let words = text.split(' ').map(|word| format!(" {word}"));
+    let fits = |line: &str| "- ".len() + line.chars().count() <= LINE_WIDTH;
+    format!("- {}\n", lines(words, fits).join("\n  "))
+}
