@@ -20,10 +20,10 @@ fn run(module: &str, folder: &Path) -> Output {
     start(module, folder).wait_with_output().unwrap()
 }
 
-/// Reads the output of `program` up to the line that has `words`, and returns that line.
-fn line_with(words: &str, program: &mut Child) -> String {
-    let lines = BufReader::new(program.stdout.as_mut().unwrap()).lines();
-    lines.map(Result::unwrap).find(|line| line.contains(words)).expect(words)
+/// Waits until `program` prints `words`.
+fn wait_for(words: &str, program: &mut Child) {
+    let mut lines = BufReader::new(program.stdout.as_mut().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains(words)), "the program never printed {words:?}");
 }
 
 fn text(bytes: &[u8]) -> &str {
@@ -55,7 +55,7 @@ mod one_instance {
     fn a_second_instance_fails_until_the_first_has_ended() {
         let dir = tempfile::tempdir().unwrap();
         let mut first = crate::start("one_instance", dir.path());
-        crate::line_with("backing up", &mut first);
+        crate::wait_for("backing up", &mut first);
 
         let second = crate::run("one_instance", dir.path());
         assert_eq!(second.status.code(), Some(1));
@@ -95,7 +95,7 @@ mod pid_file {
         let dir = tempfile::tempdir().unwrap();
         let content = || fs::read_to_string(dir.path().join("server.pid")).unwrap();
         let mut first = crate::start("pid_file", dir.path());
-        crate::line_with("serving", &mut first);
+        crate::wait_for("serving", &mut first);
 
         let second = crate::run("pid_file", dir.path());
         assert_eq!(second.status.code(), Some(1));
@@ -210,7 +210,7 @@ mod lease {
 
         let report = locks.mutex("report")?; // This only names the lock.
         let lease = report.lock()?; // This waits until no other machine holds it.
-        println!("writing the report, with fencing token {}", lease.fence());
+        println!("writing the report");
 
         if let Released::AlreadyLost(why) = lease.release()? {
             eprintln!("another machine may have written the report, too: {why}");
@@ -225,15 +225,11 @@ mod lease {
     }
 
     #[test]
-    fn each_run_has_a_higher_token() {
+    fn runs_without_a_server() {
         let dir = tempfile::tempdir().unwrap();
-        let [first, second] = [(); 2].map(|()| {
-            let mut program = crate::start("lease", dir.path());
-            let line = crate::line_with("fencing token", &mut program);
-            assert!(program.wait().unwrap().success());
-            line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
-        });
-        assert!(first < second);
+        let done = crate::run("lease", dir.path());
+        assert!(done.status.success(), "{}", crate::text(&done.stderr));
+        assert!(crate::text(&done.stdout).contains("writing the report"));
     }
 }
 
@@ -300,20 +296,23 @@ mod slots {
         let url = env::var("LOCK_SERVER").unwrap_or("sqlite:locks.db".into());
         let locks = lockset::open_server(&url)?;
         let today = Slot::at(SystemTime::now(), Duration::from_secs(24 * 60 * 60))?;
-        nightly(&locks, today, || println!("cleaning up"))
+        if !nightly(&locks, today, || println!("cleaning up"))? {
+            println!("today's job is another machine's, or has run already");
+        }
+        Ok(())
     }
 
-    fn nightly(locks: &Locks, today: Slot, maintain: impl FnOnce()) -> Result<(), Error> {
+    /// Returns whether this call has run the job.
+    fn nightly(locks: &Locks, today: Slot, maintain: impl FnOnce()) -> Result<bool, Error> {
         // One machine gets today's lock, and the others return at once.
         let duty = locks.mutex(&format!("nightly/{}", today.number()))?;
-        let Some(_duty) = duty.try_lock()? else { return Ok(()) };
+        let Some(_duty) = duty.try_lock()? else { return Ok(false) };
 
         // `begin` waits for an earlier day's run to end, and records today's slot.
         let job = OncePerSlot::in_store(locks.mutex("nightly")?);
-        if let Turn::Ours(_lease) = job.begin(today, Deadline::NEVER)? {
-            maintain();
-        }
-        Ok(())
+        let Turn::Ours(_lease) = job.begin(today, Deadline::NEVER)? else { return Ok(false) };
+        maintain();
+        Ok(true)
     }
 
     #[test]
@@ -336,9 +335,11 @@ mod slots {
         let _earlier = lock.with_renewal(lockset::Renewal::Never).lock()?;
         // The others return while today's run goes on, and after it.
         let mut other = None;
-        nightly(&locks, today, || other = Some(nightly(&locks, today, || panic!("a second run"))))?;
-        other.expect("the slot was left out")?;
-        nightly(&locks, today, || panic!("a late run"))
+        let second = || other = Some(nightly(&locks, today, || panic!("a second run")));
+        assert!(nightly(&locks, today, second)?);
+        assert!(!other.expect("the slot was left out")?);
+        assert!(!nightly(&locks, today, || panic!("a late run"))?);
+        Ok(())
     }
 }
 

@@ -37,7 +37,7 @@ const LINE_WIDTH: usize = 100;
 
 fn times(report: &Report) -> Option<String> {
     let rows = [
-        ("1 thread, which never waits", ALONE),
+        ("1 thread, with no work and no waiting", ALONE),
         ("8 threads, each holds it for 1 µs", Scenario { threads: 8, ..MANY_THREADS }),
         ("32 threads, each holds it for 50 ns", Scenario { threads: 32, ..CROWD }),
     ];
@@ -84,16 +84,15 @@ fn other_locks(report: &Report) -> Option<String> {
 fn semaphore(report: &Report) -> Option<String> {
     let time = |name, scenario| time_of(report, Primitive::Semaphore, name, scenario);
     Some(format!(
-        "**`Semaphore`** is fast if a permit is free: an async task takes it and gives it back in \
-         {}, against {} with tokio and {} with async-lock. It is slow if 8 threads compete for one \
-         permit and hold it briefly, because it serves them in order: a turn takes {}, against {} \
-         with async-lock and {} with Lockset's `UnfairSemaphore`, which keep no order.",
+        "**`Semaphore`** is fast if a permit is free: an async task acquires and releases it in {}, \
+         against {} with tokio and {} with async-lock. It is slow if 8 threads compete for one \
+         permit and hold it briefly, because it serves them in order: that takes {}, against {} \
+         with async-lock. For such work, Lockset has `UnfairSemaphore`.",
         time("Semaphore", AWAITED)?,
         time("tokio", AWAITED)?,
         time("async-lock", AWAITED)?,
         time("Semaphore", CROWD)?,
         time("async-lock", CROWD)?,
-        time("Barging", CROWD)?,
     ))
 }
 
@@ -116,9 +115,10 @@ fn lease(report: &Report) -> Option<String> {
     let time = |name, scenario| time_of(report, Primitive::Lease, name, scenario);
     Some(format!(
         "**A lease on Redis** is fast for a waiter: over a network with a round trip of \
-         {trip_ms:.1} ms, it has the lock {} after the unlock, against {} with python-redis-lock \
-         and {} with rslock, which polls. It is slower if the lock is free and Redis runs on the \
-         same machine: locking and unlocking takes {}, against {} with rslock.",
+         {trip_ms:.1} ms, it has the lock {} after the unlock, against {} with the library \
+         python-redis-lock and {} with the crate rslock, which polls. It is slower if the lock is \
+         free and Redis runs on the same machine: locking and unlocking takes {}, against {} with \
+         rslock.",
         time(distant, HANDED_OVER)?,
         time("python-redis-lock (python), redis, 1 ms away", HANDED_OVER)?,
         time("rslock, redis, 1 ms away", HANDED_OVER)?,

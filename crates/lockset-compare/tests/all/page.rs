@@ -47,6 +47,8 @@ fn the_stored_figures_bear_out_the_words_of_the_readme() {
     let blocks = results(&report);
     assert_eq!(blocks.iter().filter(|(name, _)| name.starts_with("README")).count(), 3);
 
+    assert_eq!(report.rounds, 21);
+
     let row = |kind, name: &str, scenario: &str| {
         let lock = report.of(kind).find(|lock| lock.name == name).expect(name);
         lock.rows.iter().find(|row| row.scenario == scenario).expect(scenario)
