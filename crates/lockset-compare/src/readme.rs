@@ -84,24 +84,25 @@ fn other_locks(report: &Report) -> Option<String> {
 fn semaphore(report: &Report) -> Option<String> {
     let time = |name, scenario| time_of(report, Primitive::Semaphore, name, scenario);
     Some(format!(
-        "**`Semaphore`** is fast if a permit is free: an async task acquires and releases it in {}, \
-         against {} with tokio and {} with async-lock. It is slow if 8 threads compete for one \
-         permit and hold it briefly, because it serves them in order: that takes {}, against {} \
-         with async-lock. For such work, Lockset has `UnfairSemaphore`.",
+        "**`Semaphore`** is fast if no task has to wait: acquiring and releasing takes {}, against \
+         {} with tokio and {} with async-lock. If 8 threads compete for it and hold it briefly, it \
+         is slow, because it serves them in order: {} per acquisition, against {} with async-lock \
+         and {} with Lockset's own `UnfairSemaphore`.",
         time("Semaphore", AWAITED)?,
         time("tokio", AWAITED)?,
         time("async-lock", AWAITED)?,
         time("Semaphore", CROWD)?,
         time("async-lock", CROWD)?,
+        time("Barging", CROWD)?,
     ))
 }
 
 fn file_lock(report: &Report) -> Option<String> {
     let time = |name, scenario| time_of(report, Primitive::File, name, scenario);
     Some(format!(
-        "**`FileLock`** is fast for a process that waits with a timeout: it has the lock {} after \
-         the unlock, against {} if it tries std's file lock every millisecond. It is slower if the \
-         lock is free: locking and unlocking takes {}, against {} with std.",
+        "**`FileLock`** is fast for a process that waits with a timeout: the process has the lock \
+         {} after the unlock, against {} if it tries std's file lock every millisecond. But locking \
+         and unlocking a free file takes {}, against {} with std.",
         time("FileLock", TIMED_ELSEWHERE)?,
         time("std, polled", TIMED_ELSEWHERE)?,
         time("FileLock", ALONE)?,
@@ -115,10 +116,9 @@ fn lease(report: &Report) -> Option<String> {
     let time = |name, scenario| time_of(report, Primitive::Lease, name, scenario);
     Some(format!(
         "**A lease on Redis** is fast for a waiter: over a network with a round trip of \
-         {trip_ms:.1} ms, it has the lock {} after the unlock, against {} with the library \
-         python-redis-lock and {} with the crate rslock, which polls. It is slower if the lock is \
-         free and Redis runs on the same machine: locking and unlocking takes {}, against {} with \
-         rslock.",
+         {trip_ms:.1} ms, the waiter has the lock {} after the unlock, against {} with the library \
+         python-redis-lock and {} with the crate rslock. But locking and unlocking a free lock on a \
+         local Redis takes {}, against {} with rslock.",
         time(distant, HANDED_OVER)?,
         time("python-redis-lock (python), redis, 1 ms away", HANDED_OVER)?,
         time("rslock, redis, 1 ms away", HANDED_OVER)?,
