@@ -24,6 +24,12 @@ use lockset_semaphore::ladder::{
 /// How many permits are acquired and released without a waiter.
 const PAIRS: u64 = 1_000;
 const WAITERS: u32 = 10;
+/// How many permits each waiter asks for. A release adds one permit more than that, and so leaves a
+/// new number of free permits behind, which is still too small for a second waiter.
+///
+/// With equal numbers, a waiter could be paused just before its sleep, miss a whole release, and find
+/// the number unchanged. It would then sleep once less than expected.
+const SHARE: u32 = WAITERS;
 /// How many small requests may overtake a large request before the program stops trying. In some
 /// stages, small requests could overtake the large request forever.
 const PASSES: u32 = 10_000;
@@ -63,8 +69,8 @@ fn calls_of_pairs<S: RawSemaphore>() -> u64 {
     calls.sleeps() + calls.wakes() - before
 }
 
-/// Lets ten threads wait for one permit each, and counts how often they go to sleep. The permits
-/// are released one by one.
+/// Lets ten threads wait for permits, and counts how often they go to sleep. Each release serves one
+/// thread.
 fn sleeps_of_waiters<S: RawSemaphore>(wakes: Wakes) -> u64 {
     let semaphore = S::new(0);
     let served = AtomicU32::new(0);
@@ -76,8 +82,8 @@ fn sleeps_of_waiters<S: RawSemaphore>(wakes: Wakes) -> u64 {
             let served = &served;
             scope.spawn(move || {
                 came.send(Calls::of_this_thread()).expect("the receiver waits");
-                // This permit is never released: the loop below adds a new permit for each thread.
-                std::mem::forget(semaphore.acquire(1));
+                // These permits are never released: the loop below adds new ones for each thread.
+                std::mem::forget(semaphore.acquire(SHARE));
                 // Relaxed, here and below: the count orders nothing.
                 served.fetch_add(1, Ordering::Relaxed);
             });
@@ -92,7 +98,7 @@ fn sleeps_of_waiters<S: RawSemaphore>(wakes: Wakes) -> u64 {
             while sleeps() < asleep || served.load(Ordering::Relaxed) + left + 1 < WAITERS {
                 thread::yield_now();
             }
-            semaphore.release(1);
+            semaphore.release(SHARE + 1);
             if wakes == Wakes::All {
                 asleep += u64::from(left);
             }
@@ -215,7 +221,7 @@ fn many_tasks<S: AsyncSemaphore + 'static>(name: &str) {
 
 pub(crate) fn main() {
     println!("calls:  system calls for {PAIRS} permits without waiters");
-    println!("sleeps: how often {WAITERS} threads went to sleep until each had its permit");
+    println!("sleeps: how often {WAITERS} threads went to sleep until each had its permits");
     println!("passes: small requests served while a large one waits, at most {PASSES}\n");
     println!("{:<14} {:>14} {:>14} {:>14}", "", "calls", "sleeps", "passes");
     for_each_stage!(walk_each);

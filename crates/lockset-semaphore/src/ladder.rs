@@ -32,7 +32,7 @@
 //!
 //! In the table below, each row is a stage. The first two columns of figures show the cost of one
 //! acquire and its release, if no other thread uses the semaphore. For the third column, ten
-//! threads wait for one permit each, and are served one by one. That column counts how often the
+//! threads wait for permits, and are served one by one. That column counts how often the
 //! threads go to sleep in total. The last column says how many small requests may overtake a large
 //! request.
 //!
