@@ -96,8 +96,12 @@ impl Browser {
         let arrival = self.receive(url, |message| {
             let reached = message["params"]["frame"]["url"].as_str().unwrap_or_default();
             let is_other_page = reached != "about:blank" && !url.starts_with(reached);
-            message["method"] == "Page.frameNavigated" && is_other_page
+            let is_other_heading = message["method"] == "Page.navigatedWithinDocument";
+            is_other_heading || (message["method"] == "Page.frameNavigated" && is_other_page)
         });
+        if let Some(heading) = arrival["params"]["url"].as_str() {
+            return heading.to_owned();
+        }
         let frame = &arrival["params"]["frame"];
         ["url", "urlFragment"].map(|part| frame[part].as_str().unwrap_or_default()).concat()
     }
