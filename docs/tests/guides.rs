@@ -3,15 +3,26 @@
 //! A page quotes the start of each module, with its imports, so that a reader can paste it.
 //! `pages.rs` checks that the quotes match. An example with a `main` runs as a process of its own.
 
+use std::fmt::Debug;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+
+const IS_CHILD: &str = "LOCKSET_GUIDE_CHILD";
+
+/// Calls `main` only if `start` has started this process. Under `cargo test -- --ignored`, an
+/// example would create its files in the checkout, and wait for input.
+fn only_in_child<E: Debug>(main: fn() -> Result<(), E>) {
+    if std::env::var_os(IS_CHILD).is_some() {
+        main().unwrap();
+    }
+}
 
 /// Starts the `main` of `module` as a process in `folder`.
 fn start(module: &str, folder: &Path) -> Child {
     let mut program = Command::new(std::env::current_exe().unwrap());
     program.args(["--ignored", "--no-capture", "--exact", &format!("{module}::entry_point")]);
-    program.current_dir(folder).env_remove("LOCK_SERVER");
+    program.current_dir(folder).env(IS_CHILD, "1").env_remove("LOCK_SERVER");
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
@@ -46,9 +57,9 @@ mod one_instance {
     }
 
     #[test]
-    #[ignore = "a child process"]
+    #[ignore = "the entry point of a child process"]
     fn entry_point() {
-        main().unwrap();
+        crate::only_in_child(main);
     }
 
     #[test]
@@ -85,9 +96,9 @@ mod pid_file {
     }
 
     #[test]
-    #[ignore = "a child process"]
+    #[ignore = "the entry point of a child process"]
     fn entry_point() {
-        main().unwrap();
+        crate::only_in_child(main);
     }
 
     #[test]
@@ -219,9 +230,9 @@ mod lease {
     }
 
     #[test]
-    #[ignore = "a child process"]
+    #[ignore = "the entry point of a child process"]
     fn entry_point() {
-        main().unwrap();
+        crate::only_in_child(main);
     }
 
     #[test]
@@ -316,9 +327,9 @@ mod slots {
     }
 
     #[test]
-    #[ignore = "a child process"]
+    #[ignore = "the entry point of a child process"]
     fn entry_point() {
-        main().unwrap();
+        crate::only_in_child(main);
     }
 
     #[test]
