@@ -69,7 +69,7 @@ pub use timeline::Hold;
 /// The parts that Lockset's other pictures and pages use. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::text::{escaped, lines};
+    pub use crate::text::{BOLD, escaped, lines, text_width};
 }
 
 // The examples of the README, as documentation tests.

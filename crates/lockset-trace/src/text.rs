@@ -73,6 +73,32 @@ pub fn escaped(text: &str) -> String {
     out
 }
 
+/// How much wider bold text is than plain text, at most.
+pub const BOLD: f64 = 1.16;
+
+/// Estimates the width of `text` in pixels, in a sans-serif font of `size` pixels.
+///
+/// The viewer chooses the font. The widths are at least those of DejaVu Sans, which is wider than
+/// the other usual fonts, and is the only one on some systems.
+#[must_use]
+pub fn text_width(text: &str, size: f64) -> f64 {
+    let shares_of_size = text.chars().map(|c| match c {
+        'i' | 'j' | 'l' | 'I' | '\'' => 0.29,
+        ' ' | '.' | ',' | ':' | ';' | '/' => 0.33,
+        'f' | 'r' | 't' | '(' | ')' | '[' | ']' | '-' | '!' => 0.41,
+        'c' | 's' | 'z' | '_' | '"' => 0.55,
+        'a' | 'e' | 'k' | 'o' | 'v' | 'x' | 'y' => 0.62,
+        'm' | 'W' | '%' | '@' => 1.0,
+        'w' | 'M' | '#' | '+' | '<' | '=' | '>' | '^' | '~' => 0.86,
+        'E' | 'F' | 'L' | 'P' | 'S' | 'T' | 'Y' => 0.64,
+        'A' | 'B' | 'C' | 'K' | 'R' | 'V' | 'X' | 'Z' => 0.70,
+        'D' | 'G' | 'H' | 'N' | 'O' | 'Q' | 'U' | '&' => 0.79,
+        _ if c.is_ascii() || c == 'µ' => 0.64,
+        _ => 1.04,
+    });
+    shares_of_size.sum::<f64>() * size
+}
+
 /// Joins `pieces` into lines, each as long as `fits` allows. A piece is never split.
 ///
 /// A piece that begins a word begins with a space, which is dropped at the start of a line.

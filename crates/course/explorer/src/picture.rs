@@ -15,7 +15,7 @@
 
 #![allow(clippy::exhaustive_structs, reason = "callers write the data as literals")]
 
-use lockset_trace::internal::{escaped, lines};
+use lockset_trace::internal::{BOLD, escaped, lines};
 
 /// A run. Time runs downwards, and each actor has a column.
 ///
@@ -179,7 +179,7 @@ impl Timeline {
     fn draw_event(&self, canvas: &mut Canvas, event: &Event) {
         let name = &self.actors[event.actor];
         let (x, width, text) = if self.has_wide_columns() {
-            (self.line_x(event.actor) + 11, self.column_width() - 15, event.text.clone())
+            (self.line_x(event.actor) + 11, self.column_width() - 14, event.text.clone())
         } else {
             let x = self.line_x(self.actors.len());
             (x, WIDTH - MARGIN - x, format!("{name} {}", event.text))
@@ -271,7 +271,7 @@ impl Bar {
     fn draw(&self, canvas: &mut Canvas, unit: &str, longest: f64) {
         let (text, fill) = if self.is_highlighted { ("bold c1", "c1") } else { ("", "c0") };
         let figure = format!("{} {unit}", number(self.value));
-        let figure_width = (text_width(&figure) * 11 / 10 + 2).min(INNER / 2);
+        let figure_width = ((text_width(&figure) as f64 * BOLD) as usize + 2).min(INNER / 2);
         let top = canvas.y + 3;
         canvas.y = top;
         canvas.paragraph(WIDTH - MARGIN, figure_width, &format!("end {text}"), &figure);
@@ -339,7 +339,7 @@ impl Canvas {
 
     /// Draws text in lines of at most `width`, and moves the cursor below it.
     fn paragraph(&mut self, x: usize, width: usize, class: &str, text: &str) {
-        let width = if class.contains("bold") { width * 10 / 11 } else { width };
+        let width = if class.contains("bold") { (width as f64 / BOLD) as usize } else { width };
         for line in wrapped(text, width) {
             let y = self.y + 12;
             self.add(format!(r#"<text class="{class}" x="{x}" y="{y}">{}</text>"#, escaped(&line)));
@@ -416,18 +416,9 @@ fn pieces(word: &str, width: usize) -> Vec<String> {
     pieces
 }
 
-/// Estimates the width of text. The viewer chooses the font, so the estimate is generous.
+/// Estimates the width of text in the font of [`STYLE`].
 fn text_width(text: &str) -> usize {
-    let tenths = text.chars().map(|c| match c {
-        ' ' | 'i' | 'j' | 'l' | 'I' | '.' | ',' | ':' | ';' | '\'' | '!' => 35,
-        'f' | 'r' | 't' | '(' | ')' | '[' | ']' | '-' | '/' => 47,
-        'c' | 's' | 'z' => 63,
-        'm' | 'w' | 'M' | 'W' | '%' | '@' => 115,
-        'A'..='Z' | '&' | '#' => 89,
-        _ if c.is_ascii() => 73,
-        _ => 130,
-    });
-    tenths.sum::<usize>().div_ceil(10)
+    lockset_trace::internal::text_width(text, 12.5).ceil() as usize
 }
 
 /// Formats a figure: with up to two decimals if it is small, and in groups of three digits if not.
