@@ -1,13 +1,13 @@
 //! `cargo bench --bench file`: the file locks. Each thread opens the file itself.
 
-mod harness;
+use std::process::ExitCode;
 
 use criterion::AxisScale;
-use harness::{Bench, THREADS};
 use lockset_compare::files;
+use lockset_compare::internal::{Bench, THREADS};
 
-fn main() {
+fn main() -> ExitCode {
     let mut bench = Bench::new();
     bench.compare("file", &files(), THREADS, AxisScale::Linear);
-    bench.finish();
+    bench.finish()
 }

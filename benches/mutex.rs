@@ -2,28 +2,28 @@
 //! stages of their ladders. Also condition variables, a lock of your own, and the cost of deadlock
 //! detection.
 
-mod harness;
 #[expect(dead_code, reason = "its `main` runs the comparison")]
 #[path = "../crates/lockset-compare/examples/own_lock.rs"]
 mod own_lock;
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
 use criterion::AxisScale;
-use harness::{Bench, Load, THREADS};
 use lockset::{Checked, Mutex};
+use lockset_compare::internal::{Bench, Load};
 use lockset_compare::{
     Entry, Origin, Place, Primitive, Rival, async_mutexes, condvars, mutexes, rwlocks,
 };
 use tracing_mutex::stdsync::tracing::Mutex as TracingMutex;
 
-fn main() {
+fn main() -> ExitCode {
     let mut bench = Bench::new();
     let beside = ["mutex/Mutex", "mutex/std", "mutex/parking_lot"];
     bench.compare_with_ladder("mutex", &mutexes(), &beside);
     let mut own = own_lock::locks(&[]);
-    own.retain(|lock| lock.origin() == Origin::Yours || beside[1..].contains(&lock.id().as_str()));
-    bench.compare("own-lock", &own, THREADS, AxisScale::Linear);
+    own.retain(|lock| lock.origin() == Origin::Yours);
+    bench.compare_own(own);
     bench.compare("condvar", &condvars(), &[Load::Threads(8)], AxisScale::Linear);
     let shared = [
         Load::Uncontended,
@@ -36,7 +36,7 @@ fn main() {
     let tasks = [Load::Uncontended, Load::Tasks(2), Load::Tasks(8), Load::Spawned(100)];
     bench.compare("async-mutex", &async_mutexes(), &tasks, AxisScale::Linear);
     bench.compare("checked", &checked(), &[Load::Uncontended], AxisScale::Linear);
-    bench.finish();
+    bench.finish()
 }
 
 /// Returns the locks that show the cost of deadlock detection: a bare mutex, a mutex in a

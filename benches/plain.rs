@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use criterion::Criterion;
 
-fn main() {
+pub(crate) fn main() {
     let mut criterion = Criterion::default()
         // Without these three lines, each lock takes ten seconds, and the figures are steadier.
         .warm_up_time(Duration::from_millis(100))

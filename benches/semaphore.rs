@@ -1,13 +1,13 @@
 //! `cargo bench --bench semaphore`: the semaphores of threads and tasks, with the stages of their
 //! ladder.
 
-mod harness;
+use std::process::ExitCode;
 
 use criterion::AxisScale;
-use harness::{Bench, Load};
+use lockset_compare::internal::{Bench, Load};
 use lockset_compare::{Origin, semaphores};
 
-fn main() {
+fn main() -> ExitCode {
     let mut bench = Bench::new();
     let mut all = semaphores();
     // With one permit, a semaphore can be compared with a mutex.
@@ -17,5 +17,5 @@ fn main() {
     let loads =
         [Load::Permits(4), Load::Awaited, Load::Tasks(2), Load::Tasks(8), Load::Spawned(100)];
     bench.compare("semaphore", &all, &loads, AxisScale::Linear);
-    bench.finish();
+    bench.finish()
 }

@@ -1,26 +1,46 @@
-//! `cargo bench --bench traits`: the four kinds of lock on one plot. The same generic code takes
-//! each of them, through the trait [`Lock`].
+//! `cargo bench --bench traits`: the whole progression on one plot, from a teaching mutex to a lease
+//! in Redis. The same generic code takes each lock, through the trait [`Lock`].
 
-mod harness;
+#[path = "harness/redis_servers.rs"]
+mod redis_servers;
 
+use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use criterion::AxisScale;
-use harness::{Bench, THREADS};
+use lockset::mutex::ladder::{Polled, ThreeState};
 use lockset::remote::sqlite::Sqlite;
-use lockset::{FileLock, Lock, Locks, Mutex, Released, RemoteLock, Semaphore};
-use lockset_compare::{Entry, Origin, Place, Primitive, Rival};
+use lockset::{FileLock, Lock, Locks, Mutex, Released, RemoteLock, Semaphore, lock_api};
+use lockset_compare::internal::{Bench, THREADS};
+use lockset_compare::{Entry, Origin, Place, Primitive, Rival, Server};
 
-fn main() {
+/// The mutex that the course builds: its word says whether threads may be asleep.
+type TeachingMutex = lock_api::Mutex<Polled<ThreeState>, ()>;
+
+fn main() -> ExitCode {
     let mut bench = Bench::new();
-    let four = [
+    let mut locks = vec![
+        entry::<TeachingMutex>(Primitive::Mutex, "0 teaching Mutex, three_state"),
         entry::<Mutex<()>>(Primitive::Mutex, "1 Mutex"),
-        entry::<Semaphore>(Primitive::Semaphore, "2 Semaphore"),
+        entry::<Semaphore>(Primitive::Semaphore, "2 Semaphore").ordered(),
         entry::<FileLock>(Primitive::File, "3 FileLock"),
-        entry::<RemoteLock>(Primitive::Lease, "4 RemoteLock in SQLite"),
+        entry::<RemoteLock>(Primitive::Lease, "4 RemoteLock in SQLite").ordered(),
     ];
-    bench.compare("all-kinds", &four, THREADS, AxisScale::Logarithmic);
-    bench.finish();
+    let (urls, _servers) = match redis_servers::find(1) {
+        Ok(found) => found,
+        Err(error) => return bench.fail(&error),
+    };
+    if let Some(url) = urls.first() {
+        let server = Server::new("redis", url, Duration::ZERO);
+        let lease = entry::<RemoteLock>(Primitive::Lease, "5 RemoteLock in Redis").kept_by(&server);
+        locks.push(if redis_servers::serves_in_order(&server) { lease.ordered() } else { lease });
+        bench.require(move || redis_servers::try_out(&urls[..1]));
+    } else {
+        eprintln!("The lease in Redis is left out: {}", redis_servers::advice());
+    }
+    bench.compare("all-kinds", &locks, THREADS, AxisScale::Logarithmic);
+    bench.finish()
 }
 
 fn entry<L: Open>(kind: Primitive, name: &str) -> Entry {
@@ -51,6 +71,12 @@ trait Open: Lock + Send + Sync + 'static {
     fn at(place: &Place) -> Self;
 }
 
+impl Open for TeachingMutex {
+    fn at(_: &Place) -> Self {
+        Self::new(())
+    }
+}
+
 impl Open for Mutex<()> {
     fn at(_: &Place) -> Self {
         Self::new(())
@@ -71,7 +97,10 @@ impl Open for FileLock {
 
 impl Open for RemoteLock {
     fn at(place: &Place) -> Self {
-        let database = Sqlite::open(place.dir.join("leases.db")).expect("the file can be opened");
-        Locks::new(database).mutex(&place.name).expect("the name is valid")
+        let locks = match place.url.as_str() {
+            "" => Sqlite::open(place.dir.join("leases.db")).map(Locks::new),
+            url => lockset::open_server(url),
+        };
+        locks.expect("the store can be opened").mutex(&place.name).expect("the name is valid")
     }
 }

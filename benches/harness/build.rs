@@ -1,6 +1,5 @@
-//! Tells criterion where Cargo's target directory is, so that `plain.rs` needs no code for that.
-//! Otherwise criterion asks `cargo metadata`, which downloads the dependencies of the whole
-//! workspace for all systems.
+//! Tells criterion where Cargo's target directory is. Otherwise criterion asks `cargo metadata`,
+//! which downloads the dependencies of the whole workspace for all systems.
 
 use std::env;
 use std::path::{Path, PathBuf};

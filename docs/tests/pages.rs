@@ -59,7 +59,7 @@ fn pages_in(base: &Path, folder: &str) -> Vec<(String, String)> {
 const CHAPTERS: &str = "course/";
 
 /// The pages whose steps the tests of `learn` follow in a new crate.
-const OWN_CRATE: [&str; 2] = ["course/09-test-and-measure.md", "loom.md"];
+const OWN_CRATE: [&str; 3] = ["course/09-test-and-measure.md", "loom.md", "own-lock.md"];
 
 fn docs() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

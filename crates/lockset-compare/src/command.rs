@@ -1,5 +1,6 @@
 //! The command that runs a whole comparison: it measures, prints the tables and writes the files.
 
+use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -22,7 +23,19 @@ use crate::{Agreement, Changes, Options, Result, Server, page, plots, results, t
 /// ```
 #[must_use]
 pub fn main(entries: Entries) -> ExitCode {
-    /// Measure locks beside their rivals, under your workload or built-in ones
+    let Err(error) = run_program(entries, env::args_os(), &[]) else { return ExitCode::SUCCESS };
+    let _ = writeln!(io::stderr(), "error: {error}");
+    ExitCode::FAILURE
+}
+
+/// Does what the command line `words` asks for, and returns the report if it has made one. The first
+/// of `words` is the program's name. The process of a round gets the arguments `prefix` first.
+pub(crate) fn run_program(
+    entries: Entries,
+    words: impl IntoIterator<Item = OsString>,
+    prefix: &[&str],
+) -> Result<Option<Report>> {
+    /// Measure locks beside those of other libraries, under your workload or built-in ones
     #[derive(Parser)]
     struct Words {
         #[command(flatten)]
@@ -34,16 +47,13 @@ pub fn main(entries: Entries) -> ExitCode {
 
     let own = || {
         let mut own = Command::new(env::current_exe()?);
-        own.arg("--round");
+        own.args(prefix).arg("--round");
         Ok(own)
     };
-    let done = match Words::parse() {
-        Words { round: true, .. } => round(io::stdin(), io::stdout(), entries),
-        Words { options, .. } => compare(&options, entries, &[], own, &mut io::stdout()),
-    };
-    let Err(error) = done else { return ExitCode::SUCCESS };
-    let _ = writeln!(io::stderr(), "error: {error}");
-    ExitCode::FAILURE
+    match Words::parse_from(words) {
+        Words { round: true, .. } => round(io::stdin(), io::stdout(), entries).map(|()| None),
+        Words { options, .. } => compare_and_keep(&options, entries, &[], own, &mut io::stdout()),
+    }
 }
 
 /// Runs the comparison that the options describe. Writes progress to stderr, and the tables to the
@@ -63,8 +73,19 @@ pub fn compare(
     command: impl Fn() -> Result<Command>,
     out: &mut impl Write,
 ) -> Result<()> {
+    compare_and_keep(options, entries, servers, command, out).map(drop)
+}
+
+/// Like [`compare`], and returns the report if it has measured anything.
+fn compare_and_keep(
+    options: &Options,
+    entries: Entries,
+    servers: &[Server],
+    command: impl Fn() -> Result<Command>,
+    out: &mut impl Write,
+) -> Result<Option<Report>> {
     if let [one, other] = &options.agree[..] {
-        return agree(&Report::load(one)?, &Report::load(other)?, out);
+        return agree(&Report::load(one)?, &Report::load(other)?, out).map(|()| None);
     }
     let baseline = options.baseline.as_deref().map(Report::load).transpose()?;
     // Wrong options are refused before they can leave an empty directory.
@@ -101,7 +122,7 @@ pub fn compare(
     let path = absolute(&options.out.join("index.html"));
     let figures = absolute(&options.out.join("figures.json"));
     writeln!(out, "\nThe pictures: {}\nThe figures: {}", path.display(), figures.display())?;
-    Ok(())
+    Ok(Some(report))
 }
 
 /// Calls [`compare`].

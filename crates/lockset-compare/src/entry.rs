@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::measure::{self, Contender, Figures, Pace, Pairs, Task};
+use crate::own::Given;
 use crate::report::{Fault, Outcome};
 use crate::rival::{Cancelled, Place, Readers, Rival, Spawned, Tasks, Timed};
 use crate::scenario::{ALONE, CROWD, Extent, Group, MOSTLY_READ, Scenario};
@@ -114,6 +115,8 @@ pub struct Entry {
     pub(crate) is_ordered: bool,
     /// Whether the lock is made for tasks, although threads can block on it.
     pub(crate) is_for_tasks: bool,
+    /// The lock itself, if the user has given it as a value.
+    pub(crate) given: Option<Given>,
     pace: Pace,
     is_in_quick_runs: bool,
     open: Opener,
@@ -160,6 +163,7 @@ impl Entry {
             server: None,
             is_ordered: false,
             is_for_tasks: false,
+            given: None,
             pace,
             is_in_quick_runs: true,
             open: Contender::open::<R>,
@@ -282,7 +286,7 @@ impl Entry {
 
     fn place(&self, dir: &Path, name: String, permits: usize) -> Place {
         let url = self.server.as_ref().map(|server| server.url.clone()).unwrap_or_default();
-        Place { dir: dir.to_owned(), name, url, permits }
+        Place { dir: dir.to_owned(), name, url, permits, given: self.given.clone() }
     }
 
     /// Returns whether the lock is measured in this row of the table. `is_quick` says whether the

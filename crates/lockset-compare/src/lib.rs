@@ -17,18 +17,55 @@
 //! # }
 //! ```
 //!
+//! # Measure a lock of your own
+//!
+//! One line makes an [`Entry`] of a lock: [`Entry::of_lock`], [`Entry::of_raw_mutex`] or
+//! [`Entry::of_closure`]. The function `bench` measures such entries beside Lockset's `Mutex`, std's
+//! and parking_lot's. Add this crate to your dev-dependencies with the feature `criterion`, and
+//! declare the benchmark in your `Cargo.toml`:
+//!
+//! ```toml
+//! [[bench]]
+//! name = "locks"
+//! harness = false
+//! ```
+//!
+//! Save this as `benches/locks.rs`, and run `cargo bench --bench locks`:
+//!
+//! ```no_run
+//! use lockset_compare::Entry;
+//!
+//! # #[cfg(not(feature = "criterion"))]
+//! # fn main() {}
+//! # #[cfg(feature = "criterion")]
+//! fn main() -> std::process::ExitCode {
+//!     lockset_compare::bench([
+//!         Entry::of_closure("spin", spin::Mutex::new(()), |it, section| section.holding(it.lock())),
+//!     ])
+//! }
+//! ```
+//!
+//! Such a benchmark needs neither SQLite nor the client of Redis. To leave both out of the build,
+//! save this as `.cargo/config.toml`:
+//!
+//! ```toml
+//! [build]
+//! rustflags = ["--cfg", "lockset_no_leases"]
+//! ```
+//!
 //! # Which function to use
 //!
 //! | to | use |
 //! |---|---|
-//! | compare a lock of your own, in a program with the options of `lockset compare` | [`main`] |
+//! | measure locks of your own with criterion, or rank them | `bench` |
+//! | rank any locks, in a program with the options of `lockset compare` | [`main`] |
 //! | run the whole comparison, like the command `lockset compare` | [`compare`] |
 //! | run it, and get the figures as a value instead of files | [`run`] |
 //! | measure one lock once | [`Entry::run`] |
 //! | use the locks in another benchmark harness | [`Entry::run_for`], [`Entry::pairs`] |
 //!
-//! [`everything`] returns the built-in locks. To measure your own lock, implement the three methods
-//! of [`Rival`], and add it as an [`Entry`]. [`main`] has the example.
+//! [`everything`] returns the built-in locks. A lock that needs a handle for each thread implements
+//! the three methods of [`Rival`]. [`main`] has an example.
 //!
 //! # Limits
 //!
@@ -68,6 +105,7 @@
 // What is measured.
 mod entry;
 mod options;
+mod own;
 mod rival;
 mod scenario;
 mod server;
@@ -83,6 +121,8 @@ mod rwlocks;
 pub mod semaphores;
 
 // Measuring.
+#[cfg(feature = "criterion")]
+mod bench;
 mod command;
 mod measure;
 mod race;
@@ -110,6 +150,8 @@ mod text;
 
 pub use agreement::{Agreement, Called};
 pub use baseline::{Change, Changes};
+#[cfg(feature = "criterion")]
+pub use bench::bench;
 pub use book::results;
 #[expect(deprecated, reason = "programs may still call it")]
 pub use command::compare_with_goals;
@@ -121,6 +163,7 @@ pub use files::files;
 pub use leases::leases;
 pub use mutexes::{async_mutexes, mutexes};
 pub use options::Options;
+pub use own::Section;
 pub use page::page;
 pub use plot::plots;
 pub use report::{Fault, LockReport, Machine, Outcome, Report, Row, Sample};
@@ -135,6 +178,8 @@ pub use table::table;
 /// The parts of the engine that Lockset's own benchmarks use. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    #[cfg(feature = "criterion")]
+    pub use crate::bench::{Bench, Load, THREADS, with_summary};
     pub use crate::race::{Apart, Race, Run};
     pub use crate::text::{Table, block, digits};
 }

@@ -70,6 +70,14 @@ pub fn async_mutexes() -> Vec<Entry> {
     ]
 }
 
+/// Returns the mutexes beside which a user's lock is measured.
+#[cfg(feature = "criterion")]
+pub(crate) fn usual_mutexes() -> Vec<Entry> {
+    let mut all = mutexes();
+    all.retain(|lock| ["Mutex", "std", "parking_lot"].contains(&lock.name.as_str()));
+    all
+}
+
 /// Returns the lock that every run measures, to show how fast the machine was.
 pub(crate) fn control() -> Entry {
     entry::<Std>("control", Origin::Bare)
@@ -80,7 +88,7 @@ fn entry<R: Rival>(name: &str, origin: Origin) -> Entry {
 }
 
 /// Any mutex that implements lock_api's `RawMutex`.
-struct Raw<R: RawMutex>(Arc<lock_api::Mutex<R, ()>>);
+pub(crate) struct Raw<R: RawMutex>(Arc<lock_api::Mutex<R, ()>>);
 
 impl<R: RawMutex + Send + Sync + 'static> Rival for Raw<R> {
     fn open(_: &Place) -> Self {

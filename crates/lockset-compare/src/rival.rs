@@ -7,12 +7,15 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::own::Given;
+
 /// One contender's handle to a lock that is measured. Lockset's own locks implement this trait,
 /// too.
 ///
-/// To take part in the comparison, a lock has to implement only this trait. Each contender has its
-/// own handle, such as a reference to a mutex, an open file or a connection. The methods panic on a
-/// failure, and the tables of results show the panic's message.
+/// Each contender has its own handle, such as a reference to a mutex, an open file or a connection.
+/// If all threads can share one value, [`Entry::of_closure`](crate::Entry::of_closure) and its
+/// siblings add the lock without this trait. The methods panic on a failure, and the tables of
+/// results show the panic's message.
 ///
 /// # Examples
 ///
@@ -101,6 +104,9 @@ pub struct Place {
     pub url: String,
     /// How many holders the lock may have at a time.
     pub permits: usize,
+    /// The lock itself, if the user has given it as a value.
+    #[serde(skip)]
+    pub(crate) given: Option<Given>,
 }
 
 impl Place {
@@ -109,7 +115,7 @@ impl Place {
     pub fn of_file(path: &Path) -> Self {
         let dir = path.parent().unwrap_or(Path::new("")).to_owned();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Self { dir, name, url: String::new(), permits: 1 }
+        Self { dir, name, url: String::new(), permits: 1, given: None }
     }
 
     /// Returns the path of a file that no other lock uses.

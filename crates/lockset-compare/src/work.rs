@@ -300,7 +300,8 @@ impl Witness {
         }
         let lost = sections.abs_diff(counted);
         Err(Fault::Broken(format!(
-            "{lost} of {sections} increments were lost; {overlaps} sections had too many holders"
+            "it does not exclude: {overlaps} of {sections} sections had too many holders, and \
+             {lost} increments of a counter were lost"
         )))
     }
 }

@@ -3,6 +3,7 @@
 
 mod broken;
 mod figures;
+mod own;
 mod page;
 mod race;
 mod runs;

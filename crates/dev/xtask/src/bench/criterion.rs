@@ -27,6 +27,9 @@ const EXPECTED: &[&str] = &[
     "remote-redis/8 threads/redis-rs",
     "remote-quorum/8 threads/Lockset quorum",
     "all-kinds/uncontended/Lockset 4 RemoteLock in SQLite",
+    "all-kinds/8 threads/Lockset 0 teaching Mutex, three_state",
+    "all-kinds/8 threads/Lockset 5 RemoteLock in Redis",
+    "own-lock/2 threads/Lockset Mutex",
 ];
 
 /// The benchmark that is compared with its baseline. Brief samples are rounded to nanoseconds, so
@@ -74,8 +77,23 @@ pub(crate) fn prove() -> Result<Tally> {
         }
     }
 
+    let figures = rows(&output)
+        .flat_map(str::split_whitespace)
+        .filter(|word| ["ns", "µs", "ms"].contains(word))
+        .count();
+    expect("its tables have a time for each benchmark", (figures == names.len()).then_some(()));
+
     let output = bench(&["--exact", COMPARED, "--baseline=proof"])?;
     let changes = output.matches("change:").count();
     expect("a filter and a baseline give one change", (changes == 1).then_some(()));
+    let rows: Vec<_> = rows(&output).collect();
+    let is_alone = matches!(rows[..], [row] if row.starts_with("Lockset FileLock  "));
+    expect("a filter leaves one row in the tables", is_alone.then_some(()));
     Ok(tally)
+}
+
+/// Returns the rows of the tables in an output. Each says whether its lock serves in order.
+fn rows(output: &str) -> impl Iterator<Item = &str> {
+    let words = ["  yes  ", "  no  ", "  not stated  "];
+    output.lines().filter(move |line| words.iter().any(|word| line.contains(word)))
 }

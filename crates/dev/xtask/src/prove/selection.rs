@@ -51,7 +51,11 @@ impl Part {
             }
             Self::Protocols | Self::DeeperProtocols => Inputs::new(&["protocols"], &[]),
             Self::Seeds | Self::DeeperSeeds => Inputs::new(&["simulation"], &[]),
-            Self::Learn => Inputs::new(&["learn"], &["docs/src/course", "docs/src/loom.md"]),
+            Self::Learn => {
+                let pages = ["docs/src/course", "docs/src/loom.md", "docs/src/own-lock.md"];
+                // The crate of the last page depends on `lockset-compare`.
+                Inputs::new(&["learn"], &pages).map(|it| it.reading("crates/lockset-compare/src"))
+            }
             Self::Mutants => mutants::inputs(),
             Self::Promises | Self::Upgrade | Self::Scripts => {
                 Inputs::new(&["compat", "lockset-cli"], &[])?.using(&[]).run_by(&["promises"])
