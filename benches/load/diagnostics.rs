@@ -140,7 +140,12 @@ struct Builds {
 
 impl Builds {
     fn programs(&self) -> Result<Table> {
-        let head = ["small programs", "speed with the feature", "worst program", "with stacks"];
+        let head = [
+            "Speed, as a multiple of that without the feature. Higher is better.",
+            "Mean of all programs",
+            "Worst program",
+            "Mean, with stacks",
+        ];
         let mut table = Table::new(&head);
         for (subject, (name, programs)) in subjects().iter().enumerate() {
             for (machine, busy) in [("idle", 0), ("busy", thread::available_parallelism()?.get())] {
@@ -164,7 +169,7 @@ impl Builds {
                 let worst = recording.iter().cloned().map(median).fold(f64::INFINITY, f64::min);
                 let worst = format!("{worst:.2}");
                 table.push([
-                    format!("{name}, {machine}"),
+                    format!("{name}, {machine} machine"),
                     mean(&recording),
                     worst,
                     mean(&with_stacks),
@@ -188,7 +193,10 @@ impl Builds {
     }
 
     fn pairs(&self) -> Result<Table> {
-        let mut table = Table::new(&["lock and unlock, one thread", "ns that the feature adds"]);
+        let mut table = Table::new(&[
+            "Added time per lock and unlock, in ns. Lower is better.",
+            "1 thread, no waiting",
+        ]);
         for (nth, (name, _)) in PAIRS.iter().enumerate() {
             let [recording, _] = self.added("pair", nth)?;
             table.push([(*name).to_owned(), recording]);
@@ -197,7 +205,11 @@ impl Builds {
     }
 
     fn waits(&self) -> Result<Table> {
-        let mut table = Table::new(&["one wait", "ns that the feature adds", "with stacks"]);
+        let mut table = Table::new(&[
+            "Added time per wait, in ns. Lower is better.",
+            "Without stacks",
+            "With stacks",
+        ]);
         for (nth, (name, _)) in WAITS.iter().enumerate() {
             let [recording, with_stacks] = self.added("wait", nth)?;
             table.push([(*name).to_owned(), recording, with_stacks]);
@@ -246,7 +258,8 @@ impl Builds {
 
 #[cfg(feature = "diagnostics")]
 fn snapshots() -> Table {
-    let mut table = Table::new(&["waiting tasks", "ms for a snapshot"]);
+    let mut table =
+        Table::new(&["Time for a snapshot, in ms. Lower is better.", "With the feature"]);
     for count in [1_000, 10_000] {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime can start");
         let mutex = std::sync::Arc::new(tasks::Mutex::new(()));
@@ -261,7 +274,7 @@ fn snapshots() -> Table {
             assert_eq!(waiters(), count);
             start.elapsed().as_secs_f64() * 1e3
         });
-        table.push([count.to_string(), digits(median(times))]);
+        table.push([format!("{count} waiting tasks"), digits(median(times))]);
     }
     table
 }

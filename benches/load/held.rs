@@ -14,7 +14,7 @@ use lockset_remote::{Locks, RemoteLease};
 
 use crate::measure::{Figures, Value};
 
-pub(crate) const TABLE: &str = "held leases";
+pub(crate) const TABLE: &str = "Cost of held leases. Lower is better.";
 
 /// The default TTL.
 const TTL: Duration = Duration::from_secs(10);
@@ -57,10 +57,10 @@ fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Re
         lost += u32::from(lease.release()? != Released::InTime);
     }
     let cells = vec![
-        ("lost", Value::Count(lost)),
+        ("Leases lost", Value::Count(lost)),
         ("µs to take one", Value::Amount(used.to_take.as_secs_f64() * 1e6 / count as f64)),
-        ("% of a processor", Value::Amount(used.processors * 100.0)),
-        ("bytes for each", Value::Amount(used.bytes / count as f64)),
+        ("% of a CPU", Value::Amount(used.processors * 100.0)),
+        ("Bytes for each", Value::Amount(used.bytes / count as f64)),
     ];
     Ok(vec![Figures::new(TABLE, format!("{count} in {store}"), cells)])
 }

@@ -11,7 +11,9 @@ use lockset_remote::Locks;
 
 use crate::measure::{Figures, Value, interleaved};
 
-pub(crate) const TABLE: &str = "8 threads, one lease";
+pub(crate) const SPEED_TABLE: &str =
+    "Speed, as a multiple of that with a `Locks` for each thread. Higher is better.";
+pub(crate) const TURNS_TABLE: &str = "Turns, as a multiple of an equal share. 1 is fair.";
 
 const THREADS: usize = 8;
 const ROUND: Duration = Duration::from_millis(300);
@@ -45,11 +47,13 @@ fn compare(store: &str, open: impl Fn() -> Result<Locks>) -> Result<Vec<Figures>
         Ok(began.elapsed().as_secs_f64() * 1e6 / all)
     })?;
     let speed = rounds.iter().map(|[shared, apart, _]| apart / shared).collect();
-    let cells = vec![
-        ("speed-up from sharing one `Locks`", Value::Ratios(speed)),
-        ("turns of a thread with its own (1 is fair)", Value::Ratios(shares.split_off(1))),
-    ];
-    Ok(vec![Figures::new(TABLE, store, cells)])
+    let speed = ("8 threads share one `Locks`", Value::Ratios(speed));
+    let turns = Value::Ratios(shares.split_off(1));
+    let turns = ("A thread with its own `Locks`, beside 7 that share one", turns);
+    Ok(vec![
+        Figures::new(SPEED_TABLE, store, vec![speed]),
+        Figures::new(TURNS_TABLE, store, vec![turns]),
+    ])
 }
 
 /// Runs a thread for each of the `Locks`, and returns how often each has held the lock.

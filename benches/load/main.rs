@@ -40,9 +40,16 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("hot lock, SQLite", hot::in_sqlite),
 ];
 
-/// The tables that the book shows.
-const IN_THE_BOOK: [&str; 5] =
-    [held::TABLE, tasks::TABLE, programs::TABLE, stalls::TABLE, hot::TABLE];
+/// The tables that the book shows: the name of each block, and the table's heading.
+const IN_THE_BOOK: [(&str, &str); 7] = [
+    ("held leases", held::TABLE),
+    ("tasks on redis", tasks::TABLE),
+    ("shared lease, speed", hot::SPEED_TABLE),
+    ("shared lease, turns", hot::TURNS_TABLE),
+    ("small programs, speed", programs::SPEED_TABLE),
+    ("small programs, longest wait", programs::WAIT_TABLE),
+    ("stalls", stalls::TABLE),
+];
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -77,8 +84,8 @@ fn compare(out: &Path, word: &str) -> Result<()> {
     for rows in all.chunk_by(|one, other| one.table == other.table) {
         let table = table(rows);
         print!("\n{}", table.aligned());
-        if IN_THE_BOOK.contains(&rows[0].table.as_str()) {
-            blocks += &block(&rows[0].table, &table.markdown());
+        if let Some((name, _)) = IN_THE_BOOK.iter().find(|(_, heading)| *heading == rows[0].table) {
+            blocks += &block(name, &table.markdown());
         }
     }
     fs::write(out.join("load.md"), blocks)?;

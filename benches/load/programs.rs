@@ -37,7 +37,10 @@ use crate::run_apart;
 use locks::{Kind, Lockset, ParkingLot, Std, StdSync, Timed};
 use race::Race;
 
-pub(crate) const TABLE: &str = "small programs";
+pub(crate) const SPEED_TABLE: &str =
+    "Speed, as a multiple of the other library's. Higher is better.";
+pub(crate) const WAIT_TABLE: &str =
+    "Longest wait, as a multiple of the other library's. Lower is better.";
 
 /// What a set of programs tests.
 #[derive(Clone, Copy, Debug)]
@@ -161,10 +164,12 @@ impl Subject {
             Value::Ratios((0..ROUNDS).map(|round| geometric_mean(&of_round(round))).collect())
         };
         let worst = Value::Ratios(slowest(&chosen)[0].clone());
-        let name = format!("{}, {machine}", self.label());
-        let cells =
-            vec![(FIGURES[0], mean(0)), ("in the worst program", worst), (FIGURES[1], mean(1))];
-        let mut rows = vec![Figures::new(TABLE, &name, cells)];
+        let name = format!("{}, {machine} machine", self.label());
+        let of_all = "Mean of all programs";
+        let mut rows = vec![
+            Figures::new(SPEED_TABLE, &name, vec![(of_all, mean(0)), ("Worst program", worst)]),
+            Figures::new(WAIT_TABLE, &name, vec![(of_all, mean(1))]),
+        ];
         for ((program, _), rounds) in programs.iter().zip(chosen) {
             let cells = FIGURES.into_iter().zip(rounds.map(Value::Ratios)).collect();
             rows.push(Figures::new("each program", format!("{name}: {program}"), cells));
@@ -198,7 +203,7 @@ impl Subject {
             let ours = means.next().expect("there are libraries");
             for rival in means {
                 let cell = |nth: usize| (FIGURES[nth], Value::Amount(ours[nth] / rival[nth]));
-                rows.push(Figures::new(TABLE, *name, (0..FIGURES.len()).map(cell).collect()));
+                rows.push(Figures::new("one round", *name, (0..FIGURES.len()).map(cell).collect()));
             }
         }
         Ok(rows)

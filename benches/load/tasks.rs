@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::measure::{Figures, Value, interleaved};
 
-pub(crate) const TABLE: &str = "Lockset's speed in Redis";
+pub(crate) const TABLE: &str = "Speed on Redis, as a multiple of rslock's. Higher is better.";
 
 const TASKS: usize = 64;
 /// The pairs of each task in a round.
@@ -35,9 +35,14 @@ pub(crate) fn many(_: &[String]) -> Result<Vec<Figures>> {
     let tls = RedisTls::start()?;
     let clients = clients(&tls, tls.server().addr(), tls.addr())?;
     Ok(vec![
-        row("64 tasks, same machine", &clients, Setup::OneThread, TASKS)?,
-        row("… on a multi-thread runtime", &clients, Setup::MultiThread, TASKS)?,
-        row("… under `Locks::on`", &clients, Setup::LocksOn, TASKS)?,
+        row("64 tasks, local server", &clients, Setup::OneThread, TASKS)?,
+        row(
+            "64 tasks on a multi-thread runtime, local server",
+            &clients,
+            Setup::MultiThread,
+            TASKS,
+        )?,
+        row("64 tasks with `Locks::on`, local server", &clients, Setup::LocksOn, TASKS)?,
     ])
 }
 
@@ -45,7 +50,7 @@ pub(crate) fn many(_: &[String]) -> Result<Vec<Figures>> {
 pub(crate) fn one(_: &[String]) -> Result<Vec<Figures>> {
     let tls = RedisTls::start()?;
     let clients = clients(&tls, tls.server().addr(), tls.addr())?;
-    Ok(vec![row("one task, same machine", &clients, Setup::OneThread, 1)?])
+    Ok(vec![row("1 task, local server", &clients, Setup::OneThread, 1)?])
 }
 
 /// 64 tasks, and a single task, on a server in the same region.
@@ -56,7 +61,7 @@ pub(crate) fn far(_: &[String]) -> Result<Vec<Figures>> {
     let clients = clients(&tls, plain.addr(), secure.addr())?;
     Ok(vec![
         row("64 tasks, 0.5 ms round trip", &clients, Setup::OneThread, TASKS)?,
-        row("one task, 0.5 ms round trip", &clients, Setup::OneThread, 1)?,
+        row("1 task, 0.5 ms round trip", &clients, Setup::OneThread, 1)?,
     ])
 }
 
@@ -75,7 +80,7 @@ fn row(name: &str, [plain, secure]: &[Client; 2], setup: Setup, tasks: usize) ->
     Ok(Figures::new(
         TABLE,
         name,
-        vec![("without TLS", speed(plain)?), ("with TLS", speed(secure)?)],
+        vec![("Without TLS", speed(plain)?), ("With TLS", speed(secure)?)],
     ))
 }
 

@@ -15,7 +15,7 @@ use super::locks::{Kind, Lockset, ParkingLot, Std};
 use super::race::digest;
 use crate::measure::{Figures, Value, interleaved};
 
-pub(crate) const TABLE: &str = "two threads a processor";
+pub(crate) const TABLE: &str = "Longest stall, in ms. Lower is better.";
 
 const ROUNDS: usize = 21;
 /// About as long as a race of the comparison, so that the figures can be read beside its waits.
@@ -26,7 +26,7 @@ type Measure = fn() -> Result<f64>;
 
 pub(crate) fn run(_: &[String]) -> Result<Vec<Figures>> {
     let contestants: [(&str, Measure); 4] = [
-        ("no lock", || longest_stall_ms(work)),
+        ("No lock", || longest_stall_ms(work)),
         ("`Mutex`", under::<Lockset>),
         ("std", under::<Std>),
         ("parking_lot", under::<ParkingLot>),
@@ -35,7 +35,7 @@ pub(crate) fn run(_: &[String]) -> Result<Vec<Figures>> {
     let cells = contestants.iter().enumerate().map(|(nth, (name, _))| {
         (*name, Value::Amount(median(rounds.iter().map(|round| round[nth]))))
     });
-    Ok(vec![Figures::new(TABLE, "longest stall, in ms", cells.collect())])
+    Ok(vec![Figures::new(TABLE, "Two threads for each CPU", cells.collect())])
 }
 
 fn under<K: Kind>() -> Result<f64> {

@@ -126,7 +126,6 @@ mod bench;
 mod command;
 mod measure;
 mod race;
-mod readme;
 mod report;
 mod run;
 mod system;
@@ -140,7 +139,6 @@ mod verdict;
 
 // Showing.
 mod book;
-mod headlines;
 mod page;
 mod plot;
 mod ranking;

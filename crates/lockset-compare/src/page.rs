@@ -24,7 +24,7 @@ pub fn page(report: &Report, against: Option<&str>) -> String {
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta name=\"color-scheme\" content=\"light dark\">\n\
          <title>Lockset: the comparison</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n\
-         <main>\n<h1>Locks beside their rivals</h1>\n\
+         <main>\n<h1>Locks beside those of other libraries</h1>\n\
          <p class=\"about\">Medians of {rounds} rounds in {seconds:.0} s, seed {seed}, on {}.</p>\n",
         escaped(&machine.to_string()),
     );
@@ -36,13 +36,14 @@ pub fn page(report: &Report, against: Option<&str>) -> String {
         let rankings = rankings.iter().filter(|ranking| ranking.kind == kind);
         rankings
             .map(|ranking| {
-                titled(&ranking.title(), &ranking.table(against)) + &bold(ranking.verdict())
+                titled(&ranking.title(), ranking.description(), &ranking.table(against))
+                    + &bold(ranking.verdict())
             })
             .collect()
     };
     let key = format!("<p class=\"about\">{}</p>\n", KEY.replace('\n', "<br>\n"));
     if report.workloads.is_empty() {
-        text += &titled(RANGES, &ranges(report));
+        text += &titled(RANGES, None, &ranges(report));
     } else {
         text += &tables(None);
         text += &bold(overall_verdict(report));
@@ -71,11 +72,17 @@ pub fn page(report: &Report, against: Option<&str>) -> String {
     text
 }
 
-fn titled(title: &str, table: &Table) -> String {
+fn titled(title: &str, description: Option<String>, table: &Table) -> String {
     if table.is_empty() {
         return String::new();
     }
-    format!("<figure>\n<figcaption>{}</figcaption>\n{}</figure>\n", escaped(title), table.html())
+    let description = description.map(|it| format!("<p class=\"about\">{}</p>\n", escaped(&it)));
+    format!(
+        "<figure>\n<figcaption>{}</figcaption>\n{}{}</figure>\n",
+        escaped(title),
+        description.unwrap_or_default(),
+        table.html()
+    )
 }
 
 fn bold(verdict: Option<String>) -> String {

@@ -6,7 +6,7 @@ mod rows;
 
 use std::fmt::Write;
 
-use lockset_trace::internal::escaped;
+use lockset_trace::internal::{BOLD, escaped, text_width};
 
 use crate::entry::{Origin, Primitive};
 use crate::report::Report;
@@ -14,7 +14,7 @@ use crate::stats::Ratio;
 use crate::sweep::Scaling;
 
 /// Returns the plots for which the run has figures, each with the name of its file: Lockset against
-/// its best rivals, the time that each kind of lock takes, maps of who wins where, and scaling.
+/// the fastest other libraries, the time that each kind of lock takes, maps of who wins where, and scaling.
 #[must_use]
 pub fn plots(report: &Report) -> Vec<(&'static str, String)> {
     let mut all = overview(report);
@@ -66,14 +66,19 @@ pub(crate) fn of_kind(report: &Report, kind: Primitive) -> Vec<(&'static str, Sv
     names.into_iter().zip(plots).collect()
 }
 
-/// The width of each plot: that of the book's text.
-const WIDTH: f64 = 760.0;
-const MARGIN: f64 = 12.0;
+/// The width of most plots: that of the book's text on a phone. Two fit side by side on a desktop.
+const NARROW: f64 = 350.0;
+/// The width of the plots of scaling, which the book does not show.
+const WIDE: f64 = 760.0;
+const MARGIN: f64 = 10.0;
+/// The height of a line of text.
+const LINE: f64 = 15.0;
 
 /// A picture that grows downwards.
 #[derive(Default)]
 pub(crate) struct Svg {
     body: String,
+    is_wide: bool,
     /// The bottom of what has been drawn.
     y: f64,
     /// Whether each series has only one point. The page leaves such a plot out, since a table says
@@ -88,20 +93,36 @@ impl Svg {
 
     pub(crate) fn finish(&self, file: &str) -> String {
         format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" data-plot=\"{}\" width=\"{WIDTH}\" \
-             height=\"{height}\" viewBox=\"0 0 {WIDTH} {height}\">\n<style>\n{}</style>\n\
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" data-plot=\"{}\" width=\"{width}\" \
+             height=\"{height}\" viewBox=\"0 0 {width} {height}\">\n<style>\n{}</style>\n\
              <rect class=\"ground\" width=\"100%\" height=\"100%\" rx=\"6\"/>\n{}</svg>\n",
             file.trim_end_matches(".svg"),
             include_str!("../assets/plot.css"),
             self.body,
+            width = self.width(),
             height = self.y + MARGIN,
         )
     }
 
+    fn width(&self) -> f64 {
+        if self.is_wide { WIDE } else { NARROW }
+    }
+
     fn heading(&mut self, title: &str, note: &str) {
-        self.text(MARGIN, self.y + 22.0, "title", title);
-        self.text(MARGIN, self.y + 40.0, "dim", note);
-        self.y += 52.0;
+        self.y += MARGIN;
+        self.paragraph("title", title);
+        self.y += 3.0;
+        self.paragraph("dim", note);
+        self.y += 6.0;
+    }
+
+    /// Writes a text in lines that fit the picture, below what has been drawn.
+    fn paragraph(&mut self, class: &str, text: &str) {
+        let height = if class == "title" { LINE + 3.0 } else { LINE };
+        for line in wrapped(class, text, self.width() - 2.0 * MARGIN) {
+            self.text(MARGIN, self.y + height / 2.0, class, &line);
+            self.y += height;
+        }
     }
 
     /// Writes a text whose middle is at the height `y`.
@@ -124,6 +145,32 @@ impl Svg {
     fn dot(&mut self, x: f64, y: f64, class: &str) {
         let _ = writeln!(self.body, r#"<circle class="{class}" cx="{x:.1}" cy="{y:.1}" r="3.5"/>"#);
     }
+}
+
+/// Returns the most pixels that a text of this class needs. The sizes are those of `plot.css`.
+fn width(class: &str, text: &str) -> f64 {
+    match class {
+        "title" => text_width(text, 14.0 * BOLD),
+        "strong" => text_width(text, 12.0 * BOLD),
+        "dim" => text_width(text, 11.0),
+        _ => text_width(text, 12.0),
+    }
+}
+
+/// Breaks a text into lines of at most `most` pixels. A number stays on the line of its unit, and a
+/// word is split only if it fits no line.
+fn wrapped(class: &str, text: &str, most: f64) -> Vec<String> {
+    let fits = |line: &str| width(class, line) <= most;
+    let mut pieces: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        let is_unit = matches!(word.trim_end_matches([',', '.']), "ns" | "µs" | "ms" | "%");
+        match pieces.last_mut() {
+            Some(number) if is_unit => *number += &format!(" {word}"),
+            _ if fits(word) => pieces.push(format!(" {word}")),
+            _ => pieces.extend(format!(" {word}").chars().map(String::from)),
+        }
+    }
+    lockset_trace::internal::lines(pieces, fits)
 }
 
 /// A logarithmic axis.
@@ -151,12 +198,22 @@ impl Axis {
         self.places[0] + share * (self.places[1] - self.places[0])
     }
 
-    /// Returns round values that are at least `distance` apart, or else the powers of ten.
+    /// Returns round values that are at least `distance` apart.
     fn ticks(&self, distance: f64) -> Vec<f64> {
         let [least, most] = self.values;
-        let has_room = (self.at(2.0 * least) - self.at(least)).abs() >= distance;
-        let all = round_values(if has_room { &[1.0, 2.0, 5.0] } else { &[1.0] });
-        all.filter(|it| (least..=most).contains(it)).collect()
+        let has_room = |factor: f64| {
+            let length = (self.places[1] - self.places[0]).abs();
+            length * factor.ln() / (most / least).ln() >= distance
+        };
+        let all: Vec<f64> = if has_room(2.0) {
+            round_values(&[1.0, 2.0, 5.0]).collect()
+        } else if has_room(10.0) {
+            round_values(&[1.0]).collect()
+        } else {
+            // The powers of a hundred, which include 1.
+            round_values(&[1.0]).skip(1).step_by(2).collect()
+        };
+        all.into_iter().filter(|it| (least..=most).contains(it)).collect()
     }
 }
 

@@ -55,6 +55,11 @@ impl<'r> Ranking<'r> {
         format!("{locks}: {}", self.scenario)
     }
 
+    /// Explains a built-in scenario, whose name in the title is the one that `--scenario` takes.
+    pub(crate) fn description(&self) -> Option<String> {
+        self.kind.map(|_| format!("{}.", self.scenario.in_words()))
+    }
+
     /// Names the fastest locks of this table.
     pub(crate) fn verdict(&self) -> Option<String> {
         best(self.locks.iter().map(|(lock, _)| *lock), &[self.scenario])
@@ -82,7 +87,7 @@ impl<'r> Ranking<'r> {
             });
             let Some((base, base_row)) = base else { continue };
             if is_ordered {
-                table.push(["in order:".to_owned()]);
+                table.push(["serving in order:".to_owned()]);
             }
             for (lock, row) in locks() {
                 let is_own = lock.origin == Origin::Ours;
@@ -147,7 +152,7 @@ fn best<'r>(locks: impl Iterator<Item = &'r LockReport>, scenarios: &[Scenario])
         count => format!(" over all {count} workloads"),
     };
     if others.is_empty() {
-        return Some(format!("{} has no rival{scope}.", name(first)));
+        return Some(format!("{} is the only lock{scope}.", name(first)));
     }
     let mut fastest = vec![name(first)];
     let mut next = String::new();

@@ -173,6 +173,13 @@ impl LockReport {
         format!("{name}{}", if self.blocks_in(scenario) { " (blocking)" } else { "" })
     }
 
+    /// Like [`label`](Self::label), for a place where brackets mean an interval.
+    pub(crate) fn plain_label(&self, scenario: &Scenario) -> String {
+        let label = self.label(scenario);
+        let label = label.replace(" (python)", " for Python").replace(" (node)", " for Node.js");
+        label.replace(" (blocking)", ", blocking")
+    }
+
     /// Returns the lock's name for a list that has all kinds of lock.
     pub(crate) fn title(&self) -> String {
         match (self.origin, self.primitive) {

@@ -1,6 +1,8 @@
 //! The table of scenarios in which locks are measured. All locks use the same table, so a row has
 //! the same meaning for a mutex and for a quorum of servers.
 
+pub(crate) mod words;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -177,15 +179,16 @@ pub(crate) const HELD_OVER_IO: Scenario =
     Scenario { group: Group::HeldOverIo, section: 100_000, ..MOSTLY_HELD };
 /// Several permits, and more threads than permits.
 const SEVERAL: Scenario = Scenario { permits: 4, ..row(Group::Contended, 8, 50, Extent::Near) };
-const TASKS: Scenario = row(Group::Tasks, 100, 0, Extent::Always);
+pub(crate) const TASKS: Scenario = row(Group::Tasks, 100, 0, Extent::Always);
 /// Half of the tasks can hold a permit at the same time.
 const FIFTY: Scenario = Scenario { permits: 50, ..TASKS };
-const MANY: Scenario = row(Group::Many, 64, 0, Extent::Always);
+pub(crate) const MANY: Scenario = row(Group::Many, 64, 0, Extent::Always);
 /// Two of five servers hang, which leaves the smallest majority.
 pub(crate) const HUNG: Scenario = Scenario { hung: 2, ..row(Group::Hung, 1, 0, Extent::Full) };
 const TWO_TASKS: Scenario = row(Group::Tasks, 2, 0, Extent::Full);
 const MOST_TASKS: Scenario = row(Group::Tasks, 10_000, 0, Extent::Full);
-const READING: Scenario = Scenario { writers: 0, ..row(Group::Reading, 1, 0, Extent::Always) };
+pub(crate) const READING: Scenario =
+    Scenario { writers: 0, ..row(Group::Reading, 1, 0, Extent::Always) };
 /// The most telling row about readers and writers.
 pub(crate) const MOSTLY_READ: Scenario = mixed(8, 10);
 

@@ -20,7 +20,9 @@ pub fn table(report: &Report, against: Option<&str>) -> String {
     let Report { rounds, machine, .. } = report;
     let mut text = format!("\nMedians of {rounds} rounds on {machine}.\n");
     for ranking in Ranking::all(report) {
-        let _ = write!(text, "\n{}\n{}", ranking.title(), ranking.table(against).aligned());
+        let _ = writeln!(text, "\n{}", ranking.title());
+        text.extend(ranking.description().map(|description| description + "\n"));
+        text += &ranking.table(against).aligned();
         text.extend(ranking.verdict().map(|verdict| format!("\n{verdict}\n")));
     }
     if report.workloads.is_empty() {
@@ -41,15 +43,20 @@ pub fn table(report: &Report, against: Option<&str>) -> String {
 
 /// Explains the rankings.
 pub(crate) const KEY: &str = "\
-* marks Lockset's locks. Locks that serve in order have their own base.
-speed: a multiple of the base's in the same round; undecided: no clear difference.
+* marks Lockset's locks; MutexWith<...> is its Mutex with another policy.
+  The other names are libraries, or locks of your own.
+serving in order: these locks let no newcomer overtake a waiter, which costs time.
+throughput: the locks taken in a second. Higher is better.
+speed: a multiple of the base's speed in the same round. Higher is better.
+  The base is a lock in the same part of the table.
+  undecided: the run was too noisy to tell it from the base, or the two are equal.
 longest wait: the median of the rounds' longest waits, so some were longer.
   With ≥, it lasted about as long as a round, and may grow with --duration.
-CPU time: that of one turn, with its work.
-Jain: 1 if all contenders get equal turns. Short rounds lower it; see --duration.";
+CPU time: that of one lock and unlock, with the work under and after the lock.
+Jain: fairness; 1 if all threads get equal turns. Short rounds lower it; see --duration.";
 
 /// The title of [`ranges`].
-pub(crate) const RANGES: &str = "Throughput against the best rival that took part";
+pub(crate) const RANGES: &str = "Throughput against the fastest other library that took part";
 
 /// Returns the faults of locks, and what else makes figures useless.
 pub(crate) fn warnings(report: &Report) -> Vec<String> {

@@ -91,6 +91,7 @@ pub fn digits(figure: f64) -> String {
         _ if figure >= 10.0 => format!("{figure:.1}"),
         _ if figure >= 0.1 || figure == 0.0 => format!("{figure:.2}"),
         _ if figure >= 0.01 => format!("{figure:.3}"),
+        _ if figure >= 0.001 => format!("{figure:.4}"),
         _ => format!("{figure:.5}"),
     }
 }

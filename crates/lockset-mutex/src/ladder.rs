@@ -45,8 +45,8 @@
 //!
 //! # Costs
 //!
-//! Each mutex's module lists its size, atomic operations and guarantees. The page "Results" of the
-//! book (`docs/src/results.md`) compares the speed and fairness of all stages.
+//! Each mutex's module lists its size, atomic operations and guarantees. The book's page
+//! `docs/src/results-in-detail.md` compares the speed and fairness of all stages.
 //!
 //! In programs, use [`Mutex`](crate::Mutex). Unlike that, a stage may use its memory after the
 //! release, so it has to outlive each call that unlocks it. Stage 12 is an experiment behind the

@@ -49,9 +49,15 @@ pub(crate) const FOR_TESTS: &[Requirement] = &[
     Requirement("tzdata", Needed::File("/usr/share/zoneinfo/Europe/Berlin")),
 ];
 
-/// The browser that shows the book and the pages of the tour and of the comparison.
-pub(crate) const BROWSER: &[Requirement] =
-    &[Requirement("chromium-headless-shell", Needed::Program("chromium-headless-shell"))];
+/// The browser that shows the book and the pages of the tour and of the comparison, and the
+/// widest font with which the pictures have to fit.
+pub(crate) const BROWSER: &[Requirement] = &[
+    Requirement("chromium-headless-shell", Needed::Program("chromium-headless-shell")),
+    Requirement(
+        "fonts-dejavu-core",
+        Needed::File("/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf"),
+    ),
+];
 
 /// What the compatibility checks need besides [`SERVERS`].
 pub(crate) const FOR_PROMISES: &[Requirement] = &[

@@ -5,16 +5,16 @@ use crate::sweep::Scaling;
 use crate::text::rate;
 
 const LEFT: f64 = 70.0;
-const RIGHT: f64 = 500.0;
+const RIGHT: f64 = 470.0;
 /// The smallest readable distance between two labels.
 const LABEL: f64 = 16.0;
 
 /// Draws a panel for each plot.
 pub(super) fn draw(plots: &[Scaling<'_>]) -> Svg {
     let is_single_point = plots.iter().all(|plot| plot.steps.len() == 1);
-    let mut svg = Svg { is_single_point, ..Svg::default() };
+    let mut svg = Svg { is_single_point, is_wide: true, ..Svg::default() };
     for plot in plots {
-        svg.heading("Scaling: sections in a second", &plot.title);
+        svg.heading("Scaling: locks taken in a second. Higher is better.", &plot.title);
         panel(&mut svg, plot);
     }
     svg

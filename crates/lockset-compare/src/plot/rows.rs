@@ -1,36 +1,34 @@
 //! The plots that have rows of dots on a logarithmic axis.
 
-use super::{Axis, MARGIN, Svg, class_of_origin, class_of_ratio, without_decimals};
+use super::{
+    Axis, LINE, MARGIN, NARROW, Svg, class_of_origin, class_of_ratio, width, without_decimals,
+};
 use crate::entry::Primitive;
 use crate::ranking::Ranking;
 use crate::report::Report;
-use crate::scenario::{ALONE, CROWD, Group, MOSTLY_READ};
-use crate::sweep::{common_name, maps};
+use crate::scenario::{ALONE, CROWD, MOSTLY_READ};
+use crate::sweep::maps;
 use crate::text::{digits, rate, time};
-use crate::verdict::{Standing, round_trip, subjects};
+use crate::verdict::{Standing, subjects};
 
-const KEY: &str = "Blue: faster. Orange: slower. Hollow: undecided.";
+const KEY: &str = "Higher is better. Blue: faster. Orange: slower. Hollow: no clear difference. \
+    Brackets have the 99 % interval.";
 
 /// Has a row for each lock, with a dot for each scenario.
 pub(super) fn ranges(report: &Report) -> Svg {
     let rows = subjects(report).into_iter().filter_map(|lock| {
         let range = Standing::range(report, lock);
-        let words = match &range[..] {
+        let figure = match &range[..] {
             [] => return None,
             [only] => only.ratio.figures(),
             [worst, .., best] => format!("{} to {}", worst.ratio.figures(), best.ratio.figures()),
         };
         let dots = range.iter().map(|it| (it.ratio.value, class_of_ratio(&it.ratio))).collect();
-        Some(Row { label: lock.title(), dots, interval: None, cells: vec![words] })
+        Some(Row { label: lock.title(), figure, dots, ..Row::default() })
     });
-    let plot = Plot {
-        axis: [240.0, 490.0],
-        unit: Unit::Ratio,
-        columns: &["worst and best, with intervals"],
-        rows: rows.collect(),
-    };
-    let note = format!("Each dot is a scenario. {KEY}");
-    let svg = plot.draw("Throughput, as a multiple of the best rival of the same kind", &note);
+    let plot = Plot { unit: Unit::Ratio, rows: rows.collect() };
+    let title = "Throughput, as a multiple of the fastest other library's";
+    let svg = plot.draw(title, &format!("Each dot is a scenario. {KEY}"));
     Svg { is_single_point: plot.rows.iter().all(|row| row.dots.len() == 1), ..svg }
 }
 
@@ -41,37 +39,21 @@ pub(super) fn ratios(report: &Report, kind: Primitive) -> Svg {
         let mapped = maps(report).concat();
         scenarios.retain(|scenario| !mapped.contains(scenario));
     }
-    let common =
-        if report.workloads.len() > 1 { common_name(&report.workloads) } else { String::new() };
     let mut rows = Vec::new();
     for lock in subjects(report).into_iter().filter(|lock| lock.primitive == kind) {
         let standings = scenarios.iter().filter_map(|it| Standing::of(report, lock, *it));
         let mut standings = standings.peekable();
         rows.extend(standings.peek().map(|_| Row::heading(lock.title())));
-        for Standing { scenario, rival, ratio } in standings {
-            let name = scenario.to_string();
-            // The rest of these names shows their group.
-            let is_evident = matches!(
-                scenario.group,
-                Group::Contended | Group::ContendedProcesses | Group::Mixed | Group::Tasks
-            );
-            let parts = name.split(", ").skip(is_evident.into());
-            let parts: Vec<_> =
-                parts.filter(|part| !common.split(", ").any(|it| it == *part)).collect();
-            rows.push(Row {
-                label: parts.join(", "),
-                dots: vec![(ratio.value, class_of_ratio(&ratio))],
-                interval: Some([ratio.low, ratio.high]),
-                cells: vec![format!("{} of {}", ratio.figures(), rival.label(&scenario))],
-            });
-        }
+        rows.extend(standings.map(|Standing { scenario, rival, ratio }| Row {
+            label: scenario.in_words(),
+            note: format!("{} of {}", ratio.figures(), rival.plain_label(&scenario)),
+            dots: vec![(ratio.value, class_of_ratio(&ratio))],
+            interval: Some([ratio.low, ratio.high]),
+            ..Row::default()
+        }));
     }
-    let longest = rows.iter().map(|row| row.label.chars().count()).max().unwrap_or(0);
-    let left = (34.0 + 5.75 * longest as f64).min(420.0);
-    let right = if matches!(kind, Primitive::Lease | Primitive::RwLock) { 470.0 } else { 515.0 };
-    let plot = Plot { axis: [left, right], unit: Unit::Ratio, columns: &[""], rows };
-    let title = format!("{}: speed, as a multiple of the best rival's", kind.plural());
-    let mut svg = plot.draw(&title, &format!("Lines are intervals of 99 %. {KEY}"));
+    let title = format!("{}: speed, as a multiple of the fastest other library's", kind.plural());
+    let mut svg = Plot { unit: Unit::Ratio, rows }.draw(&title, KEY);
     svg.is_single_point |= scenarios.len() == 1;
     svg
 }
@@ -83,28 +65,36 @@ pub(super) fn crowd(report: &Report, kind: Primitive) -> Svg {
     let ranking = Ranking::all(report).into_iter().find(is_it);
     let Some(ranking) = ranking.filter(|_| kind != Primitive::Lease) else { return Svg::default() };
     let mut rows = Vec::new();
-    for (is_ordered, heading) in [(false, "barging"), (true, "in order")] {
+    for (is_ordered, heading) in
+        [(false, "Locks that keep no order"), (true, "Locks that serve in order")]
+    {
         let locks = ranking.locks.iter();
         let mut locks = locks.filter(|(it, _)| it.is_ordered == is_ordered).peekable();
         rows.extend(locks.peek().map(|_| Row::heading(heading.to_owned())));
-        rows.extend(locks.map(|(lock, row)| Row {
-            label: lock.label(&ranking.scenario),
-            dots: vec![(row.median_rate(), class_of_origin(lock.origin))],
-            interval: None,
-            cells: vec![
-                rate(row.median_rate()),
-                row.longest(),
-                time(row.cpu()),
-                digits(row.fairness()),
-                lock.row(&ALONE).map(|row| time(row.time_ns())).unwrap_or_default(),
-            ],
+        rows.extend(locks.map(|(lock, row)| {
+            let alone = lock.row(&ALONE).map(|row| format!("; alone {}", time(row.time_ns())));
+            Row {
+                label: lock.plain_label(&ranking.scenario),
+                figure: rate(row.median_rate()) + &alone.unwrap_or_default(),
+                note: format!(
+                    "longest wait {}, CPU {}, fairness {}",
+                    row.longest().replace('≥', "over"),
+                    time(row.cpu()),
+                    digits(row.fairness())
+                ),
+                dots: vec![(row.median_rate(), class_of_origin(lock.origin))],
+                interval: None,
+            }
         }));
     }
-    let columns = &["throughput", "longest wait", "CPU time", "Jain", "uncontended"];
-    let plot = Plot { axis: [170.0, 370.0], unit: Unit::Rate, columns, rows };
-    plot.draw(
-        &ranking.title(),
-        "Medians of the rounds. Blue: Lockset. Orange: rivals. Purple: stages of the ladder, and others.",
+    Plot { unit: Unit::Rate, rows }.draw(
+        &format!("{}: locks taken in a second", kind.plural()),
+        &format!(
+            "{}. Higher is better. Blue: Lockset. Orange: other libraries. Purple: teaching locks, \
+             and your own. \"Alone\" is the time to lock and unlock with one thread. \"CPU\" is the \
+             CPU time for each lock taken. Fairness is 1 if all threads get equal turns.",
+            ranking.scenario.in_words()
+        ),
     )
 }
 
@@ -112,30 +102,17 @@ pub(super) fn crowd(report: &Report, kind: Primitive) -> Svg {
 pub(super) fn progression(report: &Report) -> Svg {
     let rows = subjects(report).into_iter().filter_map(|lock| {
         let ns = lock.row(&ALONE)?.time_ns();
-        let trips = round_trip(report, lock).map(|trip| digits(ns / trip));
         let dots = vec![(ns, class_of_origin(lock.origin))];
-        Some(Row {
-            label: lock.title(),
-            dots,
-            interval: None,
-            cells: vec![time(ns), trips.unwrap_or_default()],
-        })
+        Some(Row { label: lock.title(), figure: time(ns), dots, ..Row::default() })
     });
     let mut rows: Vec<Row> = rows.collect();
     rows.sort_by(|one, other| one.dots[0].0.total_cmp(&other.dots[0].0));
-    let plot =
-        Plot { axis: [240.0, 560.0], unit: Unit::Time, columns: &["time", "in round trips"], rows };
-    plot.draw(
-        "The time to lock and unlock",
-        "One thread, without contention. The axis is logarithmic.",
-    )
+    Plot { unit: Unit::Time, rows }
+        .draw("Time to lock and unlock a free lock", "Lower is better. The axis is logarithmic.")
 }
 
 struct Plot {
-    /// Where the axis begins and ends. The labels are to its left, and the columns to its right.
-    axis: [f64; 2],
     unit: Unit,
-    columns: &'static [&'static str],
     rows: Vec<Row>,
 }
 
@@ -146,13 +123,17 @@ enum Unit {
     Time,
 }
 
+/// Some lines of text, and below them a track with dots.
 #[derive(Default)]
 struct Row {
     label: String,
+    /// Stands to the right of the label if there is room, and otherwise below it.
+    figure: String,
+    /// Stands below the label.
+    note: String,
     /// The value and the class of each dot. A heading has none.
     dots: Vec<(f64, &'static str)>,
     interval: Option<[f64; 2]>,
-    cells: Vec<String>,
 }
 
 impl Row {
@@ -161,8 +142,12 @@ impl Row {
     }
 }
 
-const ROW: f64 = 19.0;
-const COLUMN: f64 = 75.0;
+/// Where the axis begins and ends. Half a label of the axis fits beyond each end.
+const AXIS: [f64; 2] = [MARGIN + 18.0, NARROW - MARGIN - 18.0];
+/// The least distance between the middles of two labels of the axis.
+const TICK_DISTANCE: f64 = 46.0;
+/// The height of a track, with the space below it.
+const TRACK: f64 = 17.0;
 
 impl Plot {
     fn draw(&self, title: &str, note: &str) -> Svg {
@@ -173,41 +158,61 @@ impl Plot {
         svg.heading(title, note);
         let values = self.rows.iter().flat_map(|row| &row.dots).map(|dot| dot.0);
         svg.is_single_point = values.clone().count() == 1;
-        let axis = Axis::around(values.chain((self.unit == Unit::Ratio).then_some(1.0)), self.axis);
-        let column = |nth: usize| self.axis[1] + 20.0 + COLUMN * nth as f64;
-        for (nth, heading) in self.columns.iter().enumerate() {
-            svg.text(column(nth), svg.y + 8.0, "dim", heading);
+        let axis = Axis::around(values.chain((self.unit == Unit::Ratio).then_some(1.0)), AXIS);
+        for (nth, row) in self.rows.iter().enumerate() {
+            let is_heading = row.dots.is_empty();
+            if is_heading {
+                svg.y += 6.0;
+                svg.paragraph("strong", &row.label);
+            }
+            if is_heading || nth == 0 {
+                self.label_axis(&mut svg, &axis);
+            }
+            if !is_heading {
+                write_texts(&mut svg, row);
+                self.draw_track(&mut svg, &axis, row);
+            }
         }
-        svg.y += ROW;
-        let bottom = svg.y + ROW * self.rows.len() as f64;
-        for tick in axis.ticks(if self.unit == Unit::Ratio { 30.0 } else { 48.0 }) {
-            let x = axis.at(tick);
+        svg
+    }
+
+    fn label_axis(&self, svg: &mut Svg, axis: &Axis) {
+        for tick in axis.ticks(TICK_DISTANCE) {
             let label = match self.unit {
                 Unit::Ratio => format!("{tick}×"),
                 Unit::Rate => rate(tick).replace("/s", ""),
                 Unit::Time => time(tick),
             };
-            svg.text(x, svg.y - 11.0, "dim middle", &without_decimals(&label));
-            svg.line(if label == "1×" { "one" } else { "grid" }, &[(x, svg.y), (x, bottom)]);
+            svg.text(axis.at(tick), svg.y + LINE / 2.0, "dim middle", &without_decimals(&label));
         }
-        for row in &self.rows {
-            let y = svg.y + ROW / 2.0;
-            svg.y += ROW;
-            let Some((_, class)) = row.dots.first() else {
-                svg.text(MARGIN, y, "strong", &row.label);
-                continue;
-            };
-            svg.text(self.axis[0] - MARGIN, y, "end", &row.label);
-            if let Some(ends) = row.interval {
-                svg.line(class, &ends.map(|end| (axis.at(end), y)));
-            }
-            for (value, class) in &row.dots {
-                svg.dot(axis.at(*value), y, class);
-            }
-            for (nth, cell) in row.cells.iter().enumerate() {
-                svg.text(column(nth), y, "dim", cell);
-            }
-        }
-        svg
+        svg.y += LINE + 3.0;
     }
+
+    fn draw_track(&self, svg: &mut Svg, axis: &Axis, row: &Row) {
+        let y = svg.y + 6.0;
+        svg.line("grid", &AXIS.map(|x| (x, y)));
+        for tick in axis.ticks(TICK_DISTANCE) {
+            let class = if self.unit == Unit::Ratio && tick == 1.0 { "one" } else { "grid" };
+            svg.line(class, &[(axis.at(tick), y - 5.0), (axis.at(tick), y + 5.0)]);
+        }
+        if let Some(ends) = row.interval {
+            svg.line(row.dots[0].1, &ends.map(|end| (axis.at(end), y)));
+        }
+        for (value, class) in &row.dots {
+            svg.dot(axis.at(*value), y, class);
+        }
+        svg.y += TRACK;
+    }
+}
+
+fn write_texts(svg: &mut Svg, row: &Row) {
+    let both = width("", &row.label) + MARGIN + width("dim", &row.figure);
+    if both <= NARROW - 2.0 * MARGIN {
+        svg.text(NARROW - MARGIN, svg.y + LINE / 2.0, "dim end", &row.figure);
+        svg.paragraph("", &row.label);
+    } else {
+        svg.paragraph("", &row.label);
+        svg.paragraph("dim", &row.figure);
+    }
+    svg.paragraph("dim", &row.note);
 }

@@ -121,8 +121,9 @@ fn leases_are_compared_with_the_rival_on_their_server() {
 
 #[test]
 fn the_book_shows_remote_leases_in_round_trips_to_their_own_server() {
-    let far = "| server | lock and unlock |\n|---|---|\n| etcd | 2.10 (4.20) |\n| mariadb | 2.00 (2.00) |\n";
-    assert_eq!(results(&leases())[0], ("leases-far", far.to_owned()));
+    let (name, table) = results(&leases()).remove(0);
+    assert_eq!(name, "round trips");
+    assert!(table.ends_with("| etcd | 2.10 |\n| mariadb | 2.00 |\n"), "{table}");
 }
 
 fn mutex(name: &str, origin: &str, rate: f64, flags: &[&str]) -> Value {

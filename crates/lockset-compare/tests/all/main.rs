@@ -7,3 +7,4 @@ mod own;
 mod page;
 mod race;
 mod runs;
+mod verdicts;

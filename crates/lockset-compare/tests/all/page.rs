@@ -9,7 +9,8 @@ use lockset_compare::{Origin, Primitive, Report, page, plots, results, table};
 use testbed::Chromium;
 
 /// The stored figures of a run with all locks and servers.
-const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/comparison/figures.json");
+pub(crate) const FIGURES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/comparison/figures.json");
 
 /// If the code that formats or draws has changed, set `LOCKSET_REDRAW` to write the page and its
 /// plots again.
@@ -17,13 +18,14 @@ const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compariso
 fn the_book_shows_the_stored_figures() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
     let book = Path::new(FIGURES).with_file_name("../src");
-    let mut pages = ["results.md", "../../README.md"]
+    let mut pages = ["results.md", "results-in-detail.md", "../../README.md"]
         .map(|name| (book.join(name), fs::read_to_string(book.join(name)).unwrap()));
     for (name, table) in results(&report).into_iter().filter(|(name, _)| *name != "rankings") {
         let head = format!("<!-- figures: {name} -->\n");
-        let (path, text) = &mut pages[usize::from(name.starts_with("README"))];
-        let begin = text.find(&head).map(|at| at + head.len());
-        let begin = begin.unwrap_or_else(|| panic!("{} has no place for {head}", path.display()));
+        let mut places = pages.iter_mut().filter(|(_, text)| text.contains(&head));
+        let (_, text) = places.next().unwrap_or_else(|| panic!("no page has a place for {head}"));
+        assert!(places.next().is_none(), "two pages have {head}");
+        let begin = text.find(&head).unwrap() + head.len();
         let length = text[begin..].find("<!-- end of figures -->").unwrap();
         text.replace_range(begin..begin + length, &table);
     }
@@ -40,7 +42,7 @@ fn the_book_shows_the_stored_figures() {
 }
 
 /// README says in words where each lock gains and loses. If a new run fails this test, rewrite those
-/// words, or choose other scenarios in `src/readme.rs`.
+/// words, or choose other scenarios in `src/book/readme.rs`.
 #[test]
 fn the_stored_figures_bear_out_the_words_of_the_readme() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
@@ -94,20 +96,23 @@ fn the_stored_figures_bear_out_the_words_of_the_readme() {
     }
 
     // The last row of each table is the worst case.
-    let (_, headlines) = blocks.iter().find(|(name, _)| *name == "headlines").unwrap();
-    assert!(headlines.contains("at worst: time per acquisition; 32 threads hold it for 50 ns |"));
-    assert!(headlines.contains("at worst: longest wait; 4 threads hold it for 1 µs |"));
+    let block = |name| &blocks.iter().find(|block| block.0 == name).unwrap().1;
+    assert!(block("worst time").contains("`Mutex`: 32 threads, each holds it for 50 ns |"));
+    assert!(block("worst wait").contains("`Mutex`: 4 threads, each holds it for 1 µs |"));
 }
 
-/// Makes `Mutex` a thousand times worse in one scenario after another, which Results must then show.
+/// Makes `Mutex` far worse in one scenario after another, which the book must then show.
 #[test]
-fn the_headlines_show_the_worst_scenario() {
+fn the_worst_cases_show_the_worst_scenario() {
     let stored = Report::load(Path::new(FIGURES)).unwrap();
     for (scenario, words) in [
-        ("contended, 8 threads, section 20 us, think 20 us", "8 threads hold it for 20 µs |"),
+        (
+            "contended, 8 threads, section 20 us, think 20 us",
+            "8 threads, each holds it for 20 µs |",
+        ),
         (
             "contended, 4 threads, section 1 us, think 20 us",
-            "4 threads hold it for 1 µs, 20 µs apart",
+            "4 threads, each holds it for 1 µs, then works for 20 µs without it |",
         ),
         ("real, 8 threads", "8 threads book payments"),
     ] {
@@ -116,23 +121,16 @@ fn the_headlines_show_the_worst_scenario() {
         let row = mutex.rows.iter_mut().find(|row| row.scenario == scenario).unwrap();
         row.rate.iter_mut().for_each(|rate| *rate /= 1_000.0);
         let has_waits = row.longest_ns.iter().any(|ns| *ns > 0);
-        row.longest_ns.iter_mut().for_each(|ns| *ns *= 1_000);
+        row.longest_ns.iter_mut().for_each(|ns| *ns *= 10_000);
 
-        let (_, table) = results(&report).into_iter().find(|it| it.0 == "headlines").unwrap();
-        assert!(table.contains(&format!("at worst: time per acquisition; {words}")), "{table}");
-        let shows_wait = table.contains(&format!("at worst: longest wait; {words}"));
-        assert_eq!(shows_wait, has_waits, "{table}");
+        let blocks = results(&report);
+        let shows = |name| {
+            let (_, table) = blocks.iter().find(|block| block.0 == name).unwrap();
+            table.contains(&format!("`Mutex`: {words}"))
+        };
+        assert!(shows("worst time"), "{scenario}");
+        assert_eq!(shows("worst wait"), has_waits, "{scenario}");
     }
-}
-
-#[test]
-fn a_headline_shows_the_worse_of_throughput_and_longest_wait() {
-    let mut report = Report::load(Path::new(FIGURES)).unwrap();
-    let semaphore = report.locks.iter_mut().find(|lock| lock.name == "Semaphore").unwrap();
-    let row = semaphore.rows.iter_mut().find(|row| row.scenario.contains("4 permits")).unwrap();
-    row.longest_ns.iter_mut().for_each(|ns| *ns *= 1_000);
-    let (_, table) = results(&report).into_iter().find(|it| it.0 == "headlines").unwrap();
-    assert!(table.contains("longest wait; 8 threads hold it for 50 ns, 4 permits"), "{table}");
 }
 
 /// A script that records which texts are too small, cut off or covered by another text. It also
@@ -199,7 +197,10 @@ fn the_terminal_and_the_page_show_every_measured_row() {
     assert_eq!(rankings.lines().filter(is_row).filter(|row| row.contains("s  ")).count(), rows);
     let page = page(&report, None);
     let (_summary, page) = page.split_once("</table>").unwrap();
-    assert_eq!(page.matches("<tr><td>").count() - page.matches("<td>in order:").count(), rows);
+    assert_eq!(
+        page.matches("<tr><td>").count() - page.matches("<td>serving in order:").count(),
+        rows
+    );
     for kind in Primitive::ALL {
         assert!(page.contains(&format!("data-plot=\"{kind}-ratios\"")), "{kind}");
     }

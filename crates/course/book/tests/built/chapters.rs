@@ -131,6 +131,7 @@ fn the_address_of_a_released_page_leads_to_its_chapter() {
         ("learn/08-deadlock.html#tasks", "course/13-deadlines-and-tasks.html#tasks"),
         ("tasks.html#limit-concurrent-calls", "semaphores.html#limit-concurrent-calls"),
         ("redlock.html#the-fence", "redlock.html#the-fencing-token"),
+        ("results.html#under-load", "results-in-detail.html#under-load"),
         ("readers-and-writers.html", "course/10-readers-and-writers.html"),
     ] {
         assert_eq!(Browser::start(DESKTOP).redirect_of(&file_url(released)), file_url(today));

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::browser::Browser;
 use crate::{DESKTOP, PHONES, book, chapter, file_url};
 
-const OVERFLOW: &str = include_str!("overflow.js");
+pub(crate) const OVERFLOW: &str = include_str!("overflow.js");
 
 /// Only source code may scroll sideways, inside its box.
 #[test]

@@ -5,6 +5,7 @@ mod browser;
 mod chapters;
 mod layout;
 mod page;
+mod pictures;
 mod progress;
 mod server;
 

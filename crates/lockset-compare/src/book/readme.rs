@@ -1,7 +1,7 @@
 //! The figures of the README: two tables for `Mutex`, and a few sentences for each other lock.
 //!
 //! The scenarios and the other libraries are fixed, so that each figure can have a label in plain
-//! words. The book has each lock's worst case, which [`headlines`](crate::headlines) computes.
+//! words. The book has each lock's worst case, which [`details`](super::details) computes.
 
 use lockset_trace::internal::lines;
 
@@ -15,7 +15,7 @@ use crate::verdict::round_trip;
 
 /// Returns the README's blocks, each with its name. Omits a block if the run lacks one of its
 /// figures.
-pub(crate) fn blocks(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
+pub(super) fn blocks(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
     let blocks = [
         ("README, time of a mutex", times(report)),
         ("README, latency of a mutex", longest_waits(report)),
