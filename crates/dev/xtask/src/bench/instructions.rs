@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{array, fs};
 
-use super::{block, build};
+use super::build;
+use super::pages::{END, block};
 use crate::Result;
 use crate::copy::Copy;
 use crate::inputs::Inputs;
@@ -103,7 +104,7 @@ fn conditions() -> Result<String> {
 pub(super) fn compare(page: &str, counted: &str) -> Tally {
     let head = counted.lines().next().unwrap_or_default();
     let kept = page.split(head).nth(1).unwrap_or_default();
-    let kept = kept.split(super::END).next().unwrap_or_default();
+    let kept = kept.split(END).next().unwrap_or_default();
     let conditions =
         |text: &str| text.split(COUNTED_WITH).nth(1)?.lines().next().map(str::to_owned);
     let (there, here) = (conditions(kept), conditions(counted));
