@@ -2,12 +2,11 @@
 
 use std::process::ExitCode;
 
-use criterion::AxisScale;
 use lockset_compare::files;
 use lockset_compare::internal::{Bench, THREADS};
 
 fn main() -> ExitCode {
     let mut bench = Bench::new();
-    bench.compare("file", &files(), THREADS, AxisScale::Linear);
+    bench.compare("file", &files(), THREADS);
     bench.finish()
 }

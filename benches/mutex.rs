@@ -9,7 +9,6 @@ mod own_lock;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use criterion::AxisScale;
 use lockset::{Checked, Mutex};
 use lockset_compare::internal::{Bench, Load};
 use lockset_compare::{
@@ -24,7 +23,7 @@ fn main() -> ExitCode {
     let mut own = own_lock::locks(&[]);
     own.retain(|lock| lock.origin() == Origin::Yours);
     bench.compare_own(own);
-    bench.compare("condvar", &condvars(), &[Load::Threads(8)], AxisScale::Linear);
+    bench.compare("condvar", &condvars(), &[Load::Threads(8)]);
     let shared = [
         Load::Uncontended,
         Load::Reading,
@@ -32,10 +31,10 @@ fn main() -> ExitCode {
         Load::MostlyRead(2),
         Load::MostlyRead(8),
     ];
-    bench.compare("rwlock", &rwlocks(), &shared, AxisScale::Logarithmic);
+    bench.compare("rwlock", &rwlocks(), &shared);
     let tasks = [Load::Uncontended, Load::Tasks(2), Load::Tasks(8), Load::Spawned(100)];
-    bench.compare("async-mutex", &async_mutexes(), &tasks, AxisScale::Linear);
-    bench.compare("checked", &checked(), &[Load::Uncontended], AxisScale::Linear);
+    bench.compare("async-mutex", &async_mutexes(), &tasks);
+    bench.compare("checked", &checked(), &[Load::Uncontended]);
     bench.finish()
 }
 

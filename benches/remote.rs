@@ -8,7 +8,6 @@ mod redis_servers;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use criterion::AxisScale;
 use lockset_compare::internal::{Bench, THREADS};
 use lockset_compare::{Entry, Origin, Primitive, Server, leases};
 use redis_rs::{BlockingSetAndEval, SetAndEval};
@@ -17,7 +16,7 @@ use redis_servers::{QUORUM, URLS};
 fn main() -> ExitCode {
     // A lease takes a thousand times as long as a mutex, so its samples are longer.
     let mut bench = Bench::with_samples(10, Duration::from_millis(60));
-    bench.compare("remote-sqlite", &ours_ordered(leases(&[])), THREADS, AxisScale::Linear);
+    bench.compare("remote-sqlite", &ours_ordered(leases(&[])), THREADS);
 
     let (urls, _servers) = match redis_servers::find(QUORUM) {
         Ok(found) => found,
@@ -26,11 +25,11 @@ fn main() -> ExitCode {
     let given = urls.clone();
     bench.require(move || redis_servers::try_out(&given));
     if let Some(first) = urls.first() {
-        bench.compare("remote-redis", &locks("redis", first), THREADS, AxisScale::Linear);
+        bench.compare("remote-redis", &locks("redis", first), THREADS);
     }
     if urls.len() >= QUORUM {
         let quorum = locks("quorum", &urls.join(","));
-        bench.compare("remote-quorum", &quorum, THREADS, AxisScale::Linear);
+        bench.compare("remote-quorum", &quorum, THREADS);
     } else if urls.is_empty() {
         eprintln!(
             "Redis and the quorum are left out: {}, with {QUORUM} URLs and commas for a quorum",

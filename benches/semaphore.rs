@@ -3,7 +3,6 @@
 
 use std::process::ExitCode;
 
-use criterion::AxisScale;
 use lockset_compare::internal::{Bench, Load};
 use lockset_compare::{Origin, semaphores};
 
@@ -16,6 +15,6 @@ fn main() -> ExitCode {
     all.retain(|lock| lock.origin() != Origin::Stage);
     let loads =
         [Load::Permits(4), Load::Awaited, Load::Tasks(2), Load::Tasks(8), Load::Spawned(100)];
-    bench.compare("semaphore", &all, &loads, AxisScale::Linear);
+    bench.compare("semaphore", &all, &loads);
     bench.finish()
 }

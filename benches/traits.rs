@@ -1,5 +1,5 @@
-//! `cargo bench --bench traits`: the whole progression on one plot, from a teaching mutex to a lease
-//! in Redis. The same generic code takes each lock, through the trait [`Lock`].
+//! `cargo bench --bench traits`: the whole progression on one plot, from a teaching mutex to a
+//! lease in Redis. The same generic code takes each lock, through the trait [`Lock`].
 
 #[path = "harness/redis_servers.rs"]
 mod redis_servers;
@@ -8,7 +8,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use criterion::AxisScale;
 use lockset::mutex::ladder::{Polled, ThreeState};
 use lockset::remote::sqlite::Sqlite;
 use lockset::{FileLock, Lock, Locks, Mutex, Released, RemoteLock, Semaphore, lock_api};
@@ -39,7 +38,7 @@ fn main() -> ExitCode {
     } else {
         eprintln!("The lease in Redis is left out: {}", redis_servers::advice());
     }
-    bench.compare("all-kinds", &locks, THREADS, AxisScale::Logarithmic);
+    bench.compare("all-kinds", &locks, THREADS);
     bench.finish()
 }
 

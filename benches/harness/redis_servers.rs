@@ -1,7 +1,7 @@
 //! Finds Redis servers for the targets `remote` and `traits`.
 //!
-//! The servers are those in the variable [`URLS`]. Without the variable, the program starts its own,
-//! on Linux and if `redis-server` is installed.
+//! The servers are those in the variable [`URLS`]. Without the variable, the program starts its
+//! own, on Linux and if `redis-server` is installed.
 
 use std::env;
 

@@ -20,8 +20,8 @@ fn main() {
     println!("cargo::rustc-env=LOCKSET_COMPARE_VERSIONS={}", versions().join(","));
 }
 
-/// Returns `name version` for each direct dependency of [`OURS`], from the nearest `Cargo.lock`.
-/// Without such a file, the list is empty.
+/// Returns `name version` for each direct dependency of [`OURS`], from [`lock_file`]. Without
+/// such a file, the list is empty.
 fn versions() -> Vec<String> {
     let Some(path) = lock_file() else { return Vec::new() };
     println!("cargo::rerun-if-changed={}", path.display());
@@ -43,10 +43,13 @@ fn versions() -> Vec<String> {
     found
 }
 
+/// Returns the `Cargo.lock` above the target directory, which is that of a user's crate. If the
+/// target directory is elsewhere, returns the one above this package.
 fn lock_file() -> Option<PathBuf> {
-    let here = env::var_os("CARGO_MANIFEST_DIR")?;
-    let files = Path::new(&here).ancestors().map(|dir| dir.join("Cargo.lock"));
-    files.into_iter().find(|file| file.is_file())
+    let starts = [env::var_os("OUT_DIR")?, env::var_os("CARGO_MANIFEST_DIR")?];
+    let dirs = starts.iter().flat_map(|start| Path::new(start).ancestors());
+    let has_us = |file: &PathBuf| fs::read_to_string(file).is_ok_and(|it| it.contains(OURS[0]));
+    dirs.map(|dir| dir.join("Cargo.lock")).find(has_us)
 }
 
 struct Package<'t> {

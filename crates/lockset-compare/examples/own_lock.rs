@@ -1,5 +1,5 @@
-//! A lock with a handle for each thread, which implements the trait `Rival`. If all threads can share
-//! one value, `Entry::of_closure` adds a lock with less code.
+//! A lock with a handle for each thread, which implements the trait `Rival`. If all threads can
+//! share one value, `Entry::of_closure` adds a lock with less code.
 //!
 //! - `cargo run --release -p lockset-compare --example own_lock -- --threads 4 --out before` ranks
 //!   it. After a change, `--baseline before/figures.json` says whether it has become slower.

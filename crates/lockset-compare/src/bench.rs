@@ -35,8 +35,8 @@ use crate::{Result, Server};
 /// A name has at most 60 bytes, and no control character. The ranking starts the program again for
 /// each round, so `locks` has to be the same each time.
 ///
-/// This function needs the feature `criterion`. [The crate's page](crate#measure-a-lock-of-your-own)
-/// shows how to set up the benchmark.
+/// This function needs the feature `criterion`. [The crate's
+/// page](crate#measure-a-lock-of-your-own) shows how to set up the benchmark.
 ///
 /// # Examples
 ///

@@ -28,8 +28,9 @@ pub fn main(entries: Entries) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Does what the command line `words` asks for, and returns the report if it has made one. The first
-/// of `words` is the program's name. The process of a round gets the arguments `prefix` first.
+/// Does what the command line `words` asks for, and returns the report if it has made one. The
+/// first of `words` is the program's name. The process of a round gets the arguments `prefix`
+/// first.
 pub(crate) fn run_program(
     entries: Entries,
     words: impl IntoIterator<Item = OsString>,

@@ -20,9 +20,9 @@
 //! # Measure a lock of your own
 //!
 //! One line makes an [`Entry`] of a lock: [`Entry::of_lock`], [`Entry::of_raw_mutex`] or
-//! [`Entry::of_closure`]. The function `bench` measures such entries beside Lockset's `Mutex`, std's
-//! and parking_lot's. Add this crate to your dev-dependencies with the feature `criterion`, and
-//! declare the benchmark in your `Cargo.toml`:
+//! [`Entry::of_closure`]. The function `bench` measures such entries beside Lockset's `Mutex`,
+//! std's and parking_lot's. Add this crate to your dev-dependencies with the feature `criterion`,
+//! and declare the benchmark in your `Cargo.toml`:
 //!
 //! ```toml
 //! [[bench]]

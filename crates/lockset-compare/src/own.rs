@@ -69,7 +69,7 @@ impl Entry {
     /// use lockset_compare::Entry;
     ///
     /// let mutex = spin::Mutex::new(());
-    /// let entry = Entry::of_closure("spin", mutex, |mutex, section| section.holding(mutex.lock()));
+    /// let entry = Entry::of_closure("spin", mutex, |it, section| section.holding(it.lock()));
     /// ```
     #[must_use]
     pub fn of_closure<L, F>(name: impl Into<String>, lock: L, with_lock: F) -> Self
@@ -99,7 +99,9 @@ impl Section<'_> {
     /// ```
     /// use std::sync::atomic::{AtomicBool, Ordering};
     ///
-    /// let entry = lockset_compare::Entry::of_closure("flag", AtomicBool::new(false), |flag, section| {
+    /// use lockset_compare::Entry;
+    ///
+    /// let entry = Entry::of_closure("flag", AtomicBool::new(false), |flag, section| {
     ///     while flag.swap(true, Ordering::Acquire) {}
     ///     section.run();
     ///     flag.store(false, Ordering::Release);
@@ -125,8 +127,8 @@ fn run_under<L: Lock>(lock: &L, section: Section<'_>) {
     assert!(released == Released::InTime, "the lease was lost before its release");
 }
 
-/// A user's lock and its closure, without their types. [`Rival::open`] gets only a [`Place`], so the
-/// place carries them from the entry to the [`Handle`].
+/// A user's lock and its closure, without their types. [`Rival::open`] gets only a [`Place`], so
+/// the place carries them from the entry to the [`Handle`].
 #[derive(Clone)]
 pub(crate) struct Given(Arc<dyn Any + Send + Sync>);
 

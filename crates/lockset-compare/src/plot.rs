@@ -14,7 +14,8 @@ use crate::stats::Ratio;
 use crate::sweep::Scaling;
 
 /// Returns the plots for which the run has figures, each with the name of its file: Lockset against
-/// the fastest other libraries, the time that each kind of lock takes, maps of who wins where, and scaling.
+/// the fastest other libraries, the time that each kind of lock takes, maps of who wins where, and
+/// scaling.
 #[must_use]
 pub fn plots(report: &Report) -> Vec<(&'static str, String)> {
     let mut all = overview(report);

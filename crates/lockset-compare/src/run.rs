@@ -5,7 +5,7 @@
 //! processor on which its first thread starts. If one process ran all rounds, the rounds would
 //! agree with each other, but not with the rounds of the next run.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -15,7 +15,7 @@ use std::{env, fs, panic, process};
 use serde::{Deserialize, Serialize};
 
 use crate::baseline::control_scenario;
-use crate::entry::Entry;
+use crate::entry::{Entry, Origin};
 use crate::measure::{Figures, Peer, SHORTEST_RACE, Task};
 use crate::mutexes::control;
 use crate::options::{FEWEST_ROUNDS, Options};
@@ -134,19 +134,28 @@ pub fn round(mut plan: impl Read, mut answers: impl Write, entries: Entries) -> 
     let dir = tempfile::Builder::new().prefix("lockset-compare").tempdir_in(directory_on_disk())?;
     let mut random = fastrand::Rng::with_seed(plan.seed + u64::from(plan.round));
     let mut faulty = Vec::new();
+    let mut checked = BTreeSet::new();
     for (nth, (lock, scenario)) in plan.steps.into_iter().enumerate() {
         if faulty.contains(&lock) {
             continue;
         }
         let entry = lock.as_ref().map_or(Ok(&control), |id| find(&entries, id))?;
         let name = format!("lockset-compare-{}-{}-{nth}", process::id(), plan.seed);
+        let is_unchecked =
+            plan.round == 0 && entry.origin == Origin::Yours && checked.insert(entry.id());
+        let check =
+            is_unchecked.then(|| entry.check_exclusion(dir.path(), format!("{name}-check")));
         let task = Task {
             span: plan.span.unwrap_or(entry.span(&scenario)),
             figures: if plan.round == 0 { Figures::AllAfterTryOut } else { Figures::All },
             seed: random.u64(..1 << 32),
             ..entry.task(&scenario, dir.path(), name)
         };
-        let Some(outcome) = entry.run_task(task) else { continue };
+        let outcome = match check {
+            Some(Err(fault)) => Some(Err(fault)),
+            _ => entry.run_task(task),
+        };
+        let Some(outcome) = outcome else { continue };
         if outcome.is_err() {
             faulty.push(lock.clone());
         }

@@ -48,8 +48,8 @@ pub(crate) const KEY: &str = "\
 serving in order: these locks let no newcomer overtake a waiter, which costs time.
 throughput: the locks taken in a second. Higher is better.
 speed: a multiple of the base's speed in the same round. Higher is better.
-  The base is a lock in the same part of the table.
-  undecided: the run was too noisy to tell it from the base, or the two are equal.
+  Each part of the table has its own base: its fastest other library, or --against.
+  undecided: the interval comes within 2 % of 1, so there is no clear difference.
 longest wait: the median of the rounds' longest waits, so some were longer.
   With ≥, it lasted about as long as a round, and may grow with --duration.
 CPU time: that of one lock and unlock, with the work under and after the lock.

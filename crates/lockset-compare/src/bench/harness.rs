@@ -1,14 +1,14 @@
 //! Hands locks to criterion.
 //!
 //! A benchmark's name is `KIND/LOAD/LOCK`, such as `mutex/8 threads/parking_lot`. The locks of one
-//! kind under one load are a group, which criterion draws as one plot. A lock that is made for tasks
-//! is measured only through its future.
+//! kind under one load are a group, which criterion draws as one plot. A lock that is made for
+//! tasks is measured only through its future.
 //!
 //! The reported time is that of one section: a lock and an unlock.
 //!
 //! Each sample is one measurement of this crate, which runs for a given time instead of a given
-//! number of sections. With a given number, the threads of an unfair lock would finish one after the
-//! other, without contention, and a spin lock with a queue would take minutes.
+//! number of sections. With a given number, the threads of an unfair lock would finish one after
+//! the other, without contention, and a spin lock with a queue would take minutes.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
@@ -30,7 +30,6 @@ use super::{exit_code, message};
 use crate::entry::{Entry, Origin};
 use crate::mutexes::usual_mutexes;
 use crate::report::Fault;
-use crate::scenario::CROWD;
 
 /// Criterion with the options of the command line, and a folder for lock files and databases.
 pub struct Bench {
@@ -45,6 +44,9 @@ pub struct Bench {
     /// Whether an error has made further figures impossible.
     is_over: bool,
 }
+
+const STOPPED: &str = "the run has stopped there, because the threads of that lock would disturb \
+    the remaining benchmarks";
 
 type Requirement = Box<dyn FnOnce() -> crate::Result<()>>;
 
@@ -109,17 +111,17 @@ impl Bench {
     }
 
     /// Measures the locks side by side, in one group for each load. Leaves out the locks that do
-    /// not support a load. A logarithmic `axis` suits locks that differ by more than ten times.
-    pub fn compare(&mut self, kind: &str, locks: &[Entry], loads: &[Load], axis: AxisScale) {
+    /// not support a load.
+    pub fn compare(&mut self, kind: &str, locks: &[Entry], loads: &[Load]) {
         let mut locks: Vec<_> = named(locks).collect();
         let groups: Vec<_> = loads.iter().map(|load| format!("{kind}/{load}")).collect();
         let mut summary = Summary::new(kind);
         for (load, group_name) in loads.iter().zip(&groups) {
             summary.add_column(group_name, &load.to_string());
             let mut group = self.criterion.benchmark_group(group_name);
-            group.plot_config(PlotConfiguration::default().summary_scale(axis));
             group.sampling_mode(SamplingMode::Flat);
             let scenario = load.scenario();
+            let mut times = Vec::new();
             locks.retain(|(name, lock)| {
                 if self.is_over || !lock.supports(&scenario) || lock.blocks_in(&scenario) {
                     return true;
@@ -127,7 +129,10 @@ impl Bench {
                 let dir = self.dir.path();
                 let prepare = || prepare(lock, dir, &mut self.requirement, &mut self.unchecked);
                 match measure(&mut group, name, prepare, |span| sample(lock, *load, dir, span)) {
-                    Ok(()) => return true,
+                    Ok(time) => {
+                        times.extend(time);
+                        return true;
+                    }
                     Err(Failure::Requirement(error)) => {
                         self.errors.push(error);
                         self.is_over = true;
@@ -135,12 +140,15 @@ impl Bench {
                     Err(Failure::Lock(fault)) => {
                         self.errors.push(message(name, &fault));
                         self.errors.extend(self.report.remove(&groups, name).err().map(unwritable));
-                        // The threads of a stuck lock stay, and may spin beside other locks.
-                        self.is_over = matches!(fault, Fault::Stuck(_));
+                        if matches!(fault, Fault::Stuck(_)) {
+                            self.errors.push(STOPPED.to_owned());
+                            self.is_over = true;
+                        }
                     }
                 }
                 false
             });
+            group.plot_config(PlotConfiguration::default().summary_scale(axis(&times)));
             group.finish();
         }
         locks.iter().for_each(|(name, lock)| summary.add_lock(name, lock));
@@ -153,16 +161,16 @@ impl Bench {
     pub fn compare_with_ladder(&mut self, kind: &str, locks: &[Entry], beside: &[&str]) {
         let (mut stages, others): (Vec<_>, Vec<_>) =
             locks.iter().cloned().partition(|lock| lock.origin() == Origin::Stage);
-        self.compare(kind, &others, THREADS, AxisScale::Logarithmic);
+        self.compare(kind, &others, THREADS);
         stages.extend(others.into_iter().filter(|lock| beside.contains(&lock.id().as_str())));
-        self.compare(&format!("{kind}-ladder"), &stages, THREADS, AxisScale::Logarithmic);
+        self.compare(&format!("{kind}-ladder"), &stages, THREADS);
     }
 
     /// Measures a user's locks beside the usual mutexes, as the kind `own-lock`.
     pub fn compare_own(&mut self, own: Vec<Entry>) {
         self.unchecked.extend(own.iter().map(Entry::id));
         let locks = [usual_mutexes(), own].concat();
-        self.compare("own-lock", &locks, THREADS, AxisScale::Logarithmic);
+        self.compare("own-lock", &locks, THREADS);
     }
 
     /// Like [`finish`](Self::finish), for a program that cannot go on.
@@ -217,27 +225,34 @@ const ITERATION: Duration = Duration::from_millis(1);
 /// In a shorter measurement, some threads would hardly run.
 const SHORTEST: Duration = Duration::from_millis(10);
 
-/// Adds one benchmark to `group`. If the command line selects it, criterion calls `prepare` and then
-/// `sample` many times. `sample` measures for the given time, and returns the seconds of a section.
+/// Adds one benchmark to `group`. If the command line selects it, criterion calls `prepare` and
+/// then `sample` many times. `sample` measures for the given time, and returns the seconds of a
+/// section.
+///
+/// Returns the last sample, if criterion has taken any.
 fn measure(
     group: &mut BenchmarkGroup<'_, WallTime>,
     name: &str,
     mut prepare: impl FnMut() -> Result<(), Failure>,
     sample: impl Fn(Duration) -> Result<f64, Failure>,
-) -> Result<(), Failure> {
+) -> Result<Option<f64>, Failure> {
     fn abandon<T>(failure: Failure) -> T {
         resume_unwind(Box::new(failure))
     }
 
     let benchmark = || {
+        let mut last = None;
         group.bench_function(name, |bencher| {
             prepare().unwrap_or_else(abandon);
             // Criterion divides the result by `iterations`, and so reports one section.
             bencher.iter_custom(|iterations| {
                 let span = ITERATION.mul_f64(iterations as f64).max(SHORTEST);
-                Duration::from_secs_f64(sample(span).unwrap_or_else(abandon) * iterations as f64)
+                let seconds = sample(span).unwrap_or_else(abandon);
+                last = Some(seconds);
+                Duration::from_secs_f64(seconds * iterations as f64)
             });
         });
+        last
     };
     catch_unwind(AssertUnwindSafe(benchmark)).map_err(|payload| match payload.downcast() {
         Ok(failure) => *failure,
@@ -245,13 +260,7 @@ fn measure(
     })
 }
 
-/// How long a user's lock is checked, as a multiple of the shortest useful race.
-const CHECK_EFFORT: u32 = 5;
-
 /// Runs the checks that are due before a sample of `lock`. Each runs only once.
-///
-/// Any lock passes a sample without contention. So a user's lock first has to keep eight threads
-/// apart, or criterion would print a figure for a lock that does not exclude.
 fn prepare(
     lock: &Entry,
     dir: &Path,
@@ -263,7 +272,7 @@ fn prepare(
     }
     if let Some(nth) = unchecked.iter().position(|id| *id == lock.id()) {
         unchecked.remove(nth);
-        lock.run(&CROWD, dir, new_name(), CHECK_EFFORT, 1).transpose().map_err(Failure::Lock)?;
+        lock.check_exclusion(dir, new_name()).map_err(Failure::Lock)?;
     }
     Ok(())
 }
@@ -272,6 +281,17 @@ fn prepare(
 fn sample(lock: &Entry, load: Load, dir: &Path, span: Duration) -> Result<f64, Failure> {
     let outcome = lock.run_for(&load.scenario(), dir, new_name(), span).expect("a supported load");
     Ok(1.0 / outcome.map_err(Failure::Lock)?.rate())
+}
+
+/// Returns a logarithmic axis only if the times differ by more than ten times. On such an axis,
+/// criterion draws a long tail for a lock whose samples vary.
+fn axis(times: &[f64]) -> AxisScale {
+    let least = times.iter().copied().fold(f64::MAX, f64::min);
+    if times.iter().any(|time| *time > 10.0 * least) {
+        AxisScale::Logarithmic
+    } else {
+        AxisScale::Linear
+    }
 }
 
 /// Returns a name that no lock of this or another run has.

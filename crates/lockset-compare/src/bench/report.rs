@@ -66,8 +66,9 @@ impl Report {
         Ok(())
     }
 
-    /// Completes the report, and prints the tables of this run and the path of the report. Criterion
-    /// writes no report with `--noplot`, and no estimates with `--list` or `--discard-baseline`.
+    /// Completes the report, and prints the tables of this run and the path of the report.
+    /// Criterion writes no report with `--noplot`, and no estimates with `--list` or
+    /// `--discard-baseline`.
     pub(super) fn finish(self, summaries: &[Summary]) -> io::Result<()> {
         let index = index(&self.home);
         let mut link = String::new();
@@ -122,8 +123,8 @@ fn plots(estimates: &[Estimate]) -> io::Result<String> {
 const CHARACTER_WIDTH: usize = 8;
 
 /// Mends the plot of a group. Criterion cuts off labels after 60 pixels, and draws nothing for a
-/// lock whose samples are all alike. Returns `None` for a plot that has been mended already, or that
-/// gnuplot has drawn.
+/// lock whose samples are all alike. Returns `None` for a plot that has been mended already, or
+/// that gnuplot has drawn.
 fn legible(svg: &str, estimates: &[&Estimate]) -> Option<String> {
     let (before, after) = svg.split_once("viewBox=\"0 0 960 ")?;
     let label = |it: &Estimate| format!("{}: {}", it.lock, time(it.nanoseconds));

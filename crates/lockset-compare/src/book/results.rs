@@ -1,6 +1,7 @@
 //! The tables of the page "Results": each of Lockset's locks beside the libraries that people use.
 //!
-//! The scenarios and the libraries are fixed. Each lock's rows include a scenario in which it loses.
+//! The scenarios and the libraries are fixed. Each lock's rows include a scenario in which it
+//! loses.
 
 use super::table::{Figures, Layout, MS, Measure, NS, US};
 use crate::entry::{Origin, Primitive};
@@ -228,11 +229,11 @@ const QUORUM: Layout = Layout {
 
 /// The label of each row, and the server's name in the run. SQLite has no server.
 const OTHER_SERVERS: [(&str, Option<&str>); 5] = [
-    ("SQLite, beside a write transaction", None),
-    ("etcd, beside its lock service", Some("etcd, 1 ms away")),
-    ("ZooKeeper, beside the lock of zookeeper-client", Some("zookeeper, 1 ms away")),
-    ("PostgreSQL, beside `pg_advisory_lock`", Some("postgres, 1 ms away")),
-    ("MariaDB, beside `GET_LOCK`", Some("mariadb, 1 ms away")),
+    ("SQLite, against a write transaction", None),
+    ("etcd, against its lock service", Some("etcd, 1 ms away")),
+    ("ZooKeeper, against the lock of zookeeper-client", Some("zookeeper, 1 ms away")),
+    ("PostgreSQL, against `pg_advisory_lock`", Some("postgres, 1 ms away")),
+    ("MariaDB, against `GET_LOCK`", Some("mariadb, 1 ms away")),
 ];
 
 /// Has a row for each of [`OTHER_SERVERS`], with Lockset's lease and the lock that is usual there.

@@ -74,7 +74,8 @@ impl Measure {
     }
 }
 
-/// Servers that hang are resumed after a second. A lock that takes about as long has waited for them.
+/// Servers that hang are resumed after a second. A lock that takes about as long has waited for
+/// them.
 const HUNG_NS: f64 = 0.9e9;
 
 /// The symbol of a unit of time, and its nanoseconds.

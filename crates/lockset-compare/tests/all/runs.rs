@@ -108,6 +108,14 @@ fn the_example_lock_is_ranked_and_a_baseline_watches_it() {
 }
 
 #[test]
+fn a_users_lock_has_to_exclude_although_the_workload_has_no_contention() {
+    let compare = comparison(|_| vec![Entry::of_closure("none", (), |(), section| section.run())]);
+    let out = tempfile::tempdir().unwrap();
+    let (text, _) = compare(&["--threads=1", "--duration=20ms"], out.path());
+    assert!(text.contains("mutex/none has no figures: broken"), "{text}");
+}
+
+#[test]
 fn a_race_between_processes_measures_a_file_lock_and_finds_a_broken_one() {
     let compare = comparison(|_| {
         vec![files().remove(0), Entry::new::<NoLock>(Primitive::File, Origin::Yours, "none")]

@@ -1,5 +1,5 @@
-//! Compares every lock with those of other libraries. The package [`PACKAGE`] measures them, and this
-//! module installs the servers and the libraries that it needs.
+//! Compares every lock with those of other libraries. The package [`PACKAGE`] measures them, and
+//! this module installs the servers and the libraries that it needs.
 
 use std::fs;
 use std::path::PathBuf;
