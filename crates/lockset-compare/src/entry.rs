@@ -396,13 +396,18 @@ impl Entry {
         self.supports(scenario).then(|| self.run_task(task))?
     }
 
-    /// Checks that the lock keeps eight threads apart. A broken lock may pass a workload with less
-    /// contention, so a user's lock has to pass this check before it gets any figure.
-    pub(crate) fn check_exclusion(&self, dir: &Path, name: String) -> Result<(), Fault> {
+    /// Checks that the lock keeps this many threads apart, which lock as often as they can. A broken
+    /// lock may pass a workload with less contention, so a user's lock has to pass this check first.
+    pub(crate) fn check_exclusion(
+        &self,
+        threads: u32,
+        dir: &Path,
+        name: String,
+    ) -> Result<(), Fault> {
         /// The length of the check, as a multiple of the shortest useful race.
         const EFFORT: u32 = 5;
 
-        self.run(&CROWD, dir, name, EFFORT, 1).transpose().map(drop)
+        self.run(&Scenario { threads, ..CROWD }, dir, name, EFFORT, 1).transpose().map(drop)
     }
 
     /// Returns whether [`Entry::run`] can measure the lock in this scenario.

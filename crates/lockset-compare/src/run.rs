@@ -20,7 +20,7 @@ use crate::measure::{Figures, Peer, SHORTEST_RACE, Task};
 use crate::mutexes::control;
 use crate::options::{FEWEST_ROUNDS, Options};
 use crate::report::{Outcome, Report};
-use crate::scenario::Scenario;
+use crate::scenario::{CROWD, Scenario};
 use crate::stats::median;
 use crate::{Result, Server};
 
@@ -143,8 +143,10 @@ pub fn round(mut plan: impl Read, mut answers: impl Write, entries: Entries) -> 
         let name = format!("lockset-compare-{}-{}-{nth}", process::id(), plan.seed);
         let is_unchecked =
             plan.round == 0 && entry.origin == Origin::Yours && checked.insert(entry.id());
-        let check =
-            is_unchecked.then(|| entry.check_exclusion(dir.path(), format!("{name}-check")));
+        // The check has no more threads than the workload, because a lock may be built for only two.
+        let threads = scenario.threads.clamp(2, CROWD.threads);
+        let check = is_unchecked
+            .then(|| entry.check_exclusion(threads, dir.path(), format!("{name}-check")));
         let task = Task {
             span: plan.span.unwrap_or(entry.span(&scenario)),
             figures: if plan.round == 0 { Figures::AllAfterTryOut } else { Figures::All },

@@ -30,6 +30,7 @@ use super::{exit_code, message};
 use crate::entry::{Entry, Origin};
 use crate::mutexes::usual_mutexes;
 use crate::report::Fault;
+use crate::scenario::CROWD;
 
 /// Criterion with the options of the command line, and a folder for lock files and databases.
 pub struct Bench {
@@ -272,7 +273,7 @@ fn prepare(
     }
     if let Some(nth) = unchecked.iter().position(|id| *id == lock.id()) {
         unchecked.remove(nth);
-        lock.check_exclusion(dir, new_name()).map_err(Failure::Lock)?;
+        lock.check_exclusion(CROWD.threads, dir, new_name()).map_err(Failure::Lock)?;
     }
     Ok(())
 }
