@@ -67,7 +67,7 @@ pub(crate) fn of_kind(report: &Report, kind: Primitive) -> Vec<(&'static str, Sv
     names.into_iter().zip(plots).collect()
 }
 
-/// The width of most plots: that of the book's text on a phone. Two fit side by side on a desktop.
+/// The width of most plots: that of the book's text on a phone.
 const NARROW: f64 = 350.0;
 /// The width of the plots of scaling, which the book does not show.
 const WIDE: f64 = 760.0;
