@@ -37,7 +37,7 @@ const CLAIMS: &[Claim] = &[
     ("`Semaphore` is over twice as fast", "semaphore, tasks", "1 task", ["tokio", "Lockset"], [2.0, 3.0]),
     ("Otherwise the two are about equal", "semaphore, tasks", "100 tasks", ["tokio", "Lockset"], [0.85, 1.15]),
     ("It is as slow as tokio's", "semaphore, threads", "", ["tokio", "Lockset"], [0.9, 1.1]),
-    ("up to sixty times as long", "semaphore, threads", "50 ns", ["Lockset", "async-lock"], [50.0, 70.0]),
+    ("about sixty times as long", "semaphore, threads", "50 ns", ["Lockset", "async-lock"], [50.0, 70.0]),
     ("the fastest of the four", "semaphore, threads", "", ["async-lock", "Lockset, unfair"], [1.05, FAR]),
     ("serving in order keeps the waits short", "semaphore, longest wait", "", ["Lockset, unfair", "Lockset"], [3.0, FAR]),
     ("`AsyncMutex` is over twice as fast", "async mutex", "no waiting", ["tokio", "Lockset"], [2.0, 3.0]),
