@@ -319,9 +319,10 @@ mod slots {
         let duty = locks.mutex(&format!("nightly/{}", today.number()))?;
         let Some(_duty) = duty.try_lock()? else { return Ok(false) };
 
-        // `begin` waits for an earlier day's run to end, and records today's slot.
+        // This waits for an earlier day's run to end, and records today's slot.
         let job = OncePerSlot::in_store(locks.mutex("nightly")?);
-        let Turn::Ours(_lease) = job.begin(today, Deadline::NEVER)? else { return Ok(false) };
+        let turn = job.begin_checked(today, Deadline::NEVER)?;
+        let Turn::Ours(_lease) = turn else { return Ok(false) };
         maintain();
         Ok(true)
     }
@@ -352,44 +353,118 @@ mod slots {
         assert!(!nightly(&locks, today, || panic!("a late run"))?);
         Ok(())
     }
+
+    #[test]
+    fn an_hourly_job_that_becomes_daily_fails() -> Result<(), Error> {
+        let locks = Locks::in_memory();
+        for hour in 500_000..501_000 {
+            locks.record_slot("nightly", hour)?;
+        }
+        let error = nightly(&locks, Slot::new(501_000 / 24), || panic!("a run")).unwrap_err();
+        assert!(error.to_string().contains("a new name"), "{error}");
+        assert!(!nightly(&locks, Slot::new(500_000), || panic!("a second run"))?);
+        Ok(())
+    }
 }
 
 mod payments {
-    use lockset::{Error, Locks};
+    use lockset::Locks;
 
-    fn pay(locks: &Locks, id: u64) -> Result<bool, Error> {
+    type Error = Box<dyn std::error::Error + Send + Sync>;
+
+    /// `work` charges the payment and records that, unless it is recorded as paid already.
+    fn pay(
+        locks: &Locks,
+        id: u64,
+        work: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<bool, Error> {
         let lock = locks.mutex(&format!("payment/{id}"))?;
-        let Some(lease) = lock.try_lock()? else { return Ok(false) };
-        // Unless the payment is recorded as paid, charge it and record that.
-        drop(lease);
+        let Some(_lease) = lock.try_lock()? else { return Ok(false) };
+        work()?;
         Ok(true)
     }
 
-    async fn pay_async(locks: &Locks, id: u64) -> Result<bool, Error> {
+    async fn pay_async<W>(locks: &Locks, id: u64, work: W) -> Result<bool, Error>
+    where
+        W: Future<Output = Result<(), Error>> + Send + 'static,
+    {
         let lock = locks.mutex(&format!("payment/{id}"))?;
         let Some(lease) = lock.try_lock_async().await? else { return Ok(false) };
-        lease.run(async { /* The same work. */ }).await?;
+        // The task keeps the lease and finishes the work, even if the caller is dropped.
+        let task = tokio::spawn(async move { lease.run(work).await? });
+        task.await??;
         Ok(true)
     }
 
     #[test]
-    fn only_a_payment_in_progress_is_refused() -> Result<(), lockset::Error> {
+    fn only_a_payment_in_progress_is_refused() -> Result<(), Error> {
         let locks = Locks::in_memory();
         let _other = locks.mutex("payment/1")?.lock()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         for (id, is_free) in [(1, false), (2, true)] {
-            assert_eq!(pay(&locks, id)?, is_free);
+            assert_eq!(pay(&locks, id, || Ok(()))?, is_free);
             let locks = locks.clone();
-            let task = runtime.spawn(async move { pay_async(&locks, id).await });
-            assert_eq!(runtime.block_on(task).unwrap()?, is_free);
+            let task = runtime.spawn(async move { pay_async(&locks, id, async { Ok(()) }).await });
+            assert_eq!(runtime.block_on(task)??, is_free);
         }
+        Ok(())
+    }
+
+    #[test]
+    fn a_payment_outlives_its_dropped_handler() -> Result<(), Error> {
+        use tokio::sync::oneshot::channel;
+
+        let locks = Locks::in_memory();
+        let (charged, is_charged) = channel();
+        let (answer, answered) = channel();
+        let (recorded, is_recorded) = channel();
+        let work = async move {
+            charged.send(()).unwrap();
+            answered.await?;
+            recorded.send(()).unwrap();
+            Ok(())
+        };
+        tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
+            let own = locks.clone();
+            let handler = tokio::spawn(async move { pay_async(&own, 1, work).await });
+            is_charged.await?;
+            handler.abort();
+            assert!(handler.await.unwrap_err().is_cancelled());
+            assert!(!pay_async(&locks, 1, async { Err("a second charge".into()) }).await?);
+            answer.send(()).unwrap();
+            Ok(is_recorded.await?)
+        })
+    }
+}
+
+mod check_at_start {
+    fn connect(url: &str) -> Result<lockset::Locks, lockset::Error> {
+        let locks = lockset::open_server(url)?;
+        // Only an error matters. `None` means that another machine makes the same check.
+        let _lease = locks.mutex("check-at-start")?.try_lock()?;
+        Ok(locks)
+    }
+
+    #[test]
+    fn only_a_server_that_grants_locks_passes() -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        connect(&format!("sqlite:{}", dir.path().join("locks.db").display()))?;
+        // This server closes each connection.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+        let url = format!("redis://{}", listener.local_addr()?);
+        std::thread::spawn(move || listener.incoming().for_each(drop));
+        lockset::open_server(&url)?;
+        assert!(connect(&url).is_err());
         Ok(())
     }
 }
 
 mod claims {
+    use lockset::Locks;
     use lockset::recipes::{Claims, JobState};
-    use lockset::{Error, Locks};
+
+    /// Any type will do that implements `From<lockset::Error>`.
+    type Error = Box<dyn std::error::Error>;
 
     /// Stands for your database.
     trait Outbox {
@@ -404,7 +479,6 @@ mod claims {
         let mut mails = unsent.iter();
         while let Some(claim) = claims.claim(&mut mails, |mail| outbox.state(mail))? {
             outbox.send(claim.job());
-            claim.release()?;
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 
 /// The locks of one server, by name. Their guards are leases.
 ///
-/// `lockset::open_server` creates it from a URL, such as `redis://cache.example` or
+/// `lockset::open_server` creates it from a URL, such as `redis://locks.example` or
 /// `sqlite:locks.db`. It is cheap to clone; all clones share the store and its connection.
 ///
 /// ```
@@ -507,7 +507,8 @@ impl Locks {
     /// split the votes of a quorum, so that none of them gets `New`.
     ///
     /// For each name, the server keeps the 1,000 highest slot numbers. Once it has that many, a
-    /// slot that is lower than all of them counts as already recorded.
+    /// slot that is lower than all of them counts as already recorded. [`Slots::is_too_old`] tells
+    /// such a slot from one that was recorded.
     ///
     /// ```
     /// use lockset::remote::SlotState;

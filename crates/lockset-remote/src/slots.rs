@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use lockset_api::{Error, ErrorKind};
 
+use crate::store::SlotState;
+
 /// The recorded slots of a name, and the notes that its callers have left.
 ///
 /// [`Locks::slots`](crate::Locks::slots) returns it.
@@ -25,6 +27,13 @@ impl Slots {
         notes: impl IntoIterator<Item = String>,
     ) -> Self {
         Self { recorded: recorded.into_iter().collect(), notes: notes.into_iter().collect() }
+    }
+
+    /// Returns whether `slot` is too old for the server to know whether it was recorded.
+    /// [`record_slot`](crate::Locks::record_slot) counts such a slot as recorded.
+    #[must_use]
+    pub fn is_too_old(&self, slot: u64) -> bool {
+        !self.recorded.contains(&slot) && self.recorded.range(slot..).count() >= SlotState::KEPT
     }
 }
 

@@ -39,10 +39,11 @@ use lockset_remote::{RemoteLease, RemoteLock, SlotState};
 /// // One slot for each day in UTC. If the job runs at a local time, see `Slot::at`.
 /// let slot = Slot::at(SystemTime::now(), Duration::from_secs(24 * 60 * 60))?;
 ///
-/// let Turn::Ours(lease) = nightly.begin(slot, Deadline::NEVER)? else { panic!("it is new") };
+/// let turn = nightly.begin_checked(slot, Deadline::NEVER)?;
+/// let Turn::Ours(lease) = turn else { panic!("the slot is new") };
 /// // Do the job here, and send the lease's fence with each write.
 /// drop(lease);
-/// assert!(matches!(nightly.begin(slot, Deadline::NEVER)?, Turn::Taken));
+/// assert!(matches!(nightly.begin_checked(slot, Deadline::NEVER)?, Turn::Taken));
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -64,10 +65,10 @@ impl OncePerSlot<SlotStore> {
     /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
     /// let nightly = OncePerSlot::in_store(lock);
     /// let slot = Slot::new(20270328);
-    /// if let Turn::Ours(lease) = nightly.begin_async(slot, Deadline::NEVER).await? {
+    /// if let Turn::Ours(lease) = nightly.begin_checked_async(slot, Deadline::NEVER).await? {
     ///     lease.run(async { /* the job */ }).await?;
     /// }
-    /// assert!(matches!(nightly.begin_async(slot, Deadline::NEVER).await?, Turn::Taken));
+    /// assert!(matches!(nightly.begin_checked_async(slot, Deadline::NEVER).await?, Turn::Taken));
     /// # Ok::<(), lockset::Error>(())
     /// # }).unwrap();
     /// ```
@@ -82,11 +83,22 @@ impl<R> OncePerSlot<R> {
     pub const fn new(lock: RemoteLock, record: R) -> Self {
         Self { lock, record }
     }
+
+    fn too_old(&self, slot: Slot) -> Error {
+        let why = format!(
+            "{slot} is too old to know whether it has run, because the record keeps only later \
+             slots; if the job's slots have become longer, give its lock and its record a new name"
+        );
+        Error::new(ErrorKind::Config, why).with_lock(self.lock.name())
+    }
 }
 
 impl<R: SlotRecord> OncePerSlot<R> {
     /// Asks to run `slot`. If another run is in progress, waits until that run ends or `deadline`
     /// passes.
+    ///
+    /// A slot that is too old for the record counts as [taken](Turn::Taken), although it may never
+    /// have run. [`begin_checked`](Self::begin_checked) fails instead.
     ///
     /// # Errors
     ///
@@ -101,6 +113,37 @@ impl<R: SlotRecord> OncePerSlot<R> {
         // next slot at once. An error is ignored, because this slot is taken in any case.
         let _ = lease.release();
         Ok(Turn::Taken)
+    }
+
+    /// Like [`begin`](Self::begin), but returns [`Turn::Taken`] only for a slot that has been begun.
+    ///
+    /// Use this for a scheduled job. If an hourly job becomes a daily one, its slots get lower
+    /// numbers than all recorded ones. With `begin`, the job would never run again, and no call
+    /// would fail.
+    ///
+    /// ```
+    /// use lockset::recipes::{OncePerSlot, Slot, Turn};
+    /// use lockset::{Deadline, Locks};
+    ///
+    /// let job = OncePerSlot::in_store(Locks::in_memory().mutex("report")?);
+    /// for hour in 500_000..501_000 {
+    ///     job.begin_checked(Slot::new(hour), Deadline::NEVER)?;
+    /// }
+    /// let day = Slot::new(501_000 / 24);
+    /// assert!(job.begin_checked(day, Deadline::NEVER).is_err());
+    /// assert!(matches!(job.begin(day, Deadline::NEVER)?, Turn::Taken));
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](ErrorKind::Config) if the slot is [too old](SlotRecord::is_too_old) for the record
+    /// to know whether it has run. Otherwise as [`begin`](Self::begin).
+    pub fn begin_checked(&self, slot: Slot, deadline: Deadline) -> Result<Turn, Error> {
+        match self.begin(slot, deadline)? {
+            Turn::Taken if self.record.is_too_old(slot)? => Err(self.too_old(slot)),
+            turn => Ok(turn),
+        }
     }
 }
 
@@ -125,6 +168,20 @@ impl<R: AsyncSlotRecord> OncePerSlot<R> {
         let _ = lease.release_async().await;
         Ok(Turn::Taken)
     }
+
+    /// Like [`begin_checked`](Self::begin_checked), for async code. Dropping the future has the same
+    /// effects as with [`begin_async`](Self::begin_async).
+    ///
+    /// # Errors
+    ///
+    /// As [`begin_checked`](Self::begin_checked).
+    pub async fn begin_checked_async(&self, slot: Slot, deadline: Deadline) -> Result<Turn, Error> {
+        let turn = self.begin_async(slot, deadline).await?;
+        if matches!(turn, Turn::Taken) && self.record.is_too_old_async(slot).await? {
+            return Err(self.too_old(slot));
+        }
+        Ok(turn)
+    }
 }
 
 /// The answer to [`OncePerSlot::begin`].
@@ -134,7 +191,8 @@ pub enum Turn {
     /// The caller runs the slot, and no other caller ever will. The next slot can begin when the
     /// lease is released or lost.
     Ours(RemoteLease),
-    /// The slot was begun before, or is so old that the record counts it as run.
+    /// The slot was begun before. [`begin`](OncePerSlot::begin) also gives this answer for a slot
+    /// that is too old for the record.
     Taken,
     /// Another run lasted until the deadline, so this call has not begun the slot. That run may
     /// belong to an earlier slot: if all callers give up now, this slot is left out.
@@ -170,6 +228,9 @@ impl Slot {
     /// its slots by the local date instead**: `Slot::new(20270328)`. Otherwise, when the clocks go
     /// forward for summer time, two nights may fall into one slot, and the job skips the second
     /// night.
+    ///
+    /// Longer slots have lower numbers. So **if you change `every`, give the job a new name**.
+    /// Otherwise its record may count the new slots as too old to run.
     ///
     /// # Errors
     ///
@@ -211,6 +272,17 @@ pub trait SlotRecord {
     /// If recording the slot failed, or if the outcome is unknown. The caller must not run the slot
     /// then. If the slot was recorded after all, no other machine will run it either.
     fn record(&self, slot: Slot, fence: Fence) -> Result<Recorded, Error>;
+
+    /// Returns whether `slot` is too old for the record to know whether it has run. The default is
+    /// `false`, which suits a record that keeps all slots.
+    ///
+    /// # Errors
+    ///
+    /// If the record cannot be read.
+    fn is_too_old(&self, slot: Slot) -> Result<bool, Error> {
+        let _ = slot;
+        Ok(false)
+    }
 }
 
 /// [`SlotRecord`] for async code, with the same guarantee.
@@ -225,6 +297,16 @@ pub trait AsyncSlotRecord: Sync {
         slot: Slot,
         fence: Fence,
     ) -> impl Future<Output = Result<Recorded, Error>> + Send;
+
+    /// Like [`SlotRecord::is_too_old`], with the same default.
+    ///
+    /// # Errors
+    ///
+    /// If the record cannot be read.
+    fn is_too_old_async(&self, slot: Slot) -> impl Future<Output = Result<bool, Error>> + Send {
+        let _ = slot;
+        async { Ok(false) }
+    }
 }
 
 /// The answer of a [`SlotRecord`].
@@ -263,11 +345,19 @@ impl SlotRecord for SlotStore {
     fn record(&self, slot: Slot, _: Fence) -> Result<Recorded, Error> {
         self.0.locks().record_slot(self.0.name().as_str(), slot.0).map(recorded)
     }
+
+    fn is_too_old(&self, slot: Slot) -> Result<bool, Error> {
+        Ok(self.0.locks().slots(self.0.name().as_str())?.is_too_old(slot.0))
+    }
 }
 
 impl AsyncSlotRecord for SlotStore {
     async fn record_async(&self, slot: Slot, _: Fence) -> Result<Recorded, Error> {
         self.0.locks().record_slot_async(self.0.name().as_str(), slot.0).await.map(recorded)
+    }
+
+    async fn is_too_old_async(&self, slot: Slot) -> Result<bool, Error> {
+        Ok(self.0.locks().slots_async(self.0.name().as_str()).await?.is_too_old(slot.0))
     }
 }
 
@@ -322,8 +412,11 @@ impl SlotFile {
     /// Those of [`FencedFile::read`], and [`Config`](ErrorKind::Config) if the file is not a record
     /// of slots.
     pub fn recorded(&self) -> Result<Vec<Slot>, Error> {
-        let bytes = self.0.read()?.map(|content| content.bytes).unwrap_or_default();
-        Ok(self.parse(&bytes)?.0.into_iter().map(Slot).collect())
+        Ok(self.read()?.0.into_iter().map(Slot).collect())
+    }
+
+    fn read(&self) -> Result<Slots, Error> {
+        self.parse(&self.0.read()?.map(|content| content.bytes).unwrap_or_default())
     }
 
     fn parse(&self, bytes: &[u8]) -> Result<Slots, Error> {
@@ -350,6 +443,10 @@ impl SlotRecord for SlotFile {
         })?;
         Ok(recorded)
     }
+
+    fn is_too_old(&self, slot: Slot) -> Result<bool, Error> {
+        Ok(self.read()?.is_too_old(slot.number()))
+    }
 }
 
 /// The slots that were run. When the set is full, all slots before the oldest stored slot count as
@@ -368,9 +465,12 @@ impl Slots {
             .map(Self)
     }
 
+    fn is_too_old(&self, slot: u64) -> bool {
+        self.0.len() >= REMEMBERED && self.0.first() > Some(&slot)
+    }
+
     fn add(&mut self, slot: u64) -> bool {
-        let is_forgotten = self.0.len() >= REMEMBERED && self.0.first() > Some(&slot);
-        let is_new = !is_forgotten && self.0.insert(slot);
+        let is_new = !self.is_too_old(slot) && self.0.insert(slot);
         while self.0.len() > REMEMBERED {
             self.0.pop_first();
         }

@@ -83,6 +83,37 @@ fn a_slot_begins_only_once() {
     assert!(matches!(begin(8, Deadline::NEVER), Turn::Taken));
 }
 
+#[test]
+fn only_a_slot_that_is_too_old_fails_the_check() {
+    let place = Place::new();
+    let lock = place.locks().mutex("nightly").unwrap();
+    let hours = 500_000..501_000;
+    for hour in hours.clone() {
+        lock.locks().record_slot("nightly", hour).unwrap();
+    }
+    let lines: String = hours.clone().map(|hour| hour.to_string() + "\n").collect();
+    let file = lockset::FencedFile::open(place.0.path().join("slots")).unwrap();
+    file.write(Fence::new(1), lines.as_bytes()).unwrap();
+    let in_file = OncePerSlot::new(lock.clone(), place.record());
+    let in_store = OncePerSlot::in_store(lock);
+    let checked = |number| {
+        let slot = Slot::new(number);
+        [
+            in_file.begin_checked(slot, Deadline::NEVER),
+            in_store.begin_checked(slot, Deadline::NEVER),
+            lockset::block_on(in_store.begin_checked_async(slot, Deadline::NEVER)),
+        ]
+    };
+    for turn in checked(hours.start) {
+        assert!(matches!(turn, Ok(Turn::Taken)), "{turn:?}");
+    }
+    for turn in checked(hours.start - 1) {
+        assert_eq!(turn.unwrap_err().kind(), ErrorKind::Config);
+    }
+    let unchecked = in_store.begin(Slot::new(hours.start - 1), Deadline::NEVER);
+    assert!(matches!(unchecked, Ok(Turn::Taken)), "{unchecked:?}");
+}
+
 /// A fence is a number that rises with each grant of the lock. Here, a holder gets the lock with
 /// fence 1, and is then paused. Meanwhile, another holder gets the lock, with fence 2.
 #[test]
