@@ -33,6 +33,7 @@ pub struct Error(Box<Inner>);
 
 struct Inner {
     kind: ErrorKind,
+    reason: Option<ErrorReason>,
     lock: Option<String>,
     waited: Option<Duration>,
     detail: String,
@@ -44,11 +45,19 @@ impl Error {
     pub fn new(kind: ErrorKind, detail: impl Into<String>) -> Self {
         Self(Box::new(Inner {
             kind,
+            reason: None,
             lock: None,
             waited: None,
             detail: detail.into(),
             source: None,
         }))
+    }
+
+    /// Sets the [reason](Self::reason).
+    #[must_use]
+    pub fn with_reason(mut self, reason: ErrorReason) -> Self {
+        self.0.reason = Some(reason);
+        self
     }
 
     /// Names the lock.
@@ -85,6 +94,12 @@ impl Error {
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
+    }
+
+    /// Returns what has happened, if the [kind](Self::kind) alone does not tell whether to try again.
+    #[must_use]
+    pub fn reason(&self) -> Option<ErrorReason> {
+        self.0.reason
     }
 
     /// Returns how long the caller had waited for the lock, if known.
@@ -268,4 +283,30 @@ impl fmt::Display for ErrorKind {
             Self::Other => "failed",
         })
     }
+}
+
+/// A cause of an [`Error`] that decides whether to try again. [`Error::reason`] returns it.
+///
+/// ```
+/// use lockset::{Error, ErrorReason};
+///
+/// /// A server that hangs may come back. After a refused connection, the address may be wrong.
+/// fn is_worth_waiting_for(error: &Error) -> bool {
+///     error.reason() == Some(ErrorReason::Timeout)
+/// }
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum ErrorReason {
+    /// The server has not answered in time. The kind is [`Unavailable`](ErrorKind::Unavailable) or
+    /// [`Unknown`](ErrorKind::Unknown).
+    Timeout,
+    /// The server refuses for now: it starts, fails over, is full, or is blocked by another program.
+    /// The kind is [`Unavailable`](ErrorKind::Unavailable).
+    Temporary,
+    /// The server has rejected the login, as for a wrong password. It may block the account after a
+    /// few more tries. The kind is [`Denied`](ErrorKind::Denied).
+    Login,
 }

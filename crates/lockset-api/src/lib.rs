@@ -100,7 +100,7 @@ pub use deadline::Deadline;
 #[doc(hidden)]
 pub use deadline::until;
 pub use dynamic::{DynGuard, DynLease, DynLeaseLock, DynLock};
-pub use error::{Error, ErrorKind};
+pub use error::{Error, ErrorKind, ErrorReason};
 pub use fence::{Fence, Fenced, StaleFence};
 pub use lease::{End, Lease, LeaseLock, Loss, Released};
 pub use lock::{Lock, Permits, SharedLock};

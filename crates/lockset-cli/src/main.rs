@@ -3,8 +3,8 @@
 //!
 //! ```sh
 //! lockset run -n /run/lock/backup.lock -- backup.sh   # unless it runs already
-//! lockset run redis://cache#deploy -- ./deploy        # one machine at a time
-//! lockset status redis://cache#deploy                 # who holds it, who waits
+//! lockset run redis://locks#deploy -- ./deploy        # one machine at a time
+//! lockset status redis://locks#deploy                 # who holds it, who waits
 //! ```
 //!
 //! # Which command

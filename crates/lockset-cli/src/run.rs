@@ -19,8 +19,9 @@ mod unix;
 mod windows;
 
 use std::io::{self, IsTerminal};
+use std::time::{Duration, Instant};
 
-use lockset::Error;
+use lockset::{Error, ErrorReason};
 use lockset_cli::error::{code_of, tell};
 use serde_json::{Value, json};
 
@@ -29,7 +30,7 @@ pub(crate) use lead::{Lead, lead};
 pub(crate) use once::{HELP as ONCE_HELP, Once, once};
 pub(crate) use options::{Call, duration};
 use options::{Job, Run};
-use signals::Signals;
+use signals::{Signal, Signals};
 #[cfg(unix)]
 pub(crate) use unix::guard;
 #[cfg(unix)]
@@ -52,7 +53,7 @@ pub(crate) fn run(call: &Call) -> u32 {
         };
         return fail(job, &Signals::block(), &refuse(why)).into();
     }
-    Wrapper::with(job, |wrapper| {
+    Wrapper::with(job, options.wait_for_opening(), |wrapper| {
         if call.no_fork && !(cfg!(unix) && matches!(wrapper.lock, AnyLock::File(_))) {
             return Err(refuse("-F needs a lock file on Unix: other locks end with the wrapper"));
         }
@@ -68,17 +69,30 @@ pub(crate) fn run(call: &Call) -> u32 {
 struct Wrapper<'j> {
     job: &'j Job,
     lock: AnyLock,
+    /// How long it took to open the lock. That time counts as part of the wait.
+    opening: Duration,
     signals: Signals,
 }
 
 impl<'j> Wrapper<'j> {
-    /// Opens the job's lock, and calls `verb`. Reports any error, and returns the exit code.
-    fn with(job: &'j Job, verb: impl FnOnce(&Self) -> Result<u32, Error>) -> u32 {
+    /// Opens the job's lock, and calls `verb`. Reports any error, and returns the exit code. If the
+    /// lock's database refuses for now, tries again for the time `wait`.
+    fn with(job: &'j Job, wait: Duration, verb: impl FnOnce(&Self) -> Result<u32, Error>) -> u32 {
         // Signals are blocked first, because opening a lock may start threads, which must not
         // receive signals.
         let signals = Signals::block();
-        let opened = job.check().and_then(|()| AnyLock::open(&job.lock, job.file_options()));
-        let done = opened.and_then(|lock| verb(&Self { job, lock, signals: signals.clone() }));
+        let began = Instant::now();
+        let is_temporary = |error: &Error| error.reason() == Some(ErrorReason::Temporary);
+        let mut opened = job.check().and_then(|()| AnyLock::open(&job.lock, job.file_options()));
+        while opened.as_ref().is_err_and(is_temporary) && began.elapsed() < wait {
+            if let Err(signal) = signals.pause(server::PAUSE) {
+                return signals.code_of(signal).into();
+            }
+            opened = AnyLock::open(&job.lock, job.file_options());
+        }
+        let opening = began.elapsed();
+        let done =
+            opened.and_then(|lock| verb(&Self { job, lock, opening, signals: signals.clone() }));
         done.unwrap_or_else(|error| fail(job, &signals, &error).into())
     }
 
@@ -103,6 +117,24 @@ impl<'j> Wrapper<'j> {
 
     fn line(&self, event: &str, text: &str, fields: Value) -> String {
         line(self.job, &self.lock.label(), event, text, fields)
+    }
+}
+
+/// Why a call ends early.
+enum Stop {
+    Error(Error),
+    Signal(Signal),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Error(error)
+    }
+}
+
+impl From<Signal> for Stop {
+    fn from(signal: Signal) -> Self {
+        Self::Signal(signal)
     }
 }
 

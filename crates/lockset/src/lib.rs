@@ -22,7 +22,7 @@
 //! let _only_process = backup.lock()?;
 //!
 //! # #[cfg(feature = "sqlite")] {
-//! let locks = lockset::open_server("sqlite:locks.db")?; // or "redis://cache.example"
+//! let locks = lockset::open_server("sqlite:locks.db")?; // or "redis://locks.example"
 //! let lease = locks.mutex("billing/nightly")?.lock()?;
 //! println!("send fencing token {} along with every write", lease.fence());
 //! lease.release()?;
@@ -139,8 +139,8 @@ pub use lockset_api::Term;
 #[doc(inline)]
 pub use lockset_api::{
     AsyncLock, AsyncPermits, AsyncSharedLock, Blocking, Deadline, DynGuard, DynLease, DynLeaseLock,
-    DynLock, End, Error, ErrorKind, Fence, Fenced, Lease, LeaseLock, Lock, Loss, Lost, Name,
-    OnThread, OnThreadGuard, Permits, Poison, PoisonGuard, Poisoned, Released, SharedLock,
+    DynLock, End, Error, ErrorKind, ErrorReason, Fence, Fenced, Lease, LeaseLock, Lock, Loss, Lost,
+    Name, OnThread, OnThreadGuard, Permits, Poison, PoisonGuard, Poisoned, Released, SharedLock,
     StaleFence, block_on,
 };
 #[doc(inline)]

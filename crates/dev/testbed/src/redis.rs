@@ -6,7 +6,7 @@ mod sentinel;
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 
 use crate::files::make_certificates;
@@ -317,14 +317,27 @@ fn ask(addr: SocketAddr, words: &[&str]) -> io::Result<String> {
         request += &format!("${}\r\n{word}\r\n", word.len());
     }
     stream.write_all(request.as_bytes())?;
-    // Closing the sending half makes Redis answer and close the connection. So the reply ends with
-    // the connection, and needs no parser. (QUIT has the same effect, but sentinels do not support
-    // it.)
-    stream.shutdown(Shutdown::Write)?;
-    let mut reply = String::new();
-    stream.read_to_string(&mut reply)?;
+    let mut reply = Vec::new();
+    read_reply(&mut BufReader::new(stream), &mut reply)?;
+    let reply = String::from_utf8(reply).map_err(io::Error::other)?;
     if let Some(error) = reply.strip_prefix('-') {
         return Err(io::Error::other(format!("Redis answered: {}", error.trim_end())));
     }
-    if reply.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(reply) }
+    Ok(reply)
+}
+
+/// Appends one reply in RESP2 to `reply`.
+fn read_reply(from: &mut impl BufRead, reply: &mut Vec<u8>) -> io::Result<()> {
+    let mut line = String::new();
+    if from.read_line(&mut line)? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    reply.extend(line.as_bytes());
+    // A missing text or list has the length -1.
+    let length = line.get(1..).and_then(|digits| digits.trim_end().parse::<u64>().ok());
+    match (line.chars().next(), length) {
+        (Some('$'), Some(bytes)) => from.take(bytes + 2).read_to_end(reply).map(drop),
+        (Some('*'), Some(items)) => (0..items).try_for_each(|_| read_reply(from, reply)),
+        _ => Ok(()),
+    }
 }

@@ -6,21 +6,23 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use lockset::{Deadline, Error, ErrorKind, FileGuard, FileLock, RemoteLease, RemoteLock};
+use lockset::{
+    Deadline, Error, ErrorKind, ErrorReason, FileGuard, FileLock, RemoteLease, RemoteLock,
+};
 use serde_json::{Value, json};
 
-use super::server::within;
+use super::server::{unless_login_failed, within};
 use super::signals::Signal;
 use super::timing::OnLost;
-use super::{Run, Wrapper, leftovers};
+use super::{Run, Stop, Wrapper, leftovers};
 use crate::lock::{AnyLock, refuse};
 use crate::state::{State, roughly, seconds};
 
 /// How long the library lets a server take to answer an attempt.
 const LONGEST_ATTEMPT: Duration = Duration::from_secs(5);
 
-/// An attempt that fails sooner has not timed out. A wait may then outlast a failover.
-const SHORTEST_SILENCE: Duration = Duration::from_secs(1);
+/// How long the try after a wait may take. It may have to wait for the wait's last attempt first.
+const LONGEST_LAST_TRY: Duration = Duration::from_millis(5250);
 
 /// How long the wrapper waits to learn the holders, which it needs only for a message.
 const LONGEST_LOOK: Duration = Duration::from_secs(2);
@@ -49,8 +51,11 @@ impl Wrapper<'_> {
     /// Acquires the lock. If that fails, reports the reason, and returns the exit code.
     pub(super) fn acquire(&self, options: &Run) -> Result<Held, u8> {
         let began = Instant::now();
-        let deadline = options.deadline();
-        self.reach(options, deadline).map_err(|signal| self.signals.code_of(signal))?;
+        let deadline = options.deadline_after(self.opening);
+        self.reach(options, deadline).map_err(|stop| match stop {
+            Stop::Error(error) => self.report_failure(options, &error),
+            Stop::Signal(signal) => self.signals.code_of(signal),
+        })?;
         match self.wait(options.share(), deadline) {
             Ok(Waited::Granted(held)) => Ok(held),
             Ok(Waited::Interrupted(signal)) => Err(self.signals.code_of(signal)),
@@ -79,7 +84,7 @@ impl Wrapper<'_> {
 
     /// Returns whether the error means that the lock's server does not answer at the moment.
     pub(super) fn is_outage(&self, error: &Error) -> bool {
-        matches!(self.lock, AnyLock::Lease(_))
+        self.is_lease()
             && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown)
             && !is_about_a_certificate(error)
     }
@@ -101,27 +106,21 @@ impl Wrapper<'_> {
             if deadline.has_passed() {
                 return self.request(share, deadline).await;
             }
-            let is_lease = matches!(self.lock, AnyLock::Lease(_));
-            let try_now = || self.request(share, Deadline::after(Duration::ZERO));
             // A short wait may end before the server's first answer. A try waits for that answer.
-            if is_lease && deadline.remaining().is_some_and(|left| left <= LONGEST_ATTEMPT) {
-                let asked = Instant::now();
-                match try_now().await {
-                    answer if deadline.has_passed() => return answer,
-                    Ok(None) => {}
-                    Err(error) if self.is_outage(&error) && !is_silence(&error, asked) => {}
-                    answer => return answer,
+            if self.is_lease() && deadline.remaining().is_some_and(|left| left <= LONGEST_ATTEMPT) {
+                let answer = self.try_once(share).await;
+                if deadline.has_passed() || self.is_final(&answer) {
+                    return answer;
                 }
             }
             let request = async {
                 if self.job.is_verbose() {
-                    self.announce(deadline).await;
+                    self.announce(deadline).await?;
                 }
-                match self.request(share, deadline).await? {
-                    // The server may have fallen silent, and the lock may be free.
-                    None if is_lease => try_now().await,
-                    granted => Ok(granted),
+                if self.is_lease() && deadline.remaining().is_some() {
+                    return self.wait_for_lease(share, deadline).await;
                 }
+                self.request(share, deadline).await
             };
             tokio::select! {
                 biased;
@@ -136,14 +135,56 @@ impl Wrapper<'_> {
         }
     }
 
+    /// Waits for a lease until the deadline, even if its server is silent, and then tries once more.
+    /// The library's wait does not tell a busy lock from a server that has just fallen silent.
+    async fn wait_for_lease(
+        &self,
+        share: Share,
+        deadline: Deadline,
+    ) -> Result<Option<Held>, Error> {
+        loop {
+            let failure = match self.request(share, deadline).await {
+                Ok(None) => None,
+                Err(error) if error.reason() == Some(ErrorReason::Timeout) => Some(error),
+                Err(error) if self.is_outage(&error) && deadline.has_passed() => Some(error),
+                answer => return answer,
+            };
+            let answer = within(LONGEST_LAST_TRY, self.try_once(share)).await;
+            let answer = answer.unwrap_or_else(|| Err(failure.unwrap_or_else(|| self.no_answer())));
+            if deadline.has_passed() || self.is_final(&answer) {
+                return answer;
+            }
+        }
+    }
+
+    async fn try_once(&self, share: Share) -> Result<Option<Held>, Error> {
+        self.request(share, Deadline::after(Duration::ZERO)).await
+    }
+
+    /// Returns whether further waiting cannot change the answer to a try.
+    fn is_final(&self, answer: &Result<Option<Held>, Error>) -> bool {
+        answer.as_ref().map_or_else(|error| !self.is_outage(error), Option::is_some)
+    }
+
+    fn no_answer(&self) -> Error {
+        let why = "cannot take the lock: its server is too slow to say whether it is free";
+        Error::new(ErrorKind::Unavailable, why).with_lock(self.lock.label())
+    }
+
+    pub(super) const fn is_lease(&self) -> bool {
+        matches!(self.lock, AnyLock::Lease(_))
+    }
+
     /// Reports the holders of the lock, if it has any. Leaves half of the time to the request.
-    async fn announce(&self, deadline: Deadline) {
+    async fn announce(&self, deadline: Deadline) -> Result<(), Error> {
         let limit = deadline.remaining().map_or(LONGEST_LOOK, |left| LONGEST_LOOK.min(left / 2));
-        if let Some(Ok(state)) = within(limit, self.look()).await
+        if let Some(answer) = within(limit, self.look()).await
+            && let Some(state) = unless_login_failed(answer)?
             && !state.holders.is_empty()
         {
             self.note("waiting", &format!("waiting; {state}"), json!({ "status": state }));
         }
+        Ok(())
     }
 
     async fn request(&self, share: Share, deadline: Deadline) -> Result<Option<Held>, Error> {
@@ -210,12 +251,6 @@ pub(super) fn busy(options: &Run, state: State, waited: f64) -> (String, Value) 
         text += &format!("; gave up after {}", roughly(waited));
     }
     (text, json!({ "waited": waited, "status": state }))
-}
-
-/// Returns whether the attempt that began at `asked` has timed out. A server that refuses for now
-/// has answered, however late, and the library gives that error the same kind.
-fn is_silence(error: &Error, asked: Instant) -> bool {
-    asked.elapsed() >= SHORTEST_SILENCE && !error.to_string().contains("refuses for now")
 }
 
 /// Returns whether either side has rejected the other's certificate, which waiting does not mend.

@@ -24,7 +24,7 @@ pub(crate) struct Lead {
 
 pub(crate) fn lead(mut options: Lead) -> u32 {
     options.job.is_leader = true;
-    Wrapper::with(&options.job, |wrapper| {
+    Wrapper::with(&options.job, Duration::ZERO, |wrapper| {
         if wrapper.job.timing.on_lost == OnLost::Ignore {
             return Err(refuse(
                 "a leader has to stop when it loses the lock: leave out --on-lost ignore",

@@ -12,6 +12,7 @@ mod turn;
 mod verdict;
 
 use std::ffi::OsStr;
+use std::future::pending;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,13 +20,12 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use jiff::Timestamp;
 use lockset::remote::holder::{hash, host};
-use lockset::{Error, block_on};
+use lockset::block_on;
 use serde_json::json;
 
 use super::acquire::{Held, Share, Waited};
-use super::server::{pause, within};
-use super::signals::Signal;
-use super::{Wrapper, leftovers, options};
+use super::server::{pause, unless_login_failed, within};
+use super::{Stop, Wrapper, leftovers, options};
 use crate::history::History;
 use crate::history::note::{Job, Run, Stage, abridged};
 use crate::history::store::{Store, persist};
@@ -88,7 +88,7 @@ pub(crate) struct Once {
 }
 
 pub(crate) fn once(options: &Once) -> u32 {
-    Wrapper::with(&options.run.job, |wrapper| {
+    Wrapper::with(&options.run.job, options.run.wait_for_opening(), |wrapper| {
         options.schedule.check()?;
         // A machine that lacks the program says so, even if another one runs the job.
         let program = match wrapper.job.find_program() {
@@ -114,24 +114,6 @@ impl Once {
             words.extend(command.iter().skip(1).map(|word| exact(word)));
         }
         hash(&words.join("\0")) as u32
-    }
-}
-
-/// Why a call ends early.
-enum Stop {
-    Error(Error),
-    Signal(Signal),
-}
-
-impl From<Error> for Stop {
-    fn from(error: Error) -> Self {
-        Self::Error(error)
-    }
-}
-
-impl From<Signal> for Stop {
-    fn from(signal: Signal) -> Self {
-        Self::Signal(signal)
     }
 }
 
@@ -174,7 +156,7 @@ impl<'w> Call<'w> {
     /// Runs the slot or leaves it out, and returns the exit code.
     fn run(&self) -> Result<u32, Stop> {
         let began = Instant::now();
-        let deadline = self.options.run.deadline();
+        let deadline = self.options.run.deadline_after(self.wrapper.opening);
         self.wrapper.reach(&self.options.run, deadline)?;
         // If the history cannot be read, the wait for the lock deals with the server.
         if let Some(history) = self.look(FIRST_LOOK)?
@@ -253,9 +235,9 @@ impl<'w> Call<'w> {
     }
 
     /// Returns the history, if it can be read in time.
-    fn look(&self, timeout: Duration) -> Result<Option<History>, Signal> {
+    fn look(&self, timeout: Duration) -> Result<Option<History>, Stop> {
         let read = self.wrapper.signals.run(within(timeout, self.store.read()))?;
-        Ok(read.and_then(Result::ok))
+        Ok(read.map_or(Ok(None), unless_login_failed)?)
     }
 
     /// Returns when the call has no more reason to wait for the lock.
@@ -263,7 +245,11 @@ impl<'w> Call<'w> {
         let mut time = SHORTEST_PAUSE;
         loop {
             pause(time).await;
-            if let Ok(history) = self.store.read().await
+            // The wait reports a rejected login when it needs one.
+            let Ok(history) = unless_login_failed(self.store.read().await) else {
+                return pending().await;
+            };
+            if let Some(history) = history
                 && let Verdict::Settled(_) = self.wish.verdict(&history, Others::MayBeAtWork)
             {
                 return;

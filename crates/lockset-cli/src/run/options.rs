@@ -93,9 +93,15 @@ impl Run {
         self.wait.is_some() && !self.nonblock
     }
 
-    pub(super) fn deadline(&self) -> Deadline {
+    /// Returns for how long a database that refuses to be opened is tried again.
+    pub(super) fn wait_for_opening(&self) -> Duration {
+        self.wait.filter(|_| self.has_timeout()).unwrap_or_default()
+    }
+
+    /// Returns the end of the wait for the lock, of which the time `used` is over already.
+    pub(super) fn deadline_after(&self, used: Duration) -> Deadline {
         let wait = if self.is_try() { Some(Duration::ZERO) } else { self.wait };
-        wait.map_or(Deadline::NEVER, Deadline::after)
+        wait.map_or(Deadline::NEVER, |wait| Deadline::after(wait.saturating_sub(used)))
     }
 
     /// Returns the end of the wait for a server, given the end of the wait for the lock. `-n` is only

@@ -3,29 +3,28 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset::{Deadline, Error, ErrorKind, Term};
+use lockset::{Deadline, Error, ErrorKind, ErrorReason, Term};
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use super::signals::Signal;
-use super::{Run, Wrapper, fail_with_advice};
+use super::{Run, Stop, Wrapper, fail_with_advice};
 use crate::lock::AnyLock;
 use crate::state::State;
 
 /// The pause between two attempts to reach a server.
-const PAUSE: Duration = Duration::from_millis(250);
+pub(super) const PAUSE: Duration = Duration::from_millis(250);
 
 impl Wrapper<'_> {
     /// With `--wait-for-server`, returns when the server answers or the time is over. `deadline` is
     /// the end of the wait for the lock.
     ///
-    /// Only the request for the lock reports an outage, or a refusal, as of a password. On a distant
-    /// server, that request may succeed although the question about the state has timed out.
-    pub(super) fn reach(&self, options: &Run, deadline: Deadline) -> Result<(), Signal> {
-        if !options.wait_for_server || !matches!(self.lock, AnyLock::Lease(_)) {
+    /// Only the request for the lock reports an outage or a missing permission. On a distant server,
+    /// that request may succeed although the question about the state has timed out.
+    pub(super) fn reach(&self, options: &Run, deadline: Deadline) -> Result<(), Stop> {
+        if !options.wait_for_server || !self.is_lease() {
             return Ok(());
         }
-        self.signals.run(self.until_it_answers(options.server_deadline(deadline)))
+        Ok(self.signals.run(self.until_it_answers(options.server_deadline(deadline)))??)
     }
 
     /// Reports an error, and returns its exit code. For an outage, names the option that waits.
@@ -58,17 +57,29 @@ impl Wrapper<'_> {
 
     /// The deadline does not end a question. It would go on in the background, and keep the first
     /// connection from the request for the lock.
-    async fn until_it_answers(&self, deadline: Deadline) {
+    async fn until_it_answers(&self, deadline: Deadline) -> Result<(), Error> {
         let mut is_first = true;
         while !deadline.has_passed()
             && let Err(error) = self.look().await
-            && self.is_outage(&error)
         {
+            if !self.is_outage(&error) {
+                return unless_login_failed::<()>(Err(error)).map(drop);
+            }
             if std::mem::take(&mut is_first) {
                 self.warn("retrying", &format!("waiting for the server: {error}"), json!({}));
             }
             pause(deadline.remaining().map_or(PAUSE, |left| left.min(PAUSE))).await;
         }
+        Ok(())
+    }
+}
+
+/// Returns the answer to a question that the wrapper can do without, or `None` after an error. Fails
+/// only if the server has rejected the login, because further logins could block the account.
+pub(super) fn unless_login_failed<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(error) if error.reason() == Some(ErrorReason::Login) => Err(error),
+        answer => Ok(answer.ok()),
     }
 }
 

@@ -3,7 +3,9 @@
 
 #[path = "../all/common.rs"]
 mod common;
+mod logins;
 mod page;
+mod timeouts;
 
 use std::env;
 use std::io::{self, Write};
@@ -12,7 +14,7 @@ use std::process::Command;
 
 use common::{figure, lockset, part};
 use lockset::Semaphore;
-use testbed::{Etcd, MariaDb, Postgres, Proxy, Redis, ZooKeeper};
+use testbed::{Etcd, MariaDb, Postgres, Redis, ZooKeeper};
 
 /// The scripts share the processors, and the tour has them alone. Its leases last half a second, and
 /// would not be served in time beside the scripts' many processes.
@@ -71,20 +73,6 @@ kinds! {
 #[test]
 fn short_wait_reaches_a_slow_postgres() {
     script("waits.py", &Postgres::start().unwrap().url(), &["short_wait_reaches"]);
-}
-
-/// MySQL may lock an account after a few denials.
-#[test]
-fn wrong_password_is_sent_only_twice() {
-    let _shared = PROCESSORS.acquire(1).unwrap();
-    let server = MariaDb::start().unwrap();
-    for (user, logins) in [("lockset:hunter2", 2), ("lockset", 1)] {
-        let wire = Proxy::start(server.addr()).unwrap();
-        let done =
-            lockset(&["run", &format!("mysql://{user}@{}/lockset#job", wire.addr()), "true"]);
-        assert_eq!(done.status.code(), Some(77), "{done:?}");
-        assert_eq!(wire.traffic().len(), logins);
-    }
 }
 
 /// The command changes the password, and ends its wrapper's connection.

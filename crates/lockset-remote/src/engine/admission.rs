@@ -135,7 +135,7 @@ impl Server {
             biased;
             () = silence => Err(StoreError::unreachable(format!(
                 "nothing was sent, because earlier calls have had no answer for {limit:?}"
-            ))),
+            )).timed_out()),
             done = wait => Ok(done),
         }
     }

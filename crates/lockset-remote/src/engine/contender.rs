@@ -15,7 +15,7 @@ use super::driver::Runner;
 use super::multi_name_backoff::MultiNameBackoff;
 use super::order::{Earlier, Turn};
 use super::renewal::LeaseConfig;
-use super::wait_mode::{Failures, Verdict, WaitMode};
+use super::wait_mode::{Failures, GRACE_PAUSE, Verdict, WaitMode};
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
 use crate::store::{Attempt, Grant, Passed, Renewed, StoreError, Wake};
@@ -202,6 +202,7 @@ impl Contender {
         let since = if self.wait_mode.is_try() { permit.silent_since(began) } else { asked };
         // A grant is useless if it arrives after its lease has expired, so stop waiting by then.
         let until = self.config.deadline(asked).min(since + self.config.time_limit());
+        let until = self.failures.end_of_grace().map_or(until, |end| until.min(end));
         let time_left = self.wait_mode.time_left();
         // A caller that has reached its deadline must not be blocked.
         let may_block = !time_left.is_zero() || self.wait_mode.is_try();
@@ -266,13 +267,20 @@ impl Contender {
         if self.engine.store.may_fail_over() {
             self.failures.put_off();
         }
+        let was_cut_short = self.failures.end_of_grace().is_some_and(|end| end <= now());
+        let mut pause = self.config.backoff();
         match self.failures.judge(&error) {
             Verdict::Retry => {}
+            Verdict::UseRestOfTime => pause = GRACE_PAUSE,
             Verdict::StartOver => self.on_server = ServerState::UnwantedGrant,
+            // Only the store's own error says what was silent.
+            Verdict::GiveUp if was_cut_short => {
+                return Err(progress.take_failure().unwrap_or(error));
+            }
             Verdict::GiveUp => return Err(error),
         }
         *progress.failure.lock() = Some(error);
-        progress.unless_stopped(sleep(self.config.backoff())).await;
+        progress.unless_stopped(sleep(pause)).await;
         Ok(())
     }
 }

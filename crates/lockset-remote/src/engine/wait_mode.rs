@@ -44,7 +44,10 @@ pub(super) struct Failures {
     wait_mode: WaitMode,
     /// The time limit of one exchange.
     time_limit: Duration,
+    began: Instant,
     contact: Contact,
+    /// Whether the request goes on only because the server has not had its full time yet.
+    is_in_grace: bool,
     /// The kind of the latest failure, and the end of the first such failure in a row.
     streak: Option<(Fault, Instant)>,
 }
@@ -53,6 +56,8 @@ pub(super) struct Failures {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Retry,
+    /// A time limit of the store has ended before the request's own. Retry without the usual pause.
+    UseRestOfTime,
     /// Release the request, and go on with a new id.
     StartOver,
     GiveUp,
@@ -62,14 +67,25 @@ pub(super) enum Verdict {
 /// a failover takes less. A server that refuses for longer needs an operator, who should be told.
 const LONGEST_REFUSAL: Duration = Duration::from_secs(60);
 
+/// The pause before [`Verdict::UseRestOfTime`]. A store that remembers a timeout may fail at once.
+pub(super) const GRACE_PAUSE: Duration = Duration::from_millis(50);
+
 impl Failures {
     pub(super) fn new(wait_mode: WaitMode, config: LeaseConfig) -> Self {
-        Self { wait_mode, time_limit: config.time_limit(), contact: Contact::None, streak: None }
+        Self {
+            wait_mode,
+            time_limit: config.time_limit(),
+            began: now(),
+            contact: Contact::None,
+            is_in_grace: false,
+            streak: None,
+        }
     }
 
     /// Records that the server has answered an attempt.
     pub(super) const fn accepted(&mut self) {
         self.contact = Contact::Accepted;
+        self.is_in_grace = false;
         self.streak = None;
     }
 
@@ -84,8 +100,21 @@ impl Failures {
         }
     }
 
+    /// Returns when the next attempt has to end, if it only uses the rest of the server's time.
+    pub(super) fn end_of_grace(&self) -> Option<Instant> {
+        self.is_in_grace.then(|| self.began + self.time_limit)
+    }
+
+    /// A silent server gets the same time from every store, although a store may give up a single
+    /// connection sooner.
     pub(super) fn judge(&mut self, error: &StoreError) -> Verdict {
-        let fault = error.fault();
+        let verdict = self.judge_fault(error.fault());
+        let has_time_left = now() + GRACE_PAUSE < self.began + self.time_limit;
+        self.is_in_grace = verdict == Verdict::GiveUp && error.is_timeout() && has_time_left;
+        if self.is_in_grace { Verdict::UseRestOfTime } else { verdict }
+    }
+
+    fn judge_fault(&mut self, fault: Fault) -> Verdict {
         let now = now();
         let failing_since = match self.streak {
             Some((before, since)) if before == fault => since,

@@ -207,20 +207,21 @@ pub(crate) fn rejected_certificate(
     Some(StoreError::unreachable(format!("{said}; {advice}")))
 }
 
-/// Adds a hint to a refused login if the password has blanks that its owner may not see.
-pub(crate) fn with_password_hint(
-    error: StoreError,
-    password: Option<impl AsRef<[u8]>>,
-) -> StoreError {
-    let is_padded = password.is_some_and(|it| it.as_ref().trim_ascii() != it.as_ref());
-    if !is_padded || !error.is_refusal() {
+/// Takes the error of a login, and marks it if it is a refusal. Adds a hint if the password has
+/// blanks that its owner may not see.
+pub(crate) fn failed_login(error: StoreError, password: Option<impl AsRef<[u8]>>) -> StoreError {
+    if !error.is_refusal() {
         return error;
+    }
+    if password.is_none_or(|it| it.as_ref().trim_ascii() == it.as_ref()) {
+        return error.of_login();
     }
     let said = with_causes(String::new(), error.source());
     StoreError::refused(format!(
         "{said}; the password begins or ends with a blank, a tab or a line end: remove that unless \
          it belongs to the password"
     ))
+    .of_login()
 }
 
 /// Returns the user and the password of `url`. The password may come from `password_file`.

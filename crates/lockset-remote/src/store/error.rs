@@ -3,16 +3,22 @@
 use core::fmt;
 use core::iter::successors;
 use std::error::Error as StdError;
+use std::io;
 
-use lockset_api::{Error, ErrorKind};
+use lockset_api::{Error, ErrorKind, ErrorReason};
+use tokio::time::error::Elapsed;
 
 use super::LeaseStore;
 
 /// Why an exchange with the server failed, as far as the engine needs to know.
+///
+/// The error counts as a [timeout](ErrorReason::Timeout) if one of its causes is tokio's
+/// [`Elapsed`], or an I/O error of the kind [`TimedOut`](io::ErrorKind::TimedOut).
 #[derive(Debug)]
 pub struct StoreError {
     fault: Fault,
-    /// Whether the error came before the store had sent any request.
+    reason: Option<ErrorReason>,
+    /// Whether the error came before the store had sent the request.
     is_before_requests: bool,
     source: Box<dyn StdError + Send + Sync>,
 }
@@ -44,12 +50,34 @@ impl StoreError {
     }
 
     fn new(fault: Fault, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        Self { fault, is_before_requests: false, source: source.into() }
+        let source = source.into();
+        let is_timeout = fault != Fault::Refused && has_timed_out(&*source);
+        let reason = is_timeout.then_some(ErrorReason::Timeout);
+        Self { fault, reason, is_before_requests: false, source }
     }
 
-    /// Marks the error of a store's first login. If that is refused, the engine has nothing to undo,
-    /// and need not log in again.
-    #[cfg(feature = "mysql")]
+    /// Marks the error as a timeout, which its source does not show.
+    pub(crate) fn timed_out(self) -> Self {
+        Self { reason: Some(ErrorReason::Timeout), ..self }
+    }
+
+    /// Marks a refusal as that of a login.
+    #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
+    pub(crate) fn of_login(self) -> Self {
+        Self { reason: Some(ErrorReason::Login), ..self }
+    }
+
+    /// Takes over the reason of the errors from which this one was made, unless that reason belongs
+    /// to another kind of error.
+    pub(crate) fn caused_by<'a>(self, causes: impl IntoIterator<Item = &'a Self>) -> Self {
+        let fitting = if self.is_refusal() { ErrorReason::Login } else { ErrorReason::Timeout };
+        let mut reasons = causes.into_iter().filter_map(|cause| cause.reason);
+        Self { reason: reasons.find(|&reason| reason == fitting), ..self }
+    }
+
+    /// Marks the error of an attempt that was never sent. If its login was refused, the engine has
+    /// nothing to undo, and need not log in again.
+    #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
     pub(crate) fn before_requests(self) -> Self {
         Self { is_before_requests: true, ..self }
     }
@@ -71,6 +99,11 @@ impl StoreError {
             || self.is_not_now() && self.source.downcast_ref().is_some_and(Self::may_have_acted)
     }
 
+    /// Whether the server has not answered in time.
+    pub(crate) fn is_timeout(&self) -> bool {
+        self.reason == Some(ErrorReason::Timeout)
+    }
+
     /// Whether the server refuses only temporarily.
     pub(crate) fn is_not_now(&self) -> bool {
         self.fault == Fault::NotNow
@@ -88,7 +121,7 @@ impl StoreError {
 
     /// Returns a copy of this error for a second request, which could not be sent because the first
     /// request failed.
-    #[cfg(any(feature = "mysql", feature = "postgres", feature = "redlock"))]
+    #[cfg(any(feature = "mysql", feature = "postgres", feature = "redis", feature = "redlock"))]
     pub(crate) fn for_another(&self) -> Self {
         let fault = if self.may_have_acted() { Fault::Unreachable } else { self.fault };
         Self { fault, ..self.copy() }
@@ -96,7 +129,7 @@ impl StoreError {
 
     /// Returns an error of the same kind, with the same text.
     pub(crate) fn copy(&self) -> Self {
-        Self::new(self.fault, with_causes(String::new(), Some(&*self.source)))
+        Self::new(self.fault, with_causes(String::new(), Some(&*self.source))).caused_by([self])
     }
 
     /// Returns an error of the same kind, whose text names the one of several servers that failed.
@@ -114,7 +147,8 @@ impl StoreError {
         let fault = faults.into_iter().find(|&fault| any(fault));
         let reason = |error: &Self| with_causes(String::new(), Some(&*error.source));
         let reasons: Vec<_> = errors.iter().map(reason).collect();
-        Self::new(fault.unwrap_or(Fault::Refused), format!("{summary}: {}", reasons.join("; ")))
+        let text = format!("{summary}: {}", reasons.join("; "));
+        Self::new(fault.unwrap_or(Fault::Refused), text).caused_by(&errors)
     }
 
     /// Converts the error into an [`Error`] for the user. `doing` says what was attempted.
@@ -133,7 +167,11 @@ impl StoreError {
             }
             Fault::Refused => (ErrorKind::Denied, format!("{store} refused to {doing}")),
         };
-        Error::new(kind, detail).with_source(source)
+        let error = Error::new(kind, detail).with_source(source);
+        match self.reason.or((self.fault == Fault::NotNow).then_some(ErrorReason::Temporary)) {
+            Some(reason) => error.with_reason(reason),
+            None => error,
+        }
     }
 }
 
@@ -174,6 +212,14 @@ impl fmt::Display for NotForQuorums {
 }
 
 impl StdError for NotForQuorums {}
+
+fn has_timed_out(source: &(dyn StdError + 'static)) -> bool {
+    successors(Some(source), |&cause| cause.source()).any(|cause| {
+        cause.is::<Elapsed>()
+            || cause.downcast_ref().is_some_and(StoreError::is_timeout)
+            || cause.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::TimedOut)
+    })
+}
 
 /// Returns `source` itself, or its text without passwords if it shows any.
 fn redacted(

@@ -89,7 +89,7 @@ fn change(call: &Call, number: RawFd) -> Result<u8, Error> {
         Err(Errno::WOULDBLOCK) if options.is_try() => false,
         Err(Errno::WOULDBLOCK) => {
             check_descriptors(Path::new(&path), share)?;
-            wait(descriptor, waiting, options.deadline()).map_err(failed)?
+            wait(descriptor, waiting, options.deadline_after(Duration::ZERO)).map_err(failed)?
         }
         tried => tried.map(|()| true).map_err(|error| failed(error.into()))?,
     };

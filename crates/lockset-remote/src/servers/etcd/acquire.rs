@@ -54,7 +54,7 @@ async fn attempt_in_any_session(
     request: &Request,
     time_left: Duration,
 ) -> Result<Attempt, StoreError> {
-    let session = store.session(request).await?;
+    let session = store.session(request).await.map_err(StoreError::before_requests)?;
     match attempt_in(store, &session, request, time_left).await {
         // The session had ended unnoticed, or was given up meanwhile.
         Err(error) if session.is_lost_after(&error) => {

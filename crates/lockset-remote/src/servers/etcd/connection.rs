@@ -247,11 +247,11 @@ impl Cluster {
     /// certificate. The server then closes the connection, and the first request fails or hangs.
     /// If that request were an attempt, its outcome would count as unknown.
     async fn confirm_tls(&self, channel: &Channel) -> Result<(), StoreError> {
+        let no_answer = || turned_away("there is no answer after the TLS handshake", &self.config);
         match timeout(ASK_ANOTHER, is_answered(channel)).await {
             Ok(true) => Ok(()),
-            Ok(false) | Err(_) => {
-                Err(turned_away("there is no answer after the TLS handshake", &self.config))
-            }
+            Ok(false) => Err(no_answer()),
+            Err(_) => Err(no_answer().timed_out()),
         }
     }
 }

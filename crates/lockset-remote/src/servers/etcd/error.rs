@@ -8,7 +8,7 @@ use core::fmt;
 use tonic::{Code, Status};
 
 use super::config::Config;
-use crate::servers::credentials::{Password, rejected_certificate, with_password_hint};
+use crate::servers::credentials::{Password, failed_login, rejected_certificate};
 use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
@@ -146,7 +146,7 @@ pub(super) fn login_failed(error: StoreError, config: &Config) -> StoreError {
     if error.may_have_acted() {
         StoreError::unreachable(error)
     } else {
-        with_password_hint(error, config.login.password().map(Password::last))
+        failed_login(error, config.login.password().map(Password::last))
     }
 }
 

@@ -141,6 +141,10 @@ fn options(url: &Url, address: &str, plain: &str) -> Result<Opts, Error> {
         refuse(&match error {
             UrlError::UnknownParameter { param } => url.unknown(&param),
             UrlError::InvalidParamValue { param, .. } => format!("`{param}` has an invalid value"),
+            UrlError::InvalidPoolConstraints { min, max } => format!(
+                "`pool_max` ({max}) is less than `pool_min` ({min}), and Lockset uses neither; to \
+                 limit its connections, write `connection_limit`"
+            ),
             _ => "its host or a parameter is invalid".into(),
         })
     })?;

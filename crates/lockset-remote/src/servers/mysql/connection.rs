@@ -99,7 +99,9 @@ impl Server {
                         tries.failed(self.failed(error));
                     }
                     Ok(Err(error)) => return Err(self.failed(error)),
-                    Err(_) => tries.failed(StoreError::interrupted("it does not answer")),
+                    Err(_) => {
+                        tries.failed(StoreError::interrupted("it does not answer").timed_out())
+                    }
                 }
                 self.doubt();
                 session.close()

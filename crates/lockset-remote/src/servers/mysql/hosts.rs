@@ -8,10 +8,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::config::Config;
-use super::error::not_connected;
+use super::login::Logins;
 use super::session::Session;
 use crate::mutex::Mutex;
-use crate::servers::credentials::with_password_hint;
 use crate::servers::net::longest_silence;
 use crate::store::StoreError;
 
@@ -21,6 +20,8 @@ const HESITATION: Duration = Duration::from_millis(300);
 
 pub(super) struct Hosts {
     pub(super) config: Arc<Config>,
+    /// One for each host.
+    logins: Arc<[Logins]>,
     primary: Mutex<Option<Primary>>,
 }
 
@@ -35,25 +36,26 @@ struct Primary {
 
 impl Hosts {
     pub(super) fn new(config: Config) -> Self {
-        Self { config: Arc::new(config), primary: Mutex::default() }
+        let logins = config.hosts.iter().map(|_| Logins::default()).collect();
+        Self { config: Arc::new(config), logins, primary: Mutex::default() }
     }
 
     /// Opens a session on the primary. If there is none, returns a session on a server that only
     /// reads. `time_limit` is how long the caller waits for its exchange.
     pub(super) async fn connect(&self, time_limit: Duration) -> Result<Session, StoreError> {
         if self.config.hosts.len() == 1 {
-            return Ok(self.adopt(0, self.open(0).await?));
+            return Ok(self.adopt(0, self.open(0, time_limit).await?));
         }
         let hesitation = HESITATION.min(time_limit / 4);
         let known = self.primary.lock().as_ref().and_then(|primary| primary.host);
         if let Some(host) = known
-            && let Ok(Ok(session)) = timeout(hesitation, self.open(host)).await
+            && let Ok(Ok(session)) = timeout(hesitation, self.open(host, time_limit)).await
             && session.is_writable
         {
             return Ok(self.adopt(host, session));
         }
         self.doubt();
-        self.search(hesitation, longest_silence(time_limit)).await
+        self.search(hesitation, time_limit).await
     }
 
     /// Makes the next connection ask all hosts.
@@ -64,11 +66,16 @@ impl Hosts {
     }
 
     /// Connects to all hosts at once, so that one that hangs hides no other. The remaining hosts
-    /// have `hesitation` to answer after a primary, and `silence` after a server that only reads.
-    async fn search(&self, hesitation: Duration, silence: Duration) -> Result<Session, StoreError> {
+    /// have `hesitation` to answer after a primary, and longer after a server that only reads.
+    async fn search(
+        &self,
+        hesitation: Duration,
+        time_limit: Duration,
+    ) -> Result<Session, StoreError> {
+        let silence = longest_silence(time_limit);
         let mut opening = JoinSet::new();
         for host in 0..self.config.hosts.len() {
-            let open = self.open(host);
+            let open = self.open(host, time_limit);
             opening.spawn(async move { (host, open.await) });
         }
         let mut best: Option<(usize, Session)> = None;
@@ -101,14 +108,14 @@ impl Hosts {
         }
     }
 
-    fn open(&self, host: usize) -> impl Future<Output = Result<Session, StoreError>> + use<> {
-        let opts = self.config.current(host);
+    fn open(
+        &self,
+        host: usize,
+        time_limit: Duration,
+    ) -> impl Future<Output = Result<Session, StoreError>> + use<> {
         let config = Arc::clone(&self.config);
-        let open = Session::open(opts.clone(), config.replicas);
-        async move {
-            let opened = open.await.map_err(|error| not_connected(error, &config));
-            opened.map_err(|error| with_password_hint(error, opts.pass()))
-        }
+        let logins = Arc::clone(&self.logins);
+        async move { logins[host].open(config.current(host), &config, time_limit).await }
     }
 
     /// If the session's server accepts writes, records it as the primary. Sessions on an earlier
@@ -144,13 +151,14 @@ impl Hosts {
     fn none_answers(&self, errors: &[(usize, StoreError)]) -> StoreError {
         let reason = |(host, error): &(usize, _)| format!("{}: {error}", self.address(*host));
         let reasons = errors.iter().map(reason).collect::<Vec<_>>().join("; ");
-        if errors.iter().any(|(_, error)| error.is_not_now()) {
+        let combined = if errors.iter().any(|(_, error)| error.is_not_now()) {
             StoreError::not_now(reasons)
         } else if errors.iter().any(|(_, error)| error.is_refusal()) {
             StoreError::refused(reasons)
         } else {
             StoreError::unreachable(reasons)
-        }
+        };
+        combined.caused_by(errors.iter().map(|(_, error)| error))
     }
 
     fn address(&self, host: usize) -> &str {

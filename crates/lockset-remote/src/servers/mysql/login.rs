@@ -4,10 +4,18 @@ use core::future::poll_fn;
 use core::pin::pin;
 use core::task::Poll;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, Instant};
 
 use mysql_async::{Conn, DriverError, Error, Opts};
 
+use super::config::Config;
+use super::error::not_connected;
+use super::session::Session;
 use super::tls;
+use crate::clock::now;
+use crate::mutex::Mutex;
+use crate::servers::credentials::failed_login;
+use crate::store::StoreError;
 
 /// The first byte of a packet that asks for another method. The method's name follows.
 const AUTH_SWITCH: u8 = 0xfe;
@@ -24,16 +32,90 @@ const LONGEST_RSA_PASSWORD: usize = 213;
 const USE_ANOTHER: &str =
     "give the user MySQL's method `caching_sha2_password`, or MariaDB's `ed25519`";
 
+/// An expression that is true if the server has a login method with a random nonce.
+pub(super) const HAS_RANDOM_NONCES: &str = "0 /*M! OR EXISTS (SELECT 1 FROM \
+    information_schema.plugins WHERE plugin_name IN ('ed25519', 'parsec')) */";
+
+/// The longest time for which a denial stands in for further logins.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// What a store has learnt from its logins on one host. A server may block an account after a few
+/// denials, so the store causes as few as it can.
+#[derive(Default)]
+pub(super) struct Logins(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    /// `None` until a login has succeeded.
+    nonces: Option<Nonces>,
+    denial: Option<Denial>,
+}
+
+/// Whether the server has the method `ed25519` or `parsec`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Nonces {
+    MayBeRandom,
+    Text,
+}
+
+struct Denial {
+    password: Option<String>,
+    at: Instant,
+    error: StoreError,
+}
+
+impl Logins {
+    /// Opens a session. `time_limit` is how long the caller waits for its exchange.
+    ///
+    /// If a password that has worked is denied, holders and waiters would try it again and again. So
+    /// for a quarter of `time_limit`, they get the same error without a login. A changed password
+    /// is tried at once.
+    pub(super) async fn open(
+        &self,
+        opts: Opts,
+        config: &Config,
+        time_limit: Duration,
+    ) -> Result<Session, StoreError> {
+        let password = opts.pass().map(str::to_owned);
+        let nonces = {
+            let known = self.0.lock();
+            if let Some(denial) = &known.denial
+                && denial.password == password
+                && now() < denial.at + LONGEST_PAUSE.min(time_limit / 4)
+            {
+                return Err(denial.error.copy());
+            }
+            known.nonces.unwrap_or(Nonces::MayBeRandom)
+        };
+        match Session::open(opts, nonces, config.replicas).await {
+            Ok(session) => {
+                *self.0.lock() = Known { nonces: Some(session.nonces), denial: None };
+                Ok(session)
+            }
+            Err(error) => {
+                let is_denied = is_denied(&error);
+                let error = failed_login(not_connected(error, config), password.as_ref());
+                let mut known = self.0.lock();
+                if is_denied && known.nonces.is_some() {
+                    known.denial = Some(Denial { password, at: now(), error: error.copy() });
+                }
+                Err(error)
+            }
+        }
+    }
+}
+
 /// Connects and logs in.
 ///
 /// mysql_common 0.37 drops a zero at the end of a nonce. The nonces of `ed25519` and `parsec` are
-/// random bytes, so one right login in 256 fails. The error does not tell that from a wrong password,
-/// so the login is repeated. It is repeated only once, because a server may lock an account after a
-/// few denials. mysql_common 0.38 keeps the zero, and will need no second login.
-pub(super) async fn connect(opts: Opts) -> Result<Conn, Error> {
+/// random bytes, so one right login in 256 fails. The client tells neither that from a wrong password
+/// nor which method it has used. So the login is repeated once, unless the server is known to lack
+/// these methods. mysql_common 0.38 keeps the zero, and will need no second login.
+pub(super) async fn connect(opts: Opts, nonces: Nonces) -> Result<Conn, Error> {
     let has_password = opts.pass().is_some_and(|password| !password.is_empty());
+    let may_repeat = has_password && nonces == Nonces::MayBeRandom;
     match connect_once(opts.clone()).await {
-        Err(error) if has_password && may_be_due_to_nonce(&error) => connect_once(opts).await,
+        Err(error) if may_repeat && may_be_due_to_nonce(&error) => connect_once(opts).await,
         connected => connected,
     }
 }
@@ -87,11 +169,12 @@ async fn connect_once(opts: Opts) -> Result<Conn, Error> {
 /// With a short nonce, `parsec` panics. `ed25519` is denied, or the server goes on to the user's next
 /// method.
 fn may_be_due_to_nonce(error: &Error) -> bool {
-    match error {
-        Error::Server(answer) => [DENIED, DENIED_WITHOUT_PASSWORD].contains(&answer.code),
-        Error::Other(_) | Error::Driver(DriverError::UnexpectedPacket { .. }) => true,
-        _ => false,
-    }
+    is_denied(error)
+        || matches!(error, Error::Other(_) | Error::Driver(DriverError::UnexpectedPacket { .. }))
+}
+
+fn is_denied(error: &Error) -> bool {
+    matches!(error, Error::Server(answer) if [DENIED, DENIED_WITHOUT_PASSWORD].contains(&answer.code))
 }
 
 /// For an unknown user, a server may ask for any method.

@@ -13,7 +13,7 @@ use tokio::task::unconstrained;
 
 use super::config::Replicas;
 use super::error::is_broken;
-use super::login;
+use super::login::{self, HAS_RANDOM_NONCES, Nonces};
 use crate::RequestId;
 use crate::servers::net::Connection;
 use crate::servers::pool::{Permit, Pooled};
@@ -99,6 +99,7 @@ pub(super) struct Session {
     pub(super) identity: String,
     /// How many connections the server allows this user.
     pub(super) allowed: usize,
+    pub(super) nonces: Nonces,
     /// Whether the server accepted writes at the end of the latest exchange.
     pub(super) is_writable: bool,
     /// Set when another server has become the primary.
@@ -107,14 +108,19 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) async fn open(opts: Opts, replicas: Replicas) -> Result<Self, Error> {
+    pub(super) async fn open(
+        opts: Opts,
+        nonces: Nonces,
+        replicas: Replicas,
+    ) -> Result<Self, Error> {
         let token = Token(RequestId::random().map_err(|error| Error::Other(error.into()))?);
         let mut session = Self {
-            conn: Some(login::connect(opts).await?),
+            conn: Some(login::connect(opts, nonces).await?),
             permit: Permit::default(),
             token,
             identity: String::new(),
             allowed: 0,
+            nonces: Nonces::MayBeRandom,
             is_writable: false,
             is_deposed: Arc::default(),
             replicas,
@@ -122,12 +128,15 @@ impl Session {
         let facts = session.guarded(&Text::read(format!(
             "SELECT GET_LOCK({}, 0), CONCAT_WS(' ', @@server_id, @@hostname, @@port), \
              IF(@@max_user_connections > 0, LEAST(@@max_user_connections, @@max_connections), \
-             @@max_connections)",
+             @@max_connections), {HAS_RANDOM_NONCES}",
             token.lock()
         )));
         if let Some(row) = session.send(&format!("{SETUP}; {facts}")).await?.first() {
             session.identity = text(row, 1).unwrap_or_default();
             session.allowed = number(row, 2).unwrap_or(0).try_into().unwrap_or(usize::MAX);
+            if number(row, 3) == Some(0) {
+                session.nonces = Nonces::Text;
+            }
         }
         Ok(session)
     }

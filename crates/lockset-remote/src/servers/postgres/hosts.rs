@@ -90,9 +90,11 @@ impl Hosts {
         let connected = self.log_in(host, config);
         match config.get_connect_timeout() {
             // The client's own limit does not include the login.
-            Some(limit) if self.configs.len() > 1 => timeout(*limit, connected)
-                .await
-                .map_err(|_| StoreError::unreachable(format!("no login within {limit:?}")))?,
+            Some(limit) if self.configs.len() > 1 => {
+                timeout(*limit, connected).await.map_err(|_| {
+                    StoreError::unreachable(format!("no login within {limit:?}")).timed_out()
+                })?
+            }
             _ => connected.await,
         }
     }
@@ -218,13 +220,14 @@ impl Hosts {
         };
         let reasons = errors.iter().map(reason).collect::<Vec<_>>().join("; ");
         let any = |is: fn(&StoreError) -> bool| errors.iter().any(|(_, error)| is(error));
-        if any(StoreError::is_not_now) {
+        let combined = if any(StoreError::is_not_now) {
             StoreError::not_now(reasons)
         } else if any(StoreError::is_refusal) {
             StoreError::refused(reasons)
         } else {
             StoreError::unreachable(reasons)
-        }
+        };
+        combined.caused_by(errors.iter().map(|(_, error)| error))
     }
 
     /// Records that `host` is the primary, unless its successor is known.

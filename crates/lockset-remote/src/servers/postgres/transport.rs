@@ -12,7 +12,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket};
 
 use super::config::TlsSettings;
 use super::error::{POOLED, failed, not_connected};
-use crate::servers::credentials::with_password_hint;
+use crate::servers::credentials::failed_login;
 use crate::store::StoreError;
 
 /// Makes all connections to a server.
@@ -72,7 +72,7 @@ impl Transport {
             #[cfg(feature = "postgres-tls")]
             Self::NoRoots(why) => return Err(StoreError::refused(why.clone())),
         };
-        connected.map_err(|error| with_password_hint(not_connected(error), config.get_password()))
+        connected.map_err(|error| failed_login(not_connected(error), config.get_password()))
     }
 }
 

@@ -1,10 +1,12 @@
 //! The shared connections, one for each server. A connection carries commands and their answers. It
 //! also subscribes to a channel of its own, on which the server pushes a message when it grants a
-//! lock to a waiter. All scripts pass through its [`queue`].
+//! lock to a waiter. While the server refuses that [`subscription`], the waiters poll. All scripts
+//! pass through the connection's [`queue`].
 
 mod address;
 mod queue;
 pub(super) mod role;
+mod subscription;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,17 +24,17 @@ use tokio::time::{sleep, sleep_until, timeout};
 use super::config::parameters::Options;
 use super::error::{
     failed, is_demoted, not_connected, not_connected_with_tls, not_connected_without_tls,
-    not_subscribed,
 };
 use super::ops::wait::{Push, Waiting};
 use super::protocol::call::Call;
 use crate::RequestId;
 use crate::clock::now;
-use crate::servers::credentials::with_password_hint;
+use crate::servers::credentials::failed_login;
 use crate::servers::net::{Connection, Shared, Silence, Tries};
 use crate::store::StoreError;
 use queue::Queue;
 use role::{Info, Role};
+use subscription::Subscription;
 
 pub(super) use address::Address;
 pub(super) use queue::SendMode;
@@ -88,7 +90,7 @@ impl Server {
                 tries.failed(error);
             }
             Some(answer) => return answer,
-            None => tries.failed(StoreError::interrupted("the connection was silent")),
+            None => tries.failed(StoreError::interrupted("the connection was silent").timed_out()),
         }
         let again = async { self.run_once(&*self.connect().await?, mode, call).await };
         match Box::pin(again).await {
@@ -103,7 +105,7 @@ impl Server {
         mode: SendMode,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
     ) -> Result<Answer<T>, StoreError> {
-        let call = call(&link.state.channel);
+        let call = call(link.subscription.channel());
         let asked = now();
         let value = self.exchange(&link.state, link.queue.run(&call, mode)).await?;
         Ok(Answer { value, repeated: false, asked })
@@ -149,14 +151,18 @@ impl Server {
     /// Whether a new connection leads to another server than the open one.
     pub(super) async fn is_elsewhere(&self) -> bool {
         let Some(link) = self.connection.working() else { return false };
-        let listeners = async {
-            let mut client = self.address.connect(AsyncConnectionConfig::new()).await?;
-            let mut question = redis::cmd("PUBSUB");
-            question.arg("NUMSUB").arg(&*link.state.channel);
-            question.query_async::<(String, u32)>(&mut client).await
+        let Ok(mut other) = self.address.connect(AsyncConnectionConfig::new()).await else {
+            return false;
         };
+        let channel = link.subscription.channel();
+        if channel.is_empty() {
+            let processes = tokio::join!(process_of(link.client.clone()), process_of(other));
+            return matches!(processes, (Some(own), Some(other)) if own != other);
+        }
+        let mut listeners = redis::cmd("PUBSUB");
+        listeners.arg("NUMSUB").arg(&**channel);
         // Only the server of the open connection has a listener on that connection's channel.
-        matches!(listeners.await, Ok((_, 0)))
+        matches!(listeners.query_async::<(String, u32)>(&mut other).await, Ok((_, 0)))
     }
 
     /// Gives the connection up, and tells its waiters to repeat their attempts.
@@ -273,21 +279,19 @@ impl Server {
             ConnectionAddr::TcpTls { .. } => not_connected_with_tls,
             _ => not_connected,
         };
-        let explain = |error| with_password_hint(explain(error), self.address.last_password());
+        let explain = |error| failed_login(explain(error), self.address.last_password());
         let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
-        let mut client = connecting.await.map_err(explain)?;
+        let client = connecting.await.map_err(explain)?;
         let checked = check_policy(client.clone(), &self.options);
         let role = Role::ask(client.clone());
-        let subscribed = async {
-            let subscribed = client.subscribe(&*state.channel).await;
-            subscribed.map_err(|error| not_subscribed(error, &self.options.keys))
-        };
+        let subscribed = Subscription::start(client.clone(), &state.channel, &self.options.keys);
         // The subscription and the questions share one round trip.
         let all = async { tokio::try_join!(subscribed, checked, role) };
-        let ((), (), role) =
+        let (subscription, (), role) =
             timeout(CONNECT_TIMEOUT, all).await.map_err(StoreError::unreachable)??;
         let queue = Queue::start(client.clone(), role, Arc::clone(&state.silence));
-        Ok(Arc::new(Link { client, queue, state, role, is_dead: AsyncMutex::default() }))
+        let is_dead = AsyncMutex::default();
+        Ok(Arc::new(Link { client, state, subscription, queue, is_dead, role }))
     }
 }
 
@@ -315,10 +319,16 @@ pub(super) async fn check_policy(
     }
 }
 
+/// Returns the random id that the server's process has drawn at its start.
+async fn process_of(client: MultiplexedConnection) -> Option<String> {
+    Info::ask(client, "server").await.ok()??.get("run_id").map(str::to_owned)
+}
+
 /// An open connection.
 struct Link {
     client: MultiplexedConnection,
     state: Arc<State>,
+    subscription: Subscription,
     queue: Queue,
     /// Locked while a call finds that out, so that all calls together open one further connection.
     is_dead: AsyncMutex<bool>,
@@ -342,7 +352,7 @@ impl Connection for Link {
 
 /// The state that a connection shares with the handler of its pushes.
 struct State {
-    /// The channel to which the connection is subscribed. No other connection uses it.
+    /// The channel to which the connection subscribes. No other connection uses it.
     channel: Arc<str>,
     is_broken: AtomicBool,
     silence: Arc<Silence>,

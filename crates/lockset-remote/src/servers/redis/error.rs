@@ -6,11 +6,12 @@ use redis::{ErrorKind, RedisError, ServerErrorKind};
 
 use super::protocol::keys::{Keys, literal};
 use crate::servers::credentials::rejected_certificate;
-use crate::store::{Fault, StoreError, with_causes};
+use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
 pub(super) fn failed(error: RedisError, keys: &Keys) -> StoreError {
     match error.kind() {
+        ErrorKind::Io if error.is_timeout() => StoreError::interrupted(error).timed_out(),
         // An answer that cannot be parsed counts as a missing answer: the server may have acted.
         ErrorKind::Io | ErrorKind::Parse => StoreError::interrupted(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
@@ -30,6 +31,7 @@ pub(super) fn not_connected(error: RedisError) -> StoreError {
     // If the connection breaks in the middle of an answer, that is also a parse error.
     let is_cut_off = error.detail().is_some_and(|detail| detail.contains("end of input"));
     match error.kind() {
+        ErrorKind::Io if error.is_timeout() => StoreError::unreachable(error).timed_out(),
         ErrorKind::Io => rejected_certificate(&error, "`sslrootcert=FILE`")
             .unwrap_or_else(|| StoreError::unreachable(error)),
         ErrorKind::Parse if is_cut_off => StoreError::unreachable(error),
@@ -88,15 +90,6 @@ pub(super) fn reason(error: &StoreError) -> String {
     with_causes(String::new(), error.source())
 }
 
-/// Returns a copy of an error that several calls share, none of which has been sent.
-pub(super) fn copy(error: &StoreError) -> StoreError {
-    match error.fault() {
-        Fault::Unreachable | Fault::Interrupted => StoreError::unreachable(reason(error)),
-        Fault::NotNow => StoreError::not_now(reason(error)),
-        Fault::Refused => StoreError::refused(reason(error)),
-    }
-}
-
 fn lacks_command(error: &RedisError) -> bool {
     is_unknown_command(error)
         || error.kind() == ErrorKind::RESP3NotSupported
@@ -114,7 +107,11 @@ fn missing_command(error: &RedisError) -> StoreError {
              pass RESP3 on",
         );
     }
-    StoreError::refused(format!("it lacks a command that locks need: {said}"))
+    let advice = match said.to_lowercase().contains("evalsha") {
+        true => "; if it is a sentinel, write redis+sentinel://HOST:PORT/MASTER",
+        false => "",
+    };
+    StoreError::refused(format!("it lacks a command that locks need: {said}{advice}"))
 }
 
 /// Whether an access control list has refused a command. Within a script, that error has no code.
@@ -171,10 +168,10 @@ const OF_REPLICA: &[&str] = &["MASTERDOWN", "READONLY"];
 /// script before the script starts, or at the script's first write.
 pub(super) fn is_not_now(error: &RedisError) -> bool {
     // The first of these errors has no code of its own. The client drops the code of the second if
-    // it is the answer to `SELECT`.
-    let texts = ["max number of clients", "Redis is busy"];
+    // it is the answer to `SELECT`. That text begins with the product's name, Redis or Valkey.
+    let texts = ["max number of clients", " is busy running a "];
     let detail = error.detail().unwrap_or_default();
-    has_code(error, NOT_NOW) || texts.iter().any(|text| detail.starts_with(text))
+    has_code(error, NOT_NOW) || texts.iter().any(|text| detail.contains(text))
 }
 
 /// Whether the error has one of these codes. Before Redis 7, a script's error has the code only in

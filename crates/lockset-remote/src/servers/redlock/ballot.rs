@@ -473,11 +473,12 @@ impl Ballot {
         }
         let strangers = match self.strangers() {
             0 => String::new(),
-            count => format!("{count} servers are rejoining after a restart, and "),
+            1 => "1 server is new or has restarted, and does not vote yet; ".to_owned(),
+            count => format!("{count} servers are new or have restarted, and do not vote yet; "),
         };
         let fault = self.quorum.fault(faults);
         let causes = with_causes(String::new(), fault.source());
-        StoreError::not_now(format!("no majority: {strangers}{causes}"))
+        StoreError::not_now(format!("no majority: {strangers}{causes}")).caused_by([&fault])
     }
 
     /// Ends a won ballot. Later votes are kept, unless the lock has been released by then.

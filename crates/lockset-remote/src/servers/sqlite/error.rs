@@ -3,8 +3,8 @@
 use core::fmt;
 use std::path::Path;
 
-use lockset_api::{Error, ErrorKind};
-use rusqlite::ErrorCode;
+use lockset_api::{Error, ErrorKind, ErrorReason};
+use rusqlite::{ErrorCode, ffi};
 
 use crate::store::StoreError;
 
@@ -62,7 +62,10 @@ impl DatabaseError {
             _ => ErrorKind::Unavailable,
         };
         let why = format!("cannot open {label} for leases: {}", self.problem.advice());
-        let error = Error::new(kind, why);
+        let mut error = Error::new(kind, why);
+        if matches!(self.problem, Problem::Busy | Problem::Full) {
+            error = error.with_reason(ErrorReason::Temporary);
+        }
         match self.source {
             Some(source) => error.with_source(source),
             None => error,
@@ -118,6 +121,7 @@ impl Problem {
             Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Self::ReadOnly,
             Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => Self::Damaged,
             Some(ErrorCode::DiskFull) => Self::Full,
+            _ if cannot_grow_index(error) => Self::Full,
             Some(ErrorCode::CannotOpen) => Self::CannotOpen,
             _ => Self::Other,
         }
@@ -193,4 +197,11 @@ impl Problem {
             Self::Other => "SQLite failed",
         }
     }
+}
+
+/// Whether the first connection has found no room for the index of the log, the file `-shm`.
+fn cannot_grow_index(error: &rusqlite::Error) -> bool {
+    // The type of the extended code differs between the versions of rusqlite.
+    let full = ffi::Error::new(ffi::SQLITE_IOERR_SHMSIZE);
+    error.sqlite_error().is_some_and(|error| error.extended_code == full.extended_code)
 }

@@ -28,6 +28,8 @@ pub(super) struct Probe(Arc<Mutex<State>>);
 struct State {
     is_running: bool,
     finding: Option<(Finding, Instant)>,
+    /// Whether a server has let the latest probe time out.
+    has_timed_out: bool,
 }
 
 /// What a server does that is alive.
@@ -73,9 +75,12 @@ impl Probe {
         let limit = STEP.max(time_left / count);
         let hosts = hosts.to_owned();
         let ask_all = move || {
-            let finding = hosts.split(',').find_map(|host| ask(host, limit));
+            let mut has_timed_out = false;
+            let finding = hosts.split(',').find_map(|host| {
+                ask(host, limit).inspect_err(|error| has_timed_out |= !is_end(error)).ok()
+            });
             let finding = finding.map(|finding| (finding, Instant::now()));
-            *shared.lock() = State { is_running: false, finding };
+            *shared.lock() = State { is_running: false, finding, has_timed_out };
         };
         state.is_running =
             thread::Builder::new().name("lockset-probe".into()).spawn(ask_all).is_ok();
@@ -86,41 +91,59 @@ impl Probe {
         let (finding, found) = self.0.lock().finding?;
         (found.elapsed() < VALID).then_some(finding)
     }
+
+    /// Returns whether a server is silent. A server that refuses the connection is not.
+    pub(super) fn has_met_silence(&self) -> bool {
+        let state = self.0.lock();
+        state.is_running || state.has_timed_out
+    }
 }
 
-fn ask(host: &str, limit: Duration) -> Option<Finding> {
-    let Ok(mut stream) = connect(host, limit)? else { return Some(Finding::ClosesAtOnce) };
+fn ask(host: &str, limit: Duration) -> io::Result<Finding> {
+    let mut stream = match connect(host, limit) {
+        Err(error) if is_reset(&error) => return Ok(Finding::ClosesAtOnce),
+        connected => connected?,
+    };
     let mut start = [0; 14];
     // Servers allow this command by default.
     let answer = stream.write_all(b"srvr").and_then(|()| stream.read_exact(&mut start));
     match (answer, &start) {
         // "This ZooKeeper instance is not currently serving requests"
-        (Ok(()), b"This ZooKeeper") => Some(Finding::DoesNotServe),
-        (Ok(()), b"Zookeeper vers") => Some(Finding::Serves),
+        (Ok(()), b"This ZooKeeper") => Ok(Finding::DoesNotServe),
+        (Ok(()), b"Zookeeper vers") => Ok(Finding::Serves),
+        (Ok(()), _) => Err(ErrorKind::InvalidData.into()),
         (Err(error), _) if is_end(&error) => {
             drop(stream);
             // A port for TLS also closes the connection, but only after a request.
-            let unasked = connect(host, limit)?.and_then(|mut stream| stream.read_exact(&mut [0]));
-            unasked.is_err_and(|error| is_end(&error)).then_some(Finding::ClosesAtOnce)
+            let closes_unasked = match connect(host, limit) {
+                Ok(mut stream) => stream.read_exact(&mut [0]).is_err_and(|error| is_end(&error)),
+                Err(error) => is_reset(&error),
+            };
+            if closes_unasked { Ok(Finding::ClosesAtOnce) } else { Err(error) }
         }
-        _ => None,
+        (Err(error), _) => Err(error),
     }
 }
 
-/// Returns a connection on which each read may take `limit`, or `None` if no server accepts one.
-/// An error means that a server has accepted the connection, and has already reset it.
-fn connect(host: &str, limit: Duration) -> Option<io::Result<TcpStream>> {
-    host.to_socket_addrs().ok()?.find_map(|at| match TcpStream::connect_timeout(&at, STEP) {
-        Ok(stream) => stream.set_read_timeout(Some(limit)).is_ok().then_some(Ok(stream)),
-        Err(error) => {
-            let is_reset =
-                matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
-            is_reset.then_some(Err(error))
+/// Returns a connection on which each read may take `limit`.
+fn connect(host: &str, limit: Duration) -> io::Result<TcpStream> {
+    let mut failure = io::Error::from(ErrorKind::NotFound);
+    for address in host.to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, STEP) {
+            Ok(stream) => return stream.set_read_timeout(Some(limit)).map(|()| stream),
+            Err(error) if is_reset(&error) => return Err(error),
+            Err(error) => failure = error,
         }
-    })
+    }
+    Err(failure)
 }
 
-/// Whether the other side has closed the connection.
+/// Whether a server has accepted the connection, and has already reset it.
+fn is_reset(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
+}
+
+/// Whether the other side has refused or closed the connection, instead of being silent.
 fn is_end(error: &io::Error) -> bool {
     !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
@@ -146,7 +169,7 @@ mod tests {
         });
         for round in 0..2000 {
             let finding = ask(&host, Duration::from_secs(60));
-            assert!(matches!(finding, Some(Finding::ClosesAtOnce)), "round {round}");
+            assert!(matches!(finding, Ok(Finding::ClosesAtOnce)), "round {round}");
         }
     }
 }

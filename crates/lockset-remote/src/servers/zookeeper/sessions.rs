@@ -212,7 +212,11 @@ impl Sessions {
             Some(Finding::Serves) if !matches!(self.transport, Transport::Plain) => {
                 StoreError::unreachable(self.transport.no_answer())
             }
+            Some(finding @ Finding::Serves) => StoreError::not_now(finding.reason()).timed_out(),
             Some(finding) => StoreError::not_now(finding.reason()),
+            None if self.probe.has_met_silence() => {
+                StoreError::unreachable(self.transport.no_answer()).timed_out()
+            }
             None => StoreError::unreachable(self.transport.no_answer()),
         })
     }

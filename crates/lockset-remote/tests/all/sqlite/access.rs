@@ -319,6 +319,26 @@ fn full_disk_is_reported() {
     assert_eq!(child.ask("release"), "InTime");
 }
 
+// Not on Windows: it needs a mount namespace.
+#[cfg(target_os = "linux")]
+#[test]
+#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
+fn full_disk_is_reported_at_the_opening() {
+    let closed = tempfile::NamedTempFile::new().unwrap();
+    let connection = rusqlite::Connection::open(closed.path()).unwrap();
+    connection.execute_batch("PRAGMA journal_mode = WAL; CREATE TABLE other (x)").unwrap();
+    drop(connection);
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().to_str().unwrap();
+    let mount = format!("-t tmpfs -o size=400k none {path}");
+    let mut child = Child::start_after_mount(&mount, &dir.path().join("locks.db"));
+    let mounted = format!("/proc/{}/root{path}", child.pid().as_raw_nonzero());
+    fs::copy(closed.path(), format!("{mounted}/locks.db")).unwrap();
+    fs::write(format!("{mounted}/filler"), vec![0; 400 << 10]).unwrap_err();
+    let error = child.ask("try job");
+    assert!(error.contains("file system is full"), "{error}");
+}
+
 /// Creates the table that the oldest databases have. These databases use the *first layout*, which
 /// has no other table.
 const FIRST: &str = "

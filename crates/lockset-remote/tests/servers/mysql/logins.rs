@@ -4,11 +4,11 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 
-use lockset_api::ErrorKind;
-use testbed::MariaDb;
+use lockset_api::{ErrorKind, ErrorReason};
+use testbed::{MariaDb, Proxy};
 
 use super::{ask, server};
-use crate::server::{LONG, job, locks, refused, release, use_every_operation};
+use crate::server::{LONG, Server as _, job, locks, refused, release, use_every_operation};
 
 const ED25519: &str = "ed25519 USING PASSWORD('hunter2')";
 const SALT: &[u8] = b"\x01P\0eighteen-salt-byte";
@@ -27,6 +27,23 @@ fn supported_methods_log_in() {
             refused(job(&server.url_of(wrong), LONG).lock(), ErrorKind::Denied, "Access denied");
         }
     }
+}
+
+/// The password changes while the store runs, and the store's idle session ends.
+#[test]
+fn password_that_has_worked_is_denied_once() {
+    let server = server();
+    let wire = Proxy::start(server.addr()).unwrap();
+    let lock = job(&MariaDb::url_at(&[wire.addr()]), LONG);
+    release(lock.lock().unwrap());
+    ask(&server, "ALTER USER lockset IDENTIFIED BY 'changed'");
+    ask(&server, "KILL USER lockset");
+    let before = wire.traffic().len();
+    for _ in 0..3 {
+        assert!(lock.try_lock().is_err());
+    }
+    assert_eq!(lock.try_lock().unwrap_err().reason(), Some(ErrorReason::Login));
+    assert_eq!(wire.traffic().len() - before, 1);
 }
 
 /// One nonce in 256 ends with a zero, and the client drops that byte.

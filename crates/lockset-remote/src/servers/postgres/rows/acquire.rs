@@ -68,7 +68,10 @@ pub(super) async fn attempt(
         store.unacked.settle(request.id);
     }
 
-    let answer = answer?;
+    let answer = match answer {
+        Err(error) if was_in_doubt.is_none() => return Err(error.before_requests()),
+        answer => answer?,
+    };
     let row = answer.row()?;
     if let Some(fence) = column(row, 0)? {
         return Ok(Attempt::Granted(Fence::new(fence)));

@@ -84,7 +84,10 @@ pub(crate) async fn attempt(
             _ => redis.waiting.groups.rouse(group),
         }
     }
-    let answer = answer.inspect_err(|_| redis.waiting.forget(request.id))?;
+    let answer = answer.map_err(|error| {
+        redis.waiting.forget(request.id);
+        if first_copy.get().is_none() { error.before_requests() } else { error }
+    })?;
     let Attempted { outcome, number, place, micros, .. } = answer.value;
     let held = Duration::from_millis(number);
     if outcome != BUSY {
@@ -153,7 +156,7 @@ pub(crate) async fn let_pass(redis: &Redis, request: &Request) -> Result<Passed,
 }
 
 /// Returns `channel` if the calls with that channel reach the server in their order. A connection
-/// manager has no channel.
+/// manager has no channel, and neither has a connection whose subscription is refused.
 fn connection(channel: &Arc<str>) -> Option<&Arc<str>> {
     (!channel.is_empty()).then_some(channel)
 }

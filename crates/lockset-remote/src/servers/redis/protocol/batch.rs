@@ -37,13 +37,14 @@ impl Batch {
         if protocol.recent.has_slots() && slot(request) != slot(&self.steps[0].request) {
             return false;
         }
-        matches!(action, Action::Release { .. })
-            || self.first_attempt().is_none_or(|(first, _)| {
-                first.ttl == request.ttl
-                    && first.holder == request.holder
-                    && first.note == request.note
-                    && first.floor.is_some() == request.floor.is_some()
-            })
+        let Action::Attempt { channel, .. } = action else { return true };
+        self.first_attempt().is_none_or(|(first, first_channel)| {
+            first.ttl == request.ttl
+                && first.holder == request.holder
+                && first.note == request.note
+                && first.floor.is_some() == request.floor.is_some()
+                && first_channel == &**channel
+        })
     }
 
     pub(crate) fn push(&mut self, step: Arc<Step>) {

@@ -189,7 +189,7 @@ impl Cluster {
         }
         let unconfirmed = |error| {
             let why = "no other node confirms that it is still a master";
-            StoreError::interrupted(format!("{why} ({})", reason(&error)))
+            StoreError::interrupted(format!("{why} ({})", reason(&error))).caused_by([&error])
         };
         // An earlier list may lack a node that has just become a master, so only a new list counts
         // against it.

@@ -24,7 +24,7 @@ use crate::mutex::Mutex;
 use crate::servers::net::Tries;
 use crate::servers::redis::config::parameters::Options;
 use crate::servers::redis::connection::{Answer, SendMode, Server};
-use crate::servers::redis::error::{copy, reason};
+use crate::servers::redis::error::reason;
 use crate::servers::redis::ops::wait::Waiting;
 use crate::servers::redis::protocol::call::Call;
 use crate::store::{StoreError, Wake};
@@ -161,7 +161,7 @@ impl Master {
             Ok(master) if Arc::ptr_eq(&master, &server) => return answer.map_err(Failure::Final),
             Ok(_) => replaced(),
             Err(Failure::Passing(why) | Failure::Final(why)) => {
-                StoreError::interrupted(reason(&why))
+                StoreError::interrupted(reason(&why)).caused_by([&why])
             }
         };
         Err(Failure::Passing(answer.err().unwrap_or(doubt)))
@@ -182,7 +182,7 @@ impl Master {
             let why = "a failover is in progress: the sentinels are promoting a replica";
             Failure::Passing(StoreError::not_now(why))
         };
-        let named = view.master.as_ref().map_err(|error| Failure::Final(copy(error)))?;
+        let named = view.master.as_ref().map_err(|error| Failure::Final(error.for_another()))?;
         let server = self.follow(view).ok_or_else(promoting)?;
         match &named.standing {
             Standing::Vouched => Ok(server),

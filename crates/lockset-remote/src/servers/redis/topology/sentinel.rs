@@ -17,7 +17,7 @@ use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::redis::config;
 use crate::servers::redis::connection::Address;
-use crate::servers::redis::error::{copy, reason};
+use crate::servers::redis::error::reason;
 use crate::store::StoreError;
 use report::{Report, Sentinel};
 
@@ -289,11 +289,14 @@ impl Survey {
         } else if self.reports.iter().any(|report| report.is_down) {
             Standing::Doubtful("the sentinels cannot reach it".to_owned())
         } else {
-            Standing::Doubtful("fewer than half of the sentinels name it".to_owned())
+            let why = "fewer than half of the sentinels name it (they also count sentinels that \
+                       are gone for good, until each has had SENTINEL RESET)";
+            Standing::Doubtful(why.to_owned())
         }
     }
 
     fn failure(&self) -> StoreError {
-        self.failure.as_ref().map_or_else(|| StoreError::unreachable("no sentinel answers"), copy)
+        let silence = || StoreError::unreachable("no sentinel answers").timed_out();
+        self.failure.as_ref().map_or_else(silence, StoreError::for_another)
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::Place;
 use crate::mutex::Mutex;
-use crate::servers::credentials::with_password_hint;
+use crate::servers::credentials::failed_login;
 use crate::servers::redis::connection::Address;
 use crate::servers::redis::error::{lacks_permission, not_connected_to_sentinel};
 use crate::store::StoreError;
@@ -177,7 +177,7 @@ impl Sentinel {
         };
         let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
         connecting.await.map_err(|error| {
-            with_password_hint(not_connected_to_sentinel(error), self.address.last_password())
+            failed_login(not_connected_to_sentinel(error), self.address.last_password())
         })
     }
 
