@@ -6,23 +6,23 @@ use lockset::{Error, Locks, Name, RemoteLease};
 use redis::Commands;
 use tokio::runtime::Builder;
 
-fn report(cache: &str) -> Result<Option<RemoteLease>, Error> {
-    let locks = lockset::open_server(&format!("redis://{cache}?keys=plain"))?;
+fn report(address: &str) -> Result<Option<RemoteLease>, Error> {
+    let locks = lockset::open_server(&format!("redis://{address}?keys=plain"))?;
     locks.mutex("lock:report")?.try_lock()
 }
 
 #[test]
 fn plain_key_excludes_both_ways() -> Result<(), Error> {
     let server = testbed::Redis::start().unwrap();
-    let cache = server.addr().to_string();
+    let address = server.addr().to_string();
     let mut old = redis::Client::open(server.url()).unwrap().get_connection().unwrap();
     let set = "lock:report some-id NX EX 30".split(' ').collect::<Vec<_>>();
     let old_gets_it =
         |old: &mut redis::Connection| redis::cmd("SET").arg(&set).query::<bool>(old).unwrap();
     assert!(old_gets_it(&mut old));
-    assert!(report(&cache)?.is_none());
+    assert!(report(&address)?.is_none());
     old.del::<_, ()>("lock:report").unwrap();
-    let lease = report(&cache)?.expect("the lock is free");
+    let lease = report(&address)?.expect("the lock is free");
     assert!(!old_gets_it(&mut old));
     lease.release()?;
     assert!(old_gets_it(&mut old));
@@ -86,8 +86,8 @@ fn service_in_between_excludes_those_before_and_after() -> Result<(), Error> {
     Ok(())
 }
 
-fn exports_of_shop(cache: &str, secret: &str) -> Result<Vec<String>, Error> {
-    let url = format!("redis://shop@{cache}?prefix=shop:&password_file={secret}");
+fn exports_of_shop(address: &str, secret: &str) -> Result<Vec<String>, Error> {
+    let url = format!("redis://shop@{address}?prefix=shop:&password_file={secret}");
     let listing = lockset::open_server(&url)?.list("export/");
     listing.map(|lock| Ok(lock?.name.to_string())).collect()
 }
@@ -100,11 +100,11 @@ fn service_stays_under_its_prefix() -> Result<(), Error> {
     redis::cmd("ACL").arg(user).exec(&mut admin).unwrap();
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, "word\n").unwrap();
-    let cache = server.addr().to_string();
-    let _own = lockset::open_server(&format!("redis://shop:word@{cache}?prefix=shop:"))?
+    let address = server.addr().to_string();
+    let _own = lockset::open_server(&format!("redis://shop:word@{address}?prefix=shop:"))?
         .mutex("export/7")?
         .lock()?;
     let _other = lockset::open_server(&server.url())?.mutex("export/8")?.lock()?;
-    assert_eq!(exports_of_shop(&cache, &secret.path().to_string_lossy())?, ["export/7"]);
+    assert_eq!(exports_of_shop(&address, &secret.path().to_string_lossy())?, ["export/7"]);
     Ok(())
 }
