@@ -35,6 +35,11 @@ jobs:
           go-version: stable
           cache: false
       - run: GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+      - name: Install micromamba, which fetches the newest servers
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: cargo xtask prove
       # `prove` has installed the servers.
       - run: .ci/as-user cargo xtask test --servers

@@ -12,6 +12,7 @@ mod round_trip;
 mod rslock;
 mod scripts;
 mod servers;
+mod unlocks;
 
 use std::env;
 use std::io::{stdin, stdout};
@@ -21,7 +22,8 @@ use clap::Parser;
 use lockset_compare::{Entry, Options, Origin, Primitive, Result, Rival, Server, everything};
 
 use crate::redis_rs::{BlockingSetAndEval, SetAndEval};
-use crate::rslock::Rslock;
+use crate::rslock::{Rslock, SpawnedUnlock};
+use crate::unlocks::{Dropped, Released};
 
 #[derive(Parser)]
 #[command(name = "compare", about = "Compares every lock with its rivals")]
@@ -64,7 +66,10 @@ fn own(what: &str) -> Result<Command> {
 /// `of_others`.
 fn entries(all: &[Server]) -> Vec<Entry> {
     let (scripts, servers): (Vec<_>, Vec<_>) = all.iter().cloned().partition(scripts::is_script);
+    let (nearby, servers): (Vec<_>, Vec<_>) =
+        servers.into_iter().partition(|server| server.name == servers::NEARBY);
     let mut all = everything(&servers);
+    all.extend(nearby.iter().flat_map(ways_to_unlock));
     for server in &servers {
         all.extend(match server.scheme() {
             "redis" => of_redis(server, &scripts),
@@ -75,6 +80,17 @@ fn entries(all: &[Server]) -> Vec<Entry> {
         });
     }
     all
+}
+
+/// Returns Lockset's lease and rslock's lock, each with and without a wait for the unlock.
+fn ways_to_unlock(server: &Server) -> [Entry; 4] {
+    [
+        entry::<Dropped>("dropped", Origin::Ours, server),
+        entry::<Released>("released", Origin::Ours, server),
+        entry::<Rslock>("rslock", Origin::Rival, server),
+        entry::<SpawnedUnlock>("rslock with a spawned unlock", Origin::Rival, server),
+    ]
+    .map(Entry::without_waiting)
 }
 
 fn of_redis(server: &Server, scripts: &[Server]) -> Vec<Entry> {

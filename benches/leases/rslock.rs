@@ -3,7 +3,10 @@
 use std::cell::OnceCell;
 
 use lockset_compare::{Place, Rival, Tasks};
+use redis::IntoConnectionInfo;
+use redis::io::tcp::TcpSettings;
 use tokio::runtime::Runtime;
+use tokio::task::yield_now;
 
 use crate::redis_rs::{THERE, TTL, masters, runtime};
 
@@ -35,6 +38,32 @@ impl Rival for Rslock {
         let done = inside();
         runtime.block_on(held.release());
         done
+    }
+}
+
+/// The same lock, for a user who does not wait for the unlock, and spawns it as a task.
+pub(crate) struct SpawnedUnlock(Rslock);
+
+impl Rival for SpawnedUnlock {
+    fn open(place: &Place) -> Self {
+        // With the client's default, TCP would hold the next attempt back until the unlock is answered.
+        let settings = place.url.as_str().into_connection_info().expect("a URL");
+        let settings = settings.set_tcp_settings(TcpSettings::default().set_nodelay(true));
+        let manager = rslock::LockManager::new(vec![settings]);
+        Self(Rslock { runtime: OnceCell::new(), manager, place: place.clone() })
+    }
+    fn another(&self) -> Self {
+        Self::open(&self.0.place)
+    }
+    fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
+        self.0.runtime.get_or_init(runtime).block_on(async {
+            let held = self.0.lock().await;
+            let done = inside();
+            tokio::spawn(held.release());
+            // The unlock has to be sent first. Otherwise the next attempt would fail, and pause.
+            yield_now().await;
+            done
+        })
     }
 }
 

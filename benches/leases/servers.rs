@@ -1,6 +1,6 @@
 //! The servers on which leases are benchmarked: one Redis without a delay, and a server of each
 //! kind behind a simulated delay of 1 ms in each direction. There is also a quorum of five Redis
-//! masters, behind the same delay.
+//! masters, behind the same delay, and one Redis [nearby](NEARBY).
 //!
 //! Without the delay, most of the time for locking and unlocking is processor time in the client
 //! and the server. This time varies by 50%, depending on which processors run the client and the
@@ -21,6 +21,10 @@ use crate::scripts;
 
 /// The simulated delay in each direction: long enough to hide most of the machine's noise.
 const ONE_WAY: Duration = Duration::from_millis(1);
+/// The name of a Redis with the round trip of a data centre. Only a free lock is
+/// measured there.
+pub(crate) const NEARBY: &str = "redis, 0.2 ms away";
+const NEARBY_ONE_WAY: Duration = Duration::from_micros(200);
 const MASTERS: usize = 5;
 
 /// A process that runs the servers. It ends when this value is dropped, or when its parent process
@@ -66,6 +70,8 @@ pub(crate) fn serve() -> Result<()> {
         Server::new("redlock, 1 ms away", redis.join(","), ONE_WAY),
     ];
     list[2].processes = masters.iter().map(Redis::pid).collect();
+    let nearby = Proxy::with_delay(masters[0].addr(), NEARBY_ONE_WAY)?;
+    list.push(Server::new(NEARBY, format!("redis://{}", nearby.addr()), NEARBY_ONE_WAY));
     #[cfg(feature = "servers")]
     let _others = others(&mut wires, &mut list)?;
     let (_scripts, locks) = scripts::start()?;

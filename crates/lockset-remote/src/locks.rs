@@ -75,6 +75,10 @@ use crate::{Mode, Request, RequestId, SlotNotes, Slots};
 /// is answered. That also holds for another `Locks` of the process with the same URL, except under
 /// `Locks::on`. If the server is silent for the time above, a try fails, and a waiter goes ahead.
 ///
+/// On Redis, a waiter is usually sent right behind the release, so both share a round trip. It still
+/// comes after all others in the lock's queue. Every 13th waiter awaits the release, so that tries
+/// of other processes can find the lock free.
+///
 /// The waiters of one `Locks` join a lock's queue in the order of their calls, one round trip
 /// apart. A waiter of another process can join between them. Readers, and requests for permits that
 /// fit together, are sent together and may swap places. So may tries that are under way at once.

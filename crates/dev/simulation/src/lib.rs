@@ -12,7 +12,8 @@
 //!
 //! In the first seeds, each process has one task and uses a quorum. From [`CROWDED`] on, several
 //! tasks share the `Locks` of each process, and most runs have a single server. In those seeds,
-//! leases are renewed in batches, and are passed on inside a process. From [`FLEETS`] on, only a
+//! leases are renewed in batches, and are passed on inside a process. In every second seed, a waiter
+//! may overtake the release of its own process. From [`FLEETS`] on, only a
 //! minority of a quorum fails at a time, and no process may notice that (`script/fleet.rs`).
 //!
 //! `cargo test -p simulation` runs a few hundred seeds. With `LOCKSET_SEEDS=10000`, it
@@ -109,6 +110,8 @@ pub struct Reached {
     pub outdated: usize,
     /// Calls that renewed several leases.
     pub batches: usize,
+    /// Attempts of a lock's only user that reached the master before that user's release.
+    pub overtaken: usize,
 }
 
 impl core::ops::AddAssign for Reached {
@@ -124,6 +127,7 @@ impl core::ops::AddAssign for Reached {
         self.passed_on += other.passed_on;
         self.outdated += other.outdated;
         self.batches += other.batches;
+        self.overtaken += other.overtaken;
     }
 }
 

@@ -48,6 +48,8 @@ pub(crate) struct Crowd {
     pub(crate) keepers: usize,
     pub(crate) has_relay: bool,
     pub(crate) renewals_per_call: usize,
+    /// Whether a waiter is sent without waiting for the releases of its lock, and may overtake them.
+    pub(crate) pipelines_waiters: bool,
 }
 
 /// A time of day: its value at the start, and whether it advances.
@@ -68,7 +70,7 @@ impl Plan {
         let ttl = Duration::from_millis(500);
         match seed {
             ..CROWDED => plan,
-            CROWDED..FLEETS => plan.crowded(),
+            CROWDED..FLEETS => plan.crowded(seed),
             FLEETS.. => Self { ttl, trouble: ttl * 10, has_copies: false, is_fleet: true, ..plan },
         }
     }
@@ -120,7 +122,7 @@ impl Plan {
 
     /// Gives each process several tasks. Most such plans have a single master, because a quorum
     /// does not pass leases on.
-    fn crowded(mut self) -> Self {
+    fn crowded(mut self, seed: u64) -> Self {
         let rng = &mut self.rng;
         if rng.u8(..8) != 0 {
             self.clocks.truncate(1);
@@ -141,6 +143,7 @@ impl Plan {
             keepers: if is_throng { 40 } else { rng.usize(1..=5) },
             has_relay: rng.u8(..6) != 0,
             renewals_per_call: [1, 2, 3, 64][rng.usize(..4)],
+            pipelines_waiters: self.clocks.len() == 1 && !seed.is_multiple_of(2),
         });
         self
     }

@@ -49,6 +49,8 @@ enum Ending {
 /// The TTL of the requests that are made after the simulated faults have ended. The TTL is long, so
 /// that a lease that is left behind still exists when the simulation looks for such leases.
 pub(crate) const LONG: Duration = Duration::from_secs(10);
+/// Ends the name of a lock that its only user drops and retakes.
+pub(crate) const RETAKEN: &str = "/retaken";
 /// By how much a method may exceed its time limit. Timers fire a few simulation steps late.
 const LATE: Duration = Duration::from_millis(4);
 /// The share of its TTL that a fresh lease has left: three quarters, less the allowance for drift.
@@ -77,6 +79,7 @@ impl Script {
                     let name = if self.rng.u8(..5) == 0 { "b".into() } else { self.name.clone() };
                     self.long_turn(&name).await;
                     self.try_own_lock().await;
+                    self.retake_own_lock().await;
                 }
             }
         }
@@ -98,6 +101,23 @@ impl Script {
         for _ in 0..2 {
             if matches!(lock.try_lock_async().await, Ok(None)) {
                 self.violate("the only user of a lock has found it taken".into());
+            }
+        }
+    }
+
+    /// Drops and retakes a lock that no other task uses. If the waiter overtakes the release, that
+    /// release has to wake it, long before the dropped lease would expire.
+    async fn retake_own_lock(&self) {
+        if !self.shared.crowd.is_some_and(|crowd| crowd.pipelines_waiters) {
+            return;
+        }
+        let ttl = self.shared.ttl;
+        let lock = self.locks.mutex(&format!("{}{RETAKEN}", self.name));
+        let lock = lock.and_then(|lock| lock.with_ttl(ttl)).expect("a good name and a good TTL");
+        for _ in 0..3 {
+            let answer = timeout(ttl / 2, lock.lock_async()).await;
+            if self.shared.is_faultless && !matches!(answer, Ok(Ok(_))) {
+                self.violate("the only user of a lock has waited for its own dropped lease".into());
             }
         }
     }

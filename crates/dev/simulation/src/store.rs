@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
-use lockset_remote::backend::{Relay, Relayed};
+use lockset_remote::backend::{Limits, Relay, Relayed};
 use lockset_remote::holder::hash;
 use lockset_remote::{
     Attempt, Enrolled, Grant, LeaseStore, LossNotice, Memory, Op, Party, Raised, Renewed, Request,
@@ -165,6 +165,10 @@ impl LeaseStore for Store {
         self.shared.notices().insert(lock, notice);
     }
 
+    fn limits(&self) -> Option<&dyn Limits> {
+        Some(self)
+    }
+
     fn relay(&self) -> Option<&dyn Relay> {
         self.shared.crowd?.has_relay.then_some(self)
     }
@@ -215,6 +219,12 @@ impl LeaseStore for Store {
                 answer => return invalid(answer),
             })
         })
+    }
+}
+
+impl Limits for Store {
+    fn pipelines_waiters(&self) -> bool {
+        self.shared.crowd.is_some_and(|crowd| crowd.pipelines_waiters)
     }
 }
 

@@ -14,8 +14,8 @@ use crate::history::{
 use crate::network::Card;
 use crate::plan::{Data, Fault, Link, Plan, draw_faults};
 use crate::process::{Process, Shared, Valid};
-use crate::script::LONG;
 use crate::script::fleet::Fleet;
+use crate::script::{LONG, RETAKEN};
 use crate::servers::{Master, Storage, Table};
 use crate::{Reached, Run};
 
@@ -415,6 +415,7 @@ fn reached(entries: &[Entry], table: &Table, excused: usize) -> Reached {
         ),
         outdated: answered(": pass", "Outdated"),
         batches: answered("; ", "Each"),
+        overtaken: answered(RETAKEN, "Queued"),
     }
 }
 

@@ -66,6 +66,7 @@ fn crowded_seeds_keep_the_rules() {
         assert!(reached.passed_on as u64 > 5 * count, "too few leases were passed on");
         assert!(reached.batches as u64 > count, "too few leases were renewed in batches");
         assert!(reached.outdated > 0, "no call to pass a lease on came late");
+        assert!(reached.overtaken as u64 > count, "too few waiters have overtaken a release");
     }
 }
 

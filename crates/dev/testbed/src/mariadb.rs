@@ -1,11 +1,13 @@
 //! A MariaDB server, which speaks MySQL's protocol, with or without TLS.
+//!
+//! If `LOCKSET_MYSQL` is set, the server is MySQL itself: the program `mysqld` in `PATH`.
 
 use std::ffi::OsString;
-use std::fs;
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
+use std::{env, fs};
 
 use crate::files::{fill, make_certificates, run};
 use crate::port::on_free_ports;
@@ -50,6 +52,9 @@ impl MariaDb {
     ///
     /// As [`start`](Self::start).
     pub fn start_as_mysql() -> Result<Self, Error> {
+        if is_mysql() {
+            return Self::start();
+        }
         on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(vec!["--version=5.7.19".into()])))
     }
 
@@ -91,9 +96,12 @@ impl MariaDb {
         addr: SocketAddr,
         more: impl FnOnce(&Path) -> Result<Vec<OsString>, Error>,
     ) -> Result<Self, Error> {
-        let process = Supervised::start(PROGRAM, |dir| {
-            fill(&dir.join("data"), "testbed-mariadb-data", install)?;
-            fs::write(dir.join("init.sql"), INIT)?;
+        let product = if is_mysql() { MYSQL } else { MARIADB };
+        let process = Supervised::start(product.program, |dir| {
+            // Each version needs a template of its own.
+            let program = find(product.program)?.display().to_string().replace('/', "-");
+            fill(&dir.join("data"), &format!("testbed{program}"), product.install)?;
+            fs::write(dir.join("init.sql"), [INIT, product.init].concat())?;
             let path = |option: &str, name: &str| {
                 let mut arg = OsString::from(option);
                 arg.push(dir.join(name));
@@ -120,10 +128,9 @@ impl MariaDb {
                 "--performance-schema=OFF",
                 "--max-connections=500",
                 "--innodb-buffer-pool-size=16M",
-                LOG_SIZE,
                 "--innodb-flush-log-at-trx-commit=2",
             ];
-            args.extend(fixed.map(Into::into));
+            args.extend(fixed.iter().chain(product.options).map(Into::into));
             args.extend(more(dir)?);
             Ok(args)
         })?;
@@ -204,8 +211,36 @@ impl MariaDbTls {
     }
 }
 
-const PROGRAM: Program = Program { name: "mariadbd", package: "mariadb-server" };
-const INSTALL: Program = Program { name: "mariadb-install-db", package: PROGRAM.package };
+fn is_mysql() -> bool {
+    env::var_os("LOCKSET_MYSQL").is_some()
+}
+
+/// What differs between MariaDB and MySQL.
+struct Product {
+    program: Program,
+    /// Creates the files of an empty database.
+    install: fn(&Path) -> Result<(), Error>,
+    options: &'static [&'static str],
+    /// Follows [`INIT`].
+    init: &'static str,
+}
+
+const MARIADB: Product = Product {
+    program: Program { name: "mariadbd", package: "mariadb-server" },
+    install: install_mariadb,
+    options: &[LOG_SIZE],
+    init: "",
+};
+
+const MYSQL: Product = Product {
+    program: Program { name: "mysqld", package: "mysql-server" },
+    install: install_mysql,
+    options: &["--innodb-redo-log-capacity=8M", "--innodb-doublewrite=OFF", "--mysqlx=OFF"],
+    // MySQL's own `root` may log in only through the socket.
+    init: "CREATE USER IF NOT EXISTS root@'%';\nGRANT ALL ON *.* TO root@'%' WITH GRANT OPTION;\n",
+};
+
+const INSTALL: Program = Program { name: "mariadb-install-db", package: MARIADB.program.package };
 
 /// Makes the transaction log as small as the server allows. With the default size, the log would
 /// take up most of the disk space of an empty database.
@@ -223,8 +258,13 @@ CREATE USER IF NOT EXISTS 'lockset'@'%' IDENTIFIED BY 'secret';
 GRANT ALL ON lockset.* TO 'lockset'@'%';
 ";
 
-/// Creates the files of an empty database.
-fn install(data: &Path) -> Result<(), Error> {
+fn install_mysql(data: &Path) -> Result<(), Error> {
+    let mut command = isolated(find(MYSQL.program)?);
+    command.args(["--no-defaults", "--initialize-insecure", "--user=root"]).args(MYSQL.options);
+    run(MYSQL.program.name, command.arg("--datadir").arg(data))
+}
+
+fn install_mariadb(data: &Path) -> Result<(), Error> {
     let mut datadir = OsString::from("--datadir=");
     datadir.push(data);
     let mut command = isolated(find(INSTALL)?);

@@ -1,5 +1,6 @@
 //! Builds test programs with `cargo test --no-run`, and runs them.
 
+use std::ffi::OsString;
 use std::iter::once;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
@@ -73,6 +74,8 @@ pub(crate) fn build(cargo: &mut Command) -> Result<Vec<Program>> {
             target: message["target"]["name"].as_str()?.to_owned(),
             executable: message["executable"].as_str()?.into(),
             built_by: built_by.clone(),
+            variables: Vec::new(),
+            left_out: &[],
         })
     });
     // Only test programs are in `deps`. Cargo also lists the command `lockset` and the helpers that
@@ -94,6 +97,10 @@ pub(crate) struct Program {
     pub(crate) executable: PathBuf,
     /// The `cargo test` command, to show after a failure.
     pub(crate) built_by: String,
+    /// Environment variables for its runs.
+    pub(crate) variables: Vec<(&'static str, OsString)>,
+    /// Tests that [`tests`](Self::tests) does not list, and that a run in parts so leaves out.
+    pub(crate) left_out: &'static [&'static str],
 }
 
 impl Program {
@@ -108,6 +115,7 @@ impl Program {
         let mut command = Command::new(&self.executable);
         command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
         without_settings_of_clients(&mut command);
+        command.envs(self.variables.iter().cloned());
         if CLIENTS.contains(&self.package.as_str()) {
             command.env("HOME", &self.folder);
         }
@@ -131,6 +139,7 @@ impl Program {
             Selection::Slow => tests = slow,
             Selection::All => {}
         }
+        tests.retain(|name| !self.left_out.contains(&name.as_str()));
         Ok(tests)
     }
 

@@ -109,6 +109,9 @@ impl Prove {
 enum Part {
     /// The tests that `cargo xtask test` never runs, because they take long or need a browser.
     Slow,
+    /// The quick tests of leases on the newest Redis, Valkey, PostgreSQL and MySQL that micromamba
+    /// can install.
+    Newest,
     /// Mutexes, semaphores and file locks, as built for systems without a futex.
     Portable,
     /// The larger loom models.
@@ -198,11 +201,12 @@ impl Part {
     /// Returns the Debian packages that the part needs.
     fn requirements(self) -> &'static [&'static [Requirement]] {
         use packages::{
-            BROWSER, FOR_BUILDS, FOR_INSTALLS, FOR_INSTRUCTIONS, FOR_PROMISES, FOR_TESTS, POSTGRES,
-            REDIS, SERVERS,
+            BROWSER, FOR_BUILDS, FOR_INSTALLS, FOR_INSTRUCTIONS, FOR_PROMISES, FOR_TESTS,
+            PGBOUNCER, POSTGRES, REDIS, SERVERS,
         };
         match self {
             Self::Slow => &[FOR_BUILDS, SERVERS, FOR_TESTS, BROWSER, FOR_INSTRUCTIONS],
+            Self::Newest => &[&[PGBOUNCER]],
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
             Self::Scripts => &[FOR_BUILDS, &[REDIS], FOR_TESTS],
@@ -218,6 +222,7 @@ impl Part {
         let features = if args.deep { platforms::ALL } else { platforms::CHEAP };
         match self {
             Self::Slow => test::servers::run_slow(args.servers),
+            Self::Newest => test::newest::run(),
             Self::Portable => portable(),
             Self::Models => models::run_all(Selection::Slow, 0),
             Self::Coverage => coverage::run(),

@@ -3,6 +3,7 @@
 //!
 //! Tests that take more than about ten seconds run in [`prove`](crate::prove).
 
+pub(crate) mod newest;
 mod schedule;
 mod scratch;
 pub(crate) mod servers;

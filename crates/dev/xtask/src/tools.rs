@@ -70,8 +70,13 @@ fn from_conda_forge(package: &str, name: &str, advice: &str) -> Result<PathBuf> 
             format!("{name} is missing; {advice}, or install micromamba to fetch it").into()
         );
     }
+    install_from_conda_forge(package, &folder)?;
+    Ok(program)
+}
+
+/// Installs the newest version of a package into `folder`, in place of all that is there.
+pub(crate) fn install_from_conda_forge(package: &str, folder: &Path) -> Result<()> {
     let mut create = Command::new("micromamba");
     create.args(["create", "--yes", "--quiet", "--channel", "conda-forge", package]);
-    run(create.arg("--prefix").arg(folder))?;
-    Ok(program)
+    run(create.arg("--prefix").arg(folder))
 }

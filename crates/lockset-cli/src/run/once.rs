@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use jiff::Timestamp;
-use lockset::remote::holder::{hash, host};
 use lockset::block_on;
+use lockset::remote::holder::{hash, host};
 use serde_json::json;
 
 use super::acquire::{Held, Share, Waited};

@@ -35,6 +35,7 @@ const TABLES: &[Layout] = &[
     FILE_WAITS,
     FILE_HAND_OVERS,
     LOCAL_REDIS,
+    DROPPED_LEASE,
     REDIS_TIMES,
     REDIS_HAND_OVER,
     REDIS_WAITS,
@@ -186,6 +187,18 @@ const LOCAL_REDIS: Layout = Layout {
     kind: Primitive::Lease,
     columns: &[("Lockset", "redis"), ("rslock", "rslock, redis")],
     scenarios: &[ALONE, MANY],
+};
+
+const DROPPED_LEASE: Layout = Layout {
+    block: "dropped lease",
+    columns: &[
+        ("Lockset, dropped", "dropped, redis, 0.2 ms away"),
+        ("Lockset, `release`", "released, redis, 0.2 ms away"),
+        ("rslock, awaited", "rslock, redis, 0.2 ms away"),
+        ("rslock, spawned", "rslock with a spawned unlock, redis, 0.2 ms away"),
+    ],
+    scenarios: &[ALONE],
+    ..LOCAL_REDIS
 };
 
 const REDIS_TIMES: Layout = Layout {

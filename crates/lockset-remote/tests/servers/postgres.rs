@@ -174,9 +174,13 @@ fn fences_are_reserved_before_use() {
 fn most_grants_wait_for_no_disk() {
     const TIMES: u64 = 200;
     let server = server();
-    // `wal_sync` counts how often the server has synced its log to disk. The count may not include
-    // a session's syncs until that session ends.
-    let synced = || server.query("SELECT wal_sync FROM pg_stat_wal").unwrap()[0][0].parse::<u64>();
+    // How often the server has synced its log to disk. The count may not include a session's syncs
+    // until that session ends. PostgreSQL 18 has moved the count to another view.
+    let synced = || {
+        let since_18 = |_| server.query("SELECT sum(fsyncs) FROM pg_stat_io WHERE object = 'wal'");
+        let rows = server.query("SELECT wal_sync FROM pg_stat_wal").or_else(since_18);
+        rows.unwrap()[0][0].parse::<u64>()
+    };
     let locks = locks(&server.url());
     let lock = locks.mutex("job").unwrap();
     let before = synced().unwrap();

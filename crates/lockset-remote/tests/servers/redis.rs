@@ -21,6 +21,7 @@ pub(crate) mod manager;
 pub(crate) mod plain;
 mod prefix;
 pub(crate) mod queue;
+mod refusals;
 mod sentinel;
 mod tasks;
 

@@ -92,7 +92,7 @@ fn only_a_slot_that_is_too_old_fails_the_check() {
         lock.locks().record_slot("nightly", hour).unwrap();
     }
     let lines: String = hours.clone().map(|hour| hour.to_string() + "\n").collect();
-    let file = lockset::FencedFile::open(place.0.path().join("slots")).unwrap();
+    let file = lockset::file::FencedFile::open(place.0.path().join("slots")).unwrap();
     file.write(Fence::new(1), lines.as_bytes()).unwrap();
     let in_file = OncePerSlot::new(lock.clone(), place.record());
     let in_store = OncePerSlot::in_store(lock);

@@ -31,6 +31,9 @@ impl Part {
                     .without(&without_slow_tests()?)
                     .run_by(&["test"])
             }
+            Self::Newest => Inputs::new(&["lockset-remote", "testbed"], &[])?
+                .using(&["tests/common", "tests/servers"])
+                .run_by(&["test", "tools"]),
             Self::Portable => Ok(Inputs::new(&portable_packages(), &[])?.using(&[
                 "README.md",
                 "examples",
@@ -148,17 +151,17 @@ mod tests {
         ),
         (
             "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
-            "slow promises upgrade scripts semver packages features lowest benches platforms",
+            "slow newest promises upgrade scripts semver packages features lowest benches platforms",
         ),
         (
             "crates/lockset-remote/src/servers/redlock.rs",
-            "slow seeds mutants promises upgrade scripts semver packages features lowest benches \
-             platforms",
+            "slow newest seeds mutants promises upgrade scripts semver packages features lowest \
+             benches platforms",
         ),
         // Tests and examples.
         ("crates/lockset-cli/tests/servers/cases.py", "slow"),
-        ("crates/lockset-remote/tests/servers/redis.rs", "slow features"),
-        ("crates/lockset-remote/tests/common/mod.rs", "slow features platforms"),
+        ("crates/lockset-remote/tests/servers/redis.rs", "slow newest features"),
+        ("crates/lockset-remote/tests/common/mod.rs", "slow newest features platforms"),
         ("crates/lockset-mutex/tests/all/main.rs", "portable asan platforms"),
         ("crates/lockset-file/tests/all/main.rs", "slow portable platforms"),
         ("crates/lockset-cli/tests/all/common.rs", "slow platforms"),

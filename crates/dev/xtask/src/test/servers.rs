@@ -74,7 +74,7 @@ impl Server {
     }
 
     /// Returns the features of `lockset-remote` that select the tests of a single server.
-    fn features(self) -> Option<&'static str> {
+    pub(super) fn features(self) -> Option<&'static str> {
         match self {
             Self::All => None,
             Self::Redis => Some("_server-tests,redis-connection-manager"),
@@ -194,7 +194,7 @@ fn test_one(features: &str, report: &Report) {
     );
 }
 
-fn build_one(features: &str) -> Result<Vec<Program>> {
+pub(super) fn build_one(features: &str) -> Result<Vec<Program>> {
     programs::build(cargo_test(ONE_SERVER).args(["--features", features]))
 }
 

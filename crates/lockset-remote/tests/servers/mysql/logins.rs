@@ -37,7 +37,11 @@ fn password_that_has_worked_is_denied_once() {
     let lock = job(&MariaDb::url_at(&[wire.addr()]), LONG);
     release(lock.lock().unwrap());
     ask(&server, "ALTER USER lockset IDENTIFIED BY 'changed'");
-    ask(&server, "KILL USER lockset");
+    for session in
+        ask(&server, "SELECT id FROM information_schema.processlist WHERE user = 'lockset'")
+    {
+        ask(&server, &format!("KILL {session}"));
+    }
     let before = wire.traffic().len();
     for _ in 0..3 {
         assert!(lock.try_lock().is_err());
