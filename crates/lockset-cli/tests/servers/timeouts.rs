@@ -186,8 +186,8 @@ fn stall(url: &str, pause: impl Fn(), resume: impl Fn()) {
     assert!(are_patient, "a silent server did not get its time: {calls:#?}");
 }
 
+#[expect(clippy::disallowed_methods, reason = "the length of the fault is what is tested")]
 fn end_after(millis: u64, end: impl FnOnce()) {
-    // The length of the fault is what is tested.
     thread::sleep(Duration::from_millis(millis));
     end();
 }

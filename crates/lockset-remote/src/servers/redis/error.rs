@@ -246,3 +246,18 @@ pub(super) fn redirection(error: &StoreError) -> Option<Redirection> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The client reports a refused `SELECT` like this, without the server's code.
+    #[test]
+    fn busy_server_is_recognised_under_any_name() {
+        for name in ["Redis", "Valkey"] {
+            let said = format!("{name} is busy running a script. You can only call SCRIPT KILL");
+            let error = (ServerErrorKind::ResponseError.into(), "refused to switch", said).into();
+            assert!(not_connected(error).is_not_now(), "{name}");
+        }
+    }
+}

@@ -16,7 +16,9 @@ use crate::server::{
 /// The client sends nothing after its attempt, as if it had ended at its deadline.
 #[test]
 fn server_grants_nothing_after_the_deadline() {
-    let url = AsMysql::shared_url();
+    // On the shared server, the names of other tests could make the release sweep this lock's row.
+    let server = AsMysql::own();
+    let url = AsMysql::url_at(&server.addrs());
     let lock = named(&url, "pool", HOUR);
     let locks = locks(&url);
     let held = lock.lock().unwrap();
