@@ -95,6 +95,9 @@ impl Run {
 
     /// Returns for how long a database that refuses to be opened is tried again.
     pub(super) fn wait_for_opening(&self) -> Duration {
+        if self.wait_for_server {
+            return self.wait.unwrap_or(Duration::MAX);
+        }
         self.wait.filter(|_| self.has_timeout()).unwrap_or_default()
     }
 

@@ -29,7 +29,10 @@ impl Wrapper<'_> {
 
     /// Reports an error, and returns its exit code. For an outage, names the option that waits.
     pub(super) fn report_failure(&self, options: &Run, error: &Error) -> u8 {
+        // `-w` waits for a server that is silent, or that refuses for now.
+        let has_waited = options.has_timeout() && error.reason().is_some();
         let would_help = self.is_outage(error)
+            && !has_waited
             && !options.wait_for_server
             && !self.lock.label().starts_with("sqlite:");
         let advice =

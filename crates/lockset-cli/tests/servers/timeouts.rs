@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use testbed::{
     Etcd, EtcdCluster, MariaDb, Postgres, Proxy, Redis, RedisCluster, RedisSentinel, ZooKeeper,
-    ZooKeeperCluster,
+    ZooKeeperCluster, eventually,
 };
 
 use super::common::lockset;
@@ -126,6 +126,23 @@ mod failover_of_redis {
         let url = format!("redis+sentinel://{}/{}", servers.addr(), servers.master_name());
         servers.servers()[0].pause().unwrap();
         check(&call_all(&url, || ()), Some(5));
+    }
+
+    #[test]
+    #[ignore = "slow: cargo xtask prove"]
+    fn that_a_sentinel_cannot_make() {
+        let _shared = PROCESSORS.acquire(1).unwrap();
+        let servers = RedisSentinel::start().unwrap();
+        servers.command(&["SENTINEL", "SET", servers.master_name(), "quorum", "2"]).unwrap();
+        let url = format!("redis+sentinel://{}/{}", servers.addr(), servers.master_name());
+        let master = &servers.servers()[0];
+        let about = || servers.command(&["SENTINEL", "MASTER", servers.master_name()]).unwrap();
+        let pause = || {
+            eventually("the sentinel sees the master", || !about().contains("s_down"));
+            master.pause().unwrap();
+            eventually("the sentinel misses the master", || about().contains("s_down"));
+        };
+        stall(&url, pause, || master.resume().unwrap());
     }
 
     #[test]

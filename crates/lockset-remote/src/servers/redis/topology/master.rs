@@ -68,8 +68,15 @@ struct Current {
 struct Copied {
     place: Place,
     asked: Instant,
-    /// Whether all replicas had all earlier writes.
-    is_complete: bool,
+    copies: Copies,
+}
+
+/// Whether all replicas have all earlier writes of a master.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Copies {
+    Complete,
+    Unconfirmed,
+    MasterIsSilent,
 }
 
 /// Why a try of a call has failed.
@@ -105,9 +112,8 @@ impl Master {
                     return Ok(Answer { repeated, ..answer });
                 }
                 Err(Failure::Passing(error)) if is_first || now() < until => tries.failed(error),
-                Err(Failure::Passing(error) | Failure::Final(error)) => {
-                    return Err(tries.error(error));
-                }
+                Err(Failure::Passing(error)) => return Err(tries.error(error).timed_out()),
+                Err(Failure::Final(error)) => return Err(tries.error(error)),
             }
             if !core::mem::take(&mut is_first) {
                 sleep(WARNING).await;
@@ -187,46 +193,56 @@ impl Master {
         match &named.standing {
             Standing::Vouched => Ok(server),
             Standing::Promoting => Err(promoting()),
-            Standing::Doubtful(_)
-                if self.is_copied(&server, &named.place, named.replicas, at).await =>
-            {
-                Ok(server)
-            }
             Standing::Disputed => Err(promoting()),
-            Standing::Doubtful(why) => Err(Failure::Final(StoreError::not_now(format!(
-                "the master may be deposed: {why}, and its replicas do not confirm it either (that \
-                 needs all of them, and the permission +wait)"
-            )))),
+            Standing::Doubtful(why) => {
+                let doubt = StoreError::not_now(format!(
+                    "the master may be deposed: {why}, and its replicas do not confirm it either \
+                     (that needs all of them, and the permission +wait)"
+                ));
+                match self.copies(&server, &named.place, named.replicas, at).await {
+                    Copies::Complete => Ok(server),
+                    Copies::Unconfirmed => Err(Failure::Final(doubt)),
+                    Copies::MasterIsSilent => Err(Failure::Final(doubt.timed_out())),
+                }
+            }
         }
     }
 
-    /// Whether this many replicas have all that `server` has written before `at`.
-    async fn is_copied(
+    /// Asks whether this many replicas have all that `server` has written before `at`.
+    async fn copies(
         &self,
         server: &Arc<Server>,
         place: &Place,
         replicas: u32,
         at: Instant,
-    ) -> bool {
+    ) -> Copies {
         if replicas == 0 {
             // No server can be promoted.
-            return true;
+            return Copies::Complete;
         }
         let mut copied = self.copied.lock().await;
         if let Some(copied) = copied.as_ref().filter(|it| it.asked >= at && it.place == *place) {
-            return copied.is_complete;
+            return copied.copies;
         }
         let asked = now();
-        let is_reached = tokio::select! {
+        let reached = tokio::select! {
             biased;
-            reached = server.reach() => reached.is_ok(),
-            () = self.replaced(server, RECHECK_PERIOD) => false,
+            reached = server.reach() => reached,
+            () = self.replaced(server, RECHECK_PERIOD) => {
+                Err(StoreError::not_now("it has been replaced").timed_out())
+            }
         };
-        let copies = timeout(REPLICATION * 3, server.copies(replicas, REPLICATION));
-        let is_complete =
-            is_reached && matches!(copies.await, Ok(Ok(copies)) if copies >= replicas);
-        *copied = Some(Copied { place: place.clone(), asked, is_complete });
-        is_complete
+        let copies = match reached {
+            Ok(()) => match timeout(REPLICATION * 3, server.copies(replicas, REPLICATION)).await {
+                Ok(Ok(copies)) if copies >= replicas => Copies::Complete,
+                Ok(_) => Copies::Unconfirmed,
+                Err(_) => Copies::MasterIsSilent,
+            },
+            Err(error) if error.is_timeout() => Copies::MasterIsSilent,
+            Err(_) => Copies::Unconfirmed,
+        };
+        *copied = Some(Copied { place: place.clone(), asked, copies });
+        copies
     }
 
     /// Resolves when the sentinels name another master than `server`. Asks them after each `pause`.
