@@ -50,9 +50,10 @@ class Machine:
             section = section.replace(folder, f"{b.dir}{folder}")
         self.bin = b.dir / "usr/local/bin"
         (self.bin / "lockset").symlink_to(LOCKSET)
-        section = re.sub(r"\b(cache|e\d)\.example", urlsplit(SERVER).netloc, section)
+        section = re.sub(r"\b(locks|e\d)\.example", urlsplit(SERVER).netloc, section)
         self.section = section
         self.blocks = re.findall(r"^```\w+\n(.*?)^```", section, re.M | re.S)
+        assert ".example" not in "".join(self.blocks), "a recipe has a host that was not replaced"
         self.lines = self.blocks[0].replace("\\\n", "").splitlines()
         self.env = {"PATH": f"{self.bin}:{os.environ['PATH']}", "HOME": str(b.dir), "LOCK_SERVER": SERVER}
 
