@@ -198,7 +198,11 @@ fn slow_server_keeps_nothing_of_released_votes() {
     masters.wires[4].delay(Duration::from_millis(30));
     let fences = (0..10).map(|_| lock.lock().unwrap().fence());
     let last = fences.max().unwrap();
-    eventually("the slow server has caught up", || masters.counter(4) >= last.value());
+    // The slow server need not vote for each bid, so only a later vote shows how far it has got.
+    eventually("the slow server has caught up", || {
+        release(lock.lock().unwrap());
+        masters.counter(4) >= last.value()
+    });
     masters.nothing_is_left_on(&[4]);
     // On a busy machine, a call is repeated now and then.
     assert!(notes() < before + 10, "{} lines", notes());
