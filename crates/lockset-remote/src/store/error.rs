@@ -62,7 +62,7 @@ impl StoreError {
     }
 
     /// Marks a refusal as that of a login.
-    #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
+    #[allow(dead_code, reason = "only servers with a login need it")]
     pub(crate) fn of_login(self) -> Self {
         Self { reason: Some(ErrorReason::Login), ..self }
     }
@@ -77,7 +77,7 @@ impl StoreError {
 
     /// Marks the error of an attempt that was never sent. If its login was refused, the engine has
     /// nothing to undo, and need not log in again.
-    #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
+    #[allow(dead_code, reason = "only servers with a login need it")]
     pub(crate) fn before_requests(self) -> Self {
         Self { is_before_requests: true, ..self }
     }
