@@ -80,7 +80,9 @@ fn relay_of_recent_redis(server: SocketAddr, is_full: Arc<AtomicBool>) -> Socket
         loop {
             let mut client = listener.accept()?.0;
             let mut server = TcpStream::connect(server)?;
-            let (forward, from, to) = (forward.clone(), client.try_clone()?, server.try_clone()?);
+            let forward = forward.clone();
+            let from = client.try_clone()?;
+            let to = server.try_clone()?;
             thread::spawn(move || forward(from, to));
             thread::spawn(move || {
                 io::copy(&mut server, &mut client).and(client.shutdown(Shutdown::Both))
