@@ -34,9 +34,7 @@ pub use {
     lockset_sync::{expire_deadlines, imitate_windows},
 };
 
-pub(crate) use imp::{BUCKETS, SPINS, YIELDS, few, generation, global, local, now, step_aside};
-#[cfg(feature = "asymmetric")]
-pub(crate) use lockset_sync::yield_now;
+pub(crate) use imp::{BUCKETS, SPINS, YIELDS, few, generation, global, local, now, yield_now};
 pub(crate) use lockset_sync::{
     Address, Parker, Pointer, Waited, Word, has_passed, may_spin, spin_hint, turns,
 };

@@ -63,7 +63,7 @@ use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use lock_api::{GuardNoSend, RawMutex};
 
-use crate::sync::{Refused, Word, heavy_fence, light_fence, yield_now};
+use crate::sync::{Refused, Word, heavy_fence, light_fence};
 
 const FREE: u32 = 0;
 const HELD: u32 = 1;
@@ -127,7 +127,7 @@ impl Asymmetric {
                 Ok(()) => _ = self.word.wait(HELD, None),
                 // Without the fence, an unlock may miss this thread, which would then sleep
                 // forever.
-                Err(Refused) => yield_now(),
+                Err(Refused) => lockset_sync::yield_now(),
             }
         }
         self.waiting.fetch_sub(1, Relaxed);

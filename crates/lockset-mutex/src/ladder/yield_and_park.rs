@@ -50,7 +50,7 @@ use std::sync::Arc;
 use lock_api::{GuardNoSend, RawMutex};
 
 use super::BackOff;
-use crate::sync::{Parker, Word, YIELDS, step_aside};
+use crate::sync::{Parker, Word, YIELDS, yield_now};
 
 const FREE: u32 = 0;
 const HELD: u32 = 1;
@@ -110,7 +110,7 @@ impl YieldAndPark {
     fn take_or_yield(&self) -> bool {
         self.take()
             || YIELDS.into_iter().any(|_| {
-                step_aside();
+                yield_now();
                 !self.is_locked() && self.take()
             })
     }

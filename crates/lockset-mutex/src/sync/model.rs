@@ -15,7 +15,7 @@ pub(crate) const YIELDS: Range<u32> = 0..1;
 
 /// Only counts the call. A yield would make the checker run other threads first, and hide the
 /// schedules in which this thread falls asleep at once.
-pub(crate) fn step_aside() {
+pub(crate) fn yield_now() {
     // A thread that is ending may have no thread-locals any more.
     let _ = YIELDED.try_with(|count| count.set(count.get() + 1));
 }

@@ -26,7 +26,7 @@ pub(crate) const SPINS: Range<u32> = 0..100;
 pub(crate) const YIELDS: Range<u32> = 0..4;
 
 /// Yields the processor.
-pub(crate) use lockset_sync::yield_now as step_aside;
+pub(crate) use lockset_sync::yield_now;
 
 /// How many lists the parking table has (stage 10 of the ladder). With this many lists, if a few
 /// dozen locks are contended, most of these locks have a list to themselves.
