@@ -1,9 +1,13 @@
 //! Reports each cause of long waits, with the waits behind it.
 //!
 //! A check has three steps. `wanted.rs` tells which locks are stuck, and which have a long wait.
-//! `causes.rs` follows these locks to their causes. `repeats.rs` keeps the causes that are news.
+//! `causes.rs` follows these locks to their causes. `repeats.rs` keeps the causes that are news,
+//! and `idle.rs` does so for the waits on a `Condvar`.
 
+mod callers;
 mod causes;
+mod idle;
+mod lines;
 mod repeats;
 mod wanted;
 
@@ -11,6 +15,7 @@ use core::time::Duration;
 use std::time::Instant;
 
 use self::causes::Causes;
+use self::idle::Idlers;
 use self::repeats::Repeats;
 use self::wanted::History;
 pub(crate) use self::wanted::obstacles;
@@ -38,8 +43,15 @@ pub fn report_stalls(limit: Duration) {
 /// check, it is twenty times as long as that check, but at most 2 s.
 ///
 /// A cause at a new line is reported at once. Reports for the same lines repeat after a minute, and
-/// then after twice as long each time, up to about an hour. Another hang at those lines is reported
-/// sooner: once it has lasted twice as long as the previous one had to, or for a minute.
+/// then after twice as long each time, up to about an hour. They come sooner if there is news:
+///
+/// - A new caller has waited for `limit`, for the cause or for a lock behind it. Callers differ in
+///   their lines, or with `LOCKSET_STACKS` in their stacks. After nine reports of new callers, that
+///   time doubles with each report, up to a minute.
+/// - A known caller hangs again, for twice as long as it had to before, or for a minute. All
+///   reports of one lock double that time only once for other locks.
+/// - A known caller waits for a further lock behind the cause. That time is `limit`, doubled for
+///   each such lock that was reported before.
 ///
 /// The call replaces an earlier one, [`on_stall`](crate::on_stall), and `LOCKSET_STALL`. The
 /// handler runs on a thread of its own, and must not need a lock that may be stuck. If it panics,
@@ -60,13 +72,16 @@ pub fn on_report(limit: Duration, handler: impl FnMut(&Report) + Send + 'static)
     let mut history = History::new(limit);
     let mut causes = Causes::new(limit);
     let mut repeats = Repeats::new(limit);
+    let mut idlers = Idlers::new(limit);
     let check = move || {
         let began = Instant::now();
         let view = history.look();
-        let mut reports = repeats.keep_news(causes.find(&view), &history, view.now);
+        let found = causes.find(&view);
+        // The rest may look up symbols, which must not delay the next check.
         let pause = (began.elapsed() * PAUSE_PER_COST).min(LONGEST_PAUSE);
+        let mut reports = repeats.keep_news(found, &history, view.now);
         if stacks::is_on() {
-            reports.extend(repeats.keep_new_idlers(&view));
+            reports.extend(idlers.keep_news(&view));
             // Look up the symbols now. A handler would do that while it holds the lock of its log.
             reports.iter().for_each(|report| drop(report.to_string()));
         }
@@ -113,7 +128,8 @@ pub enum Finding {
     /// A wait has lasted for the limit, but the lock changes hands, or has no holder on record.
     Busy,
     /// Threads have waited on a `Condvar` for the limit, as idle workers do. Only `LOCKSET_STACKS`
-    /// turns these reports on, and each line has one.
+    /// turns these reports on, and each stack has one. If the same stack later waits with another
+    /// mutex, the limit doubles for each mutex that was reported before.
     Idle,
 }
 
@@ -129,6 +145,11 @@ impl Report {
             unrecorded,
         }
     }
+}
+
+/// Returns `time`, doubled `count` times.
+fn doubled(time: Duration, count: usize) -> Duration {
+    time.saturating_mul(2_u32.saturating_pow(count.try_into().unwrap_or(u32::MAX)))
 }
 
 /// This keeps the checks to about 5 % of one processor, unless [`LONGEST_PAUSE`] cuts the pause.

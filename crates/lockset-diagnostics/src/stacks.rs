@@ -39,6 +39,11 @@ impl Stack {
             Frames::parse(&system::with_large_stack(look_up))
         })
     }
+
+    /// Returns whether [`frames`](Self::frames) needs no lookup.
+    pub(crate) fn has_frames(&self) -> bool {
+        self.frames.get().is_some()
+    }
 }
 
 impl fmt::Debug for Stack {

@@ -10,24 +10,36 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::wanted::{View, Wanted, obstacles};
 use super::{Finding, Report};
+use crate::record::Site;
 use crate::{Activity, Holder, LockId, LockState};
 
 /// A report, before it is compared with earlier ones.
 pub(super) struct Cause {
     pub(super) report: Report,
     /// The first lock of the cause, and when its trouble began. Both tell one hang from another.
-    pub(super) lock: LockId,
-    pub(super) since: Duration,
+    lock: LockId,
+    since: Duration,
     /// The same for all locks of the report.
-    pub(super) members: Vec<(LockId, Duration)>,
+    pub(super) members: BTreeMap<LockId, Duration>,
+    /// The time of the check that has found it.
+    pub(super) found: Duration,
 }
 
 pub(super) struct Causes {
     limit: Duration,
     /// The causes that will be busy unless they get stuck.
     undecided: BTreeMap<LockId, Cause>,
-    /// For each lock of a report, the time up to which a wait that begins needs no further report.
-    explained: HashMap<LockId, Duration>,
+    /// The locks of the causes so far, and those behind them.
+    explained: HashMap<LockId, Explained>,
+}
+
+/// The waits for a lock that need no further report, unless the lock is stuck.
+struct Explained {
+    /// They begin up to this time.
+    until: Duration,
+    /// The lines of the lock's holders and waiters. A lock that has none of them may be another one
+    /// at the same address.
+    lines: BTreeSet<Site>,
 }
 
 /// A busy lock has no further report for this long, even if its holders have other lines.
@@ -40,28 +52,48 @@ impl Causes {
 
     /// Returns the deadlocks, then the stuck locks, and then the busy ones.
     pub(super) fn find(&mut self, view: &View) -> Vec<Cause> {
-        self.explained.retain(|id, until| *until > view.now || view.locks.contains_key(id));
+        self.explained.retain(|id, it| it.until > view.now || view.locks.contains_key(id));
         let (undecided, mut causes): (Vec<_>, _) =
             self.trace(view).into_iter().partition(|it| it.report.finding == Finding::Busy);
         causes.sort_by_key(|cause| (cause.report.finding != Finding::Deadlock, cause.since));
-        for id in causes.iter().flat_map(Cause::locks) {
-            self.undecided.remove(&id);
-            self.explained.insert(id, view.now);
+        for cause in &causes {
+            for id in cause.members.keys() {
+                self.undecided.remove(id);
+            }
+            self.explain(cause, view.now);
         }
         for cause in mem::take(&mut self.undecided).into_values() {
             if view.locks.get(&cause.lock).is_some_and(|lock| lock.since == cause.since) {
                 self.undecided.insert(cause.lock, cause);
             } else {
-                self.explained.extend(cause.locks().map(|id| (id, view.now + BUSY_PAUSE)));
+                self.explain(&cause, view.now + BUSY_PAUSE);
                 causes.push(cause);
             }
         }
         for cause in undecided {
-            if self.explained.get(&cause.lock).is_none_or(|until| *until <= view.now) {
+            let is_paused =
+                self.explained_until(&view.locks[&cause.lock]).is_some_and(|it| it > view.now);
+            let has_stuck_lock = cause.members.keys().any(|id| view.locks[id].stuck.is_some());
+            if !is_paused || has_stuck_lock {
                 self.undecided.insert(cause.lock, cause);
             }
         }
         causes
+    }
+
+    fn explain(&mut self, cause: &Cause, until: Duration) {
+        for lock in cause.report.cause.iter().chain(&cause.report.behind) {
+            let lines = BTreeSet::new();
+            let explained = self.explained.entry(lock.id).or_insert(Explained { until, lines });
+            explained.until = until;
+            explained.lines.extend(lines_of(lock));
+        }
+    }
+
+    /// Returns the time up to which a wait for `lock` that begins needs no further report.
+    fn explained_until(&self, lock: &Wanted) -> Option<Duration> {
+        let explained = self.explained.get(&lock.state.id)?;
+        lines_of(&lock.state).any(|line| explained.lines.contains(line)).then_some(explained.until)
     }
 
     /// Returns the cause of each lock that is stuck or has a long wait, with all locks behind it.
@@ -104,10 +136,10 @@ impl Causes {
     }
 
     fn has_trouble(&self, lock: &Wanted) -> bool {
-        let explained = self.explained.get(&lock.state.id);
+        let explained = self.explained_until(lock);
         let mut long = lock.state.waiters.iter().filter(|waiter| waiter.waited >= self.limit);
         lock.stuck.is_some()
-            || long.any(|it| explained.is_none_or(|until| Duration::from_nanos(it.since) > *until))
+            || long.any(|it| explained.is_none_or(|until| Duration::from_nanos(it.since) > until))
     }
 
     /// Returns the lock that `lock` is behind.
@@ -128,10 +160,10 @@ impl Causes {
     /// Returns the cause for the locks of a deadlock, with their other waiters behind it.
     fn deadlock(&self, view: &View, cycle: &[LockState]) -> Cause {
         let mut report = Report::new(Finding::Deadlock, self.limit, view.unrecorded);
-        let mut members = Vec::new();
+        let mut members = BTreeMap::new();
         for lock in cycle {
             let Some(wanted) = view.locks.get(&lock.id) else { continue };
-            members.push((lock.id, wanted.since));
+            members.insert(lock.id, wanted.since);
             let mut rest = LockState { holders: lock.holders.clone(), ..wanted.state.clone() };
             rest.waiters
                 .retain(|waiter| lock.waiters.iter().all(|it| it.request != waiter.request));
@@ -140,7 +172,7 @@ impl Causes {
             }
         }
         report.cause = cycle.to_vec();
-        Cause::new(report, members)
+        Cause::new(report, members, view.now)
     }
 
     /// Returns the cause for one lock, or for a cycle that proves no deadlock.
@@ -149,18 +181,21 @@ impl Causes {
         let finding = unchanged.map_or(Finding::Busy, |unchanged| Finding::Stuck { unchanged });
         let mut report = Report::new(finding, self.limit, view.unrecorded);
         report.cause = locks.iter().map(|lock| lock.state.clone()).collect();
-        Cause::new(report, locks.iter().map(|lock| (lock.state.id, lock.since)).collect())
+        let members = locks.iter().map(|lock| (lock.state.id, lock.since)).collect();
+        Cause::new(report, members, view.now)
     }
 }
 
 impl Cause {
-    fn new(report: Report, members: Vec<(LockId, Duration)>) -> Self {
-        let first = members.iter().copied().min_by_key(|(_, since)| *since);
+    fn new(report: Report, members: BTreeMap<LockId, Duration>, found: Duration) -> Self {
+        let first =
+            members.iter().map(|(lock, since)| (*lock, *since)).min_by_key(|(_, since)| *since);
         let (lock, since) = first.unwrap_or((report.cause[0].id, Duration::ZERO));
-        Self { report, lock, since, members }
+        Self { report, lock, since, members, found }
     }
+}
 
-    fn locks(&self) -> impl Iterator<Item = LockId> {
-        self.members.iter().map(|(lock, _)| *lock)
-    }
+fn lines_of(lock: &LockState) -> impl Iterator<Item = Site> {
+    let holders = lock.holders.iter().map(|holder| holder.request.location);
+    holders.chain(lock.waiters.iter().map(|waiter| waiter.request.location))
 }

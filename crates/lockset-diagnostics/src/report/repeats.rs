@@ -1,48 +1,59 @@
 //! Joins the causes that have the same lines, and keeps those that are news.
 //!
-//! The lines of a cause are those of its holders. An earlier report delays another hang at its
-//! lines, but never hides one that lasts. The delay doubles with each report, so a line that often
-//! holds its lock a little too long has few reports.
+//! The lines of a cause are those of its holders. A cause is news if one of its lines is due, or if
+//! it has a wait that has lasted, and that no report has named during the same hang. `lines.rs` has
+//! the times for both.
 
 use core::mem::{self, Discriminant};
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
+use super::callers::{Caller, Lookups};
 use super::causes::Cause;
-use super::wanted::{History, View, obstacles};
+use super::lines::{Line, Role, Wait};
+use super::wanted::{History, obstacles};
 use super::{Finding, Report};
 use crate::LockId;
 use crate::record::Site;
 
 pub(super) struct Repeats {
     limit: Duration,
-    lines: HashMap<(Sort, Site), Said>,
-    /// The locks of the reported causes and those behind them, each with the start of its trouble.
-    hangs: HashSet<(Sort, LockId, Duration)>,
-    idle_lines: BTreeSet<Site>,
+    lines: HashMap<(Sort, Site), Line>,
+    /// The callers that have waited during each present hang.
+    hangs: HashMap<Hang, HashMap<Caller, Waiting>>,
 }
 
 type Sort = Discriminant<Finding>;
 
-/// The reports so far that name a line.
-#[derive(Clone, Copy)]
-struct Said {
-    count: u32,
-    latest: Duration,
-    /// When a check last found a cause with this line.
-    seen: Duration,
+/// The time during which the same holders keep the waiters of a lock out.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Hang {
+    sort: Sort,
+    role: Role,
+    lock: LockId,
+    since: Duration,
 }
 
-/// The pause before the first repetition, and the longest delay of another hang.
-const PAUSE: Duration = Duration::from_secs(60);
-/// The pause doubles this often, to 64 minutes.
-const DOUBLINGS: u32 = 6;
+/// The waits of one caller during a hang. They count as one wait, even if each gives up early.
+#[derive(Clone, Copy)]
+enum Waiting {
+    Since(Duration),
+    Reported,
+}
+
+/// A wait that no report has named yet.
+struct Unreported {
+    hang: Hang,
+    caller: Caller,
+    lasted: Duration,
+}
+
 /// A line that no check has found for this long is news again.
 const MEMORY: Duration = Duration::from_secs(600);
 
 impl Repeats {
     pub(super) fn new(limit: Duration) -> Self {
-        Self { limit, lines: HashMap::new(), hangs: HashSet::new(), idle_lines: BTreeSet::new() }
+        Self { limit, lines: HashMap::new(), hangs: HashMap::new() }
     }
 
     pub(super) fn keep_news(
@@ -51,8 +62,8 @@ impl Repeats {
         history: &History,
         now: Duration,
     ) -> Vec<Report> {
-        self.lines.retain(|_, said| now - said.seen < MEMORY);
-        self.hangs.retain(|(_, lock, since)| history.is_unchanged(*lock, *since));
+        self.lines.retain(|_, line| now - line.seen < MEMORY);
+        self.hangs.retain(|hang, _| history.is_unchanged(hang.lock, hang.since));
         let mut groups: Vec<(BTreeSet<Site>, Vec<Cause>)> = Vec::new();
         for cause in causes {
             let lines = lines_of(&cause.report);
@@ -63,71 +74,102 @@ impl Repeats {
                 None => groups.push((lines, vec![cause])),
             }
         }
+        let mut lookups = Lookups::new();
         groups
             .into_iter()
-            .filter_map(|(lines, group)| self.keep_if_news(&lines, group, now))
+            .filter_map(|(lines, group)| self.keep_if_news(&lines, group, &mut lookups, now))
             .collect()
-    }
-
-    /// Returns a report for each line that has its first long wait on a `Condvar`.
-    pub(super) fn keep_new_idlers(&mut self, view: &View) -> Vec<Report> {
-        let mut reports = BTreeMap::new();
-        for waiter in &view.idle {
-            let line = waiter.request.location;
-            if waiter.waited >= self.limit && self.idle_lines.insert(line) {
-                reports.insert(line, Report::new(Finding::Idle, self.limit, view.unrecorded));
-            }
-            reports.entry(line).and_modify(|report| report.idle.push(waiter.clone()));
-        }
-        reports.into_values().collect()
     }
 
     fn keep_if_news(
         &mut self,
         lines: &BTreeSet<Site>,
-        mut group: Vec<Cause>,
+        group: Vec<Cause>,
+        lookups: &mut Lookups,
         now: Duration,
     ) -> Option<Report> {
         let sort = sort(&group[0]);
-        let hang = |cause: &Cause| (sort, cause.lock, cause.since);
-        // The causes that are not reported yet come first.
-        group.sort_by_key(|cause| self.hangs.contains(&hang(cause)));
-        let is_busy = group[0].report.finding == Finding::Busy;
-        let is_new_hang = !is_busy && !self.hangs.contains(&hang(&group[0]));
-        let lasted = is_new_hang.then(|| now.saturating_sub(group[0].since));
-        let is_news = lines.iter().any(|line| {
-            self.lines.get(&(sort, line)).is_none_or(|said| said.is_due(self.limit, lasted, now))
-        });
-        for line in lines {
-            let said =
-                self.lines.entry((sort, line)).or_insert(Said { count: 0, latest: now, seen: now });
-            said.seen = now;
-            if is_news {
-                said.count += 1;
-                said.latest = now;
-            }
+        let mut is_due = false;
+        for site in lines {
+            let line = self.lines.entry((sort, *site)).or_insert_with(|| Line::new(now));
+            line.seen = now;
+            is_due |= line.is_due(now);
         }
-        for cause in &group {
-            if is_news || self.hangs.contains(&hang(cause)) {
-                self.hangs.extend(cause.members.iter().map(|(lock, since)| (sort, *lock, *since)));
+        let mut unreported = Vec::new();
+        let mut news = Vec::new();
+        let mut others = Vec::new();
+        for cause in group {
+            let waits = self.unreported_waits(&cause, lookups);
+            if waits.iter().any(|wait| self.has_lasted(wait, lines)) {
+                news.push(cause.report);
+            } else {
+                others.push(cause.report);
             }
+            unreported.extend(waits);
         }
-        let mut reports = group.into_iter().map(|cause| cause.report);
-        let mut first = reports.next().filter(|_| is_news)?;
-        for other in reports {
+        if news.is_empty() && !is_due {
+            return None;
+        }
+        self.count_report(sort, lines, &unreported, now);
+        news.into_iter().chain(others).reduce(|mut first, other| {
             first.alike.extend(other.cause);
             first.behind.extend(other.behind);
+            first
+        })
+    }
+
+    /// Remembers the waits of `cause`, and returns those that no report has named.
+    fn unreported_waits(&mut self, cause: &Cause, lookups: &mut Lookups) -> Vec<Unreported> {
+        let causes = cause.report.cause.iter().map(|lock| (Role::Cause, lock));
+        let behind = cause.report.behind.iter().map(|lock| (Role::Behind, lock));
+        let mut unreported = Vec::new();
+        for (role, lock) in causes.chain(behind) {
+            let Some(&since) = cause.members.get(&lock.id) else { continue };
+            let hang = Hang { sort: sort(cause), role, lock: lock.id, since };
+            let callers = self.hangs.entry(hang).or_default();
+            // The first waiters stand for those that have given up since the hang began.
+            let is_new_hang = callers.is_empty();
+            for waiter in &lock.waiters {
+                let Some(caller) = lookups.caller_of(waiter) else { continue };
+                let began =
+                    if is_new_hang { since } else { since.max(Duration::from_nanos(waiter.since)) };
+                if let Waiting::Since(began) =
+                    *callers.entry(caller).or_insert(Waiting::Since(began))
+                {
+                    let lasted = cause.found.saturating_sub(began);
+                    unreported.push(Unreported { hang, caller, lasted });
+                }
+            }
         }
-        Some(first)
+        unreported
+    }
+
+    /// Returns whether `wait` has lasted for the delay of each of `lines`.
+    fn has_lasted(&self, wait: &Unreported, lines: &BTreeSet<Site>) -> bool {
+        let mut lines = lines.iter().map(|site| &self.lines[&(wait.hang.sort, *site)]);
+        lines.all(|line| wait.lasted >= line.delay(wait.to_wait(), self.limit))
+    }
+
+    fn count_report(
+        &mut self,
+        sort: Sort,
+        lines: &BTreeSet<Site>,
+        named: &[Unreported],
+        now: Duration,
+    ) {
+        for wait in named {
+            self.hangs.entry(wait.hang).or_default().insert(wait.caller, Waiting::Reported);
+        }
+        let waits: Vec<_> = named.iter().map(Unreported::to_wait).collect();
+        for site in lines {
+            self.lines.entry((sort, *site)).and_modify(|line| line.count_report(&waits, now));
+        }
     }
 }
 
-impl Said {
-    /// Returns whether the line needs a further report. `lasted` is the age of a new hang there.
-    fn is_due(self, limit: Duration, lasted: Option<Duration>, now: Duration) -> bool {
-        let pause = PAUSE * (1 << (self.count - 1).min(DOUBLINGS));
-        let delay = limit.saturating_mul(2_u32.saturating_pow(self.count)).min(PAUSE);
-        now - self.latest >= pause || lasted.is_some_and(|lasted| lasted >= delay)
+impl Unreported {
+    fn to_wait(&self) -> Wait {
+        Wait { role: self.hang.role, caller: self.caller, lock: self.hang.lock }
     }
 }
 
@@ -143,37 +185,4 @@ fn lines_of(report: &Report) -> BTreeSet<Site> {
         return lines;
     }
     report.cause.iter().flat_map(|lock| &lock.waiters).map(|it| it.request.location).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LIMIT: Duration = Duration::from_secs(1);
-
-    /// Returns the seconds at which a line is reported again, if each check finds `lasted`.
-    fn reported(seconds: u64, lasted: Option<Duration>) -> Vec<u64> {
-        let mut said = Said { count: 1, latest: Duration::ZERO, seen: Duration::ZERO };
-        let is_reported = |second: &u64| {
-            let now = Duration::from_secs(*second);
-            let is_due = said.is_due(LIMIT, lasted, now);
-            if is_due {
-                said = Said { count: said.count + 1, latest: now, seen: now };
-            }
-            is_due
-        };
-        (1..=seconds).filter(is_reported).collect()
-    }
-
-    #[test]
-    fn a_report_repeats_ever_more_rarely() {
-        let minutes = [1, 3, 7, 15, 31, 63, 127, 191];
-        assert_eq!(reported(12_000, None), minutes.map(|minute| minute * 60));
-    }
-
-    #[test]
-    fn a_further_hang_has_to_last_ever_longer_but_at_most_a_minute() {
-        assert_eq!(reported(50, Some(LIMIT * 5)), [1, 2]);
-        assert_eq!(reported(50, Some(PAUSE)).len(), 50);
-    }
 }

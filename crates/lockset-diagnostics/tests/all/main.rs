@@ -4,6 +4,7 @@ mod anywhere;
 mod child;
 mod hangs;
 mod lines;
+mod news;
 mod plugins;
 mod profiles;
 mod reports;

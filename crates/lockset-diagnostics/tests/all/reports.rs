@@ -18,28 +18,39 @@ use lockset::{AsyncMutex, AsyncRwLock, Condvar, FairMutex, Keyed, Mutex, RwLock,
 use crate::child::alone;
 use crate::{LONG, forever, nap, until, until_waiters};
 
-const LIMIT: Duration = Duration::from_millis(200);
+pub(crate) const LIMIT: Duration = Duration::from_millis(200);
 /// No thread of a healthy program loses its processor for this long.
-const GENEROUS: Duration = Duration::from_secs(1);
+pub(crate) const GENEROUS: Duration = Duration::from_secs(1);
 /// A snapshot hardly ever sees a wait with this timeout.
-const BRIEF: Duration = Duration::from_micros(1);
+pub(crate) const BRIEF: Duration = Duration::from_micros(1);
 
-struct Reports(Receiver<Report>, Duration);
+pub(crate) struct Reports(Receiver<Report>, Duration);
 
 impl Reports {
-    fn after(limit: Duration) -> Self {
+    pub(crate) fn after(limit: Duration) -> Self {
         let (send, reports) = mpsc::channel();
         on_report(limit, move |report| drop(send.send(report.clone())));
         Self(reports, limit)
     }
 
-    fn next(&self) -> Report {
+    pub(crate) fn next(&self) -> Report {
         self.0.recv_timeout(LONG).unwrap()
+    }
+
+    /// Returns the next report that `is_wanted`. It has to come before any report repeats.
+    #[track_caller]
+    pub(crate) fn news(&self, is_wanted: impl Fn(&Report) -> bool) -> Report {
+        loop {
+            let report = self.0.recv_timeout(Duration::from_secs(45)).expect("no report has come");
+            if is_wanted(&report) {
+                return report;
+            }
+        }
     }
 
     /// Returns the next report, which has to be for a stuck lock with holders from `line`.
     #[track_caller]
-    fn stuck_at(&self, line: u32) -> Report {
+    pub(crate) fn stuck_at(&self, line: u32) -> Report {
         let report = self.next();
         let Finding::Stuck { unchanged, .. } = report.finding else { panic!("{report}") };
         assert!(unchanged >= self.1, "{report}");
@@ -49,7 +60,7 @@ impl Reports {
     }
 
     #[track_caller]
-    fn has_no_more(self) {
+    pub(crate) fn has_no_more(self) {
         let limit = self.1;
         thread::spawn(move || {
             nap(limit.as_millis() as u64);
@@ -66,18 +77,18 @@ fn deadlock() {
 }
 
 /// Keeps sending requests, each on a thread of its own.
-fn requests(request: impl Fn() + Send + Sync + 'static) {
+pub(crate) fn requests(request: impl Fn() + Send + Sync + 'static) {
     forever(move || {
         thread::scope(|scope| drop(scope.spawn(&request)));
         nap(30);
     });
 }
 
-fn keep<G>(_guard: G, milliseconds: u64) {
+pub(crate) fn keep<G>(_guard: G, milliseconds: u64) {
     nap(milliseconds);
 }
 
-fn poll_once(future: impl Future) {
+pub(crate) fn poll_once(future: impl Future) {
     let _ = pin!(future).poll(&mut Context::from_waker(Waker::noop()));
 }
 
