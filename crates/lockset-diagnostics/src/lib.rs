@@ -40,6 +40,9 @@
 //!   timing out is not reported while smaller ones succeed.
 //! - A lock is known by its address. So if a lock with a leaked guard is moved or dropped, the guard
 //!   seems to hold the next lock at that address, and may even seem to be part of a deadlock.
+//!   Semaphores that have had waiters, and are then moved to one address in turn, count as one.
+//! - A lock whose holder has no record is never stuck. Its long waits count as those of a busy
+//!   lock, so an earlier report of that kind can delay theirs until it repeats.
 //! - A forked child keeps recording, but has to start its own reports, and has no stacks. A program
 //!   that the process starts inherits the variables. Without `%p`, it writes to the same profile.
 //! - Two copies of this crate in a process, as in two plug-ins, overwrite each other's profile.

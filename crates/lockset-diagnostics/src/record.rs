@@ -31,6 +31,7 @@ pub use local::{
 pub(crate) use local::{allocating, is_allocating, own_holds};
 pub use movable::Record;
 pub(crate) use movable::check_each_hold;
+pub use progress::FirstWait;
 pub use sendable::{hold_sendable, release_sendable};
 pub use slot::Key;
 

@@ -36,7 +36,7 @@ use lockset_api::{Admission, AsyncLock, AsyncPermits, Deadline, Lock, Permits};
 use crate::acquire::{self, Acquire, AcquireError};
 use crate::limit::{self, CLOSED, MAX_PERMITS, Try, WAITERS};
 use crate::queue::{Context, Queue};
-use crate::sync::recording::{Caller, Kind, Mode};
+use crate::sync::recording::{Caller, FirstWait, Kind, Mode};
 use crate::sync::{Mutex, Word};
 use crate::{Permit, Policy};
 
@@ -96,6 +96,9 @@ pub struct SemaphoreWith<P: Policy> {
     pub(crate) limit: Word,
     /// Whether a request waits, instead of failing, if it asks for more permits than the limit.
     is_growing: bool,
+    /// This fits into the padding after `is_growing`, so `diagnostics` does not change the size.
+    #[allow(dead_code, reason = "only the feature `diagnostics` reads it")]
+    pub(crate) first_wait: FirstWait,
     pub(crate) queue: Mutex<Queue>,
     policy: PhantomData<P>,
 }
@@ -117,6 +120,7 @@ impl<P: Policy> SemaphoreWith<P> {
             word: Word::new(limit::units(permits)),
             limit: Word::new(permits),
             is_growing: false,
+            first_wait: FirstWait::new(),
             queue: Mutex::new(Queue::new()),
             policy: PhantomData,
         }

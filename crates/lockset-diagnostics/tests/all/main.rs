@@ -9,6 +9,7 @@ mod plugins;
 mod profiles;
 mod reports;
 mod settings;
+mod short_lived;
 mod stacks;
 mod torn;
 

@@ -38,6 +38,14 @@ impl Caller {
     }
 }
 
+pub(crate) struct FirstWait;
+
+impl FirstWait {
+    pub(crate) const fn new() -> Self {
+        Self
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Record {}
 

@@ -5,8 +5,8 @@ use core::panic::Location;
 use core::ptr;
 use core::task::Waker;
 
-pub(crate) use lockset_diagnostics::record::Record;
 use lockset_diagnostics::record::{Call, Site};
+pub(crate) use lockset_diagnostics::record::{FirstWait, Record};
 pub(crate) use lockset_diagnostics::{Kind, Mode};
 
 use crate::{Policy, Semaphore, SemaphoreWith};
@@ -58,7 +58,9 @@ impl Caller {
         n: usize,
         waker: Option<&Waker>,
     ) -> Record {
-        Record::wait(self.call(semaphore), n, waker.map(task))
+        let call = self.call(semaphore);
+        semaphore.first_wait.note(call);
+        Record::wait(call, n, waker.map(task))
     }
 
     #[inline]
