@@ -1,7 +1,8 @@
 //! Says at which source lines a program waits for locks, and which lines hold them.
 //!
-//! With the feature `diagnostics`, the mutexes, `RwLock`, the semaphores, `Keyed` and the locks of
-//! tasks record their holders and waiters. `docs/src/diagnostics.md` in the sources is the guide.
+//! With the feature `diagnostics`, the mutexes, `RwLock`, `ReadMostlyLock`, the semaphores, `Keyed`
+//! and the locks of tasks record their holders and waiters. `docs/src/diagnostics.md` in the sources
+//! is the guide.
 //!
 //! | to | set | or call |
 //! |---|---|---|

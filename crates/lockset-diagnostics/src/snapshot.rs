@@ -188,7 +188,7 @@ pub enum Activity {
 pub enum Kind {
     /// A mutex of threads, with any policy, or a `ReentrantMutex`.
     Mutex,
-    /// The reader-writer lock of threads.
+    /// A reader-writer lock of threads: an `RwLock` or a `ReadMostlyLock`.
     RwLock,
     /// Any semaphore.
     Semaphore,

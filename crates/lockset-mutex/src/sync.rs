@@ -1,6 +1,7 @@
 //! The crate's interface to the system. Most of it comes from `lockset-sync`, which all of
 //! Lockset's in-process locks share. This module adds what only the mutexes need: limits on
-//! spinning, static variables, the generation of a forked process, and two fences.
+//! spinning, static variables, the generation of a forked process, the rows of `ReadMostlyLock`'s
+//! readers, and two fences.
 //!
 //! The locks decide *when* to spin, sleep and wake. In this crate, only this module knows whether
 //! that happens on a real machine or under a model checker.
@@ -12,6 +13,13 @@ mod imp;
 #[cfg(any(lockset_loom, lockset_shuttle))]
 #[path = "sync/model.rs"]
 mod imp;
+
+#[cfg(not(any(lockset_loom, lockset_shuttle)))]
+pub(crate) mod readers;
+
+#[cfg(any(lockset_loom, lockset_shuttle))]
+#[path = "sync/model_readers.rs"]
+pub(crate) mod readers;
 
 // The threads of a model share one real thread, so they would share its records.
 #[cfg(all(feature = "diagnostics", not(any(lockset_loom, lockset_shuttle))))]
@@ -32,11 +40,12 @@ pub(crate) use lockset_sync::checker;
 pub use {
     imp::{hot, inherited, yields},
     lockset_sync::{expire_deadlines, imitate_windows},
+    readers::ReaderTable,
 };
 
 pub(crate) use imp::{BUCKETS, SPINS, YIELDS, few, generation, global, local, now, yield_now};
 pub(crate) use lockset_sync::{
-    Address, Parker, Pointer, Waited, Word, has_passed, may_spin, spin_hint, turns,
+    Address, Bell, Parker, Pointer, Waited, Word, has_passed, may_spin, spin_hint, turns,
 };
 
 /// The fence for an unlock, which has to be fast. If the kernel supports membarrier(2), this fence

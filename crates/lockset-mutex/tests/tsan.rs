@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use lock_api::{RawMutex, RawMutexTimed};
 use lockset_mutex::{
-    Asymmetric, Barging, Bounded, Condvar, Fifo, Mutex, RawMutex as Raw, RwLock, for_each_stage,
-    ladder,
+    Asymmetric, Barging, Bounded, Condvar, Fifo, Mutex, RawMutex as Raw, ReadMostlyLock, RwLock,
+    for_each_stage, ladder,
 };
 
 /// There are only two threads, so that each thread usually has a processor of its own. Otherwise,
@@ -36,7 +36,7 @@ struct Case {
 macro_rules! cases {
     ($($name:ident: $Stage:ident),*) => {
         /// Each stage of the ladder (the series of mutexes in `src/ladder.rs`), the shipped mutex
-        /// with its main policies, the condition variable, and the reader-writer lock.
+        /// with its main policies, the condition variable, and the reader-writer locks.
         const CASES: &[Case] = &[
             $(Case { name: stringify!($name), run: excludes::<ladder::$Stage> },)*
             Case { name: "three_state_timed", run: excludes_timed::<ladder::ThreeState> },
@@ -49,6 +49,7 @@ macro_rules! cases {
             Case { name: "asymmetric_policy", run: excludes::<Raw<Asymmetric<Bounded>>> },
             Case { name: "condvar", run: takes_turns },
             Case { name: "rwlock", run: shares },
+            Case { name: "read_mostly", run: shares_with_members },
         ];
     };
 }
@@ -148,6 +149,23 @@ fn shares() {
     let threads: Vec<_> = (0..THREADS).map(start).collect();
     threads.into_iter().for_each(|thread| thread.join().expect("no thread panics"));
     assert_eq!(*counter.read(), THREADS * ROUNDS * 2);
+}
+
+/// Most reads are those of members, which only a slot orders before the next write.
+fn shares_with_members() {
+    let counter = Arc::new(ReadMostlyLock::new(0));
+    let start = |_| {
+        let counter = Arc::clone(&counter);
+        thread::spawn(move || {
+            for round in 0..ROUNDS {
+                (0..20).for_each(|_| assert!(*counter.read() >= round));
+                *counter.write() += 1;
+            }
+        })
+    };
+    let threads: Vec<_> = (0..THREADS).map(start).collect();
+    threads.into_iter().for_each(|thread| thread.join().expect("no thread panics"));
+    assert_eq!(*counter.read(), THREADS * ROUNDS);
 }
 
 /// Runs `add_two` on all threads at once, and checks the sum.

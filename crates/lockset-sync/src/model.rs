@@ -399,7 +399,6 @@ impl fmt::Debug for Word {
 }
 
 /// A pointer shared by threads, null at first.
-#[derive(Debug)]
 pub struct Pointer<T> {
     watched: Watched<AtomicPtr<T>>,
 }
@@ -414,6 +413,14 @@ impl<T> Pointer<T> {
     }
 
     operations!(*mut T, |value: *mut T| value.addr());
+}
+
+/// Like that of [`Word`].
+impl<T> fmt::Debug for Pointer<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Relaxed: as when std's atomics are printed.
+        f.debug_tuple("Pointer").field(&self.load(Ordering::Relaxed)).finish()
+    }
 }
 
 #[derive(Debug)]

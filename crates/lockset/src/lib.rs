@@ -2,7 +2,7 @@
 //!
 //! | to exclude | use | more of its kind |
 //! |---|---|---|
-//! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`ReentrantMutex`], [`FairMutex`], [`std_sync`], [`mutex`] |
+//! | threads | [`Mutex`], [`RwLock`] | [`Condvar`], [`ReadMostlyLock`], [`ReentrantMutex`], [`FairMutex`], [`std_sync`], [`mutex`] |
 //! | threads or tasks beyond a fixed number | [`Semaphore`] | [`UnfairSemaphore`], [`AsyncMutex`], [`AsyncRwLock`], [`Keyed`], [`tasks`], [`semaphore`] |
 //! | processes of one machine | [`FileLock`] | [`file`](mod@file) |
 //! | machines | [`Locks`] | [`open_server`], [`RemoteLock`], [`recipes`], [`remote`] |
@@ -64,7 +64,7 @@
 //! | lock | not at all | in a thread | in a task |
 //! |---|---|---|---|
 //! | [`Mutex`] | `try_lock` | `try_lock_for(duration)`, `try_lock_until(instant)` | |
-//! | [`RwLock`] | `try_read`, `try_write` | `try_read_for`, `try_write_for`, `try_read_until`, `try_write_until` | |
+//! | [`RwLock`], [`ReadMostlyLock`] | `try_read`, `try_write` | `try_read_for`, `try_write_for`, `try_read_until`, `try_write_until` | |
 //! | [`Semaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async` of [`AsyncPermits`] |
 //! | [`AsyncMutex`] | `try_lock`, which returns an error | | `lock_until(deadline)` |
 //! | [`AsyncRwLock`] | `try_read`, `try_write`, which return an error | | `read_until`, `write_until` |
@@ -169,8 +169,9 @@ pub use lockset_mutex::diagnostics;
 pub use lockset_mutex::{
     self as mutex, Condvar, FairMutex, FairMutexGuard, MappedFairMutexGuard, MappedMutexGuard,
     MappedReentrantMutexGuard, MappedRwLockReadGuard, MappedRwLockWriteGuard, Mutex, MutexGuard,
-    RawFairMutex, RawRwLock, RawThreadId, ReentrantMutex, ReentrantMutexGuard, RwLock,
-    RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard, std_sync,
+    RawFairMutex, RawReadMostlyLock, RawRwLock, RawThreadId, ReadMostlyLock, ReadMostlyReadGuard,
+    ReadMostlyWriteGuard, ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard,
+    RwLockUpgradableReadGuard, RwLockWriteGuard, std_sync,
 };
 // The rest of parking_lot's names. As there, these guards take the raw lock as a parameter.
 #[doc(no_inline)]

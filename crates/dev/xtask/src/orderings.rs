@@ -117,7 +117,8 @@ pub(crate) fn may_use(test: &str, file: &str) -> bool {
         // Later stages build on these.
         ("ladder", "" | "parking_table" | "fifo_queue") => test.contains("ladder"),
         ("ladder", stage) => test.contains(stage),
-        ("rwlock" | "condvar", _) => test.contains(module),
+        ("rwlock", _) => test.contains("rwlock") || test.contains("read_mostly"),
+        (module @ ("read_mostly" | "condvar"), _) => test.contains(module),
         _ => !test.contains("ladder"),
     }
 }

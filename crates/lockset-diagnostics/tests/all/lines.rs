@@ -11,11 +11,12 @@ use lockset::mutex::{Asymmetric, Bounded, Cancel, Fifo, LockUnless, MutexWith, P
 use lockset::semaphore::{self, SemaphoreWith};
 use lockset::{
     AsyncMutex, AsyncRwLock, Blocking, Checked, Condvar, Deadline, DynLock, Keyed, Mutex,
-    MutexGuard, ReentrantMutex, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard, Semaphore,
-    block_on, std_sync, tasks,
+    MutexGuard, ReadMostlyLock, ReentrantMutex, RwLock, RwLockUpgradableReadGuard,
+    RwLockWriteGuard, Semaphore, block_on, std_sync, tasks,
 };
 
 use crate::child::alone;
+use crate::read_mostly::join;
 use crate::{LONG, state_of, until, until_waiters};
 
 const NEVER: Deadline = Deadline::NEVER;
@@ -126,6 +127,29 @@ fn the_rwlock() {
         let read = || lock.read();
         waits(read, || RwLockUpgradableReadGuard::upgrade(lock.upgradable_read()));
         waits(read, || RwLockUpgradableReadGuard::try_upgrade_for(lock.upgradable_read(), LONG));
+    });
+}
+
+#[test]
+fn the_read_mostly_lock() {
+    alone(|| {
+        let lock = Arc::new(ReadMostlyLock::new(()));
+        let read_often = || {
+            join(&lock);
+            lock.read()
+        };
+        through_shared_lock(&lock);
+        join(&lock);
+        through_shared_lock(&lock);
+        join(&lock);
+        holds(lock.read());
+        holds(lock.try_read());
+        holds(lock.try_read_for(LONG));
+        holds(lock.try_read_until(Instant::now() + LONG));
+        holds(lockset::ReadMostlyWriteGuard::downgrade(lock.write()));
+        waits(|| lock.write(), || lock.try_read_for(LONG));
+        waits(read_often, || lock.write());
+        waits(read_often, || lock.try_write_for(LONG));
     });
 }
 

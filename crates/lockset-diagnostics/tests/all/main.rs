@@ -7,6 +7,7 @@ mod lines;
 mod news;
 mod plugins;
 mod profiles;
+mod read_mostly;
 mod reports;
 mod settings;
 mod short_lived;

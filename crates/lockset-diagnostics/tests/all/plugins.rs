@@ -1,12 +1,16 @@
-//! No variable crashes or hangs the host of a plug-in, when it unloads the plug-in or exits.
+//! No variable crashes or hangs the host of a plug-in, when it unloads the plug-in or exits. The
+//! host and the plug-in each have a copy of Lockset, and can share a `ReadMostlyLock`.
 
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs, thread};
+use std::{env, fs, mem, thread};
 
-use self::loader::{find_work, load, unload};
+use lockset::ReadMostlyLock;
+
+use self::loader::{find, load, unload};
 use crate::child::{running, stderr_of};
+use crate::read_mostly::join;
 use crate::until;
 
 #[test]
@@ -23,7 +27,8 @@ fn the_host_of_a_plugin_unloads_it_and_exits() {
         unload(thread::spawn(load).join().unwrap());
         for calls in 1..=2 {
             let plugin = load();
-            let work = find_work(plugin);
+            // SAFETY: the plug-in's function has this type.
+            let work: Work = unsafe { mem::transmute(find(plugin, c"work")) };
             assert_eq!(thread::spawn(move || work()).join().unwrap(), calls, "it stays loaded");
             unload(plugin);
         }
@@ -40,6 +45,43 @@ fn the_host_of_a_plugin_unloads_it_and_exits() {
     }
 }
 
+#[test]
+#[cfg_attr(not(windows), ignore = "slow: cargo xtask prove")]
+fn two_copies_of_the_crate_share_a_read_mostly_lock() {
+    /// The first lock uses the table of the host, and the second that of the plug-in.
+    static LOCKS: [Shared; 2] = [const { Shared::new(0) }; 2];
+    extern "C" fn cannot_write<const NTH: usize>() {
+        assert!(LOCKS[NTH].try_write().is_none());
+    }
+
+    let mut command = running(|| {
+        join(&LOCKS[0]);
+        let use_plugin = || {
+            let plugin = load();
+            // SAFETY: the plug-in's function has this type.
+            let read_often: ReadOften = unsafe { mem::transmute(find(plugin, c"read_often")) };
+            // SAFETY: as above.
+            let can_write: CanWrite = unsafe { mem::transmute(find(plugin, c"can_write")) };
+            read_often(&LOCKS[0], cannot_write::<0>);
+            read_often(&LOCKS[1], cannot_write::<1>);
+            for lock in &LOCKS {
+                join(lock);
+                let reader = lock.read();
+                assert!(!can_write(lock));
+                drop(reader);
+                assert!(can_write(lock));
+            }
+            plugin
+        };
+        unload(thread::spawn(use_plugin).join().unwrap());
+        for lock in &LOCKS {
+            join(lock);
+            assert!(lock.try_write().is_some());
+        }
+    });
+    assert_eq!(stderr_of(command.env("PLUGIN", build())), "");
+}
+
 fn build() -> PathBuf {
     let file = format!("examples/{DLL_PREFIX}plugin{DLL_SUFFIX}");
     // Wine cannot run Cargo, so `cargo xtask platforms` has built the plug-in.
@@ -54,13 +96,16 @@ fn build() -> PathBuf {
     target.join("debug").join(file)
 }
 
+type Shared = ReadMostlyLock<u32>;
 type Work = extern "C" fn() -> u32;
+type ReadOften = extern "C" fn(&Shared, extern "C" fn());
+type CanWrite = extern "C" fn(&Shared) -> bool;
 
 // A plug-in is passed as the address of its handle, so that it can move between threads.
 #[cfg(unix)]
 mod loader {
-    use std::ffi::CString;
-    use std::{env, mem};
+    use std::env;
+    use std::ffi::{CStr, CString};
 
     pub(super) fn load() -> usize {
         let path = CString::new(env::var("PLUGIN").unwrap()).unwrap();
@@ -70,9 +115,11 @@ mod loader {
         plugin as usize
     }
 
-    pub(super) fn find_work(plugin: usize) -> super::Work {
-        // SAFETY: the plug-in is loaded, and its function has this type.
-        unsafe { mem::transmute(libc::dlsym(plugin as _, c"work".as_ptr())) }
+    pub(super) fn find(plugin: usize, name: &CStr) -> *const () {
+        // SAFETY: the plug-in is loaded.
+        let function = unsafe { libc::dlsym(plugin as _, name.as_ptr()) };
+        assert!(!function.is_null());
+        function.cast()
     }
 
     pub(super) fn unload(plugin: usize) {
@@ -83,7 +130,8 @@ mod loader {
 
 #[cfg(windows)]
 mod loader {
-    use std::{env, mem};
+    use std::env;
+    use std::ffi::CStr;
 
     use windows_sys::Win32::Foundation::FreeLibrary;
     use windows_sys::Win32::System::LibraryLoader::{GetProcAddress, LoadLibraryW};
@@ -96,9 +144,9 @@ mod loader {
         plugin as usize
     }
 
-    pub(super) fn find_work(plugin: usize) -> super::Work {
-        // SAFETY: the plug-in is loaded, and its function has this type.
-        unsafe { mem::transmute(GetProcAddress(plugin as _, c"work".as_ptr().cast()).unwrap()) }
+    pub(super) fn find(plugin: usize, name: &CStr) -> *const () {
+        // SAFETY: the plug-in is loaded.
+        unsafe { GetProcAddress(plugin as _, name.as_ptr().cast()) }.unwrap() as *const ()
     }
 
     pub(super) fn unload(plugin: usize) {

@@ -6,8 +6,11 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_mutex::{
-    Bounded, Condvar, Counted, HasCounts, Mutex, MutexWith, Policy, ReentrantMutex, RwLock,
+    Bounded, Condvar, Counted, HasCounts, Mutex, MutexWith, Policy, ReadMostlyLock, ReentrantMutex,
+    RwLock,
 };
+
+use crate::read_mostly::join;
 
 thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
@@ -69,6 +72,14 @@ fn no_wait_allocates() {
     let lock = RwLock::new(());
     let _held = lock.upgradable_read();
     assert_eq!(allocations_in(|| assert!(lock.try_write_for(BRIEF).is_none())), 0);
+
+    let lock = ReadMostlyLock::new(());
+    let wait_for_a_member = || {
+        join(&lock);
+        let _held = lock.read();
+        assert!(lock.try_write_for(BRIEF).is_none());
+    };
+    assert_eq!(allocations_in(wait_for_a_member), 0);
 
     let plain = Mutex::new(());
     assert_eq!(allocations_in(|| _ = Condvar::new().wait_for(&mut plain.lock(), BRIEF)), 0);
@@ -153,6 +164,9 @@ mod fork {
         }
         let lock = RwLock::new(());
         check(|| lock.try_write_for(Duration::from_millis(1)));
+        let lock = ReadMostlyLock::new(());
+        join(&lock);
+        check(|| lock.try_write_for(Duration::from_millis(1)));
         let lock = lockset::Semaphore::new(1);
         check(|| lock.acquire_until(1, Duration::from_millis(1).into()).unwrap());
         let lock = lockset::AsyncMutex::new(());
@@ -164,6 +178,35 @@ mod fork {
         let changed = Condvar::new();
         let mut held = mutex.lock();
         assert!(in_a_child(|| changed.wait_for(&mut held, Duration::from_millis(1)).timed_out()));
+    }
+
+    #[test]
+    fn a_child_releases_its_own_read_but_not_that_of_its_parents_other_thread() {
+        let [own, foreign] = [(); 2].map(|()| ReadMostlyLock::new(()));
+        let steps = std::sync::Barrier::new(2);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                join(&own);
+                join(&foreign);
+                let _held = foreign.read();
+                steps.wait();
+                steps.wait();
+            });
+            steps.wait();
+            join(&own);
+            let held = own.read();
+            let keeps_own = in_a_child(|| own.try_write().is_none());
+            let keeps_foreign = in_a_child(|| foreign.try_write().is_none());
+            let releases_own = in_a_child(|| {
+                drop(held);
+                join(&own);
+                own.try_write().is_some()
+            });
+            steps.wait();
+            assert!(keeps_own);
+            assert!(keeps_foreign);
+            assert!(releases_own);
+        });
     }
 
     #[test]

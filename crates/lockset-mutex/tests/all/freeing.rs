@@ -112,6 +112,15 @@ fn the_last_user_may_free_an_rwlock() {
     last_user_frees(|| RwLock::new(USERS), leave);
 }
 
+#[test]
+fn the_last_user_may_free_a_read_mostly_lock() {
+    let leave = |lock: &lockset_mutex::ReadMostlyLock<u32>| {
+        crate::read_mostly::join(lock);
+        count_down(&mut lock.write())
+    };
+    last_user_frees(|| crate::read_mostly::joined(USERS), leave);
+}
+
 /// The first user waits for the others, and is the last to leave.
 #[test]
 fn a_waiter_may_free_its_condvar_and_its_mutex() {

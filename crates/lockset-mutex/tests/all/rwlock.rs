@@ -1,4 +1,5 @@
 //! Tests the reader-writer locks with real threads: `RwLock`, and the three stages of the ladder.
+//! `ReadMostlyLock` has further tests in `read_mostly.rs`.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -6,7 +7,9 @@ use std::time::{Duration, Instant};
 use lock_api::RawRwLock as Raw;
 use lockset_conformance::suite;
 use lockset_mutex::ladder::{InTurn, ReadersFirst, WritersFirst};
-use lockset_mutex::{RawRwLock, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard};
+use lockset_mutex::{
+    RawReadMostlyLock, RawRwLock, RwLock, RwLockUpgradableReadGuard, RwLockWriteGuard,
+};
 
 use crate::Shared;
 
@@ -15,7 +18,7 @@ suite!(conformance: Shared::new(RwLock::new(())) => lock, shared);
 const BRIEF: Duration = Duration::from_millis(5);
 
 /// Waits until a writer, which another thread has started, keeps readers out.
-fn until_readers_are_refused<R: Raw, T>(lock: &lock_api::RwLock<R, T>) {
+pub(crate) fn until_readers_are_refused<R: Raw, T>(lock: &lock_api::RwLock<R, T>) {
     let end = Instant::now() + Duration::from_secs(60);
     while lock.try_read().is_some() {
         assert!(Instant::now() < end, "readers still pass the waiting writer");
@@ -64,6 +67,9 @@ fn a_waiting_writer_keeps_new_readers_out<R: Raw + Sync>() {
 
 mod shipped {
     tests!(super::RawRwLock; readers_never_see_half_a_write a_waiting_writer_keeps_new_readers_out);
+}
+mod read_mostly {
+    tests!(super::RawReadMostlyLock; readers_never_see_half_a_write a_waiting_writer_keeps_new_readers_out);
 }
 mod readers_first {
     tests!(super::ReadersFirst; readers_never_see_half_a_write);

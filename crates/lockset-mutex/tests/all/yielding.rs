@@ -103,6 +103,15 @@ fn no_try_or_unlock_of_an_rwlock_yields() {
 }
 
 #[test]
+fn no_try_or_unlock_of_a_read_mostly_lock_yields() {
+    let lock = crate::read_mostly::joined(());
+    check(|| lock.write(), || lock.try_read());
+    check(|| lock.write(), || lock.try_read_for(Duration::from_micros(20)));
+    check(|| lock.read(), || lock.try_write());
+    check(|| lock.read(), || lock.try_write_for(Duration::from_micros(20)));
+}
+
+#[test]
 #[cfg(not(lockset_tsan))]
 fn no_try_or_unlock_of_the_other_locks_yields() {
     check_lock(lockset::Semaphore::new(1));

@@ -21,8 +21,8 @@ use std::time::Instant;
 use lock_api::{MutexGuard, RawMutex, RawMutexTimed};
 use lockset_mutex::for_each_stage;
 use lockset_mutex::ladder::ThreeState;
-use lockset_mutex::sync::expire_deadlines;
-use lockset_mutex::{Condvar, Mutex, RwLock};
+use lockset_mutex::sync::{ReaderTable, expire_deadlines};
+use lockset_mutex::{Condvar, Mutex, ReadMostlyLock, RwLock};
 use lockset_sync::explore;
 use shuttle::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use shuttle::thread::{self, JoinHandle};
@@ -286,5 +286,49 @@ fn a_new_upgradable_reader_lets_a_reader_pass_the_head() {
         });
         [upgradable, writer, reader].into_iter().for_each(|thread| thread.join().unwrap());
         assert_eq!(*lock.read(), 1);
+    });
+}
+
+/// Readers share two rows, and line up behind writers, of which one may give up.
+#[test]
+fn a_crowd_reads_and_writes_a_read_mostly_lock() {
+    /// What a writer adds to the number of threads inside.
+    const WRITER: u32 = 100;
+
+    fn visit<G>(guard: G, inside: &AtomicU32, weight: u32) {
+        // SeqCst, both: shuttle models no other ordering.
+        let others = inside.fetch_add(weight, SeqCst);
+        assert!(others == 0 || others + weight < WRITER, "a writer is not alone");
+        inside.fetch_sub(weight, SeqCst);
+        drop(guard);
+    }
+
+    explore(SCHEDULES, || {
+        let table = ReaderTable::create();
+        let shared = Arc::new((ReadMostlyLock::new(()), AtomicU32::new(0)));
+        // Uses every atomic before it is shared, as `lockset-sync` requires under a model checker.
+        // SAFETY: the raw lock is only printed.
+        let _ = format!("{:?}", unsafe { shared.0.raw() });
+        let start = |nth: u32| {
+            let shared = Arc::clone(&shared);
+            thread::spawn(move || {
+                let (lock, inside) = &*shared;
+                table.take_row(nth as usize);
+                (0..3).for_each(|_| visit(lock.read(), inside, 1));
+                match nth % 4 {
+                    0 => _ = lock.try_read_until(Instant::now()).map(|it| visit(it, inside, 1)),
+                    1 => {
+                        _ = lock.try_write_until(Instant::now()).map(|it| visit(it, inside, WRITER))
+                    }
+                    _ => visit(lock.write(), inside, WRITER),
+                }
+                visit(lock.read(), inside, 1);
+            })
+        };
+        let threads: Vec<_> = (0..THREADS).map(start).collect();
+        thread::yield_now();
+        expire_deadlines();
+        threads.into_iter().for_each(|thread| thread.join().unwrap());
+        assert!(shared.0.try_write().is_some());
     });
 }

@@ -101,6 +101,9 @@ fn the_locks_of_threads() {
         lockset::RwLockReadGuard<'_, T>: NEVER, BOTH;
         lockset::RwLockWriteGuard<'_, T>: NEVER, BOTH;
         lockset::RwLockUpgradableReadGuard<'_, T>: NEVER, BOTH;
+        lockset::ReadMostlyLock<T>: SEND, BOTH;
+        lockset::ReadMostlyReadGuard<'_, T>: NEVER, BOTH;
+        lockset::ReadMostlyWriteGuard<'_, T>: NEVER, BOTH;
         lock_api::MutexGuard<'_, Clh, T>: NEVER, BOTH;
         lock_api::MutexGuard<'_, Mcs, T>: NEVER, NEVER;
         lockset::Condvar: NOTHING, NOTHING;
