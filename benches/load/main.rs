@@ -18,7 +18,7 @@ use std::{env, fs};
 use lockset_compare::internal::{Table, block};
 use lockset_compare::{Machine, Result};
 use measure::{Figures, Value};
-use programs::{Subject, stalls};
+use programs::{Subject, lookups, stalls};
 
 /// Measures once. The arguments are for scenarios that start further processes of their own.
 type Scenario = fn(&[String]) -> Result<Vec<Figures>>;
@@ -32,22 +32,26 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("across a network, Redis", tasks::far),
     (Subject::Mutex.scenario(), |arguments| Subject::Mutex.run(arguments)),
     (Subject::RwLock.scenario(), |arguments| Subject::RwLock.run(arguments)),
+    (Subject::ReadMostly.scenario(), |arguments| Subject::ReadMostly.run(arguments)),
     (Subject::Condvar.scenario(), |arguments| Subject::Condvar.run(arguments)),
     (Subject::Queue.scenario(), |arguments| Subject::Queue.run(arguments)),
     (Subject::StdSync.scenario(), |arguments| Subject::StdSync.run(arguments)),
+    ("lookups, read-mostly", lookups::run),
     ("stalls", stalls::run),
     ("hot lock, Redis", hot::in_redis),
     ("hot lock, SQLite", hot::in_sqlite),
 ];
 
 /// The tables that the book shows: the name of each block, and the table's heading.
-const IN_THE_BOOK: [(&str, &str); 7] = [
+const IN_THE_BOOK: [(&str, &str); 9] = [
     ("held leases", held::TABLE),
     ("tasks on redis", tasks::TABLE),
     ("shared lease, speed", hot::SPEED_TABLE),
     ("shared lease, turns", hot::TURNS_TABLE),
     ("small programs, speed", programs::SPEED_TABLE),
     ("small programs, longest wait", programs::WAIT_TABLE),
+    ("lookups", lookups::SPEED_TABLE),
+    ("lookups, writer", lookups::WRITER_TABLE),
     ("stalls", stalls::TABLE),
 ];
 

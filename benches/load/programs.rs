@@ -1,5 +1,6 @@
-//! `Mutex`, `RwLock` and `Condvar` beside those of std and parking_lot, in small programs, on an
-//! idle machine and on a busy one. Also the module `std_sync` beside the locks that it wraps.
+//! `Mutex`, `RwLock`, `ReadMostlyLock` and `Condvar` beside the locks of std and parking_lot, in
+//! small programs, on an idle machine and on a busy one. Also the module `std_sync` beside the
+//! locks that it wraps.
 //!
 //! Which lock wins depends on where the system puts the threads and their data. So each round is a
 //! process of its own. Figures for several programs or numbers of threads are geometric means.
@@ -8,6 +9,7 @@
 //! selects those in `tuning.rs`.
 
 mod locks;
+pub(crate) mod lookups;
 mod race;
 pub(crate) mod stalls;
 
@@ -34,7 +36,7 @@ use lockset_compare::stats::{geometric_mean, median};
 
 use crate::measure::{Figures, Value};
 use crate::run_apart;
-use locks::{Kind, Lockset, ParkingLot, Std, StdSync, Timed};
+use locks::{Kind, Lockset, ParkingLot, ReadMostly, Std, StdSync, Timed};
 use race::Race;
 
 pub(crate) const SPEED_TABLE: &str =
@@ -47,6 +49,8 @@ pub(crate) const WAIT_TABLE: &str =
 pub(crate) enum Subject {
     Mutex,
     RwLock,
+    /// The programs of `RwLock`.
+    ReadMostly,
     Condvar,
     /// One program with two threads, which a mean over several would hide.
     Queue,
@@ -78,6 +82,7 @@ impl Subject {
         match self {
             Self::Mutex => "programs, mutex",
             Self::RwLock => "programs, rwlock",
+            Self::ReadMostly => "programs, read-mostly",
             Self::Condvar => "programs, condvar",
             Self::Queue => "programs, queue",
             Self::StdSync => "programs, std_sync",
@@ -88,6 +93,7 @@ impl Subject {
         match self {
             Self::Mutex => "`Mutex`",
             Self::RwLock => "`RwLock`",
+            Self::ReadMostly => "`ReadMostlyLock`",
             Self::Condvar => "`Condvar`",
             Self::Queue => "queue",
             Self::StdSync => "`std_sync`",
@@ -119,8 +125,8 @@ impl Subject {
         match (self, env::var_os("LOCKSET_BENCH_TUNING")) {
             (Self::Mutex, None) => mutex::judging::programs::<K>().into(),
             (Self::Mutex, Some(_)) => mutex::tuning::programs::<K>().into(),
-            (Self::RwLock, None) => rwlock::judging::programs::<K>().into(),
-            (Self::RwLock, Some(_)) => rwlock::tuning::programs::<K>().into(),
+            (Self::RwLock | Self::ReadMostly, None) => rwlock::judging::programs::<K>().into(),
+            (Self::RwLock | Self::ReadMostly, Some(_)) => rwlock::tuning::programs::<K>().into(),
             (Self::Condvar, None) => condvar::judging::programs::<K>().into(),
             (Self::Condvar, Some(_)) => condvar::tuning::programs::<K>().into(),
             (Self::Queue, _) => condvar::queue::programs::<K>().into(),
@@ -132,12 +138,12 @@ impl Subject {
 
     /// Returns the library that is judged, and then its rivals.
     fn libraries(self) -> Vec<Library> {
-        match self {
-            Self::StdSync => vec![self.library::<StdSync>(), self.library::<Lockset>()],
-            _ => {
-                vec![self.library::<Lockset>(), self.library::<ParkingLot>(), self.library::<Std>()]
-            }
-        }
+        let judged = match self {
+            Self::StdSync => return vec![self.library::<StdSync>(), self.library::<Lockset>()],
+            Self::ReadMostly => self.library::<ReadMostly>(),
+            _ => self.library::<Lockset>(),
+        };
+        vec![judged, self.library::<ParkingLot>(), self.library::<Std>()]
     }
 
     fn library<K: Kind>(self) -> Library {

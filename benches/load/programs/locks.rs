@@ -6,7 +6,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{self, PoisonError};
 use std::time::{Duration, Instant};
 
-use lockset_mutex::std_sync;
+use lockset_mutex::{RawReadMostlyLock, RawRwLock, lock_api, std_sync};
 
 /// The locks of one library, for data of any type.
 pub(crate) trait Kind: 'static {
@@ -29,10 +29,14 @@ pub(crate) trait Kind: 'static {
     fn notify_all(condvar: &Self::Condvar);
 }
 
-pub(crate) enum Lockset {}
+/// Lockset's locks, with `R` as the state of the reader-writer lock.
+pub(crate) struct Lockset<R = RawRwLock>(PhantomData<R>);
+pub(crate) type ReadMostly = Lockset<RawReadMostlyLock>;
 pub(crate) enum ParkingLot {}
 pub(crate) enum Std {}
 pub(crate) enum StdSync {}
+/// std's locks, with crossbeam's `ShardedLock` as the reader-writer lock.
+pub(crate) enum Sharded {}
 
 /// Like `K`, and records each thread's [`longest_wait`]. Reading the clock slows a program down.
 pub(crate) struct Timed<K>(PhantomData<K>);
@@ -46,10 +50,10 @@ thread_local! {
     static LONGEST_WAIT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-impl Kind for Lockset {
+impl<R: lock_api::RawRwLock + Sync + 'static> Kind for Lockset<R> {
     type Mutex<T: Send> = lockset_mutex::Mutex<T>;
     type Guard<'a, T: Send + 'a> = lockset_mutex::MutexGuard<'a, T>;
-    type RwLock<T: Send + Sync> = lockset_mutex::RwLock<T>;
+    type RwLock<T: Send + Sync> = lock_api::RwLock<R, T>;
     type Condvar = lockset_mutex::Condvar;
 
     fn mutex<T: Send>(data: T) -> Self::Mutex<T> {
@@ -61,7 +65,7 @@ impl Kind for Lockset {
     }
 
     fn rwlock<T: Send + Sync>(data: T) -> Self::RwLock<T> {
-        lockset_mutex::RwLock::new(data)
+        lock_api::RwLock::new(data)
     }
 
     fn read<T: Send + Sync>(lock: &Self::RwLock<T>) -> impl Deref<Target = T> {
@@ -185,6 +189,13 @@ macro_rules! kind_like_std {
 
 kind_like_std!(Std, sync);
 kind_like_std!(StdSync, std_sync);
+kind_like_std!(Sharded, sharded);
+
+mod sharded {
+    pub(super) use std::sync::{Condvar, Mutex, MutexGuard};
+
+    pub(super) use crossbeam_utils::sync::ShardedLock as RwLock;
+}
 
 impl<K: Kind> Kind for Timed<K> {
     type Mutex<T: Send> = K::Mutex<T>;

@@ -16,6 +16,7 @@ pub fn rwlocks() -> Vec<Entry> {
     vec![
         entry::<Raw<lockset_mutex::RawRwLock>>("RwLock", Origin::Ours),
         entry::<Raw<lockset_mutex::RawRwLock>>("RwLock (again)", Origin::Twin),
+        entry::<Raw<lockset_mutex::RawReadMostlyLock>>("ReadMostlyLock", Origin::Ours),
         entry::<Std>("std", Origin::Rival),
         entry::<Raw<parking_lot::RawRwLock>>("parking_lot", Origin::Rival),
         entry::<Sharded>("crossbeam ShardedLock", Origin::Rival),

@@ -16,6 +16,7 @@ const EXPECTED: &[&str] = &[
     "mutex-ladder/8 threads/Stage 12 asymmetric",
     "rwlock/2 threads, 1 write in 10/parking_lot",
     "rwlock/2 threads, only readers/crossbeam ShardedLock",
+    "rwlock/2 threads, only readers/Lockset ReadMostlyLock",
     "own-lock/2 threads/MyLock",
     "condvar/8 threads/parking_lot",
     "async-mutex/100 tasks on 4 threads/tokio",
