@@ -42,6 +42,28 @@ fn a_writer_that_waits_for_a_frequent_reader_is_no_holder() {
 }
 
 #[test]
+fn a_writer_has_one_wait_for_a_plain_reader_and_a_frequent_one() {
+    let lock = ReadMostlyLock::new(());
+    let plain = lock.read();
+    join(&lock);
+    let frequent = lock.read();
+    thread::scope(|scope| {
+        scope.spawn(|| drop(lock.write()));
+        let waited = || until_waiters(&lock, 1).waiters[0].waited;
+        let mut longest = until(|| Some(waited()).filter(|it| it.as_millis() >= 200));
+        drop(plain);
+        let mut has_restarted = false;
+        while !has_restarted && longest.as_millis() < 400 {
+            let now = waited();
+            has_restarted = now < longest;
+            longest = now;
+        }
+        drop(frequent);
+        assert!(!has_restarted);
+    });
+}
+
+#[test]
 fn a_write_by_a_frequent_reader_is_a_deadlock() {
     alone(|| {
         thread::spawn(|| {

@@ -14,7 +14,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 
 use crate::read_mostly::Table;
 
-/// Each row adds a bit to each lock. With this many, a lock fits into a cache line.
+/// Each row adds a bit to each lock. With this many, a lock has the size of a cache line.
 pub(crate) const ROWS: usize = 128;
 /// A thread that holds two locks of the same column reads the second one like an `RwLock`.
 pub(crate) const COLUMNS: usize = 16;
