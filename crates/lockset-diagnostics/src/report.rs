@@ -43,15 +43,17 @@ pub fn report_stalls(limit: Duration) {
 /// check, it is twenty times as long as that check, but at most 2 s.
 ///
 /// A cause at a new line is reported at once. Reports for the same lines repeat after a minute, and
-/// then after twice as long each time, up to about an hour. They come sooner if there is news:
+/// then after twice as long each time, up to about an hour.
 ///
-/// - A new caller has waited for `limit`, for the cause or for a lock behind it. Callers differ in
-///   their lines, or with `LOCKSET_STACKS` in their stacks. After nine reports of new callers, that
-///   time doubles with each report, up to a minute.
-/// - A known caller hangs again, for twice as long as it had to before, or for a minute. All
-///   reports of one lock double that time only once for other locks.
-/// - A known caller waits for a further lock behind the cause. That time is `limit`, doubled for
-///   each such lock that was reported before.
+/// A wait that no report has named does not wait for that repetition. It is reported once it has
+/// lasted for a *delay*, which depends on its *caller*: its line, or with `LOCKSET_STACKS` its stack.
+///
+/// | the wait | its delay |
+/// |---|---|
+/// | has a new caller | `limit`; after nine such reports, it doubles with each, up to a minute |
+/// | has a known caller, and is for the same lock as before | `limit`, doubled for each report of that caller, up to a minute |
+/// | has a known caller, and is for another lock with the same lines | `limit`, doubled for each report of another lock, up to a minute |
+/// | has a known caller, and is for another lock behind the cause | `limit`, doubled for each such lock that was reported |
 ///
 /// The call replaces an earlier one, [`on_stall`](crate::on_stall), and `LOCKSET_STALL`. The
 /// handler runs on a thread of its own, and must not need a lock that may be stuck. If it panics,
@@ -128,8 +130,8 @@ pub enum Finding {
     /// A wait has lasted for the limit, but the lock changes hands, or has no holder on record.
     Busy,
     /// Threads have waited on a `Condvar` for the limit, as idle workers do. Only `LOCKSET_STACKS`
-    /// turns these reports on, and each stack has one. If the same stack later waits with another
-    /// mutex, the limit doubles for each mutex that was reported before.
+    /// turns these reports on, and each stack has its own. A later wait with the same stack has to
+    /// last twice as long for each report that the stack has had.
     Idle,
 }
 

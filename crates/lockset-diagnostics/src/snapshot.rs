@@ -133,8 +133,6 @@ pub struct Waiter {
     /// Whether the wait has ended without the lock. Only a [`Report`](crate::Report) has such
     /// waiters.
     pub has_given_up: bool,
-    /// The lock that it waits for, or the mutex of its wait on a `Condvar`.
-    pub(crate) lock: LockId,
     /// When the wait began. This tells it from an earlier wait of the same caller.
     pub(crate) since: u64,
     pub(crate) stack: Option<Arc<Stack>>,
@@ -253,7 +251,6 @@ impl Seen {
             request: self.request(),
             waited: self.waited(now),
             has_given_up: false,
-            lock: self.lock(),
             since: self.contents.since,
             stack: stacks::find(self.contents.stack),
         }

@@ -1,21 +1,28 @@
 //! Keeps the long waits on a `Condvar` that are news.
 //!
-//! Each caller has one report. If it later waits with another mutex, that wait has a report too,
-//! but has to last twice as long for each mutex that was reported before. So workers that have a
-//! mutex each do not have a report each.
+//! A caller's first long wait is news. A later wait of the same caller has to last twice as long for
+//! each report so far. So workers that are often idle have few reports, but a wait that never ends
+//! always gets one.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use super::callers::Caller;
 use super::wanted::View;
 use super::{Finding, Report, doubled};
-use crate::{LockId, Waiter};
+use crate::Waiter;
 
 pub(super) struct Idlers {
     limit: Duration,
-    /// The mutexes of each caller's reported waits.
-    reported: HashMap<Caller, HashSet<LockId>>,
+    reported: HashMap<Caller, Reported>,
+}
+
+/// The reports of one caller.
+#[derive(Default)]
+struct Reported {
+    count: usize,
+    /// They have named the waits that began before this time, a value like [`Waiter::since`].
+    until: u64,
 }
 
 impl Idlers {
@@ -31,10 +38,12 @@ impl Idlers {
             reports.insert(Caller::of(waiter), report);
         }
         for (caller, report) in &mut reports {
-            let mutexes = self.reported.entry(*caller).or_default();
-            let is_new = |it: &&Waiter| !mutexes.contains(&it.lock) && Caller::of(it) == *caller;
+            let reported = self.reported.entry(*caller).or_default();
+            let is_new = |it: &&Waiter| it.since >= reported.until && Caller::of(it) == *caller;
             report.idle = view.idle.iter().filter(is_new).cloned().collect();
-            mutexes.extend(report.idle.iter().map(|waiter| waiter.lock));
+            reported.count += 1;
+            reported.until =
+                report.idle.iter().map(|it| it.since + 1).fold(reported.until, u64::max);
         }
         reports.into_values().collect()
     }
@@ -42,9 +51,9 @@ impl Idlers {
     fn is_news(&self, waiter: &Waiter) -> bool {
         // A short wait needs no lookup of its stack.
         waiter.waited >= self.limit
-            && self.reported.get(&Caller::of(waiter)).is_none_or(|mutexes| {
-                !mutexes.contains(&waiter.lock)
-                    && waiter.waited >= doubled(self.limit, mutexes.len())
+            && self.reported.get(&Caller::of(waiter)).is_none_or(|reported| {
+                waiter.since >= reported.until
+                    && waiter.waited >= doubled(self.limit, reported.count)
             })
     }
 }

@@ -215,6 +215,18 @@ fn a_condvar_of_another_mutex_is_reported_although_the_stack_is_the_same() {
 }
 
 #[test]
+fn a_later_wait_is_reported_although_its_stack_and_its_mutex_are_the_same() {
+    with_stacks(|| {
+        let reports = Reports::after(LIMIT);
+        forever(|| CHANGED[0].wait(&mut lock(&JOBS)));
+        reports.next();
+        CHANGED[0].notify_one();
+        assert!(reports.news(|_| true).idle[0].waited >= 2 * LIMIT);
+        reports.has_no_more();
+    });
+}
+
+#[test]
 fn idle_workers_with_a_condvar_each_have_one_report() {
     fn start_workers(total: usize) {
         (0..8).for_each(|_| forever(|| Condvar::new().wait(&mut Mutex::new(()).lock())));

@@ -8,7 +8,7 @@ use lockset::diagnostics::{Finding, Report, on_report, snapshot};
 use lockset::{AsyncMutex, Condvar, Mutex, RwLock, Semaphore, block_on};
 
 use crate::child::{alone, running, stderr_of};
-use crate::{LONG, forever, nap, until_waiters};
+use crate::{LONG, forever, nap, until, until_waiters};
 
 /// Runs `program` with stacks, in a process of its own.
 pub(crate) fn with_stacks(program: impl FnOnce()) {
@@ -127,7 +127,7 @@ fn a_stack_outlasts_many_later_waits() {
 }
 
 #[test]
-fn each_line_with_waiters_of_a_condvar_has_one_report() {
+fn each_line_with_waiters_of_a_condvar_has_its_own_report() {
     static JOBS: Mutex<()> = Mutex::new(());
     static FILLED: Condvar = Condvar::new();
     fn idle_worker() {
@@ -141,12 +141,14 @@ fn each_line_with_waiters_of_a_condvar_has_one_report() {
         assert_calls(&report.to_string(), "idle_worker");
         FILLED.notify_all();
         forever(|| FILLED.wait(&mut JOBS.lock()));
-        assert_eq!(next().idle[0].request.location.line(), line!() - 1);
+        let line = line!() - 1;
+        // On a slow machine, the first workers may be idle for long enough to be reported again.
+        until(|| next().idle.iter().any(|it| it.request.location.line() == line).then_some(()));
 
         // A thread that is stuck on its way back to the mutex still has its stack.
         let _held = JOBS.lock();
         FILLED.notify_all();
-        let report = next();
+        let report = until(|| Some(next()).filter(|it| it.finding != Finding::Idle));
         assert!(matches!(report.finding, Finding::Stuck { .. }), "{report}");
         assert_calls(&report.to_string(), "idle_worker");
     });
