@@ -49,7 +49,7 @@ fn mutexes_and_reader_writer_locks_stand_in_one_table() {
 fn the_read_mostly_lock_is_ranked_beside_crossbeams_sharded_lock() {
     let (text, _out) = program("--threads 2 --writers 1 --only rwlock");
     has_figures(&text, "  crossbeam ShardedLock  ");
-    has_figures(&text, " ReadMostlyLock  ");
+    has_figures(&text, "* ReadMostlyLock  ");
 }
 
 #[test]
