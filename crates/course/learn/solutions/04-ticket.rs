@@ -3,7 +3,9 @@
 //! This one lets a thread pass a waiter. Turn it into a ticket lock, with other fields. It has to
 //! keep working when its numbers wrap around, which the judge tries for up to 32 bits.
 //!
-//! Threads may share only the types of `learn::sync`, without `unsafe`. The judge runs up to five
+//! No thread may lose the race for its place in line forever. The judge gives up after 200 losses.
+//!
+//! Threads may share only the atomics of `learn::sync`, without `unsafe`. The judge runs up to five
 //! threads. It stops a waiter that reads the same value a million times, or for a second, until the
 //! value changes. So a waiter may back off, but must not change shared memory in each round.
 

@@ -5,7 +5,8 @@
 //!
 //! - `lock.lock()`, `lock.unlock()`, and `lock.try_lock()`, which takes the lock only if it is free
 //!   and returns whether it did;
-//! - `threads(count, |number| ...)`, which runs threads and waits for them, at most four in all;
+//! - `threads(count, |number| ...)`, which runs threads and waits for them, at most four in all.
+//!   Their numbers go from 1 to `count`;
 //! - `Data::new(0)`, a plain number with `get()` and `set(value)`.
 //!
 //! Threads may share nothing else, and `unsafe` is refused. One run may have up to 300 steps, and

@@ -4,7 +4,9 @@
 //! granted as soon as it fits, and no other before it.
 //!
 //! There are up to a million permits. A request wants from 1 to all of them, and any thread may
-//! release. A `Mutex` does not serve its waiters in order.
+//! release. A `Mutex` does not serve its waiters in order, so the order begins in your queue. No
+//! request may lose the race for its place there forever. The judge gives up after 200 losses.
+//!
 //! Threads may share only the types of `learn::sync`, without `unsafe`. The judge runs up to five
 //! threads. A waiter has to sleep, and not look again and again.
 

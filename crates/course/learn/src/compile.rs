@@ -94,7 +94,7 @@ extern "C" fn flock(file: i32, operation: i32) -> i32 { course::judge::flock(fil
 /// Makes the program itself the crate `learn`, with the real types and without output.
 const FOR_THE_RACE: &str = r#"
 extern crate self as learn;
-pub use course::race::sync;
+pub use course::real_sync as sync;
 pub fn printed(_: &str) {}
 "#;
 
@@ -319,8 +319,17 @@ fn explain(messages: &[Value], main: &Path) -> Option<Failure> {
     };
     let rendered: String = shown.iter().filter_map(|error| error["rendered"].as_str()).collect();
     let rendered = rendered.replace(&root().join("").display().to_string(), "");
-    Some(Failure::Answer(format!("Not yet.\n\n{sentence}\n\n{}\n", rendered.trim_end())))
+    let is_about_borrows =
+        |error: &&Value| matches!(error["code"]["code"].as_str(), Some("E0499" | "E0502"));
+    let hint = if shown.iter().any(is_about_borrows) { TWO_BORROWS } else { "" };
+    Some(Failure::Answer(format!("Not yet.\n\n{sentence}\n\n{}\n{hint}", rendered.trim_end())))
 }
+
+const TWO_BORROWS: &str = "
+If both borrows go through one guard: each use of a guard borrows its whole value.
+Copy a field into a variable first. Or write `let state = &mut *guard;`, which
+lets you borrow the fields of `state` one by one.
+";
 
 fn cannot(what: &str, error: &std::io::Error) -> Failure {
     Failure::Tool(format!("cannot {what}: {error}"))

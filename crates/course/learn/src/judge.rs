@@ -4,6 +4,7 @@
 //! story of a failure. It tries the smallest tests first, because they give the shortest stories.
 
 mod account;
+mod arrival;
 mod barrier;
 mod files;
 mod history;

@@ -115,7 +115,15 @@ fn time(calls: u32, mut call: impl FnMut()) -> String {
         (0..calls).for_each(|_| call());
         start.elapsed().as_secs_f64() * 1e9 / f64::from(calls)
     };
-    format!("{:.1} ns", (0..5).map(|_| round()).fold(f64::INFINITY, f64::min))
+    with_unit((0..5).map(|_| round()).fold(f64::INFINITY, f64::min))
+}
+
+fn with_unit(nanoseconds: f64) -> String {
+    if nanoseconds < 1000.0 {
+        format!("{nanoseconds:.1} ns")
+    } else {
+        format!("{:.1} µs", nanoseconds / 1000.0)
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -354,7 +362,7 @@ fn readers() -> io::Result<String> {
     fn two_readers(reads: u32, read: impl Fn() -> u64 + Sync) -> String {
         let start = Instant::now();
         together(2, |_| (0..reads).for_each(|_| _ = black_box(read())));
-        format!("{:.1} ns", start.elapsed().as_secs_f64() * 1e9 / f64::from(2 * reads))
+        with_unit(start.elapsed().as_secs_f64() * 1e9 / f64::from(2 * reads))
     }
 
     let mutex = Mutex::new(vec![1_u64; 100_000]);

@@ -10,6 +10,7 @@
 //! | [`compile`] | builds and runs answers |
 //! | [`judge`] | says what each answer has to do |
 //! | [`race`] | runs the reader's `Mutex<T>` on real threads, beside its rivals |
+//! | [`real_sync`] | has the types of [`sync`] for real threads |
 //! | [`shadow`] | stands in for std, so that no answer escapes the model |
 //! | [`editor`] | makes the reader's folder a package, for rust-analyzer |
 //! | `model` | runs threads in all interleavings, with loom |
@@ -27,6 +28,7 @@ pub mod labs;
 mod model;
 pub mod planted;
 pub mod race;
+pub mod real_sync;
 pub mod shadow;
 mod story;
 pub mod sync;

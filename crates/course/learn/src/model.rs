@@ -34,9 +34,9 @@ use std::time::Instant;
 use loom::sync::atomic::AtomicU64;
 
 use causes::Log;
-pub(crate) use causes::{access, explain_gap, explain_race, note};
+pub(crate) use causes::{access, explain_gap, explain_race, lost_exchanges, note};
 use chance::Chance;
-pub(crate) use chance::pick;
+pub(crate) use chance::{UNLUCKY, pick, spoil};
 use requests::Request;
 pub(crate) use requests::{
     admit, ask, check_line, enter, give_up, holder, is_asking, leave, permits,
@@ -228,6 +228,11 @@ pub(crate) fn next_turn(what: String) {
 /// Returns the values of all atomics, or `None` if a mutex hides a part of the state.
 pub(crate) fn values() -> Option<Vec<u64>> {
     world(|world| (!world.has_mutex).then(|| world.values.clone()))
+}
+
+/// Returns whether a thread has locked a mutex in this run.
+pub(crate) fn has_mutex() -> bool {
+    world(|world| world.has_mutex)
 }
 
 /// Makes the next atomics start with these [`values`], whatever their creator says.

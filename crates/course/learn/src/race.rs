@@ -1,8 +1,6 @@
 //! Runs the reader's `Mutex<T>` on real threads: first through the conformance suite, and then in a
 //! race against three other mutexes. The times have no part in the verdict.
 
-pub mod sync;
-
 use std::fmt::Write as _;
 use std::hint::black_box;
 use std::ops::DerefMut;

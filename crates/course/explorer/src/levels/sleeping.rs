@@ -119,7 +119,7 @@ fn swap() -> Line<Shared> {
     step::<Shared, _>("  while swap(CONTENDED) != UNLOCKED {", |t| {
         match replace(&mut t.shared.state, Word::Contended) {
             Word::Unlocked => t.jump("work", "takes the lock as CONTENDED"),
-            old => format!("finds {}, and stores CONTENDED", old.show()),
+            old => format!("finds {}, and swaps in CONTENDED", old.show()),
         }
     })
 }

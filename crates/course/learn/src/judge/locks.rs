@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::{ALL_WAKES, MANY_TURNS, Runs, SAMPLES, explore_or_advise, nested, retell};
+use super::{ALL_WAKES, MANY_TURNS, Runs, SAMPLES, arrival, explore_or_advise, nested, retell};
 use crate::model::{self, Rules, Wakes, explore, scope, threads};
 use crate::planted::Data;
-use crate::story::fail;
+use crate::story::{self, Story, fail};
 
 /// The reader's `new`, `lock` and `unlock`.
 pub type RawLock<L> = (fn() -> L, fn(&L), fn(&L));
@@ -78,8 +78,18 @@ pub fn ticket<L: Sync + 'static>(lock: RawLock<L>) -> String {
     spin_lock(new, SPINNING, &mut runs);
     spin_lock(new, Rules { orderings: true, ..SPINNING }, &mut runs);
     spin_lock(new, in_order, &mut runs);
+    let refusal = "Your lock uses a `Mutex`, which serves its waiters in no order. So a thread can \
+                   starve while it waits for that.";
+    expect_only_atomics(new, refusal);
+    runs.add(arrival::check(in_order, move |test| {
+        let subject = new();
+        test(&|| take_a_turn(&*subject));
+    }));
     when_old(new, in_order, &mut runs);
-    runs.praise("no thread passes a waiter. So the longest wait is one turn of each other thread.")
+    runs.praise(
+        "a thread that asks gets its place in line, and no later thread passes it. So from that \
+         moment, it waits for at most one turn of each other thread.",
+    )
 }
 
 /// Judges a mutex whose waiters sleep.
@@ -180,6 +190,17 @@ pub(super) fn sleeping_lock(new: New, runs: &mut Runs) {
         runs.add(explore(IN_LINE, Rules { wakes, ..few }.by_chance(20), move || line_up(&*new())));
     }
     when_old(new, Rules::PLAIN, runs);
+}
+
+/// Fails with `refusal` if the lock uses a mutex while threads wait for it.
+pub(super) fn expect_only_atomics(new: New, refusal: &'static str) {
+    explore(IN_LINE, SPINNING.by_chance(1), move || {
+        line_up(&*new());
+        if model::has_mutex() {
+            story::with(|story| *story = Story::default());
+            fail(format!("{refusal} In this exercise, share only atomics."));
+        }
+    });
 }
 
 fn stay_out_of_the_kernel(subject: &dyn Subject, reason: &str) {

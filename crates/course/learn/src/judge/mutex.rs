@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::ops::DerefMut;
 use std::sync::Arc;
 
-use super::locks::{Subject, acquire, release, sleeping_lock};
+use super::locks::{New, Subject, acquire, expect_only_atomics, release, sleeping_lock};
 use super::{ALL_WAKES, Runs, SAMPLES, explore_or_advise, lists, nested, retell};
 use crate::model::{self, Rules, Wakes, explore, scope};
 use crate::story::{self, fail};
@@ -137,11 +137,12 @@ pub fn mutex<M: Guarded>(new: fn(Content) -> M, impls: &[Impl]) -> String {
         runs.add(explore("one thread calls `try_lock`", rules, move || try_alone(new)));
     }
     for way in [Way::Lock, Way::Try, Way::Until(Deadline::NEVER), TIMED] {
-        let subject =
+        let subject: New =
             Box::leak(Box::new(move || Box::new(Watched::new(new, way)) as Box<dyn Subject>));
         let tests = nested(move || {
             let mut runs = Runs::default();
             sleeping_lock(subject, &mut runs);
+            expect_only_atomics(subject, "Your mutex is built on another `Mutex`.");
             runs.all
         });
         match tests {

@@ -62,7 +62,10 @@ pub fn rwlock<L: Sync + 'static>(new: fn() -> L, read: Mode<L>, write: Mode<L>) 
     when_old(bare((new, write.0, write.1)), Rules::PLAIN, &mut runs);
 
     let policy = match nested(move || explore("", FEW.by_chance(1), move || watched().overtake())) {
-        Ok(_) => "A new reader waits behind a waiting writer.",
+        Ok(_) => {
+            "In one more test, a new reader waits behind a waiting writer. That does not show that \
+             no thread can starve."
+        }
         Err(_) => "A new reader passes a waiting writer, which can starve: stage 2 prevents that.",
     };
     runs.praise(&format!(

@@ -1,6 +1,6 @@
 //! The judges of a semaphore that serves its requests in order, and of one whose waiters give up.
 
-use super::{ALL_WAKES, MANY_TURNS, Runs, SAMPLES, lists};
+use super::{ALL_WAKES, MANY_TURNS, Runs, SAMPLES, arrival, lists};
 use crate::model::{self, Rules, explore, pick, scope, threads};
 use crate::story::{self, fail};
 use crate::sync::Deadline;
@@ -288,6 +288,10 @@ fn run_lines(with: With, deadlines: &'static [Deadline], runs: &mut Runs) {
         let rules = Rules { permits: 3, wakes, ..FEW.by_chance(SAMPLES) };
         runs.add(explore(what, rules, move || with(3, &|it| busy(it, deadlines))));
     }
+    for count in [1, 2] {
+        let rules = Rules { permits: 2, ..FEW };
+        runs.add(arrival::check(rules, move |test| with(2, &|it| test(&|| it.section(count)))));
+    }
     // The permits of all turns add up to more than 32 bits can count.
     let count = MOST / 10;
     let rules = Rules { permits: MOST, ..FEW };
@@ -336,7 +340,10 @@ pub fn semaphore<S: Sync + 'static>(
     let mut runs = Runs::default();
     run_tests(with, &IN_ORDER, &mut runs);
     run_lines(with, &[Deadline::NEVER], &mut runs);
-    runs.praise("no more permits are held than exist, and a waiting request is passed 0 times.")
+    runs.praise(
+        "no more permits are held than exist, and no request passes one that is in your queue. \
+         The order begins there: threads that still wait for your `Mutex` get it in any order.",
+    )
 }
 
 /// Judges a semaphore whose waiters give up at a deadline.

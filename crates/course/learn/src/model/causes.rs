@@ -237,6 +237,16 @@ fn gap(log: &Log) -> String {
     remark.unwrap_or_default()
 }
 
+/// Returns the steps at which a compare-and-swap of `thread` has found another value than it
+/// expected.
+pub(crate) fn lost_exchanges(thread: usize) -> Vec<usize> {
+    let is_lost = |done: &&Done| match done.operation {
+        Operation::Exchange { expected, .. } => done.seen != expected && actor(done.step) == thread,
+        _ => false,
+    };
+    world(|world| world.log.operations.iter().filter(is_lost).map(|done| done.step).collect())
+}
+
 /// Records the ordering of the latest step.
 pub(crate) fn note(order: Ordering) {
     let step = story::with(|story| story.steps.len());

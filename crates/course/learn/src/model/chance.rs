@@ -14,16 +14,30 @@ pub(super) struct Chance {
     turn: usize,
     /// How many more steps the thread with the turn may take.
     left: usize,
+    /// Set if the other threads work against the unlucky one. See [`spoil`].
+    spoiling: Option<Spoiling>,
+}
+
+/// When the turn of a thread that works against the unlucky one ends early.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Spoiling {
+    /// When it has changed a value that the unlucky thread has read.
+    UntilChange,
+    /// Never, because the unlucky thread relies on no atomic.
+    WholeTurn,
 }
 
 /// This thread gets one step at a time. So the others often come between its steps, and it loses
 /// race after race.
-const UNLUCKY: usize = 1;
+pub(crate) const UNLUCKY: usize = 1;
+
+/// The most steps in the turn of a spoiling thread. They are enough to lock and unlock.
+const SPOILING_STEPS: usize = 40;
 
 impl Chance {
     /// Creates the chance for one run of a test.
     pub(super) fn new(test: &str, run: usize) -> Self {
-        Self { seed: hash((test, run)), draws: 0, turn: 0, left: 0 }
+        Self { seed: hash((test, run)), draws: 0, turn: 0, left: 0, spoiling: None }
     }
 
     pub(super) fn below(&mut self, limit: usize) -> usize {
@@ -34,11 +48,21 @@ impl Chance {
     /// Returns whether the thread `me` may take a step.
     fn admits(&mut self, me: usize, threads: &[Thread]) -> bool {
         let is_ready = |id: &usize| threads[*id].state == State::Ready;
-        if self.left == 0 || !is_ready(&self.turn) {
+        // A thread forgets its reads when one of the values changes.
+        let has_reads = threads.get(UNLUCKY).is_some_and(|thread| !thread.reads.is_empty());
+        let has_spoiled = self.spoiling == Some(Spoiling::UntilChange) && !has_reads;
+        if self.left == 0 || !is_ready(&self.turn) || has_spoiled {
             let ready: Vec<_> = (0..threads.len()).filter(is_ready).collect();
-            self.turn = ready[self.below(ready.len())];
-            let longest = [1, 3, 6, 12][(self.seed % 4) as usize];
-            self.left = if self.turn == UNLUCKY { 1 } else { 1 + self.below(longest) };
+            if self.spoiling.is_some() {
+                self.turn = ready.iter().copied().find(|id| *id > self.turn).unwrap_or(ready[0]);
+                self.left = if self.turn == UNLUCKY { 1 } else { SPOILING_STEPS };
+                self.spoiling =
+                    Some(if has_reads { Spoiling::UntilChange } else { Spoiling::WholeTurn });
+            } else {
+                self.turn = ready[self.below(ready.len())];
+                let longest = [1, 3, 6, 12][(self.seed % 4) as usize];
+                self.left = if self.turn == UNLUCKY { 1 } else { 1 + self.below(longest) };
+            }
         }
         self.left -= usize::from(self.turn == me);
         self.turn == me
@@ -74,6 +98,12 @@ pub(super) fn interrupts_spin(repeats: usize) -> bool {
         let late = |chance: &Chance| ((1 << 14) | (chance.seed >> 50)) >> ((chance.seed >> 8) % 14);
         !world.is_alone && world.chance.as_ref().map(late) == Some(repeats as u64)
     })
+}
+
+/// Replaces chance by the worst luck, in a test that runs [by chance](super::Rules::by_chance).
+/// After each step of the unlucky thread, the others run until what it has read is out of date.
+pub(crate) fn spoil() {
+    world(|world| world.chance.iter_mut().for_each(|it| it.spoiling = Some(Spoiling::WholeTurn)));
 }
 
 /// Returns one of `choices`, in a test that runs [by chance](super::Rules::by_chance).

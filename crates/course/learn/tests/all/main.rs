@@ -235,6 +235,15 @@ fn the_compiler_speaks_about_the_readers_file() {
     learn(folder, &["swap"], 0, "Right.");
 }
 
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn two_borrows_through_one_guard_get_a_hint() {
+    let folder = &scratch("borrows");
+    let answer = solution("12-semaphore").replace("back((id,", "back((state.next_id - 1,");
+    fs::write(folder.join("12-semaphore.rs"), answer).unwrap();
+    learn(folder, &["12"], 1, "let state = &mut *guard;");
+}
+
 /// What a chapter shows of its experiment has the labels that the experiment prints. Counts that
 /// are the same on every machine are compared too.
 #[test]
@@ -251,7 +260,7 @@ fn each_chapter_shows_what_its_experiment_prints() {
         assert!(output.status.success(), "{output:?}");
         let printed = String::from_utf8(output.stdout).unwrap();
         let essence = |line: &str| {
-            let varies = [" ns", " lost", " turns", " runs", " wake-ups"]
+            let varies = [" ns", " µs", " lost", " turns", " runs", " wake-ups"]
                 .iter()
                 .any(|unit| line.contains(unit));
             let label = line.split("  ").next().unwrap_or(line);

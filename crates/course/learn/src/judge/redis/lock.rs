@@ -180,6 +180,10 @@ pub(super) fn expires(scene: &mut Scene) -> Outcome {
 pub(super) const SAME_ID: &str = "Both grants store the same value, so no release can tell them \
     apart. Store a new random id with each grant, and delete the key only if it has that id.";
 
+const CHECK_OF_ID: &str = "If your code checks the id, see whether that check fails: it has to \
+    compare the key's value with the id that `acquire` has stored. In a script, `ARGV[1]` is the \
+    first `arg`, because Lua counts from 1.";
+
 const REFUSED: &str = "Ben's attempt changes Ada's key or its expiry. An attempt that is refused \
     must change nothing, or waiters could end her lease, or keep it alive after her death.";
 
@@ -217,7 +221,7 @@ pub(super) fn releases_own_lease(scene: &mut Scene) -> Outcome {
         if acquire(scene, Ben, key, TTL)?.is_none() {
             return wrong(format!(
                 "{key:?} is still taken after Ada has released it. Delete the lease's key if it \
-                 has the lease's id."
+                 has the lease's id. {CHECK_OF_ID}"
             ));
         }
         expect_answer(&returned, Held::Yes)?;
@@ -306,7 +310,9 @@ fn renews(scene: &mut Scene) -> Outcome {
         let lease = acquire_free(scene, Ada, key, TTL)?;
         for _ in 0..2 {
             scene.pass(PART_OF_TTL * 2)?;
+            let before = scene.leases(0)?;
             let returned = renew(scene, lease, ttl)?;
+            expect_a_change(scene, &before, &returned)?;
             expect_ttl(scene, 0, ttl, " A renewal counts from now.")?;
             expect_answer(&returned, Held::Yes)?;
         }
@@ -342,6 +348,24 @@ fn renews(scene: &mut Scene) -> Outcome {
     expect_answer(&returned, Held::No)?;
     goes_on_after_refusals(scene, |lease| Call::Renew { lease, ttl: TTL })?;
     renews_in_one_step(scene)
+}
+
+/// Checks that the renewal of a running lease has changed its key at all. If it has not, the cause
+/// need not be the TTL.
+fn expect_a_change(scene: &mut Scene, before: &[Key], returned: &Returned) -> Outcome {
+    if !is_untouched(scene, before)? {
+        return Ok(());
+    }
+    wrong(match returned {
+        Returned::Bool(false) => format!(
+            "Ada's `renew` refuses a lease that is running: it returns `false`, and leaves the key \
+             as it was. {CHECK_OF_ID}"
+        ),
+        _ => format!(
+            "Ada's `renew` returns {returned}, but leaves the key's expiry as it was. It has to \
+             make the key last for `ttl` from now on. {CHECK_OF_ID}"
+        ),
+    })
 }
 
 fn renews_in_one_step(scene: &mut Scene) -> Outcome {

@@ -1,5 +1,7 @@
-//! What the reader's mutex gets as `learn::sync` on real threads: a real futex, std's other
-//! atomics, and Lockset's own trait and deadline.
+//! What an answer gets as `learn::sync` on real threads: a real futex, std's other atomics, and
+//! Lockset's own mutex, condition variable, trait and deadline.
+//!
+//! The reader of the last chapter copies this file into a new crate. So it uses nothing of `learn`.
 //!
 //! # Notes about memory ordering
 //!
@@ -13,12 +15,10 @@ pub use std::sync::atomic::{
 };
 
 pub use lockset_api::{Deadline, Lock};
+pub use lockset_mutex::{Mutex, MutexGuard};
 use lockset_sync::Word;
 
-pub use crate::sync::Waited;
-
-/// A `u32` that threads may share, and sleep on. It has the methods of
-/// [the judge's](crate::sync::AtomicU32).
+/// A `u32` that threads may share, and sleep on. It has the methods of the judge's.
 #[derive(Debug)]
 pub struct AtomicU32(Word);
 
@@ -90,5 +90,51 @@ impl Deref for AtomicU32 {
     #[inline]
     fn deref(&self) -> &Word {
         &self.0
+    }
+}
+
+/// A condition variable with the methods of the judge's.
+#[derive(Debug, Default)]
+pub struct Condvar(lockset_mutex::Condvar);
+
+#[allow(missing_docs, reason = "see the judge's type")]
+impl Condvar {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    pub fn wait_until<T>(&self, guard: &mut MutexGuard<'_, T>, deadline: Deadline) -> Waited {
+        let Some(instant) = deadline.instant() else {
+            self.0.wait(guard);
+            return Waited(false);
+        };
+        Waited(self.0.wait_until(guard, instant).timed_out())
+    }
+
+    pub fn notify_one(&self) {
+        self.0.notify_one();
+    }
+
+    pub fn notify_all(&self) {
+        self.0.notify_all();
+    }
+}
+
+impl Deref for Condvar {
+    type Target = lockset_mutex::Condvar;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+/// How a `wait_until` ended.
+#[derive(Clone, Copy, Debug)]
+pub struct Waited(bool);
+
+impl Waited {
+    /// Returns whether the deadline ended the sleep.
+    pub fn timed_out(self) -> bool {
+        self.0
     }
 }
