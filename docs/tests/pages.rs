@@ -59,7 +59,17 @@ fn pages_in(base: &Path, folder: &str) -> Vec<(String, String)> {
 const CHAPTERS: &str = "course/";
 
 /// The pages whose steps the tests of `learn` follow in a new crate.
-const OWN_CRATE: [&str; 3] = ["course/09-test-and-measure.md", "loom.md", "own-lock.md"];
+const OWN_CRATE: [&str; 5] = [
+    "course/07-deadlock.md",
+    "course/09-test-and-measure.md",
+    "course/21-choosing.md",
+    "loom.md",
+    "own-lock.md",
+];
+
+/// A file here has both an exercise and its solution. The tests of `learn` tell them apart, and
+/// check the quotes.
+const SOLUTIONS: &str = "crates/course/learn/solutions/";
 
 fn docs() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -123,7 +133,7 @@ fn every_quote_is_in_the_code() {
     let mut quotes = 0;
     for (name, page) in pages().into_iter().filter(|(name, _)| !OWN_CRATE.contains(&name.as_str()))
     {
-        for quoted in page.split(QUOTED).skip(1) {
+        for quoted in page.split(QUOTED).skip(1).filter(|quoted| !quoted.starts_with(SOLUTIONS)) {
             let (file, rest) = quoted.split_once(" -->\n```").expect("a block follows");
             let (_, rest) = rest
                 .split_once('\n')

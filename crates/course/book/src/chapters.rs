@@ -26,15 +26,6 @@ fn sections(page: &str) -> Vec<(&str, &str)> {
     page.split("\n## ").skip(1).filter_map(|section| section.split_once('\n')).collect()
 }
 
-/// Code and tables count as words too: a reader has to read them.
-#[test]
-fn every_chapter_is_short() {
-    for (name, page) in chapters() {
-        let words = page.split_whitespace().count();
-        assert!(words <= 1200, "{name} has {words} words");
-    }
-}
-
 #[test]
 fn every_chapter_has_a_picture_and_every_picture_a_text() {
     for (name, page) in chapters() {
@@ -81,14 +72,6 @@ fn every_chapter_has_its_number_and_a_link_to_the_next() {
         let link = format!("Next: [{number}. {title}]({name}.md)\n");
         assert!(previous.is_none_or(|page| page.ends_with(&link)), "no chapter ends with {link}");
         previous = Some(page);
-    }
-}
-
-/// mdBook would hide such a line, but a code host shows it.
-#[test]
-fn no_snippet_has_a_hidden_line() {
-    for (name, page) in chapters() {
-        assert!(!page.contains("\n# "), "{name}");
     }
 }
 

@@ -35,16 +35,38 @@ pub(crate) fn criterion(page: &str) -> Result<Chart> {
 /// Returns the chart of chapter 10.
 pub(crate) fn readers(page: &str) -> Result<Chart> {
     let (_, measured) = page.split_once("## Measure it").ok_or("the page measures nothing")?;
-    let times: [Bar; 4] = bars(measured, " ns")?;
+    let times: [Bar; 4] = bars(&in_nanoseconds(measured), " ns")?;
     let groups = vec![group("Long", "ns", &times[..2]), group("Short", "ns", &times[2..])];
     Ok(Chart { title: "Time per read, with two readers".to_owned(), groups })
 }
 
-/// Returns the chart of chapter 21.
+/// Returns the chart of the experiment of chapter 21.
 pub(crate) fn costs(page: &str) -> Result<Chart> {
-    let mut times: [Bar; 4] = bars(page, " ns")?;
+    let mut times: [Bar; 4] = bars(&in_nanoseconds(page), " ns")?;
     times[0].is_highlighted = true;
     Ok(Chart { title: "The time for one use".to_owned(), groups: vec![group("", "ns", &times)] })
+}
+
+/// Returns the chart of the benchmark of chapter 21, from rows like `my mutex   no   9.1 ns`.
+pub(crate) fn four_locks(page: &str) -> Result<Chart> {
+    let mut times = Vec::new();
+    for row in in_nanoseconds(page).lines().filter(|line| line.starts_with("my ")) {
+        times.push(bar(row, " ns").ok_or_else(|| format!("{row:?} has no time"))?);
+    }
+    if times.len() != 4 {
+        return Err(format!("the benchmark has {} rows, not 4", times.len()).into());
+    }
+    let title = "Time to lock and unlock; less is better".to_owned();
+    Ok(Chart { title, groups: vec![group("", "ns", &times)] })
+}
+
+/// Converts each time in µs that ends a line.
+fn in_nanoseconds(page: &str) -> String {
+    let convert = |line: &str| {
+        let (start, time) = line.strip_suffix(" µs")?.rsplit_once(' ')?;
+        Some(format!("{start} {:.0} ns", time.parse::<f64>().ok()? * 1000.0))
+    };
+    page.lines().map(|line| convert(line).unwrap_or_else(|| line.to_owned()) + "\n").collect()
 }
 
 fn group(title: &str, unit: &str, bars: &[Bar]) -> Group {
@@ -55,22 +77,32 @@ fn group(title: &str, unit: &str, bars: &[Bar]) -> Group {
 fn bars<const N: usize>(page: &str, marker: &str) -> Result<[Bar; N]> {
     let blocks = page.split("\n$ cargo learn --lab ").skip(1);
     let rows = blocks.flat_map(|block| block.lines().skip(1).take_while(|line| *line != "```"));
-    let bar = |row: &str| {
-        let (label, figures) = row.split_once("  ")?;
-        let (before, _) = figures.split_once(marker)?;
-        Some(Bar::new(label, before.rsplit(' ').next()?.parse().ok()?))
-    };
     let mut bars = Vec::new();
     for row in rows.filter(|row| *row != "...") {
-        bars.push(bar(row).ok_or_else(|| format!("{row:?} has no number before {marker:?}"))?);
+        let bar = bar(row, marker);
+        bars.push(bar.ok_or_else(|| format!("{row:?} has no number before {marker:?}"))?);
     }
     let count = bars.len();
     Ok(bars.try_into().map_err(|_| format!("the experiment has {count} rows, not {N}"))?)
 }
 
+fn bar(row: &str, marker: &str) -> Option<Bar> {
+    let (label, figures) = row.split_once("  ")?;
+    let (before, _) = figures.split_once(marker)?;
+    Some(Bar::new(label, before.rsplit(' ').next()?.parse().ok()?))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::bars;
+    use super::{bars, in_nanoseconds};
+
+    #[test]
+    fn only_a_time_in_microseconds_is_converted() {
+        assert_eq!(
+            in_nanoseconds("a  51.9 µs\nb  5.3 ns\nin µs"),
+            "a  51900 ns\nb  5.3 ns\nin µs\n"
+        );
+    }
 
     #[test]
     fn the_rows_of_all_blocks_become_bars() {

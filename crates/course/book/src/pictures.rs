@@ -200,6 +200,7 @@ const PICTURES: &[(&str, Source)] = &[
         }),
     ),
     ("21-costs", Source::Figures("21-choosing", figures::costs)),
+    ("21-four-locks", Source::Figures("21-choosing", figures::four_locks)),
 ];
 
 impl Source {

@@ -35,6 +35,22 @@ fn nothing_in_a_chapter_overflows_sideways() {
 }
 
 #[test]
+fn no_code_breaks_inside_a_word_on_a_phone() {
+    let summary = include_str!("../../../../../docs/src/SUMMARY.md");
+    let pages = summary.split(".md)").filter_map(|entry| entry.rsplit_once("]("));
+    let mut findings = Vec::new();
+    let mut browsers = PHONES.map(Browser::start);
+    for (_, page) in pages {
+        for browser in &mut browsers {
+            browser.open(&file_url(&format!("{page}.html")));
+            let words = browser.eval(include_str!("broken_words.js"));
+            findings.extend((words != json!([])).then(|| format!("{page}: {words}")));
+        }
+    }
+    assert!(findings.is_empty(), "these words are broken:\n{}", findings.join("\n"));
+}
+
+#[test]
 fn each_kind_of_overflow_is_noticed() {
     let line = "wide ".repeat(40);
     let block =

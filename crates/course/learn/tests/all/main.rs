@@ -7,6 +7,7 @@ mod ladder;
 mod mutants;
 #[cfg(unix)]
 mod own_crate;
+mod peterson;
 mod pictures;
 #[cfg(unix)]
 mod redis;
@@ -45,6 +46,28 @@ fn each_exercise_is_in_its_chapter() {
         assert_eq!(text.contains(&lab), learn::labs::lab(exercise.chapter()).is_some(), "{page}");
         let stage = exercise.stage.map(|stage| compile::root().join("crates").join(stage));
         assert!(stage.is_none_or(|stage| stage.exists()), "{}", exercise.name());
+    }
+}
+
+/// The exercises whose solutions are no locks. Their chapters do not show them.
+const NO_LOCKS: [&str; 2] = ["01-account", "05-write-the-test"];
+
+#[test]
+fn each_chapter_quotes_its_finished_lock_in_a_fold() {
+    for exercise in EXERCISES.iter().filter(|exercise| exercise.file.ends_with(".rs")) {
+        let page = format!("docs/src/course/{}.md", CHAPTERS[exercise.chapter() - 1]);
+        let text = fs::read_to_string(compile::root().join(&page)).unwrap().replace("\r\n", "\n");
+        let start = format!("solutions/{} -->\n```rs\n", exercise.file);
+        let mut is_shown = false;
+        for (place, _) in text.match_indices(&start) {
+            let (quote, _) = text[place + start.len()..].split_once("```").unwrap();
+            let is_folded = text[..place].rfind("<details>") > text[..place].rfind("</details>");
+            // Outside a fold, a chapter may show only the code that the exercise starts from.
+            let code = if is_folded { exercise.solution() } else { exercise.unsolved() };
+            assert!(code.contains(quote), "{page} has a quote that is not in its file:\n{quote}");
+            is_shown |= is_folded;
+        }
+        assert_eq!(is_shown, !NO_LOCKS.contains(&exercise.name()), "{}", exercise.name());
     }
 }
 

@@ -1,16 +1,21 @@
-//! Follows three pages as they are printed: the chapter "Test and measure your own lock", and the
-//! guides "Test with loom" and "Benchmark your own lock".
+//! Follows the pages that make a new crate, as they are printed: chapter 9, a section of chapters 7
+//! and 21 each, and the guides "Test with loom" and "Benchmark your own lock".
 //!
 //! | block | what the test does |
 //! |---|---|
 //! | `console` | runs each command, and looks for the lines below it in its output |
+//! | `console`, with "Stop it with Ctrl-C" | starts the command, and waits until it prints those lines |
 //! | `rs` | saves the block as the file that its first line names |
 //! | `diff` | changes a line of the code |
 //! | `toml` | appends the block to the manifest, unless its first line names a file |
 
+use std::io::{self, BufRead, BufReader};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{self, Command};
-use std::{env, fs};
+use std::process::{self, Child, Command};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
 
 use learn::compile;
 
@@ -95,10 +100,79 @@ fn the_printed_steps_add_locks_to_a_benchmark_and_a_broken_one_gets_no_figure() 
     fs::remove_dir_all(home).unwrap();
 }
 
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn the_printed_steps_find_a_real_deadlock_and_mend_it() {
+    let page = section("07-deadlock", "Find a real deadlock");
+    let home = env::temp_dir().join(format!("lockset-deadlock-{}", process::id()));
+    let mut folder = home.join("lockset");
+    fs::create_dir_all(&folder).unwrap();
+    follow(&page, &mut folder, "src/main.rs");
+    fs::remove_dir_all(home).unwrap();
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn the_printed_steps_put_four_locks_behind_one_trait() {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    drop(listener);
+    let root = compile::root().display();
+    let learn = format!("$ {} --folder exercises ", env!("CARGO_BIN_EXE_learn"));
+    let page = section("21-choosing", "All four behind one trait")
+        .replace("$ cp crates/", &format!("$ cp {root}/crates/"))
+        .replace("$ cargo learn ", &learn)
+        .replace("6390", &port.to_string());
+    let home = env::temp_dir().join(format!("lockset-four-locks-{}", process::id()));
+    let mut folder = home.join("lockset");
+    fs::create_dir_all(folder.join("exercises")).unwrap();
+    for name in ["08-mutex", "13-timeout", "14-flock", "17-redis"] {
+        fs::write(folder.join(format!("exercises/{name}.rs")), solution(name)).unwrap();
+    }
+
+    follow(&page, &mut folder, "src/main.rs");
+
+    let plot = folder.join("target/criterion/own-lock_uncontended/report/violin.svg");
+    let shows = |lock: &str| fs::read_to_string(&plot).unwrap().contains(&format!("\n{lock}: "));
+    let without_server = ["my mutex", "my semaphore", "my file lock", "Lockset Mutex", "std"];
+    for lock in without_server.into_iter().chain(["my Redis lock"]) {
+        assert!(shows(lock), "the plot lacks {lock}");
+    }
+
+    // The server has been stopped.
+    fs::remove_dir_all(folder.join("target/criterion")).unwrap();
+    run("cargo bench --bench locks -- uncontended\n", &mut folder);
+    for lock in without_server {
+        assert!(shows(lock), "without a server, the plot lacks {lock}");
+    }
+    assert!(!shows("my Redis lock"));
+
+    // The suite can fail: this semaphore gives a permit back twice.
+    let generous = |code: String| code.replace("release(self.count)", "release(self.count + 1)");
+    edit(&folder.join("src/semaphore_lock.rs"), generous);
+    run("cargo test --test conformance all_or_none\nall_or_none ... FAILED", &mut folder);
+    fs::remove_dir_all(home).unwrap();
+}
+
+/// Returns a section of a chapter, in which `--path` leads into this repository from any folder.
+fn section(chapter: &str, title: &str) -> String {
+    let page = compile::root().join(format!("docs/src/course/{chapter}.md"));
+    let page = fs::read_to_string(page).unwrap();
+    let (_, rest) = page.split_once(&format!("\n## {title}\n")).unwrap();
+    let (text, _) = rest.split_once("\n## ").unwrap();
+    text.replace("--path ", &format!("--path {}/", compile::root().display()))
+}
+
 /// Follows each block of `page`, beginning in `folder`. A `diff` is for the file `changed`.
 fn follow(page: &str, folder: &mut PathBuf, changed: &str) {
+    // A program runs until the next one starts, or the page ends.
+    let mut running = None;
     for block in page.split("```").skip(1).step_by(2) {
         match block.split_once('\n').unwrap() {
+            ("console", text) if text.contains(ENDLESS) => {
+                drop(running.take());
+                running = Some(start(text, folder));
+            }
             ("console", text) => text.split("$ ").skip(1).for_each(|step| _ = run(step, folder)),
             ("rs", text) => {
                 let file = text.lines().next().unwrap().strip_prefix("// ").unwrap();
@@ -108,7 +182,7 @@ fn follow(page: &str, folder: &mut PathBuf, changed: &str) {
                 let (old, new) = text[1..].trim_end().split_once("\n+").unwrap();
                 let old = old.replace("\n-", "\n");
                 assert_eq!(code.matches(&old).count(), 1, "{old}");
-                code.replace(&old, new)
+                code.replace(&old, &new.replace("\n+", "\n"))
             }),
             ("toml", text) if text.starts_with("# ") => {
                 fs::write(folder.join(&text.lines().next().unwrap()[2..]), text).unwrap();
@@ -130,18 +204,74 @@ fn run(step: &str, folder: &mut PathBuf) -> String {
         folder.push(path);
         return String::new();
     }
-    let mut shell = Command::new("sh");
-    shell.args(["-c", line]).current_dir(folder).env_remove("CARGO_TARGET_DIR");
-    // The next run reuses the builds of the dependencies.
-    shell.env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("own-crate"));
-    let output = shell.output().unwrap();
+    let output = shell(line, folder).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     println!("$ {line}\n{text}");
     assert_eq!(output.status.success(), !shown.contains("FAILED"), "{line}");
     for expected in shown.lines().filter(|line| *line != "...") {
-        // Times stand in brackets, and differ from run to run.
-        let fixed = expected.split('[').next().unwrap();
+        let fixed = fixed_part(expected);
         assert!(text.contains(fixed), "the output lacks {fixed:?}");
     }
     text
+}
+
+/// Ends a command that does not end by itself.
+const ENDLESS: &str = " # Stop it with Ctrl-C.\n";
+
+/// How long such a command may take to print its lines. That includes its build.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// A program that is killed when this is dropped.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        _ = self.0.kill();
+        _ = self.0.wait();
+    }
+}
+
+/// Starts the command of `block`, and returns when it has printed the other lines, in any order.
+fn start(block: &str, folder: &Path) -> Running {
+    let (line, shown) = block.strip_prefix("$ ").unwrap().split_once(ENDLESS).unwrap();
+    let (output, input) = io::pipe().unwrap();
+    // The shell, `env` and Cargo each replace themselves, so the child is the program itself.
+    let mut command = shell(&format!("exec env {line}"), folder);
+    let running =
+        Running(command.stdout(input.try_clone().unwrap()).stderr(input).spawn().unwrap());
+    drop(command);
+    let (lines, printed) = mpsc::channel();
+    thread::spawn(move || {
+        // The program must be able to write after the last line that the test waits for.
+        BufReader::new(output).lines().map_while(Result::ok).for_each(|line| _ = lines.send(line));
+    });
+    let mut missing: Vec<_> = shown.lines().filter(|line| *line != "...").map(fixed_part).collect();
+    let deadline = Instant::now() + PATIENCE;
+    while !missing.is_empty() {
+        let left = deadline.checked_duration_since(Instant::now());
+        let next = left.and_then(|left| printed.recv_timeout(left).ok());
+        let next = next.unwrap_or_else(|| panic!("the output of {line:?} lacks {missing:?}"));
+        println!("{next}");
+        missing.retain(|expected| !next.contains(expected));
+    }
+    running
+}
+
+fn shell(line: &str, folder: &Path) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", line]).current_dir(folder);
+    shell.env_remove("CARGO_TARGET_DIR").env_remove("REDIS_URL");
+    // The next run reuses the builds of the dependencies.
+    shell.env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("own-crate"));
+    shell
+}
+
+/// Returns the start of a printed line, up to the first thing that differs from run to run: a time,
+/// an address, or the number of a thread.
+fn fixed_part(line: &str) -> &str {
+    if line.ends_with(" ns") || line.ends_with(" µs") {
+        return line.split("  ").next().unwrap();
+    }
+    let end = ["[", "0x", " by thread"].iter().filter_map(|mark| line.find(mark)).min();
+    &line[..end.unwrap_or(line.len())]
 }
