@@ -69,8 +69,8 @@ impl<T> Lock for Mutex<T> {
     fn try_lock(&self) -> Result<Option<MutexGuard<'_, T>>, Infallible> {
         //<
         // Acquire: this may take the lock. Relaxed: a failure uses no data.
-        let is_taken = self.state.compare_exchange(UNLOCKED, LOCKED, Acquire, Relaxed).is_ok();
-        Ok(is_taken.then(|| MutexGuard { mutex: self, acts_like: PhantomData }))
+        let got_it = self.state.compare_exchange(UNLOCKED, LOCKED, Acquire, Relaxed).is_ok();
+        Ok(got_it.then(|| MutexGuard { mutex: self, acts_like: PhantomData }))
         //=
         // todo!()
         //>

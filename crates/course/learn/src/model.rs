@@ -284,6 +284,8 @@ struct Thread {
     /// The reads since this thread last changed or saw a change: place, word and value.
     reads: Vec<(At, usize, u64)>,
     repeats: usize,
+    /// Which of `reads` the thread has repeated last, since its latest step.
+    last_repeated: Option<usize>,
     spin: Spin,
     /// The places of its fences since its last other step.
     fences: Vec<At>,
@@ -354,6 +356,7 @@ impl Thread {
             since: 0,
             reads: Vec::new(),
             repeats: 0,
+            last_repeated: None,
             spin: Spin::Certain,
             fences: Vec::new(),
             repeats_since: None,
@@ -378,6 +381,7 @@ impl Thread {
     fn forget_reads(&mut self) {
         self.reads.clear();
         self.repeats = 0;
+        self.last_repeated = None;
         self.spin = Spin::Certain;
         self.repeats_since = None;
     }

@@ -225,6 +225,8 @@ fn line_up(subject: &dyn Subject) {
             scope.settle();
         }
         release(subject);
+        // The line is at its longest when the holder comes back.
+        take_a_turn(subject);
     });
     take_a_turn(subject);
 }
@@ -240,8 +242,8 @@ pub(super) fn when_old(new: New, rules: Rules, runs: &mut Runs) {
             let what = format!("the lock has had {age} turns; {IN_LINE}");
             let advice = "A number that counts the turns wraps around here, from its largest \
                           value to its smallest. Compare such numbers only for equality, and add \
-                          to them with `fetch_add` or `wrapping_add`. Nothing else may change at \
-                          that moment: neither a neighbour in the same word, nor a remainder.";
+                          to them with `fetch_add` or `wrapping_add`. If you pack two numbers into \
+                          one atomic, or use `%`, check those at that moment too.";
             runs.add(explore_or_advise(&what, rules.by_chance(4), ("", advice), move || {
                 model::start_with(&values);
                 line_up(&*new());

@@ -288,6 +288,11 @@ fn run_lines(with: With, deadlines: &'static [Deadline], runs: &mut Runs) {
         let rules = Rules { permits: 3, wakes, ..FEW.by_chance(SAMPLES) };
         runs.add(explore(what, rules, move || with(3, &|it| busy(it, deadlines))));
     }
+    for wakes in ALL_WAKES {
+        let what = "four threads wait for both permits; the test releases them, and asks again";
+        let rules = Rules { permits: 2, wakes, ..FEW.by_chance(20) };
+        runs.add(explore(what, rules, move || with(2, &come_back)));
+    }
     for count in [1, 2] {
         let rules = Rules { permits: 2, ..FEW };
         runs.add(arrival::check(rules, move |test| with(2, &|it| test(&|| it.section(count)))));
@@ -304,6 +309,18 @@ fn run_lines(with: With, deadlines: &'static [Deadline], runs: &mut Runs) {
                 it.section(count);
             }
         });
+    });
+}
+
+fn come_back(it: &Watched) {
+    it.take(2);
+    scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| it.section(2));
+            scope.settle();
+        }
+        it.work(2);
+        it.section(2);
     });
 }
 

@@ -6,6 +6,7 @@
 
 use std::sync::atomic::Ordering::{self, AcqRel, Acquire, Release, SeqCst};
 
+use super::requests::describe_request;
 use super::{At, Operation, State, World, me, name, world};
 use crate::story;
 
@@ -108,7 +109,10 @@ fn why_stuck(world: &World, id: usize) -> Option<String> {
                     missed_wake_up(world, id, word)
                         + &silent_change(world, id, word, value).unwrap_or_default()
                 });
-            format!("{who} fell asleep at step {since} and no thread will wake it. {cause}")
+            let request = describe_request(world, id);
+            format!(
+                "{who} fell asleep at step {since} and no thread will wake it. {cause}{request}"
+            )
         }
     })
 }
@@ -181,7 +185,7 @@ fn constant(word: u64) -> String {
     let source = story::SOURCE.get().map_or("", |(_, source)| source);
     let ending = format!(": u32 = {value};");
     let line = source.lines().find_map(|line| line.split_once(&ending));
-    let name = line.and_then(|(before, _)| before.split("const ").nth(1));
+    let name = line.and_then(|(before, _)| Some(before.rsplit_once("const ")?.1));
     name.map_or_else(|| value.to_string(), |name| format!("`{name}` ({value})"))
 }
 
@@ -291,9 +295,9 @@ pub(crate) fn explain_race() -> String {
                 format!("{second} has used no `Acquire` since the `Release` of step {release}")
             }
             Some(_) => format!(
-                "No `Acquire` of {second} saw what a `Release` of {first} stored. A load may see \
-                 an older store of the same value, so the `Acquire` belongs on the operation that \
-                 decides"
+                "No `Acquire` of {second} saw what a `Release` of {first} stored. Both have to \
+                 use the same atomic. And a load may see an older store of the same value, so the \
+                 `Acquire` belongs on the operation that decides"
             ),
         };
         let effect = if wrote { "may see stale data" } else { "may write during another's read" };

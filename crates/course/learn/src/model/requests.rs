@@ -1,7 +1,7 @@
 //! Keeps track of who asks for permits and who holds them, and checks that against the rules. A
 //! lock has one permit.
 
-use super::{Thread, causes, has_expired, me, name, world};
+use super::{Thread, World, causes, has_expired, me, name, world};
 use crate::story::{self, Phase, fail};
 
 #[derive(Clone, Copy)]
@@ -104,6 +104,21 @@ pub(crate) fn check_line() {
     });
     if let Some(sentence) = sentence {
         fail(sentence);
+    }
+}
+
+/// Returns a remark if `thread` waits for permits of a semaphore, although enough are free.
+pub(super) fn describe_request(world: &World, thread: usize) -> String {
+    let free = world.rules.permits - world.threads.iter().map(|it| it.holds).sum::<u32>();
+    match world.threads[thread].request {
+        Some(request) if world.rules.permits > 1 && request.wants <= free => format!(
+            " {} wants {}, and {free} of {} are free. If no wake-up is missing, check how your \
+             code counts the permits, and when it grants a request.",
+            name(thread),
+            permits(request.wants),
+            world.rules.permits
+        ),
+        _ => String::new(),
     }
 }
 

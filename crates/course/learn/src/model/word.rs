@@ -179,6 +179,7 @@ impl Word {
         }
         world(|world| {
             if new == old {
+                world.threads[me].last_repeated = None;
                 let reads = &mut world.threads[me].reads;
                 reads.retain(|(place, id, _)| *id != self.id || *place != at);
                 return reads.push((at, self.id, seen));
@@ -222,11 +223,11 @@ impl Word {
     fn repeat(&self, operation: Operation, at: At) -> Option<u64> {
         let me = me();
         let value = self.value();
-        let (is_endless, is_all_new) = world(|world| {
+        let (is_endless, is_all_new, begins_round) = world(|world| {
             let thread = &mut world.threads[me];
-            if operation.result(value) != value || !thread.reads.contains(&(at, self.id, value)) {
-                return None;
-            }
+            let nth = thread.reads.iter().position(|read| *read == (at, self.id, value));
+            let nth = nth.filter(|_| operation.result(value) == value)?;
+            let begins_round = thread.last_repeated.replace(nth).is_some_and(|last| nth <= last);
             thread.repeats += 1;
             // Reading the clock would take most of a repeat's time.
             let looks = thread.repeats < 1000 || thread.repeats.is_multiple_of(100);
@@ -234,12 +235,18 @@ impl Word {
                 && thread.repeats_since.get_or_insert_with(Instant::now).elapsed() > LONG
                 && (world.rules.may_spin || thread.repeats >= MANY);
             let is_new = |(_, id, seen): &(At, usize, u64)| world.values[*id] == *seen;
-            Some((is_long || thread.repeats >= ENDLESS, thread.reads.iter().all(is_new)))
+            let is_all_new = thread.reads.iter().all(is_new);
+            Some((is_long || thread.repeats >= ENDLESS, is_all_new, begins_round))
         })?;
         story::make_progress();
         if chance::interrupts_spin(repeats()) {
             (0..INTERRUPTION).for_each(|_| self.touch());
             return None;
+        }
+        // A loop with several reads is suspended only after a whole round without news: earlier, it
+        // may have read what ends it. That is also the same read in each run, as loom requires.
+        if !begins_round {
+            return Some(value);
         }
         let spin = world(|world| world.threads[me].spin);
         let mut spins = SPINS.lock().unwrap_or_else(PoisonError::into_inner);

@@ -197,11 +197,11 @@ fn a_mutex_that_loom_accepts_meets_real_threads() {
     let file = folder.join("08-mutex.rs");
     // The model has no panic, and only one type of value.
     let unlock = "if self.mutex.state";
-    let try_lock = "let is_taken = ";
+    let try_lock = "let got_it = ";
     for (old, new, verdict) in [
         (unlock, "if !std::thread::panicking() && self.mutex.state", "a panic releases"),
         ("== CONTENDED {", "== CONTENDED && !std::thread::panicking() {", "a panic wakes a"),
-        (try_lock, "let is_taken = size_of::<T>() == 0 || ", "around `()`"),
+        (try_lock, "let got_it = size_of::<T>() == 0 || ", "around `()`"),
         ("<T: Send>", "<T: Send + 'static>", "remove that bound"),
     ] {
         fs::write(&file, solution("08-mutex").replace(old, new)).unwrap();

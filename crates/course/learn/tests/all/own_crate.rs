@@ -6,6 +6,7 @@
 //! | `console` | runs each command, and looks for the lines below it in its output |
 //! | `console`, with "Stop it with Ctrl-C" | starts the command, and waits until it prints those lines |
 //! | `rs` | saves the block as the file that its first line names |
+//! | `rust` | nothing: the tests of the book run it |
 //! | `diff` | changes a line of the code |
 //! | `toml` | appends the block to the manifest, unless its first line names a file |
 
@@ -178,6 +179,7 @@ fn follow(page: &str, folder: &mut PathBuf, changed: &str) {
                 let file = text.lines().next().unwrap().strip_prefix("// ").unwrap();
                 fs::write(folder.join(file), text).unwrap();
             }
+            ("rust", _) => {}
             ("diff", text) => edit(&folder.join(changed), |code| {
                 let (old, new) = text[1..].trim_end().split_once("\n+").unwrap();
                 let old = old.replace("\n-", "\n");

@@ -44,8 +44,8 @@ pub fn lock<L: Send>((acquire, release, renew): Lock<L>) -> Plan {
             ("A renewal extends only the caller's lease", renews),
             ("An error reaches the caller", reports_errors),
         ],
-        praise: "No client frees or extends the lease of another, and no lock stays taken, between \
-                 whichever two commands a client is stopped or killed.",
+        praise: "In these tests, no client frees or extends the lease of another, and no lock stays \
+                 taken, between whichever two commands a client is stopped or killed.",
     }
 }
 
@@ -180,8 +180,8 @@ pub(super) fn expires(scene: &mut Scene) -> Outcome {
 pub(super) const SAME_ID: &str = "Both grants store the same value, so no release can tell them \
     apart. Store a new random id with each grant, and delete the key only if it has that id.";
 
-const CHECK_OF_ID: &str = "If your code checks the id, see whether that check fails: it has to \
-    compare the key's value with the id that `acquire` has stored. In a script, `ARGV[1]` is the \
+const CHECK_OF_ID: &str = "If the table shows no command after the `GET`, the check of the id \
+    has failed. It has to compare the key's value with the id that `acquire` has stored. In a script, `ARGV[1]` is the \
     first `arg`, because Lua counts from 1.";
 
 const REFUSED: &str = "Ben's attempt changes Ada's key or its expiry. An attempt that is refused \

@@ -66,9 +66,12 @@ impl Scene {
         let name = self.running(who).call.name();
         match self.advance(who, usize::MAX)?.expect("a call has fewer commands") {
             Returned::Error(error) => {
-                let advice = match error.contains("ncompatible type") {
-                    true => " The Rust type that you ask for has to fit each answer of the server.",
-                    false => "",
+                let advice = if error.contains("ncompatible type") {
+                    " The Rust type that you ask for has to fit each answer of the server."
+                } else if error.contains("arguments must be strings or integers") {
+                    " A `KEYS[n]` or `ARGV[n]` for which you have passed no `key` or `arg` is nil."
+                } else {
+                    ""
                 };
                 let error = error.trim_end_matches('.');
                 wrong(format!("{who:?}'s `{name}` fails, although Redis is up: {error}.{advice}"))
@@ -274,7 +277,9 @@ impl Scene {
         while let Ok(line) = monitor.receive() {
             called.extend(wire::called_by_script(&line).map(|words| self.ids.command(&words)));
         }
-        Ok((format!("script {{ {} }}", called.join("; ")), answer))
+        // The first three words are the command, the script, and the number of its keys.
+        let given = self.ids.command(words.get(3..).unwrap_or_default());
+        Ok((format!("script({given}) {{ {} }}", called.join("; ")), answer))
     }
 
     /// Adds a step, unless it would repeat the one before it.
