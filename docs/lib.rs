@@ -81,6 +81,10 @@ mod course_19_quorums {}
 mod course_20_pauses_and_majorities {}
 
 #[cfg(doctest)]
+#[doc = include_str!("src/course/21-choosing.md")]
+mod course_21_choosing {}
+
+#[cfg(doctest)]
 #[doc = include_str!("src/the-ladder.md")]
 mod the_ladder {}
 
