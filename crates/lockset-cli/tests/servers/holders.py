@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import socket
 import sqlite3
 import sys
@@ -60,7 +59,11 @@ def server_of(b):
 def as_nobody(b, *words):
     """Returns the words that run a copy of the command, because its folder may be private."""
     b.dir.chmod(0o755)
-    return [*NOBODY, shutil.copy(LOCKSET, b.dir), *words]
+    # If this process wrote the copy, another thread's new process could still have it open for
+    # writing. The copy could then not be started.
+    copy = str(b.dir / "lockset")
+    equal(b.call(["install", LOCKSET, copy]).returncode, 0)
+    return [*NOBODY, copy, *words]
 
 
 @case(KIND in ("file", "sqlite"))
