@@ -226,17 +226,32 @@ fn a_later_wait_is_reported_although_its_stack_and_its_mutex_are_the_same() {
     });
 }
 
+/// Starts a worker that waits on a `Condvar` of its own. All such workers have the same stack.
+fn start_idle_worker() {
+    forever(|| Condvar::new().wait(&mut Mutex::new(()).lock()));
+}
+
 #[test]
 fn idle_workers_with_a_condvar_each_have_one_report() {
-    fn start_workers(total: usize) {
-        (0..8).for_each(|_| forever(|| Condvar::new().wait(&mut Mutex::new(()).lock())));
-        until(|| (snapshot().idle.len() == total).then_some(()));
-    }
     with_stacks(|| {
-        start_workers(8);
+        (0..8).for_each(|_| start_idle_worker());
+        until(|| (snapshot().idle.len() == 8).then_some(()));
         let reports = Reports::after(LIMIT);
         assert_eq!(reports.next().idle.len(), 8);
-        start_workers(16);
+        reports.has_no_more();
+    });
+}
+
+#[test]
+fn a_further_idle_worker_is_reported_alone_after_twice_the_limit() {
+    with_stacks(|| {
+        let reports = Reports::after(LIMIT);
+        start_idle_worker();
+        reports.next();
+        start_idle_worker();
+        let report = reports.next();
+        assert_eq!(report.idle.len(), 1, "{report}");
+        assert!(report.idle[0].waited >= 2 * LIMIT, "{report}");
         reports.has_no_more();
     });
 }

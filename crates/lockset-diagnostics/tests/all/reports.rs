@@ -59,11 +59,13 @@ impl Reports {
         report
     }
 
+    /// Checks that no report comes within three times the limit. A second report for the same lines
+    /// is due after twice the limit, so with a shorter time it would race with the planted hang.
     #[track_caller]
     pub(crate) fn has_no_more(self) {
         let limit = self.1;
         thread::spawn(move || {
-            nap(limit.as_millis() as u64);
+            nap(2 * limit.as_millis() as u64);
             deadlock();
         });
         let report = self.next();
