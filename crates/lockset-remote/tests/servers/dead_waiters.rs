@@ -16,11 +16,13 @@ use crate::server::kinds::{Etcd, MariaDb, Postgres, Redis, RedisCluster, ZooKeep
 #[cfg(feature = "postgres")]
 use crate::server::kinds::{PooledRows, Rows};
 use crate::server::{
-    LONG, Server, drain, granted, locks, release, soon, unique, until_waiting, use_every_operation,
-    warm,
+    BRIEF, LONG, Server, drain, granted, locks, release, soon, unique, until_waiting,
+    use_every_operation, warm,
 };
 
-const TTL: Duration = Duration::from_secs(2);
+/// The TTL of the waiters that die, and so the length of their turn. No test holds a lease with
+/// this TTL, because a busy machine may not renew it in time.
+const TURN: Duration = Duration::from_secs(2);
 const WAITERS: usize = 20;
 
 /// One turn, the time to notice its end, and a margin. Every store keeps a place for longer.
@@ -96,8 +98,8 @@ fn living_waiters_keep_their_places_when_a_lease_expires() {
                     let lock = lock.with_ttl(ttl).unwrap();
                     in_line(locks, &name, ahead, || lock.request(soon()))
                 };
-                let held = other.mutex(&name).unwrap().with_ttl(TTL).unwrap().lock().unwrap();
-                let expiring = queue(&one, 0, TTL);
+                let held = other.mutex(&name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();
+                let expiring = queue(&one, 0, BRIEF);
                 let next = queue(&one, 1, LONG);
                 let rest = [queue(&one, 2, LONG), queue(&other, 3, LONG)];
                 release(held);
@@ -131,18 +133,23 @@ fn instance_entry_point() {
     let Ok(order) = env::var(ORDER) else { return };
     let [kind, name, url] = order.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{order}") };
     let locks = open(url);
-    let _waiters: Vec<_> = (0..WAITERS).map(|n| request(&locks, kind, name, n).unwrap()).collect();
+    let queue = |number| request(&locks, kind, name, number, TURN).unwrap();
+    let _waiters: Vec<_> = (0..WAITERS).map(queue).collect();
     until_waiting(&locks, name, WAITERS);
     println!("queued");
     stdin().lines().for_each(drop);
 }
 
+/// The kinds take turns. Together, they would open about a hundred sessions of PostgreSQL at once,
+/// and the test would measure the delay that this causes.
 fn check(url: &str) {
     thread::scope(|scope| {
-        for kind in ["mutex", "readers", "permits", "names"] {
-            for signal in [Signal::KILL, Signal::STOP] {
-                scope.spawn(move || costs_one_turn(url, kind, signal));
-            }
+        for signal in [Signal::KILL, Signal::STOP] {
+            scope.spawn(move || {
+                for kind in ["mutex", "readers", "permits", "names"] {
+                    costs_one_turn(url, kind, signal);
+                }
+            });
         }
     });
 }
@@ -151,7 +158,7 @@ fn costs_one_turn(url: &str, kind: &str, signal: Signal) {
     let locks = open(url);
     // The braces keep several names on one node of a cluster.
     let name = format!("{{stock}}/{}", unique());
-    let held = match request(&locks, kind, &name, 0) {
+    let held = match request(&locks, kind, &name, 0, LONG) {
         Err(error) if kind != "mutex" && error.kind() == ErrorKind::Unsupported => return,
         waiting => granted(waiting.unwrap()),
     };
@@ -166,7 +173,7 @@ fn costs_one_turn(url: &str, kind: &str, signal: Signal) {
     release(held);
 
     let released = Instant::now();
-    let next = granted(request(&locks, kind, &name, 0).unwrap());
+    let next = granted(request(&locks, kind, &name, 0, LONG).unwrap());
     let stall = released.elapsed();
     println!("{url}, {kind}, {signal:?}: {stall:.1?}");
     assert!(stall < LONGEST_STALL, "{kind}, {signal:?}: the lock was unused for {stall:?}");
@@ -184,19 +191,25 @@ fn costs_one_turn(url: &str, kind: &str, signal: Signal) {
 
 /// Starts the request with this number. Requests with adjacent numbers exclude each other, and
 /// number 0 excludes all.
-fn request(locks: &Locks, kind: &str, name: &str, number: usize) -> Result<Acquire, Error> {
+fn request(
+    locks: &Locks,
+    kind: &str,
+    name: &str,
+    number: usize,
+    ttl: Duration,
+) -> Result<Acquire, Error> {
     let deadline = Deadline::after(LONG);
     Ok(match kind {
         "readers" if number % 2 == 1 => {
-            locks.rw_lock(name)?.with_ttl(TTL)?.request_shared(deadline)
+            locks.rw_lock(name)?.with_ttl(ttl)?.request_shared(deadline)
         }
-        "readers" => locks.rw_lock(name)?.with_ttl(TTL)?.request(deadline),
-        "permits" => locks.semaphore(name, 3)?.with_ttl(TTL)?.request(2, deadline)?,
+        "readers" => locks.rw_lock(name)?.with_ttl(ttl)?.request(deadline),
+        "permits" => locks.semaphore(name, 3)?.with_ttl(ttl)?.request(2, deadline)?,
         "names" => {
             let other = format!("{{stock}}/{number}/{name}");
-            locks.mutex_of_all(&[&other, name])?.with_ttl(TTL)?.request(deadline)
+            locks.mutex_of_all(&[&other, name])?.with_ttl(ttl)?.request(deadline)
         }
-        _ => locks.mutex(name)?.with_ttl(TTL)?.request(deadline),
+        _ => locks.mutex(name)?.with_ttl(ttl)?.request(deadline),
     })
 }
 
