@@ -173,7 +173,9 @@ fn fences_are_reserved_before_use() {
 #[test]
 fn most_grants_wait_for_no_disk() {
     const TIMES: u64 = 200;
-    let server = server();
+    // By default, the server also syncs five times a second in the background. No grant waits for
+    // those syncs, but on a slow machine they would make up most of the count.
+    let server = Server::start_with(&["wal_writer_delay=10s"]).unwrap();
     // How often the server has synced its log to disk. The count may not include a session's syncs
     // until that session ends. PostgreSQL 18 has moved the count to another view.
     let synced = || {
