@@ -154,6 +154,7 @@ fn words() -> Result {
     ] {
         assert_eq!(Error::new(kind, "").kind(), kind);
     }
+    reasons();
 
     let term = Term::until(now + Duration::from_secs(60));
     assert!(term.ended().is_none() && !term.remaining().is_zero() && term.deadline() > now);
@@ -228,4 +229,18 @@ fn own() -> Result {
     exclusive(&Blocking::new(on_thread))?;
     permits(&Blocking::new(Arc::new(lockset_semaphore::Semaphore::new(3))))?;
     Ok(())
+}
+
+/// Since 0.1.6.
+fn reasons() {
+    use lockset::ErrorReason;
+
+    assert_eq!(Error::new(ErrorKind::Config, "").reason(), None);
+    for (kind, reason) in [
+        (ErrorKind::Unavailable, ErrorReason::Timeout),
+        (ErrorKind::Unavailable, ErrorReason::Temporary),
+        (ErrorKind::Denied, lockset_api::ErrorReason::Login),
+    ] {
+        assert_eq!(Error::new(kind, "").with_reason(reason).reason(), Some(reason));
+    }
 }

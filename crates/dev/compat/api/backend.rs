@@ -28,6 +28,7 @@ pub fn run() -> Result {
     let fence = ticket.fence();
     assert_eq!(most.resume(ticket)?.fence(), fence);
     assert_eq!(most.record_slot("nightly", 7)?, SlotState::New);
+    limits();
     seam()
 }
 
@@ -58,6 +59,23 @@ fn seam() -> Result {
     let error: Box<dyn std::error::Error> = StoreError::not_now("it is loading").into();
     assert!(error.is::<StoreError>());
     Ok(())
+}
+
+/// Since 0.1.6, a store may let its waiters follow a release at once. It need not say so.
+fn limits() {
+    use lockset::remote::backend::Limits;
+
+    struct Usual;
+    impl Limits for Usual {}
+    assert!(!Usual.pipelines_waiters());
+
+    struct Pipelined;
+    impl Limits for Pipelined {
+        fn pipelines_waiters(&self) -> bool {
+            true
+        }
+    }
+    assert_eq!(Pipelined.calls_at_once(), Usual.calls_at_once());
 }
 
 /// A store with only the required methods.

@@ -9,6 +9,7 @@
 mod api;
 mod backend;
 mod checked;
+mod checked_slots;
 mod clients;
 #[cfg(feature = "diagnostics")]
 mod diagnostics;
@@ -23,6 +24,7 @@ mod mutex;
 mod observed;
 mod polled;
 mod prefixes;
+mod read_mostly;
 mod recipes;
 mod redis_keys;
 mod remote;
@@ -66,6 +68,8 @@ fn main() -> Result {
     io_errors::run()?;
     std_sync::run()?;
     polled::run()?;
+    read_mostly::run()?;
+    checked_slots::run()?;
     #[cfg(feature = "sqlx")]
     with_sqlx::run()?;
     #[cfg(feature = "diagnostics")]

@@ -7,7 +7,9 @@ use std::time::Duration;
 use lockset::file::{self, Options, Scope};
 use lockset::recipes::{Election, JobState, Leader, Recorded, Slot};
 use lockset::remote::{Mode, SlotState, Status, Ticket, Withdrawn};
-use lockset::{End, ErrorKind, Fence, Locks, Loss, Name, Released, Renewal, StaleFence};
+use lockset::{
+    End, ErrorKind, ErrorReason, Fence, Locks, Loss, Name, Released, Renewal, StaleFence,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -16,10 +18,14 @@ use crate::locks::{self, DAY, HELD, NOTE};
 
 const FORMS: &str = "serde.json";
 const HOLDER: &str = "backup (pid 7) on example";
+const REASONS: [ErrorReason; 3] =
+    [ErrorReason::Timeout, ErrorReason::Temporary, ErrorReason::Login];
 
 #[derive(Serialize, Deserialize)]
 struct Forms {
     constants: Constants,
+    /// Since 0.1.6.
+    reasons: Option<[ErrorReason; 3]>,
     status: Status,
     leader: Leader,
     file_status: file::Status,
@@ -63,7 +69,8 @@ pub fn make(dir: &Path) -> Result {
     file_status.holders[0].command = "backup".into();
 
     let ticket = lease.into_ticket();
-    let forms = Forms { constants: constants()?, status, leader, file_status, ticket };
+    let reasons = Some(REASONS);
+    let forms = Forms { constants: constants()?, reasons, status, leader, file_status, ticket };
     fs::write(dir.join(FORMS), serde_json::to_string_pretty(&forms)? + "\n")?;
     Ok(())
 }
@@ -72,6 +79,7 @@ pub fn check(dir: &Path) -> Result {
     let text = fs::read_to_string(dir.join(FORMS))?;
     let forms: Forms = serde_json::from_str(&text)?;
     assert_eq!(forms.constants, constants()?);
+    assert_eq!(forms.reasons.unwrap_or(REASONS), REASONS);
     assert_eq!(forms.status.holders[0].holder, HOLDER);
     assert_eq!(forms.status.holders[0].note.as_deref(), Some(NOTE));
     assert_eq!(forms.status.waiters.len(), 1);
@@ -83,7 +91,7 @@ pub fn check(dir: &Path) -> Result {
     // is exempt, because its text has a version of its own.
     let stored: Value = serde_json::from_str(&text)?;
     let written = serde_json::to_value(&forms)?;
-    for part in ["constants", "status", "leader", "file_status"] {
+    for part in ["constants", "reasons", "status", "leader", "file_status"] {
         assert_kept(&stored[part], &written[part], part);
     }
     Ok(())
