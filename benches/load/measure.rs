@@ -30,6 +30,8 @@ pub(crate) enum Value {
     Count(u32),
     /// The result of a single measurement.
     Amount(f64),
+    /// A time in nanoseconds, which is shown with its unit.
+    Nanoseconds(f64),
     /// A ratio in each round.
     Ratios(Vec<f64>),
 }
@@ -39,6 +41,7 @@ impl fmt::Display for Value {
         match self {
             Self::Count(count) => count.fmt(f),
             Self::Amount(amount) => digits(*amount).fmt(f),
+            Self::Nanoseconds(time) => write!(f, "{} ns", digits(*time)),
             Self::Ratios(rounds) => Ratio::of_rounds(rounds.iter().copied()).fmt(f),
         }
     }

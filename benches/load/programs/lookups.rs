@@ -14,6 +14,7 @@ use super::locks::{Kind, Lockset, ParkingLot, ReadMostly, Sharded, Std};
 use super::race::digest;
 use crate::measure::{Figures, Value, interleaved};
 
+pub(crate) const TIME_TABLE: &str = "Time per lookup or write (lower is better)";
 pub(crate) const SPEED_TABLE: &str =
     "Speed of `ReadMostlyLock`, as a multiple of the other lock's. Higher is better.";
 pub(crate) const WRITER_TABLE: &str = "A writer's wait, 99th percentile, in ms. Lower is better.";
@@ -27,14 +28,29 @@ const KEYS: u64 = 512;
 /// The number of threads in each row, and the percentage of writes.
 const ROWS: [(u32, u64); 9] =
     [(1, 0), (2, 0), (8, 0), (2, 1), (8, 1), (2, 10), (8, 10), (2, 50), (8, 50)];
+/// The rows whose times are shown, too. README has that table.
+const ROWS_WITH_TIMES: [(u32, u64); 4] = [(1, 0), (2, 0), (2, 1), (2, 50)];
 
 pub(crate) fn run(_: &[String]) -> Result<Vec<Figures>> {
-    let speeds = ROWS.into_iter().map(|(threads, percent)| compare_speeds(threads, percent));
-    let waits = [("Idle machine", 0), ("Beside 2 busy threads", 2)];
-    speeds.chain(waits.into_iter().map(|(name, busy)| compare_waits(name, busy))).collect()
+    let mut all = Vec::new();
+    for (threads, percent) in ROWS {
+        let plural = if threads == 1 { "" } else { "s" };
+        let writes = if percent == 0 { "no".to_owned() } else { format!("{percent} %") };
+        let name = format!("{threads} thread{plural}, {writes} writes");
+        let rounds = measure_speeds(threads, percent)?;
+        all.push(ratios(&name, &rounds));
+        if ROWS_WITH_TIMES.contains(&(threads, percent)) {
+            all.push(times(&name, &rounds));
+        }
+    }
+    for (name, busy) in [("Idle machine", 0), ("Beside 2 busy threads", 2)] {
+        all.push(compare_waits(name, busy)?);
+    }
+    Ok(all)
 }
 
-fn compare_speeds(threads: u32, percent: u64) -> Result<Figures> {
+/// Returns the speeds of `ReadMostlyLock`, `RwLock`, std, parking_lot and crossbeam in each round.
+fn measure_speeds(threads: u32, percent: u64) -> Result<Vec<[f64; 5]>> {
     let locks = [
         speed::<ReadMostly>,
         speed::<Lockset>,
@@ -42,7 +58,10 @@ fn compare_speeds(threads: u32, percent: u64) -> Result<Figures> {
         speed::<ParkingLot>,
         speed::<Sharded>,
     ];
-    let rounds = interleaved::<5>(ROUNDS, |nth| locks[nth](threads, percent))?;
+    interleaved(ROUNDS, |nth| locks[nth](threads, percent))
+}
+
+fn ratios(name: &str, rounds: &[[f64; 5]]) -> Figures {
     let [rwlock, std, parking_lot, sharded] = [1, 2, 3, 4]
         .map(|nth| rounds.iter().map(|round| round[0] / round[nth]).collect::<Vec<_>>());
     let is_std_better = median(std.iter().copied()) < median(parking_lot.iter().copied());
@@ -52,9 +71,19 @@ fn compare_speeds(threads: u32, percent: u64) -> Result<Figures> {
         ("crossbeam's `ShardedLock`", Value::Ratios(sharded)),
         ("Lockset's `RwLock`", Value::Ratios(rwlock)),
     ];
-    let plural = if threads == 1 { "" } else { "s" };
-    let writes = if percent == 0 { "no".to_owned() } else { format!("{percent} %") };
-    Ok(Figures::new(SPEED_TABLE, format!("{threads} thread{plural}, {writes} writes"), cells))
+    Figures::new(SPEED_TABLE, name, cells)
+}
+
+fn times(name: &str, rounds: &[[f64; 5]]) -> Figures {
+    let time = |nth: usize| Value::Nanoseconds(1e9 / median(rounds.iter().map(|round| round[nth])));
+    let cells = vec![
+        ("`ReadMostlyLock`", time(0)),
+        ("Lockset's `RwLock`", time(1)),
+        ("std", time(2)),
+        ("parking_lot 0.13", time(3)),
+        ("crossbeam", time(4)),
+    ];
+    Figures::new(TIME_TABLE, name, cells)
 }
 
 /// Returns how many lookups and writes all threads together make in a second.

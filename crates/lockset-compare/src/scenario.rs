@@ -165,7 +165,7 @@ pub const HANDED_OVER: Scenario =
     Scenario { waiters: 1, ..row(Group::Handover, 1, 0, Extent::Always) };
 /// Critical sections so long that waiters should sleep.
 const LONG: Scenario = row(Group::Contended, 8, 20_000, Extent::Near);
-const REAL: Scenario = row(Group::Real, 8, 0, Extent::Near);
+pub(crate) const REAL: Scenario = row(Group::Real, 8, 0, Extent::Near);
 /// A hand-over to a waiter in another process.
 pub(crate) const ELSEWHERE: Scenario =
     Scenario { waiters: 1, ..row(Group::Processes, 1, 0, Extent::Always) };

@@ -32,14 +32,18 @@ const MUTEXES: [(&str, &str); 4] = [
     ("parking_lot 0.12", "parking_lot 0.12"),
 ];
 
+/// Eight threads, each of which holds the lock for a microsecond.
+const MICROSECOND: Scenario = Scenario { threads: 8, ..MANY_THREADS };
+
 /// The most characters in a line of text.
 const LINE_WIDTH: usize = 100;
 
 fn times(report: &Report) -> Option<String> {
     let rows = [
         ("1 thread, with no work and no waiting", ALONE),
-        ("8 threads, each holds it for 1 µs", Scenario { threads: 8, ..MANY_THREADS }),
-        ("32 threads, each holds it for 50 ns", Scenario { threads: 32, ..CROWD }),
+        ("8 threads, each holds it for 50 ns", CROWD),
+        ("8 threads, each holds it for 1 µs", MICROSECOND),
+        ("The same, while 2 other threads keep the CPUs busy", Scenario { busy: 2, ..MICROSECOND }),
     ];
     let cell = |row: &Row| format!("{} ns", digits(row.time_ns()));
     mutex_table(report, "Time per lock and unlock (lower is better)", &rows, cell)
@@ -48,10 +52,7 @@ fn times(report: &Report) -> Option<String> {
 fn longest_waits(report: &Report) -> Option<String> {
     let rows = [
         ("8 threads, each holds it for 100 µs of I/O and locks again at once", HELD_OVER_IO),
-        (
-            "4 threads, each holds it for 1 µs and locks again 1 µs later",
-            Scenario { threads: 4, ..MANY_THREADS },
-        ),
+        ("8 threads, each holds it for 1 µs and locks again 1 µs later", MICROSECOND),
     ];
     let cell = |row: &Row| {
         let bound = if row.is_longest_cut() { "over " } else { "" };
@@ -78,7 +79,8 @@ fn mutex_table(
 }
 
 fn other_locks(report: &Report) -> Option<String> {
-    Some([semaphore(report)?, file_lock(report)?, lease(report)?].map(list_item).concat())
+    let items = [semaphore(report)?, file_lock(report)?, lease(report)?, dropped_lease(report)?];
+    Some(items.map(list_item).concat())
 }
 
 fn semaphore(report: &Report) -> Option<String> {
@@ -124,6 +126,19 @@ fn lease(report: &Report) -> Option<String> {
         time("rslock, redis, 1 ms away", HANDED_OVER)?,
         time("redis", ALONE)?,
         time("rslock, redis", ALONE)?,
+    ))
+}
+
+fn dropped_lease(report: &Report) -> Option<String> {
+    let time = |name| time_of(report, Primitive::Lease, name, ALONE);
+    Some(format!(
+        "**A loop that drops its lease** on Redis is fast, because each release travels together \
+         with the next request: over a network with a round trip of under a millisecond, \
+         locking and unlocking takes {}, against {} with rslock. But rslock takes only {} if you \
+         run each unlock in a task of its own, and set the socket option `TCP_NODELAY`.",
+        time("dropped, redis, 0.2 ms away")?,
+        time("rslock, redis, 0.2 ms away")?,
+        time("rslock with a spawned unlock, redis, 0.2 ms away")?,
     ))
 }
 

@@ -8,7 +8,7 @@ use crate::entry::{Origin, Primitive};
 use crate::report::Report;
 use crate::scenario::{
     ALONE, AWAITED, CROWD, ELSEWHERE, Group, HANDED_OVER, HELD_OVER_IO, HUNG, MANY, MOSTLY_HELD,
-    READING, Scenario, TASKS, TIMED_ELSEWHERE,
+    READING, REAL, Scenario, TASKS, TIMED_ELSEWHERE,
 };
 
 /// Returns the tables for which the run has figures, each with the name of its block.
@@ -76,8 +76,9 @@ const MUTEX_TIMES: Layout = Layout {
         threads(8, 50),
         threads(32, 50),
         threads(8, 1_000),
-        Scenario { busy: 2, ..threads(8, 1_000) },
         threads(8, 20_000),
+        REAL,
+        Scenario { busy: 2, ..threads(8, 1_000) },
     ],
 };
 
@@ -85,7 +86,14 @@ pub(super) const MUTEX_WAITS: Layout = Layout {
     block: "mutex, longest wait",
     measure: Measure::LongestWait,
     unit: MS,
-    scenarios: &[HELD_OVER_IO, MOSTLY_HELD, threads(8, 50), threads(4, 1_000), threads(32, 1_000)],
+    scenarios: &[
+        HELD_OVER_IO,
+        MOSTLY_HELD,
+        threads(8, 50),
+        threads(4, 1_000),
+        threads(8, 1_000),
+        threads(32, 1_000),
+    ],
     ..MUTEX_TIMES
 };
 

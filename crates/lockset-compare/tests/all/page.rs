@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use lockset_compare::stats::Ratio;
-use lockset_compare::{Origin, Primitive, Report, page, plots, results, table};
+use lockset_compare::stats::{Ratio, median};
+use lockset_compare::{Origin, Primitive, Report, Row, page, plots, results, table};
 use testbed::Chromium;
 
 /// The stored figures of a run with all locks and servers.
@@ -59,8 +59,14 @@ fn the_stored_figures_bear_out_the_words_of_the_readme() {
     let crowd = "contended, 8 threads, section 50 ns, think 50 ns";
     let distant = "redis, 1 ms away";
     let python = "python-redis-lock (python), redis, 1 ms away";
+    let dropped = "dropped, redis, 0.2 ms away";
+    let awaited = "rslock, redis, 0.2 ms away";
+    let spawned = "rslock with a spawned unlock, redis, 0.2 ms away";
     for (kind, scenario, faster, slower) in [
         (Primitive::Mutex, "uncontended", "Mutex", "std"),
+        (Primitive::Mutex, crowd, "Mutex", "std"),
+        (Primitive::Mutex, BUSY, "std", "Mutex"),
+        (Primitive::Mutex, BUSY, "parking_lot", "Mutex"),
         (Primitive::Semaphore, "uncontended, awaited", "Semaphore", "tokio"),
         (Primitive::Semaphore, "uncontended, awaited", "Semaphore", "async-lock"),
         (Primitive::Semaphore, crowd, "async-lock", "Semaphore"),
@@ -70,35 +76,82 @@ fn the_stored_figures_bear_out_the_words_of_the_readme() {
         (Primitive::Lease, "handover, 1 waiter", distant, python),
         (Primitive::Lease, "handover, 1 waiter", distant, "rslock, redis, 1 ms away"),
         (Primitive::Lease, "uncontended", "rslock, redis", "redis"),
+        (Primitive::Lease, "uncontended", dropped, awaited),
+        (Primitive::Lease, "uncontended", spawned, dropped),
     ] {
         let ratio = time(kind, slower, scenario) / time(kind, faster, scenario);
         assert!(ratio > 1.1, "{faster} is not faster than {slower} in {scenario}");
     }
-    let alone = |name| time(Primitive::Mutex, name, "uncontended");
-    assert!((0.9..1.1).contains(&(alone("Mutex") / alone("parking_lot"))));
+    // rslock needs two round trips, and README says that one takes less than a millisecond.
+    assert!(time(Primitive::Lease, awaited, "uncontended") < 2e6);
+    for scenario in ["uncontended", crowd, OFTEN_FREE] {
+        let time = |name| time(Primitive::Mutex, name, scenario);
+        let fastest = OTHER_MUTEXES.map(time).into_iter().fold(f64::INFINITY, f64::min);
+        assert!((0.9..1.1).contains(&(time("Mutex") / fastest)), "{scenario}");
+    }
 
-    let longest_wait = |name, scenario| {
-        let mut waits = row(Primitive::Mutex, name, scenario).longest_ns.clone();
-        waits.sort_unstable();
-        waits[waits.len() / 2]
-    };
+    let longest_wait = |name, scenario| longest_wait(row(Primitive::Mutex, name, scenario));
     let held = "held over I/O, 8 threads, section 100 us, think 1 us";
-    let often_free = "contended, 4 threads, section 1 us, think 1 us";
     for (scenario, shorter, longer) in [
         (held, "Mutex", "std"),
         (held, "Mutex", "parking_lot"),
         (held, "Mutex", "parking_lot 0.12"),
-        (often_free, "parking_lot", "Mutex"),
-        (often_free, "parking_lot", "std"),
+        (OFTEN_FREE, "parking_lot", "Mutex"),
+        (OFTEN_FREE, "parking_lot", "std"),
+        (OFTEN_FREE, "parking_lot", "parking_lot 0.12"),
     ] {
-        let is_by_far = 3 * longest_wait(shorter, scenario) < longest_wait(longer, scenario);
+        let is_by_far = 3.0 * longest_wait(shorter, scenario) < longest_wait(longer, scenario);
         assert!(is_by_far, "{shorter} does not have far shorter waits than {longer} in {scenario}");
     }
+}
 
-    // The last row of each table is the worst case.
-    let block = |name| &blocks.iter().find(|block| block.0 == name).unwrap().1;
-    assert!(block("worst time").contains("`Mutex`: 32 threads, each holds it for 50 ns |"));
-    assert!(block("worst wait").contains("`Mutex`: 4 threads, each holds it for 1 µs |"));
+/// The scenarios of the last rows of README's two tables of mutexes.
+const BUSY: &str = "contended, 8 threads, section 1 us, think 1 us, 2 busy";
+const OFTEN_FREE: &str = "contended, 8 threads, section 1 us, think 1 us";
+/// The other mutexes of those tables.
+const OTHER_MUTEXES: [&str; 3] = ["std", "parking_lot", "parking_lot 0.12"];
+
+fn longest_wait(row: &Row) -> f64 {
+    median(row.longest_ns.iter().map(|ns| *ns as f64))
+}
+
+#[test]
+fn the_last_row_of_each_mutex_table_in_the_readme_is_the_worst_case() {
+    let report = Report::load(Path::new(FIGURES)).unwrap();
+    let rows = |name| &report.of(Primitive::Mutex).find(|lock| lock.name == name).unwrap().rows;
+    let worst = |measure: fn(&Row) -> f64| {
+        let loss = |ours: &Row| {
+            let others = OTHER_MUTEXES.into_iter().flat_map(rows);
+            let others = others.filter(|other| other.scenario == ours.scenario);
+            others.map(|other| measure(ours) / measure(other)).fold(0.0, f64::max)
+        };
+        // These scenarios time a single step, and have no loop.
+        let is_step =
+            |row: &Row| ["handover", "abandon"].iter().any(|it| row.scenario.contains(it));
+        let loops = rows("Mutex").iter().filter(|row| !is_step(row));
+        &loops.max_by(|one, other| loss(one).total_cmp(&loss(other))).unwrap().scenario
+    };
+    assert_eq!(worst(Row::time_ns), BUSY);
+    assert_eq!(worst(longest_wait), OFTEN_FREE);
+}
+
+/// The lookups are not a part of the stored run, so this test reads README's own table.
+#[test]
+fn the_table_of_lookups_bears_out_the_words_of_the_readme() {
+    let readme = fs::read_to_string(Path::new(FIGURES).with_file_name("../../README.md")).unwrap();
+    // Returns the times of std, parking_lot and crossbeam, as multiples of `ReadMostlyLock`'s.
+    let others = |label: &str| {
+        let row = readme.lines().find_map(|line| line.strip_prefix(label)).expect(label);
+        let times: Vec<f64> = row.split(' ').filter_map(|word| word.parse().ok()).collect();
+        let [ours, _rwlock, std, parking_lot, crossbeam] = times[..] else { panic!("{row}") };
+        [std, parking_lot, crossbeam].map(|time| time / ours)
+    };
+    let [std, parking_lot, crossbeam] = others("| 2 threads, no writes |");
+    assert!((2.5..3.5).contains(&std));
+    assert!((2.5..3.5).contains(&parking_lot));
+    assert!((0.9..1.1).contains(&crossbeam));
+    let [_, parking_lot, _] = others("| 2 threads, 50 % writes |");
+    assert!(parking_lot < 0.9);
 }
 
 /// Makes `Mutex` far worse in one scenario after another, which the book must then show.
