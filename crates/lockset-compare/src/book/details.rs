@@ -92,7 +92,7 @@ fn multiple(measure: Measure, ours: &Row, theirs: &Row) -> Option<Ratio> {
 /// Has the times of Lockset's leases on distant servers, in round trips to those servers.
 fn round_trips(report: &Report) -> Option<String> {
     let mut table = Table::new(&[
-        "Latency, in round trips. Lower is better.",
+        "Time, in round trips. Lower is better.",
         "Lock and unlock, 1 thread",
         "Lock and unlock, 8 threads",
         "Passing the lock to a waiter",

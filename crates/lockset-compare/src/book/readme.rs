@@ -87,13 +87,15 @@ fn semaphore(report: &Report) -> Option<String> {
     let time = |name, scenario| time_of(report, Primitive::Semaphore, name, scenario);
     Some(format!(
         "**`Semaphore`** is fast if no task has to wait: acquiring and releasing takes {}, against \
-         {} with tokio and {} with async-lock. If 8 threads compete for it and hold it briefly, it \
-         is slow, because it serves them in order: {} per acquisition, against {} with async-lock \
-         and {} with Lockset's own `UnfairSemaphore`.",
+         {} with tokio and {} with the crate async-lock. If 8 threads compete for one permit and \
+         hold it for 50 ns, it is slow, because it serves them in order: {} per acquisition. tokio \
+         does so too, and takes {}. Without that order, async-lock takes {}, and Lockset's own \
+         `UnfairSemaphore` {}.",
         time("Semaphore", AWAITED)?,
         time("tokio", AWAITED)?,
         time("async-lock", AWAITED)?,
         time("Semaphore", CROWD)?,
+        time("tokio", CROWD)?,
         time("async-lock", CROWD)?,
         time("Barging", CROWD)?,
     ))
@@ -132,10 +134,11 @@ fn lease(report: &Report) -> Option<String> {
 fn dropped_lease(report: &Report) -> Option<String> {
     let time = |name| time_of(report, Primitive::Lease, name, ALONE);
     Some(format!(
-        "**A loop that drops its lease** on Redis is fast, because each release travels together \
-         with the next request: over a network with a round trip of under a millisecond, \
-         locking and unlocking takes {}, against {} with rslock. But rslock takes only {} if you \
-         run each unlock in a task of its own, and set the socket option `TCP_NODELAY`.",
+        "**Dropping a lease** on Redis sends the release at once, and does not wait for the \
+         answer. So a loop that locks again pays one round trip for a turn, not two: with a round \
+         trip of about 0.7 ms, a turn takes {}, against {} with rslock. But rslock takes only {} if \
+         you run each unlock in a task of its own, and set the socket option `TCP_NODELAY`, as \
+         Lockset does.",
         time("dropped, redis, 0.2 ms away")?,
         time("rslock, redis, 0.2 ms away")?,
         time("rslock with a spawned unlock, redis, 0.2 ms away")?,

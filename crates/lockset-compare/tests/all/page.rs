@@ -82,8 +82,8 @@ fn the_stored_figures_bear_out_the_words_of_the_readme() {
         let ratio = time(kind, slower, scenario) / time(kind, faster, scenario);
         assert!(ratio > 1.1, "{faster} is not faster than {slower} in {scenario}");
     }
-    // rslock needs two round trips, and README says that one takes less than a millisecond.
-    assert!(time(Primitive::Lease, awaited, "uncontended") < 2e6);
+    // rslock needs two round trips, and the pages say that one takes about 0.7 ms.
+    assert!((1.3e6..1.5e6).contains(&time(Primitive::Lease, awaited, "uncontended")));
     for scenario in ["uncontended", crowd, OFTEN_FREE] {
         let time = |name| time(Primitive::Mutex, name, scenario);
         let fastest = OTHER_MUTEXES.map(time).into_iter().fold(f64::INFINITY, f64::min);
