@@ -132,12 +132,13 @@ fn many_reports_of_one_lock_do_not_delay_another_lock_at_its_line() {
 fn a_stuck_lock_behind_a_reported_busy_one_is_reported() {
     static TOKENS: Semaphore = Semaphore::new(1);
     fn take() {
-        keep(TOKENS.acquire(1), 10);
+        keep(TOKENS.acquire(1), 100);
     }
     alone(|| {
         let reports = Reports::after(GENEROUS);
-        // The queue takes three times the limit, so a holder that joins it stays for that long.
-        (0..300).for_each(|_| forever(take));
+        // The queue takes 10 s, so a holder that joins it stays for that long. Two checks have to
+        // see this holder, and the pause before each of them can last for 2 s.
+        (0..100).for_each(|_| forever(take));
         reports.news(|it| it.finding == Finding::Busy);
         thread::spawn(|| {
             let _state = STATE.lock();
