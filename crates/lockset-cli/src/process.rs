@@ -168,8 +168,9 @@ pub(crate) fn has_own_pids() -> bool {
 }
 
 /// Returns whether no running process has this pid.
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 pub(crate) fn has_ended(pid: u32) -> bool {
+    // `/proc` comes first, because the parent may reap the process between the two checks.
     Process::of(pid).map_or_else(|| system::is_unused(pid), |process| process.is_zombie)
 }
 

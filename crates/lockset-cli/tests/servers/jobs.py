@@ -5,6 +5,7 @@ user namespaces. Only root runs su(1), runuser(1) and setpriv(1). For other user
 takes the place of the first two.
 """
 
+import ctypes
 import json
 import os
 import re
@@ -31,6 +32,7 @@ print("TERM")
 os.read(7, 1)
 """]
 ASK = ["sh", "-c", 'echo pid-$$.; echo "got-$(head -n 1 /dev/tty)"']
+PTRACE_SEIZE = 0x4206
 
 
 def script(text):
@@ -230,6 +232,28 @@ def signal_that_ends_a_background_worker_is_no_success(b):
             wrapper.send_signal(signal)
             equal(wrapper.wait(PATIENCE), 128 + signal)
     equal([(slot["result"], slot["attempt"]) for slot in b.status()["slots"]], [("failed", 3)])
+
+
+def end_unreaped(wrapper, command):
+    """Ends a command that reads stdin. Its guard can reap it only after the caller's `waitpid`."""
+    equal(ctypes.CDLL(None).ptrace(PTRACE_SEIZE, command, None, None), 0)
+    wrapper.stdin.close()
+    eventually("the command has ended", lambda: have_ended([command]))
+
+
+@case(KIND == "sqlite")
+def signal_is_no_success_if_the_guard_reaps_the_command_meanwhile(b):
+    # strace holds the wrapper up after each kill(2), also after one that only looks for a process.
+    slowly = ["strace", "-qq", "-e", "trace=kill", "-e", "inject=kill:delay_exit=300ms"]
+    words = b.words(LONG_TTL, script("sleep 600 & echo $$ $!; read line; exit 0"))
+    tracer, said = b.ready(b.start([*slowly, *words])), b""
+    end_unreaped(tracer, command := tracer.pids[0])
+    os.kill(*children(tracer.pid), SIGTERM)
+    while not re.search(rf"kill\(({command}, 0|-{command}, SIGTERM)\) +=".encode(), said):
+        said += (more := tracer.stderr.read(4096))
+        assert more, said
+    os.waitpid(command, 0)
+    equal(tracer.wait(PATIENCE), 128 + SIGTERM)
 
 
 @case()

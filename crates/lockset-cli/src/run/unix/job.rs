@@ -11,7 +11,6 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use lockset::RemoteLease;
-use nix::errno::Errno;
 use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM};
 use nix::sys::signal::{kill, killpg};
 use nix::unistd::{Pid, getpgid, getpgrp};
@@ -22,6 +21,7 @@ use super::signals::is_ignored;
 use super::tree::{self, Process, Tree};
 #[cfg(target_os = "linux")]
 use super::{helper::Helper, listener, relay, terminal};
+use crate::process::has_ended;
 use crate::run::options;
 
 pub(super) struct Job<'a> {
@@ -170,9 +170,8 @@ impl<'a> Job<'a> {
             return self.leftovers().is_some();
         }
         // The report of the command's end may still be on its way.
-        let has_ended = kill(self.command, None) == Err(Errno::ESRCH)
-            || Process::read(self.command).is_some_and(|command| command.stat.is_zombie);
-        has_ended && self.leftovers().is_some_and(|left| !left.is_empty())
+        has_ended(self.command.as_raw().cast_unsigned())
+            && self.leftovers().is_some_and(|left| !left.is_empty())
     }
 
     /// Returns the processes of the job that the wrapper can see.
