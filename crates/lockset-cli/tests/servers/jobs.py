@@ -256,6 +256,19 @@ def signal_is_no_success_if_the_guard_reaps_the_command_meanwhile(b):
     equal(tracer.wait(PATIENCE), 128 + SIGTERM)
 
 
+@case(KIND == "sqlite")
+def background_worker_gets_signals_before_the_guard_reports_the_end(b):
+    text = f"echo $$; setsid {shlex.join(LISTEN)} & read line; exit 0"
+    wrapper = b.hold(LONG_TTL, script(text))
+    [command] = wrapper.pids
+    end_unreaped(b.ready(wrapper), command)
+    for signal in SIGHUP, SIGUSR1, SIGTERM, SIGUSR2, SIGUSR2:
+        wrapper.send_signal(signal)
+        equal(line(wrapper)[0], signal.name)
+    os.waitpid(command, 0)
+    equal(wrapper.wait(PATIENCE), 128 + SIGTERM)
+
+
 @case()
 def daemons_are_left_alone_after_a_normal_end(b):
     for options, mover in (["-o"], ""), ([], "setsid"):

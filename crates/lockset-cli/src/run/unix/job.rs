@@ -39,6 +39,8 @@ pub(super) struct Job<'a> {
     tree: Tree,
     /// The groups that have been sent TERM.
     terminated: Vec<Pid>,
+    /// Whether the command is known to have ended. Its status may arrive later.
+    is_command_over: bool,
     /// Whether the guard has reported that it has no child left.
     is_childless: bool,
     /// The id of the listener, if the job has or has had one.
@@ -88,6 +90,7 @@ impl<'a> Job<'a> {
             killed_at: None,
             tree,
             terminated: Vec::new(),
+            is_command_over: false,
             is_childless: false,
             listener_id,
             #[cfg(target_os = "linux")]
@@ -170,8 +173,10 @@ impl<'a> Job<'a> {
             return self.leftovers().is_some();
         }
         // The report of the command's end may still be on its way.
-        has_ended(self.command.as_raw().cast_unsigned())
-            && self.leftovers().is_some_and(|left| !left.is_empty())
+        let outlives = has_ended(self.command.as_raw().cast_unsigned())
+            && self.leftovers().is_some_and(|left| !left.is_empty());
+        self.is_command_over |= outlives;
+        outlives
     }
 
     /// Returns the processes of the job that the wrapper can see.
@@ -200,9 +205,10 @@ impl<'a> Job<'a> {
 
     /// Forwards a signal to the command alone. When it has ended, the orphans take its place.
     pub(super) fn forward_to_command(&self, signal: Signal) {
-        let pids = match self.status {
-            None => vec![self.command],
-            Some(_) => self.orphans().iter().map(|one| one.pid).collect(),
+        let pids = if self.is_command_over {
+            self.orphans().iter().map(|one| one.pid).collect()
+        } else {
+            vec![self.command]
         };
         for pid in pids {
             let _ = kill(pid, signal);
@@ -230,6 +236,7 @@ impl<'a> Job<'a> {
         if self.status.is_none() {
             self.stop = status.stopped_signal();
             self.status = is_end(status).then_some(status);
+            self.is_command_over |= is_end(status);
         }
     }
 
@@ -253,10 +260,7 @@ impl<'a> Job<'a> {
 
     /// Returns the groups that get the signals which the wrapper forwards.
     fn groups(&self) -> Vec<Pid> {
-        match self.status {
-            None => self.groups_of(&[]),
-            Some(_) => self.groups_of(&self.orphans()),
-        }
+        if self.is_command_over { self.groups_of(&self.orphans()) } else { self.groups_of(&[]) }
     }
 
     /// Returns the group in which the command has started, the group to which it has moved, and the
