@@ -26,7 +26,6 @@ mod prove;
 mod releases;
 mod report;
 mod reviews;
-mod semver;
 mod source;
 mod stalls;
 mod survivors;

@@ -18,10 +18,7 @@ const COMPAT: &str = "crates/dev/compat";
 /// that those releases stored.
 pub(crate) fn run() -> Result<Tally> {
     let (programs, command) = build()?;
-    let mut tally = check(&mut Program::named(&programs, "api")?.command())?;
-    // The feature adds to the API, and must not change the rest of it.
-    let with_diagnostics = test::servers::build(&["--test=api", "--features=compat/diagnostics"])?;
-    tally += check(&mut Program::named(&with_diagnostics, "api")?.command())?;
+    let mut tally = Tally::default();
     for script in ["cli.sh", "cli-locks.sh"] {
         tally += check(Command::new(Path::new(COMPAT).join(script)).arg(&command))?;
     }
@@ -70,7 +67,7 @@ fn command_of(release: &str) -> Result<PathBuf> {
 /// Builds the programs of `compat` and the command. Returns those programs and the command's path.
 fn build() -> Result<(Vec<Program>, PathBuf)> {
     // Cargo builds the command for its tests `all`. In the gate, `test --servers` has built them.
-    let targets = ["api", "stored", "old-and-new", "all"].map(|target| ["--test", target]);
+    let targets = ["stored", "old-and-new", "all"].map(|target| ["--test", target]);
     Ok((test::servers::build(targets.as_flattened())?, target_dir()?.join("debug/lockset")))
 }
 

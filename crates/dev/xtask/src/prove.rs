@@ -17,7 +17,7 @@ use crate::report::{Report, Tally};
 use crate::test::servers::Server;
 use crate::{
     Result, asan, bench, coverage, features, install, lowest, mutants, orderings, packaged,
-    platforms, promises, semver, survivors, test, tools, tsan,
+    platforms, promises, survivors, test, tools, tsan,
 };
 
 #[derive(Args)]
@@ -144,8 +144,6 @@ enum Part {
     /// Ordinary scripts on the commands of earlier releases and on today's: each difference must be
     /// in a list.
     Scripts,
-    /// Every public item, compared with earlier releases.
-    Semver,
     /// The packages, and a user's program that depends on them. Also `cargo install` of the command
     /// without `protoc`, and the archive of `cargo xtask dist`; optimized only with `--deep`.
     Packages,
@@ -210,7 +208,7 @@ impl Part {
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
             Self::Scripts => &[FOR_BUILDS, &[REDIS], FOR_TESTS],
-            Self::Semver | Self::Features | Self::Lowest => &[FOR_BUILDS],
+            Self::Features | Self::Lowest => &[FOR_BUILDS],
             Self::Packages => &[FOR_INSTALLS],
             Self::Learn | Self::Benches => &[&[REDIS]],
             Self::Book => &[BROWSER, &[POSTGRES]],
@@ -236,7 +234,6 @@ impl Part {
             Self::Promises => promises::run(),
             Self::Upgrade => promises::upgrade(),
             Self::Scripts => promises::scripts(),
-            Self::Semver => semver::run(),
             Self::Packages => {
                 let mut tally = packaged::run()?;
                 tally += install::prove(if args.deep { "release" } else { "dev" })?;

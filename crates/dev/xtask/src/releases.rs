@@ -33,9 +33,6 @@ pub(crate) const PUBLISHED: &[&str] = &[
     "lockset-cli",
 ];
 
-/// The published packages without the command.
-pub(crate) const LIBRARIES: &[&str] = PUBLISHED.split_at(PUBLISHED.len() - 1).0;
-
 /// A program that depends on Lockset's packages, as a user's program does. Its manifest expects the
 /// packages' directories next to the program's directory.
 pub(crate) const USER: &str = "crates/dev/compat/user";

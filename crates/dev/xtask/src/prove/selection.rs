@@ -6,7 +6,7 @@ use super::{Part, portable_packages, shuttle_packages};
 use crate::inputs::Inputs;
 use crate::models::PACKAGES;
 use crate::process::files_of_the_tree;
-use crate::releases::{LIBRARIES, PUBLISHED, USER};
+use crate::releases::{PUBLISHED, USER};
 use crate::source::has_word;
 use crate::{Result, asan, bench, mutants, packages, platforms, survivors, tsan};
 
@@ -63,7 +63,6 @@ impl Part {
             Self::Promises | Self::Upgrade | Self::Scripts => {
                 Inputs::new(&["compat", "lockset-cli"], &[])?.using(&[]).run_by(&["promises"])
             }
-            Self::Semver => Inputs::new(LIBRARIES, &[])?.using(&[]).run_by(&["semver"]),
             Self::Packages => {
                 Inputs::new(&published_and("testbed"), &[USER, "LICENSE-APACHE", "LICENSE-MIT"])?
                     .using(&["README.md", "examples"])
@@ -147,15 +146,15 @@ mod tests {
         (
             "crates/lockset-mutex/src/mutex.rs",
             "slow portable models coverage shuttle tsan asan learn mutants promises upgrade \
-             scripts semver packages features lowest instructions benches platforms",
+             scripts packages features lowest instructions benches platforms",
         ),
         (
             "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
-            "slow newest promises upgrade scripts semver packages features lowest benches platforms",
+            "slow newest promises upgrade scripts packages features lowest benches platforms",
         ),
         (
             "crates/lockset-remote/src/servers/redlock.rs",
-            "slow newest seeds mutants promises upgrade scripts semver packages features lowest \
+            "slow newest seeds mutants promises upgrade scripts packages features lowest \
              benches platforms",
         ),
         // Tests and examples.
