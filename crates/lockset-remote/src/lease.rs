@@ -69,12 +69,12 @@ impl RemoteLease {
         &self.held
     }
 
-    #[cfg(feature = "etcd")]
+    #[cfg(feature = "etcd-client")]
     pub(crate) fn request(&self) -> &Request {
         &self.held.request
     }
 
-    #[cfg(feature = "etcd")]
+    #[cfg(feature = "etcd-client")]
     pub(crate) fn key_prefix(&self) -> &str {
         self.held.engine.store.key_prefix()
     }

@@ -42,7 +42,7 @@ pub use lockset_api::{
     self, Deadline, End, Error, ErrorKind, Fence, Loss, Lost, Name, Released, StaleFence,
 };
 pub use request::RequestId;
-#[cfg(feature = "etcd-store")]
+#[cfg(feature = "etcd")]
 pub use servers::etcd;
 pub use servers::in_memory;
 #[cfg(feature = "mysql")]

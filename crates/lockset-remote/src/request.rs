@@ -105,7 +105,7 @@ impl RequestId {
     }
 }
 
-#[cfg(feature = "etcd-store")]
+#[cfg(feature = "etcd")]
 impl RequestId {
     /// Returns an id for the key that another program has created at this revision of etcd.
     pub(crate) fn of_revision(revision: i64) -> Self {

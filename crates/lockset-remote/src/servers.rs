@@ -3,7 +3,7 @@
 //! A backend implements [`LeaseStore`](crate::LeaseStore), and does not import the engine. The
 //! crate's root re-exports each backend.
 
-#[cfg(feature = "etcd-store")]
+#[cfg(feature = "etcd")]
 pub mod etcd;
 pub mod in_memory;
 #[cfg(feature = "mysql")]
@@ -19,10 +19,10 @@ pub mod sqlite;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;
 
-#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod capacity;
 #[cfg(any(
-    feature = "etcd-store",
+    feature = "etcd",
     feature = "mysql",
     feature = "postgres",
     feature = "redis",
@@ -32,10 +32,10 @@ mod capacity;
 mod credentials;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod holdings;
-#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod login;
 #[cfg(any(
-    feature = "etcd-store",
+    feature = "etcd",
     feature = "mysql",
     feature = "postgres",
     feature = "redis",
@@ -46,15 +46,15 @@ mod net;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod pool;
-#[cfg(any(feature = "etcd-store", feature = "mysql", feature = "postgres", feature = "redis"))]
+#[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod prefix;
-#[cfg(any(feature = "etcd-store", feature = "zookeeper"))]
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod session_ttls;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod shared_wait;
 #[cfg(any(
-    feature = "etcd-store-tls",
+    feature = "etcd-tls",
     feature = "mysql-tls",
     feature = "postgres-tls",
     feature = "redis-tls",

@@ -88,11 +88,11 @@
 //! | `sqlite` (default) | leases in a file; needs a C compiler |
 //! | `redis` | leases in Redis or Valkey, also behind sentinels or in a cluster |
 //! | `postgres`, `mysql` | leases, and locks in a transaction of tokio-postgres or mysql_async |
-//! | `etcd-store` | leases in etcd |
-//! | `etcd`, `etcd-tls` | also `while_held` and the crate etcd-client, for your own data; needs `protoc` |
+//! | `etcd` | leases in etcd |
+//! | `etcd-client`, `etcd-client-tls` | also `while_held` and the crate etcd-client, for your own data; needs `protoc` |
 //! | `zookeeper` | leases in ZooKeeper |
 //! | `redlock` | leases that a majority of several servers keeps |
-//! | `redis-tls`, `postgres-tls`, `mysql-tls`, `etcd-store-tls`, `zookeeper-tls` | that server, and TLS to it |
+//! | `redis-tls`, `postgres-tls`, `mysql-tls`, `etcd-tls`, `zookeeper-tls` | that server, and TLS to it |
 //! | `redis-connection-manager` | leases through your own `ConnectionManager` |
 //! | `sqlx-postgres`, `sqlx-mysql` | locks in a transaction of sqlx |
 //! | `diagnostics` | the module of that name, which finds the lines that make threads and tasks wait |

@@ -20,7 +20,7 @@ use crate::opened::{Opened, no_fence};
 /// | `redis+sentinel://HOST,HOST/MASTER#NAME` | the lease NAME on the master that those sentinels report |
 /// | `postgres://HOST:PORT/DATABASE#NAME` | the lease NAME in that database (feature `postgres`) |
 /// | `mysql://HOST:PORT/DB#NAME` | the lease NAME in that database (feature `mysql`); the scheme may also be `mariadb:` |
-/// | `etcd://HOST:PORT,HOST:PORT#NAME` | the lease NAME in that etcd cluster (feature `etcd-store`) |
+/// | `etcd://HOST:PORT,HOST:PORT#NAME` | the lease NAME in that etcd cluster (feature `etcd`) |
 /// | `zk://HOST:PORT,HOST:PORT/CHROOT#NAME` | the lease NAME in that ZooKeeper ensemble (feature `zookeeper`) |
 /// | `redlock:URL,URL,URL#NAME` | the lease NAME on a quorum of those servers (feature `redlock`) |
 ///
@@ -45,7 +45,7 @@ use crate::opened::{Opened, no_fence};
 /// | `rediss://`, `rediss+cluster://`, `rediss+sentinel://` | `redis-tls` |
 /// | `postgres://HOST/DATABASE?sslmode=verify-full#NAME` | `postgres-tls` |
 /// | `mysql://HOST/DB?ssl-mode=VERIFY_IDENTITY#NAME` | `mysql-tls` |
-/// | `etcds://` | `etcd-store-tls` |
+/// | `etcds://` | `etcd-tls` |
 /// | `zks://` | `zookeeper-tls` |
 ///
 /// The servers of a quorum (`redlock:`) are all Redis servers, or all SQLite files. List an odd
@@ -342,7 +342,7 @@ stores! {
     "redis" redis: Redis;
     "postgres" postgres: Postgres;
     "mysql" mysql: Mysql;
-    "etcd-store" etcd: Etcd;
+    "etcd" etcd: Etcd;
     "zookeeper" zookeeper: ZooKeeper;
 }
 
@@ -407,7 +407,7 @@ fn redlock(_: &str) -> Result<Store, Error> {
     feature = "redis",
     feature = "postgres",
     feature = "mysql",
-    feature = "etcd-store",
+    feature = "etcd",
     feature = "redlock",
     feature = "zookeeper"
 )))]

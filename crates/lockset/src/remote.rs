@@ -4,7 +4,7 @@
 
 // This module has all of `lockset-remote`. It lists the items to show, which leaves out the second
 // paths of the items in `backend`.
-#[cfg(feature = "etcd-store")]
+#[cfg(feature = "etcd")]
 #[doc(inline)]
 pub use lockset_remote::etcd;
 #[cfg(feature = "mysql")]

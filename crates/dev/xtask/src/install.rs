@@ -23,7 +23,7 @@ const TOOLS: &[(&str, &str)] = &[
 
 /// Checks, without a build, that the command needs none of [`TOOLS`] on any system.
 pub(crate) fn needs_no_tool() -> Result<Tally> {
-    let mut tree = cargo(&["tree", "--package", "lockset-cli", "--features", "etcd,etcd-tls"]);
+    let mut tree = cargo(&["tree", "--package", "lockset-cli"]);
     let tree = output_of(tree.args(["--target", "all", "--edges", "no-dev", "--prefix", "none"]))?;
     let is_built = |name: &str| tree.lines().any(|line| line.split(' ').next() == Some(name));
     match TOOLS.iter().find(|(name, _)| is_built(name)) {

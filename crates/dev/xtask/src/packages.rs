@@ -12,7 +12,7 @@ use crate::process::{is_installed, run};
 #[derive(Clone, Copy)]
 pub(crate) struct Requirement(&'static str, Needed);
 
-/// What a build with all features needs, because the library's feature `etcd` builds etcd-client.
+/// What a build with all features needs, because of the crate etcd-client.
 pub(crate) const FOR_BUILDS: &[Requirement] = &[
     Requirement("protobuf-compiler", Needed::Program("protoc")),
     Requirement("libprotobuf-dev", Needed::File("/usr/include/google/protobuf/descriptor.proto")),

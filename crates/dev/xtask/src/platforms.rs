@@ -73,10 +73,11 @@ pub(crate) const NOT_UNDER_WINE: &[&str] = &[
 
 /// All features except `zookeeper-tls`, which compiles a large C library.
 pub(crate) const ALL: &str = "lockset-cli/default,lockset/metrics,lockset/serde,lockset/tracing,\
-    lockset/etcd-tls,lockset/redis-connection-manager,lockset/sqlx-mysql,lockset/sqlx-postgres";
+    lockset/etcd-client-tls,lockset/redis-connection-manager,lockset/sqlx-mysql,\
+    lockset/sqlx-postgres";
 
 /// The features that some test needs. TLS and sqlx would add minutes.
-pub(crate) const CHEAP: &str = "lockset-cli/etcd-store,lockset-cli/mysql,lockset-cli/postgres,\
+pub(crate) const CHEAP: &str = "lockset-cli/etcd,lockset-cli/mysql,lockset-cli/postgres,\
     lockset-cli/zookeeper,lockset/metrics,lockset/serde,lockset/tracing";
 
 /// Begins the comment that says why the next test, module or file is not compiled for Windows.

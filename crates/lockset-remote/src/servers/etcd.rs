@@ -29,10 +29,10 @@
 //!
 //! | feature | adds | the build needs |
 //! |---|---|---|
-//! | `etcd-store` | the store [`Etcd`] | only Rust |
-//! | `etcd-store-tls` | the store, and TLS for it | a C compiler |
-//! | `etcd` | the store, `while_held`, and the crate `etcd_client` for your own data | `protoc` |
-//! | `etcd-tls` | all of the above, and TLS for `etcd_client` | a C compiler and `protoc` |
+//! | `etcd` | the store [`Etcd`] | only Rust |
+//! | `etcd-tls` | the store, and TLS for it | a C compiler |
+//! | `etcd-client` | the store, `while_held`, and the crate `etcd_client` for your own data | `protoc` |
+//! | `etcd-client-tls` | all of the above, and TLS for `etcd_client` | a C compiler and `protoc` |
 //!
 //! Debian has `protoc` and its include files in `protobuf-compiler` and `libprotobuf-dev`.
 //!
@@ -107,7 +107,7 @@
 //! later) the options `--bump-revision N --mark-compacted`, where N is greater than the number of
 //! changes since the backup.
 //!
-//! `while_held` (feature `etcd`) puts the fence into a transaction of yours. etcd then checks that
+//! `while_held` (feature `etcd-client`) puts the fence into a transaction of yours. etcd then checks that
 //! the lock is still held and writes the data, both in one step. So no pause of the process can come
 //! between the check and the write.
 //!
@@ -207,7 +207,7 @@ use config::Config;
 use connection::Cluster;
 use requests::Inner;
 
-#[cfg(feature = "etcd")]
+#[cfg(feature = "etcd-client")]
 pub use etcd_client;
 
 /// A store that keeps leases in etcd, on one server or a cluster.
@@ -221,7 +221,7 @@ impl Etcd {
     ///
     /// The URL is `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT`, where only one host is required. In
     /// user and password, special characters are percent-encoded, such as `%40` for `@`. With
-    /// `etcds`, the connection uses TLS (feature `etcd-store-tls`). The client trusts the system's
+    /// `etcds`, the connection uses TLS (feature `etcd-tls`). The client trusts the system's
     /// root certificates, unless `with_root_certificates` sets others. The endpoints of `etcdctl` are
     /// also accepted, after `etcd+`: `etcd+https://HOST:PORT,https://HOST:PORT`.
     ///
@@ -299,7 +299,7 @@ impl Etcd {
     ///
     /// As [`new`](Self::new); also [`ErrorKind::Config`] if the URL does not use TLS, or if `roots`
     /// does not contain valid certificates.
-    #[cfg(feature = "etcd-store-tls")]
+    #[cfg(feature = "etcd-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
         config.certificates.set_roots(roots);
@@ -313,7 +313,7 @@ impl Etcd {
     ///
     /// As [`new`](Self::new); also [`ErrorKind::Config`] if the URL does not use TLS, or if the
     /// arguments are not a certificate and its key.
-    #[cfg(feature = "etcd-store-tls")]
+    #[cfg(feature = "etcd-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let mut config = self.config().clone();
         config.certificates.set_identity(certificate, key);
@@ -356,7 +356,7 @@ impl Etcd {
 /// # Ok(())
 /// # }
 /// ```
-#[cfg(feature = "etcd")]
+#[cfg(feature = "etcd-client")]
 #[must_use]
 pub fn while_held(lease: &crate::RemoteLease) -> etcd_client::Compare {
     let created = lease.fence().value().cast_signed();

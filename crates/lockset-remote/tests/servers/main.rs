@@ -5,7 +5,7 @@
 //! server needs no other server. The tests of Redis include those of Redlock, and need its feature.
 #![cfg_attr(
     not(all(
-        feature = "etcd",
+        feature = "etcd-client",
         feature = "mysql",
         feature = "postgres",
         feature = "redis",
@@ -35,7 +35,7 @@ mod conformance;
 mod coordinators;
 mod cuts;
 mod dead_waiters;
-#[cfg(feature = "etcd")]
+#[cfg(feature = "etcd-client")]
 mod etcd;
 mod failovers;
 mod faults;

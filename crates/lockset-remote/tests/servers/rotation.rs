@@ -224,7 +224,7 @@ mod mysql {
     }
 }
 
-#[cfg(feature = "etcd")]
+#[cfg(feature = "etcd-client")]
 mod etcd {
     use lockset_remote::etcd::etcd_client::{Client, ConnectOptions};
 

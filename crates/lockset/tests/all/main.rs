@@ -13,7 +13,7 @@ mod park_token;
 mod recipes;
 mod signatures;
 #[cfg(all(
-    feature = "etcd-store",
+    feature = "etcd",
     feature = "mysql",
     feature = "postgres",
     feature = "redis",
@@ -105,14 +105,14 @@ fn a_url_opens_the_lock_that_it_names() {
         &["postgres://me:hunter2@h/mine?keepalives=0&sslmode=require#job"],
         #[cfg(feature = "mysql")]
         &["mysql://me:hunter2@127.0.0.1:1/app#job", "mariadb://me:hunter2@[::1]/app#Job/Ä"],
-        #[cfg(feature = "etcd-store")]
+        #[cfg(feature = "etcd")]
         &[
             "etcd://127.0.0.1#job",
             "etcd://127.0.0.1:1,[::1]:2,h3#{orders}/1",
             "etcd://me:hunter2@127.0.0.1/#job",
             "etcd://me:%40hunter2@h1,h2#job",
         ],
-        #[cfg(feature = "etcd-store-tls")]
+        #[cfg(feature = "etcd-tls")]
         &["etcds://h1,h2#job"],
         #[cfg(feature = "zookeeper")]
         &[
@@ -191,7 +191,7 @@ fn a_refused_url_gets_a_reason_without_its_password() {
     refused("mariadb://me:hunter2@host/app#job", ErrorKind::Unsupported, "`mysql`");
     #[cfg(all(feature = "mysql", not(feature = "mysql-tls")))]
     refused("mysql://me:hunter2@h/app?require_ssl=true#job", ErrorKind::Unsupported, "`mysql-tls`");
-    #[cfg(feature = "etcd-store")]
+    #[cfg(feature = "etcd")]
     {
         refused("etcd://me:hunter2@host", ErrorKind::Config, "add #NAME");
         refused("etcd://host#", ErrorKind::InvalidName, "empty");
@@ -220,8 +220,8 @@ fn a_refused_url_gets_a_reason_without_its_password() {
     }
     #[cfg(all(feature = "zookeeper", not(feature = "zookeeper-tls")))]
     refused("zks://h1#job", ErrorKind::Unsupported, "`zookeeper-tls`");
-    #[cfg(all(feature = "etcd-store", not(feature = "etcd-store-tls")))]
-    refused("etcds://me:hunter2@h1#job", ErrorKind::Unsupported, "`etcd-store-tls`");
+    #[cfg(all(feature = "etcd", not(feature = "etcd-tls")))]
+    refused("etcds://me:hunter2@h1#job", ErrorKind::Unsupported, "`etcd-tls`");
     #[cfg(all(feature = "redis", not(feature = "redis-tls")))]
     refused("rediss+cluster://me:hunter2@h1,h2#job", ErrorKind::Unsupported, "`redis-tls`");
 }

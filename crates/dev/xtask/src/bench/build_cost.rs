@@ -14,7 +14,7 @@ pub(super) fn measure() -> Result<String> {
          |---|---|\n",
     );
     let others =
-        ["etcd", "redis-tls", "sqlx-postgres", "sqlx-mysql", "serde", "tracing", "metrics"];
+        ["etcd-client", "redis-tls", "sqlx-postgres", "sqlx-mysql", "serde", "tracing", "metrics"];
     for feature in [""].into_iter().chain(CLIENTS.iter().map(|client| client.0)).chain(others) {
         let name = if feature.is_empty() { "No feature".into() } else { format!("`{feature}`") };
         let seconds = processor_time_of_a_build(feature)?;
@@ -28,7 +28,7 @@ pub(super) fn measure() -> Result<String> {
 const CLIENTS: &[(&str, &str)] = &[
     ("sqlite", "rusqlite"),
     ("redis", "redis"),
-    ("etcd-store", "tonic"),
+    ("etcd", "tonic"),
     ("zookeeper", "zookeeper-client"),
     ("postgres", "tokio-postgres"),
     ("mysql", "mysql_async"),

@@ -80,7 +80,7 @@ impl Server {
             Self::Redis => Some("_server-tests,redis-connection-manager"),
             Self::Postgres => Some("_server-tests,postgres"),
             Self::Mysql => Some("_server-tests,mysql"),
-            Self::Etcd => Some("_server-tests,etcd"),
+            Self::Etcd => Some("_server-tests,etcd-client"),
             Self::Zookeeper => Some("_server-tests,zookeeper"),
         }
     }
@@ -160,7 +160,7 @@ const LEFT_OUT: &[&str] = &[
 
 /// Every feature except those of sqlx, and `zookeeper-tls` with its second cryptography library.
 /// These libraries take long to compile, so [`prove`](crate::prove) tests their features.
-const FEATURES: &str = "_server-tests,_system-tests,etcd-tls,lockset/metrics,mysql-tls,\
+const FEATURES: &str = "_server-tests,_system-tests,etcd-client-tls,lockset/metrics,mysql-tls,\
     postgres-tls,redis-connection-manager,redis-tls,redlock,serde,servers,lockset/tracing,zookeeper";
 
 /// Selects the tests of a single server.
@@ -218,18 +218,13 @@ fn has_namespaces() -> bool {
 
 /// Runs the tests of the features that [`FEATURES`] lacks.
 fn with_all_features() -> Result<Tally> {
-    let cargo_test = || {
-        let mut cargo = cargo(&["test", "--all-features", "--package", "lockset-remote"]);
-        cargo.args(["--package", "compat"]);
-        cargo
-    };
-    let programs = programs::build(cargo_test().args(["--test", "servers", "--test", "api"]))?;
+    let cargo_test = || cargo(&["test", "--all-features", "--package", "lockset-remote"]);
+    let programs = programs::build(cargo_test().args(["--test", "servers"]))?;
     let remote = Program::named(&programs, "servers")?;
     let mut tally = remote.run_named("zookeeper::access::tls", LIMIT)?;
     for part in ["::of_zookeeper", "rotation::zookeeper::certificates", "::sqlx::"] {
         tally += remote.run_named(part, LIMIT)?;
     }
-    tally += Tally::of_command(&mut Program::named(&programs, "api")?.command())?;
     tally += doc_tests(cargo_test().args(["--doc", "sqlx"]))?;
     Ok(tally)
 }

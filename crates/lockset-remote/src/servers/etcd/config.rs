@@ -69,8 +69,8 @@ pub(super) fn parse(url: &str) -> Result<Config, Error> {
         _ => return Err(refuse("it does not begin with etcd://")),
     };
     let names_certificates = credentials::names_certificates(&url);
-    if (is_tls || names_certificates) && !cfg!(feature = "etcd-store-tls") {
-        return Err(built_without("etcd-store-tls"));
+    if (is_tls || names_certificates) && !cfg!(feature = "etcd-tls") {
+        return Err(built_without("etcd-tls"));
     }
     if names_certificates && !is_tls {
         return Err(needs_tls());
@@ -125,7 +125,7 @@ fn endpoint(config: &Config, host: &str) -> Result<Endpoint, Error> {
     secured(endpoint, config, host)
 }
 
-#[cfg(feature = "etcd-store-tls")]
+#[cfg(feature = "etcd-tls")]
 fn secured(endpoint: Endpoint, config: &Config, host: &str) -> Result<Endpoint, Error> {
     use crate::servers::tls;
     use tonic::transport::{Certificate, ClientTlsConfig, Identity};
@@ -153,7 +153,7 @@ fn secured(endpoint: Endpoint, config: &Config, host: &str) -> Result<Endpoint, 
 }
 
 /// Without TLS built in, there is nothing to do: [`parse`] refuses URLs that ask for it.
-#[cfg(not(feature = "etcd-store-tls"))]
+#[cfg(not(feature = "etcd-tls"))]
 fn secured(endpoint: Endpoint, _: &Config, _: &str) -> Result<Endpoint, Error> {
     Ok(endpoint)
 }

@@ -198,7 +198,7 @@ fn unremovable_key_ends_with_session() {
     assert!(stuck.lost().is_lost());
 }
 
-#[cfg(feature = "etcd-tls")]
+#[cfg(feature = "etcd-client-tls")]
 mod tls {
     use std::fs;
 
