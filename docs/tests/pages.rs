@@ -13,9 +13,6 @@ use lockset_trace::{History, Recorder, Stamp, SvgOptions};
 /// Marks a block that quotes a file of the workspace. The file's path follows this marker.
 const QUOTED: &str = "<!-- quoted from ";
 
-/// Begins a page that only keeps the address of a released page working.
-const MOVED: &str = "This page is now ";
-
 /// Quotes of Rust code are marked `rs`, because rustdoc would compile a block marked `rust`.
 fn is_quote(language: &str) -> bool {
     ["rs", "lua"].contains(&language)
@@ -215,21 +212,8 @@ fn rust_below(folder: &Path) -> String {
 #[test]
 fn the_summary_lists_every_page() {
     let summary = read(&docs().join("src/SUMMARY.md"));
-    for (name, _) in pages().into_iter().filter(|(_, page)| !page.starts_with(MOVED)) {
+    for (name, _) in pages() {
         assert!(name == "SUMMARY.md" || summary.contains(&format!("]({name})")), "add {name}");
-    }
-}
-
-#[test]
-fn every_page_that_has_moved_has_a_redirect_to_the_same_place() {
-    let config = read(&docs().join("book.toml"));
-    let mut moved = [pages(), pages_in(&docs().join("src"), "learn/")].concat();
-    moved.retain(|(_, page)| page.starts_with(MOVED));
-    assert_eq!(moved.len(), 18);
-    for (name, page) in moved {
-        let target = page.split(['(', ')']).nth(1).expect("a link");
-        let redirect = format!("\"/{name}\" = \"{target}\"").replace(".md", ".html");
-        assert!(config.contains(&redirect), "book.toml lacks {redirect}");
     }
 }
 

@@ -36,12 +36,6 @@ pub(crate) fn check(files: &[PathBuf]) -> Report {
     report
 }
 
-/// Checks one link, as if it stood in the file `from`.
-#[cfg(test)]
-pub(crate) fn follow(from: &Path, link: &str) -> Result<(), String> {
-    Targets::new().follow(from, link)
-}
-
 fn is_relative(link: &str) -> bool {
     let start = link.split(['/', '#', '?']).next().unwrap_or_default();
     !start.contains(':') && !link.starts_with("//")

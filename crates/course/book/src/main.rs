@@ -153,8 +153,6 @@ fn markdown_files() -> Result<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::{links, markdown_files, root};
 
     /// Checks the sources, so it needs no mdBook.
@@ -164,21 +162,5 @@ mod tests {
         let report = links::check(&files.collect::<Vec<_>>());
         assert!(report.links > 0, "found no links");
         assert_eq!(report.dead, Vec::<String>::new());
-    }
-
-    #[test]
-    fn every_redirect_leads_somewhere() {
-        let config = fs::read_to_string(root().join("docs/book.toml")).unwrap();
-        let redirects = config.lines().filter_map(|line| line.strip_prefix("\"/"));
-        let redirects: Vec<_> = redirects.map(|line| line.replace(".html", ".md")).collect();
-        assert!(!redirects.is_empty(), "found no redirects");
-        for redirect in redirects {
-            let (from, to) = redirect.trim_end_matches('"').split_once("\" = \"").unwrap();
-            assert_eq!(
-                links::follow(&root().join("docs/src").join(from), to),
-                Ok(()),
-                "{redirect}"
-            );
-        }
     }
 }

@@ -90,22 +90,6 @@ impl Browser {
         self.rest();
     }
 
-    /// Opens a page that redirects, and returns the address to which it leads.
-    pub(crate) fn redirect_of(&mut self, url: &str) -> String {
-        self.send("Page.navigate", json!({ "url": url }));
-        let arrival = self.receive(url, |message| {
-            let reached = message["params"]["frame"]["url"].as_str().unwrap_or_default();
-            let is_other_page = reached != "about:blank" && !url.starts_with(reached);
-            let is_other_heading = message["method"] == "Page.navigatedWithinDocument";
-            is_other_heading || (message["method"] == "Page.frameNavigated" && is_other_page)
-        });
-        if let Some(heading) = arrival["params"]["url"].as_str() {
-            return heading.to_owned();
-        }
-        let frame = &arrival["params"]["frame"];
-        ["url", "urlFragment"].map(|part| frame[part].as_str().unwrap_or_default()).concat()
-    }
-
     /// Runs a script in each later page, before the page's own scripts.
     pub(crate) fn prepare(&mut self, script: &str) {
         self.call("Page.addScriptToEvaluateOnNewDocument", json!({ "source": script }));

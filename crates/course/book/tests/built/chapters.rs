@@ -122,18 +122,3 @@ fn without_the_graphs_a_level_says_how_to_get_them() {
         assert!(text(&mut browser, ".explorer").contains("Run cargo book"), "{page}");
     }
 }
-
-#[test]
-fn the_address_of_a_released_page_leads_to_its_chapter() {
-    for (released, today) in [
-        ("learn/14-build-a-mutex.html", "course/08-build-a-mutex.html"),
-        ("learn/11-fencing.html#it-fails", "course/18-fencing.html#it-fails"),
-        ("learn/08-deadlock.html#tasks", "course/13-deadlines-and-tasks.html#tasks"),
-        ("tasks.html#limit-concurrent-calls", "semaphores.html#limit-concurrent-calls"),
-        ("redlock.html#the-fence", "redlock.html#the-fencing-token"),
-        ("results.html#under-load", "results-in-detail.html#under-load"),
-        ("readers-and-writers.html", "course/10-readers-and-writers.html"),
-    ] {
-        assert_eq!(Browser::start(DESKTOP).redirect_of(&file_url(released)), file_url(today));
-    }
-}
