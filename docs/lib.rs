@@ -93,16 +93,16 @@ mod the_ladder {}
 mod the_trait_family {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/the-mutex-to-use.md")]
-mod the_mutex_to_use {}
+#[doc = include_str!("src/inside-the-mutex.md")]
+mod inside_the_mutex {}
 
 #[cfg(doctest)]
 #[doc = include_str!("src/the-semaphore-ladder.md")]
 mod the_semaphore_ladder {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/the-semaphore-to-use.md")]
-mod the_semaphore_to_use {}
+#[doc = include_str!("src/inside-the-semaphore.md")]
+mod inside_the_semaphore {}
 
 #[cfg(doctest)]
 #[doc = include_str!("src/threads.md")]
@@ -121,8 +121,8 @@ mod semaphores {}
 mod fencing {}
 
 #[cfg(doctest)]
-#[doc = include_str!("src/tasks.md")]
-mod tasks {}
+#[doc = include_str!("src/share-work.md")]
+mod share_work {}
 
 #[cfg(doctest)]
 #[doc = include_str!("src/testing.md")]
