@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use lock_api::RawCondvarTimed;
 
 use crate::mutex::RawMutex;
-use crate::policy::Policy;
+use crate::policy::{Bounded, Policy};
 use crate::sync::{Address, Waited, Word, recording};
 
 /// The state behind [`Condvar`](crate::Condvar), in 8 bytes, for mutexes with the policy `P`.
@@ -88,7 +88,7 @@ use crate::sync::{Address, Waited, Word, recording};
 /// library. futex(2) promises that one waiter does not receive both a timeout and a wake-up. The
 /// counting of waiters and its proof are our own.
 #[derive(Debug)]
-pub struct RawCondvar<P: Policy> {
+pub struct RawCondvar<P: Policy = Bounded> {
     sequence: Word,
     /// How many waiters no notification has taken from this count yet.
     waiters: Word,

@@ -173,11 +173,11 @@ pub use lockset_mutex::{
     ReadMostlyWriteGuard, ReentrantMutex, ReentrantMutexGuard, RwLock, RwLockReadGuard,
     RwLockUpgradableReadGuard, RwLockWriteGuard, std_sync,
 };
-// The rest of parking_lot's names. As there, these guards take the raw lock as a parameter.
+// The rest of parking_lot's names.
 #[doc(no_inline)]
-pub use lockset_mutex::lock_api::{
-    self, ArcMutexGuard, ArcReentrantMutexGuard, ArcRwLockReadGuard, ArcRwLockUpgradableReadGuard,
-    ArcRwLockWriteGuard,
+pub use lockset_mutex::{
+    ArcMutexGuard, ArcReentrantMutexGuard, ArcRwLockReadGuard, ArcRwLockUpgradableReadGuard,
+    ArcRwLockWriteGuard, lock_api,
 };
 #[doc(inline)]
 pub use lockset_remote::{Locks, RemoteLease, RemoteLock, RemoteRwLock, RemoteSemaphore, Renewal};

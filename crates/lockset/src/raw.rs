@@ -1,4 +1,6 @@
 //! The raw locks under parking_lot's names, which take no policy.
+//!
+//! The types of `lockset-mutex` have a default policy, but it does not apply in `RawMutex::INIT`.
 
 use lockset_mutex::Bounded;
 

@@ -67,10 +67,15 @@ fn a_lock_of_std_sync_is_serialized_as_that_of_std() {
 
 #[test]
 fn the_crate_of_the_mutex_has_the_aliases_of_parking_lot() {
-    use lockset::mutex::{ArcReentrantMutexGuard, FairMutex, RawFairMutex, lock_api};
+    use lockset::mutex::{
+        ArcReentrantMutexGuard, Condvar, FairMutex, RawCondvar, RawFairMutex, RawMutex,
+        RawThreadId, lock_api,
+    };
 
     let _: FairMutex<u8> = lock_api::Mutex::<RawFairMutex, _>::new(1);
-    let guard: ArcReentrantMutexGuard<u8> = Arc::new(ReentrantMutex::new(1)).lock_arc();
+    let _: Condvar = lock_api::Condvar::<RawCondvar>::new();
+    let guard: ArcReentrantMutexGuard<RawMutex, RawThreadId, u8> =
+        Arc::new(ReentrantMutex::new(1)).lock_arc();
     assert_eq!(*guard, 1);
 }
 
