@@ -37,9 +37,6 @@
 //!   system call `clock_gettime` where the vDSO cannot serve it. Its operations of `futex` are
 //!   `FUTEX_WAIT_BITSET` and `FUTEX_WAKE_BITSET`, and a `Condvar` adds `FUTEX_REQUEUE`, all with
 //!   `FUTEX_PRIVATE_FLAG`. A test without contention makes none of these calls.
-//! - **`dyn Trait` in a guard has another default lifetime.** `MutexGuard<'a, dyn Trait>` means
-//!   `dyn Trait + 'a` with std, and `dyn Trait + 'static` here. The same holds for the guards of
-//!   `RwLock`. [Write the lifetime](#trait-objects-in-guards), and both accept the code.
 //! - **Readers and writers are served in order**, also after a downgrade. std promises no order,
 //!   and prefers writers on Linux. So a reader that reads again, or that waits for another reader,
 //!   may deadlock in schedules in which it did not with std.
@@ -50,33 +47,6 @@
 //!
 //! Like std's locks, these do not implement [`Lock`](lockset_api::Lock): with that trait in scope,
 //! `lock` on an `Arc` would change its meaning.
-//!
-//! # Trait objects in guards
-//!
-//! Write `+ '_` if the object may borrow, and `+ 'static` if it does not. Both spellings compile
-//! with std and with this module:
-//!
-//! ```
-//! # macro_rules! with { ($($module:ident)::+) => {{
-//! # use $($module)::+::{Mutex, MutexGuard};
-//! use std::io::Write;
-//!
-//! fn greet(mut out: MutexGuard<'_, dyn Write + '_>) {
-//!     writeln!(out, "hello").unwrap();
-//! }
-//!
-//! fn lock(log: &Mutex<dyn Write>) -> MutexGuard<'_, dyn Write + 'static> {
-//!     log.lock().unwrap()
-//! }
-//!
-//! let mut buffer = Vec::new();
-//! let borrowing: &Mutex<dyn Write + '_> = &Mutex::new(&mut buffer);
-//! greet(borrowing.lock().unwrap());
-//! greet(lock(&Mutex::new(std::io::sink())));
-//! # }}}
-//! # with!(std::sync);
-//! # with!(lockset::std_sync);
-//! ```
 
 mod condvar;
 mod flag;

@@ -44,7 +44,7 @@ pub struct Mutex<T: ?Sized> {
 /// ```
 #[must_use = "if unused, the mutex is unlocked at once"]
 #[clippy::has_significant_drop]
-pub struct MutexGuard<'a, T: ?Sized> {
+pub struct MutexGuard<'a, T: ?Sized + 'a> {
     pub(super) watch: PanicWatch<'a>,
     pub(super) inner: crate::MutexGuard<'a, T>,
 }

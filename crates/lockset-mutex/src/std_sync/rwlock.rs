@@ -43,7 +43,7 @@ pub struct RwLock<T: ?Sized> {
 /// ```
 #[must_use = "if unused, the lock is unlocked at once"]
 #[clippy::has_significant_drop]
-pub struct RwLockReadGuard<'a, T: ?Sized> {
+pub struct RwLockReadGuard<'a, T: ?Sized + 'a> {
     // Of lock_api's read guards, only the mapped one is covariant in `T`, as std's guard is.
     inner: crate::MappedRwLockReadGuard<'a, T>,
 }
@@ -61,7 +61,7 @@ pub struct RwLockReadGuard<'a, T: ?Sized> {
 /// ```
 #[must_use = "if unused, the lock is unlocked at once"]
 #[clippy::has_significant_drop]
-pub struct RwLockWriteGuard<'a, T: ?Sized> {
+pub struct RwLockWriteGuard<'a, T: ?Sized + 'a> {
     watch: PanicWatch<'a>,
     inner: crate::RwLockWriteGuard<'a, T>,
 }

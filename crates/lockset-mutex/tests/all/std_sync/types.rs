@@ -1,6 +1,7 @@
 //! Checks auto traits, variance and signatures. A difference fails the build.
 
 use std::cell::Cell;
+use std::fmt::Debug;
 use std::marker::PhantomPinned;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::rc::Rc;
@@ -70,6 +71,18 @@ fn shorten<'short, 'long: 'short>(
 #[allow(dead_code, reason = "it only has to compile")]
 fn hide<'a>(mutex: &'a Mutex<u8>, lock: &'a RwLock<u8>) -> (impl Drop, impl Drop, impl Drop) {
     (mutex.lock().unwrap(), lock.read().unwrap(), lock.write().unwrap())
+}
+
+/// In a guard, a trait object has the guard's lifetime unless it names another one.
+#[allow(dead_code, reason = "it only has to compile")]
+fn borrowed_trait_objects<'a>(mutex: &'a Mutex<dyn Debug + 'a>, lock: &'a RwLock<dyn Debug + 'a>) {
+    fn lock_guard(_: MutexGuard<'_, dyn Debug>) {}
+    fn read_guard(_: RwLockReadGuard<'_, dyn Debug>) {}
+    fn write_guard(_: RwLockWriteGuard<'_, dyn Debug>) {}
+
+    lock_guard(mutex.lock().unwrap());
+    read_guard(lock.read().unwrap());
+    write_guard(lock.write().unwrap());
 }
 
 /// Programs name these methods by their paths, and give their type parameters.
