@@ -6,8 +6,9 @@ use std::time::{Duration, SystemTime};
 use jiff::Timestamp;
 use lockset::Error;
 use lockset::file::{Contender, Scope};
+use lockset::remote::backend::Mode;
 use lockset::remote::holder::{PERMITS, detail, hash, host};
-use lockset::remote::{Mode, Party, RequestId, Status};
+use lockset::remote::{Party, RequestId, Status};
 use serde::Serialize;
 
 use crate::holder::Details;

@@ -131,11 +131,7 @@
 mod open;
 mod opened;
 mod raw;
-pub mod remote;
 
-// `remote::backend` shows it.
-#[doc(hidden)]
-pub use lockset_api::Term;
 #[doc(inline)]
 pub use lockset_api::{
     AsyncLock, AsyncPermits, AsyncSharedLock, Blocking, Deadline, DynGuard, DynLease, DynLeaseLock,
@@ -144,7 +140,7 @@ pub use lockset_api::{
     StaleFence, block_on,
 };
 #[doc(inline)]
-pub use lockset_checked::Checked;
+pub use lockset_checked::{self as checked, Checked};
 #[doc(inline)]
 pub use lockset_file::{self as file, FileGuard, FileLock};
 /// The result of a wait on a [`Condvar`] with a limit.
@@ -180,27 +176,20 @@ pub use lockset_mutex::{
     ArcRwLockWriteGuard, lock_api,
 };
 #[doc(inline)]
-pub use lockset_remote::{Locks, RemoteLease, RemoteLock, RemoteRwLock, RemoteSemaphore, Renewal};
+pub use lockset_remote::{
+    self as remote, Locks, RemoteLease, RemoteLock, RemoteRwLock, RemoteSemaphore, Renewal,
+};
 #[doc(inline)]
 pub use lockset_semaphore::tasks::{self, Mutex as AsyncMutex, RwLock as AsyncRwLock};
 #[doc(inline)]
 pub use lockset_semaphore::{
     self as semaphore, AcquireError, Keyed, KeyedGuard, Permit, Semaphore, UnfairSemaphore,
 };
+pub use open::{open, open_server};
 #[doc(hidden)]
-pub use open::open_server_to_read;
-pub use open::{open, open_server, path_of};
+pub use open::{open_server_to_read, path_of};
 pub use opened::{Opened, OpenedGuard};
 pub use raw::{RawCondvar, RawMutex};
-
-pub mod checked {
-    //! A wrapper that reports deadlocks before they happen, for locks with Lockset's traits.
-    //!
-    #![doc = include_str!("checked.md")]
-
-    #[doc(inline)]
-    pub use lockset_checked::*;
-}
 
 pub mod recipes {
     //! Common patterns built on a lease.

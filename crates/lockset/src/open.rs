@@ -120,17 +120,12 @@ pub fn open_server(url: &str) -> Result<Locks, Error> {
     }
 }
 
-/// Returns the path that a `file:` URL names, so that the caller can open the lock with
-/// [`Options`](lockset_file::Options) of its own.
+/// Returns the path that a `file:` URL names. This is public only for the crate `lockset-cli`.
 ///
 /// # Errors
 ///
 /// [`ErrorKind::Config`] for a URL of another form.
-///
-/// ```
-/// assert_eq!(lockset::path_of("file:my%20job.lock")?, std::path::Path::new("my job.lock"));
-/// # Ok::<(), lockset::Error>(())
-/// ```
+#[doc(hidden)]
 pub fn path_of(url: &str) -> Result<PathBuf, Error> {
     match scheme(url)?.kind {
         Kind::File => file(url).map(PathBuf::from),

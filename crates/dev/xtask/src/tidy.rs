@@ -133,16 +133,10 @@ const ABOVE_STORE: &[&str] = &["engine", "lease", "list", "lock", "locks", "serv
 /// The page whose map shows every crate.
 const MAP: &str = "ARCHITECTURE.md";
 
-/// Texts that two packages show: the original, and its copy.
-const SHARED_TEXTS: [(&str, &str); 2] = [
-    ("crates/lockset-checked/src/overview.md", "crates/lockset/src/checked.md"),
-    ("crates/lockset-remote/src/overview.md", "crates/lockset/src/remote.md"),
-];
-
 /// Checks the files that several packages need. They are copies, because a package has only the
 /// files of its own folder, and a clone on Windows has no symbolic links.
 fn check_copies() -> Result<Vec<Finding>> {
-    let mut copies = Vec::from(SHARED_TEXTS.map(|(original, copy)| (original, copy.to_owned())));
+    let mut copies = Vec::new();
     for licence in ["LICENSE-APACHE", "LICENSE-MIT"] {
         copies.extend(PUBLISHED.iter().map(|name| (licence, format!("crates/{name}/{licence}"))));
     }

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 use std::{io, mem, ptr};
 
-use lockset::Term;
+use lockset::remote::backend::Term;
 use nix::libc;
 pub(in crate::run) use nix::sys::signal::Signal;
 use nix::sys::signal::Signal::*;
