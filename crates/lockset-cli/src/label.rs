@@ -12,12 +12,7 @@ impl AnyLock {
         match self {
             Self::File(lock) => of_file(lock.path()),
             Self::Lease(lock) => {
-                let name = match lock.names() {
-                    // The URL had an encoded name. The second name is the text of the URL.
-                    [_, written] => written.to_string(),
-                    _ => url::of_name(lock.name().as_str()),
-                };
-                format!("{}#{name}", lock.locks().url())
+                format!("{}#{}", lock.locks().url(), url::of_name(lock.name().as_str()))
             }
         }
     }

@@ -21,16 +21,7 @@ impl AnyLock {
     pub(crate) fn state(&self) -> Result<State, Error> {
         match self {
             Self::File(lock) => Ok(State::of_file(&lock.status()?)),
-            Self::Lease(lock) => {
-                let mut status = lock.locks().inspect(lock.name().as_str())?;
-                // An encoded name stands for two names, and another program may hold only one.
-                for name in &lock.names()[1..] {
-                    let other = lock.locks().inspect(name.as_str())?;
-                    add_new(&mut status.holders, other.holders);
-                    add_new(&mut status.waiters, other.waiters);
-                }
-                Ok(State::of_lease(&status))
-            }
+            Self::Lease(lock) => Ok(State::of_lease(&lock.locks().inspect(lock.name().as_str())?)),
         }
     }
 }
@@ -83,11 +74,6 @@ impl State {
         let unknown = status.scope != Scope::Machine && holders.is_empty();
         Self { holders, waiters, unknown, ..Self::default() }
     }
-}
-
-fn add_new(known: &mut Vec<Party>, mut others: Vec<Party>) {
-    others.retain(|other| known.iter().all(|party| party.id != other.id));
-    known.append(&mut others);
 }
 
 impl fmt::Display for State {

@@ -1,11 +1,13 @@
 //! Opens a lock that is chosen at run time, by its URL.
 
-use std::path::{Path, PathBuf};
+#[cfg(feature = "sqlite")]
+use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use lockset_api::{Error, ErrorKind};
 use lockset_file::FileLock;
-use lockset_remote::{LeaseStore, Locks, RemoteLock, url};
+use lockset_remote::{LeaseStore, Locks, url};
 
 use crate::opened::{Opened, no_fence};
 
@@ -75,25 +77,10 @@ pub fn open(url: &str) -> Result<Opened, Error> {
                 let form = scheme.form;
                 return Err(refuse(format!("the URL does not say which lock: add #NAME ({form})")));
             };
-            Ok(Opened::Lease(lock(&locks(connect(server)?, server), name)?))
+            let name = url::decode(name).map_err(refuse)?;
+            Ok(Opened::Lease(locks(connect(server)?, server).mutex(&name)?))
         }
     }
-}
-
-/// Returns the lock with the name `encoded`. The name may be percent-encoded.
-fn lock(locks: &Locks, encoded: &str) -> Result<RemoteLock, Error> {
-    let name = url::decode(encoded).map_err(refuse)?;
-    let lock = locks.mutex(&name)?;
-    if name == encoded {
-        return Ok(lock);
-    }
-    // Lockset 0.1.0 does not decode names, so it locks the encoded name. Lock both names together,
-    // to exclude programs that use that version.
-    locks.mutex_of_all(&[&name, encoded]).map_err(|error| {
-        let why = "this server cannot lock a name with percent-encoded characters: write the name \
-                   without them, or give it to `open_server(URL)?.mutex(NAME)`";
-        Error::new(error.kind(), why).with_lock(encoded).with_source(error)
-    })
 }
 
 /// Opens the server at `url`, so that the caller can create locks with any name on it. The URL has
@@ -247,34 +234,14 @@ fn file(url: &str) -> Result<String, Error> {
     if !parameters.is_empty() {
         return Err(refuse("a file lock has no parameters; in the file's name, write `?` as %3F"));
     }
-    let path = match path.strip_prefix("//") {
-        None => path,
+    match path.strip_prefix("//") {
+        None => Ok(path),
         // `file:///PATH`, or `file://localhost/PATH`.
         Some(rest) => match rest.strip_prefix("localhost").unwrap_or(rest) {
-            path if path.starts_with('/') => path.to_owned(),
-            _ => {
-                return Err(refuse("after `file://` comes the name of a machine: write file:PATH"));
-            }
+            path if path.starts_with('/') => Ok(path.to_owned()),
+            _ => Err(refuse("after `file://` comes the name of a machine: write file:PATH")),
         },
-    };
-    check_before(url, &path)?;
-    Ok(path)
-}
-
-/// Refuses the URL if Lockset 0.1.0 would use a different file, and that file exists. Version 0.1.0
-/// treats everything after the scheme as the file's name. A program that uses that version may hold
-/// the lock in the other file.
-fn check_before(url: &str, path: &str) -> Result<(), Error> {
-    let (scheme, before) = url.split_once(':').unwrap_or_default();
-    let file = |path: &str| Path::new(path).canonicalize().ok().filter(|path| path.is_file());
-    if file(before).is_some_and(|before| Some(before) != file(path)) {
-        return Err(refuse(format!(
-            "this URL names the file {path:?}, but version 0.1.0 takes everything after \
-             `{scheme}:` for the file's name, and there is such a file; if no program uses it, \
-             rename it to {path:?}, or remove it"
-        )));
     }
-    Ok(())
 }
 
 #[cfg(feature = "sqlite")]
@@ -308,8 +275,24 @@ fn database(url: &str) -> Result<String, Error> {
             }
         }
     }
-    check_before(url, path)?;
+    refuse_other_database(url, path)?;
     Ok(path.to_owned())
+}
+
+/// Refuses the URL if Lockset 0.1.0 has stored a database for it in another file. That version takes
+/// everything after `sqlite:` for the file's name. In a new database, the fences would start again.
+#[cfg(feature = "sqlite")]
+fn refuse_other_database(url: &str, path: &str) -> Result<(), Error> {
+    let (scheme, written) = url.split_once(':').unwrap_or_default();
+    let file = |path: &str| Path::new(path).canonicalize().ok().filter(|path| path.is_file());
+    if file(written).is_some_and(|other| Some(other) != file(path)) {
+        return Err(refuse(format!(
+            "this URL names the file {path:?}, but version 0.1.0 takes everything after \
+             `{scheme}:` for the file's name, and there is such a file; if no program uses it, \
+             rename it to {path:?}, or remove it"
+        )));
+    }
+    Ok(())
 }
 
 #[cfg(not(feature = "sqlite"))]

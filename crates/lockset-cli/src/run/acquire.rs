@@ -224,7 +224,7 @@ impl Wrapper<'_> {
         let holder =
             crate::holder::describe(&self.job.program(), timing.ttl(), grace, self.job.daemons());
         let locks = lock.locks().clone().with_holder(&holder);
-        let names: Vec<_> = lock.names().iter().map(lockset::Name::as_str).collect();
+        let name = lock.name().as_str();
         // The three kinds of lock have the same methods for these settings, but no common trait.
         macro_rules! with_settings {
             ($lock:expr) => {{
@@ -233,10 +233,10 @@ impl Wrapper<'_> {
             }};
         }
         let request = match share {
-            Share::Whole => with_settings!(locks.mutex_of_all(&names)).request(deadline),
-            Share::Shared => with_settings!(locks.rw_lock(names[0])).request_shared(deadline),
+            Share::Whole => with_settings!(locks.mutex(name)).request(deadline),
+            Share::Shared => with_settings!(locks.rw_lock(name)).request_shared(deadline),
             Share::OnePermitOf(all) => {
-                with_settings!(locks.semaphore(names[0], all)).request(1, deadline)?
+                with_settings!(locks.semaphore(name, all)).request(1, deadline)?
             }
         };
         request.await

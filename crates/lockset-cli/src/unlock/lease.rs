@@ -199,15 +199,10 @@ impl Case<'_> {
     }
 
     fn ask_to_revoke(&self) -> Result<Withdrawn, Error> {
-        let mut answer = Withdrawn::NotHeld;
-        for name in self.lock.names() {
-            if let Some(request) = self.holder.request
-                && self.lock.locks().revoke(name.as_str(), request)? == Withdrawn::Freed
-            {
-                answer = Withdrawn::Freed;
-            }
+        match self.holder.request {
+            Some(request) => self.lock.locks().revoke(self.lock.name().as_str(), request),
+            None => Ok(Withdrawn::NotHeld),
         }
-        Ok(answer)
     }
 }
 

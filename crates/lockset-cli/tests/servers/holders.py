@@ -354,8 +354,7 @@ def printed_names_mean_the_same_lock(b):
         "sqlite": ["sqlite:relative.db#job", f"sqlite:{folder}/x.db#job"],
         "redis": [b.lock.replace("#", "/3#"), b.lock.replace("#", "/2?prefix=a%26b&keys=plain#")],
     }.get(KIND, [])
-    locks += [b.lock + end for end in ["", " a,b@c", "100%"]]
-    locks += [b.lock + end for end in ["%2317", "%2541", "%20"]] * HAS_PERMITS
+    locks += [b.lock + end for end in ["", " a,b@c", "100%", "%2317", "%2541", "%20"]]
     script = 'cd /; "$0" status --json "$LOCKSET_LOCK"; "$0" status --json env:LOCKSET_LOCK'
     # A printed name has no password, so the job takes it from a file.
     if login := re.search(":([^:/@]+)@", b.lock):

@@ -204,27 +204,20 @@ fn every_spelling_is_the_same_file() {
     assert!(!is_taken(&format!("file:{path}.other")));
 }
 
-/// Lockset 0.1.0 treats everything after the scheme as the file's name.
-// Not on Windows: a file cannot have these names there.
+/// Lockset 0.1.0 treats everything after the scheme as the file's name, and stores its fences there.
+// Not on Windows: a file cannot have this name there.
 #[cfg(unix)]
 #[test]
-fn file_of_version_0_1_0_is_not_ignored() {
+fn database_of_version_0_1_0_is_not_ignored() {
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("locks").display().to_string();
-    for (url, before) in [
-        (format!("file:{path}%20a"), format!("{path}%20a")),
-        (format!("file:{path}\n"), format!("{path}\n")),
-        (format!("sqlite:{path}.db?mode=rwc#job"), format!("{path}.db?mode=rwc")),
-    ] {
-        assert!(open(&url).is_ok(), "{url:?}");
-        fs::write(&before, "").unwrap();
-        let error = open(&url).unwrap_err();
-        assert!(error.to_string().contains("0.1.0"), "{url:?}: {error}");
-    }
+    let path = format!("{}?mode=rwc", dir.path().join("locks.db").display());
+    let url = format!("sqlite:{path}#job");
+    assert!(open(&url).is_ok());
+    fs::write(&path, "").unwrap();
+    let error = open(&url).unwrap_err();
+    assert!(error.to_string().contains("0.1.0"), "{error}");
 }
 
-/// Lockset 0.1.0 does not decode names. A lock must also block programs that use that version, so
-/// it takes both the decoded name and the encoded name.
 #[test]
 fn name_begins_at_first_hash() {
     let names = |url: &str| -> Result<Vec<String>, Error> {
@@ -232,24 +225,29 @@ fn name_begins_at_first_hash() {
         Ok(lock.names().iter().map(ToString::to_string).collect())
     };
     for (written, read) in [
-        ("order%2317", &["order#17", "order%2317"][..]),
-        ("a%20b/Gr%C3%B6%C3%9Fe?", &["a b/Größe?", "a%20b/Gr%C3%B6%C3%9Fe?"]),
-        ("100%25", &["100%", "100%25"]),
-        ("100%", &["100%"]),
-        ("me@home", &["me@home"]),
+        ("order%2317", "order#17"),
+        ("a%20b/Gr%C3%B6%C3%9Fe?", "a b/Größe?"),
+        ("100%25", "100%"),
+        ("100%", "100%"),
+        ("me@home", "me@home"),
     ] {
-        for server in ["redis://h:6379", "redis://me:word@h/0", "redis+sentinel://a:1,b/m"] {
-            assert_eq!(names(&format!("{server}#{written}")).unwrap(), read, "{server} {written}");
+        for server in [
+            "redis://h:6379",
+            "redis://me:word@h/0",
+            "redis://h?keys=plain",
+            "redis+sentinel://a:1,b/m",
+            "redis+cluster://h",
+            "postgres://h/db",
+            "mysql://h/db",
+            "etcd://h",
+            "zk://h",
+        ] {
+            assert_eq!(names(&format!("{server}#{written}")).unwrap(), [read], "{server}");
         }
     }
-    // A second `#` is refused, because in Lockset 0.1.0 the name begins after the last `#`.
+    // The first `#` could also be part of a path or a password.
     let error = names("redis://h#order#17").unwrap_err();
     assert!(error.to_string().contains("%23"), "{error}");
-    for server in ["redis+cluster://h", "postgres://h/db", "mysql://h/db", "etcd://h", "zk://h"] {
-        assert_eq!(names(&format!("{server}#me@home")).unwrap(), ["me@home"], "{server}");
-        let error = names(&format!("{server}#order%2317")).unwrap_err();
-        assert!(error.to_string().contains("open_server"), "{server}: {error}");
-    }
 }
 
 #[test]
