@@ -2,8 +2,8 @@
 //! and how the runs have ended.
 //!
 //! Two things are stored for a lock ([`store`]). The *record* has the number of each slot that any
-//! job has begun. Lockset 0.1.1 and the library's `OncePerSlot` know only the record, so it keeps
-//! them and `lockset once` from running the same slot. The *notes* ([`note`]) say which job has
+//! job has begun. The library's `OncePerSlot` knows only the record, so the record keeps it
+//! and `lockset once` from running the same slot. The *notes* ([`note`]) say which job has
 //! made an entry of the record, and what became of the run. An entry without a note is *foreign*.
 
 pub(crate) mod note;

@@ -51,7 +51,7 @@ pub(crate) struct Details {
     pub(crate) session: Option<u32>,
     pub(crate) daemons: Daemons,
     pub(crate) after_loss: AfterLoss,
-    /// Whether there are no details at all, as for Lockset 0.1.1 and most readers in PostgreSQL.
+    /// Whether there are no details at all, as for most readers in PostgreSQL.
     pub(crate) are_missing: bool,
 }
 

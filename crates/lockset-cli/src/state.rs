@@ -190,19 +190,17 @@ impl User {
     fn of_lease(party: &Party) -> Self {
         let parts = || {
             let (command, rest) = party.holder.rsplit_once(" (pid ")?;
-            let (pid, machine) = rest.split_once(") on ")?;
-            Some((command, pid.parse().ok()?, machine))
+            let (pid, host) = rest.split_once(") on ")?;
+            Some((command, pid.parse().ok()?, host))
         };
         let parts = parts();
         let now = SystemTime::now();
-        // In a container, Lockset 0.1.1 adds ` in ` and the namespace.
-        let host = |machine: &str| machine.split(" in ").next().map(str::to_owned);
         let pid = parts.map(|(_, pid, _)| pid);
         let details = Details::read(pid, &party.details);
         Self {
             pid,
             command: parts.map_or(&*party.holder, |(command, ..)| command).to_owned(),
-            host: parts.and_then(|(.., machine)| host(machine)),
+            host: parts.map(|(.., host)| host.to_owned()),
             exclusive: party.weight == Mode::Exclusive.weight(),
             since: timestamp(now.checked_sub(party.since)),
             seconds: Some(seconds(party.since)),

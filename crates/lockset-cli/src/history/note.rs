@@ -160,8 +160,6 @@ pub(crate) struct Skip {
     pub(crate) job: Job,
     pub(crate) slot: u64,
     pub(crate) skipped: i64,
-    /// The seconds since the call that was noted before. Only Lockset 0.1.2 reads this.
-    pub(crate) pause: Option<i64>,
 }
 
 impl Skip {

@@ -110,11 +110,10 @@ impl Call<'_> {
     /// Notes this call, so that later ones know that the job is called often. A few such notes in a
     /// slot are enough.
     fn note_skip(&self, history: &History) {
-        let pause = self.pause(history);
-        let is_due = pause.is_none_or(|pause| pause > self.slot.allowance() / 2);
+        let is_due = self.pause(history).is_none_or(|pause| pause > self.slot.allowance() / 2);
         if is_due && self.slot.length >= SHORTEST_SCHEDULED && self.store.is_own() {
             let skipped = self.time.as_second();
-            let skip = Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped, pause };
+            let skip = Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped };
             let note = Note::Skip(skip);
             // Without the note, a later call may print a message.
             drop(self.store.note(&note.to_text(), &history.outdated_by(&note)));
