@@ -9,7 +9,7 @@ use std::io::Read;
 use std::path::Path;
 
 use csv::{ReaderBuilder, StringRecord, StringRecordsIntoIter};
-use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8};
 
 use super::cents::{may_end_a_number, whole};
 use super::name::{self, quoted, trim};
@@ -77,29 +77,29 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 /// Decodes and parses a file. A byte order mark determines the encoding. Without one, the file is
 /// in `encoding`, or else in UTF-8.
 ///
-/// Bytes that cannot be decoded become U+FFFD. That does no harm in a note, but is an error in the
-/// name of an account.
+/// Bytes that cannot be decoded become U+FFFD. That does no harm in a note, but is an error in a
+/// field that the tour uses.
 fn parse_bytes(bytes: &[u8], encoding: Option<&'static Encoding>) -> Result<Ledger> {
-    let decode = |encoding: &'static Encoding| {
-        let (text, _, is_malformed) = encoding.decode(bytes);
-        (text.replace("\r\n", "\n").replace('\r', "\n"), is_malformed)
-    };
-    let (text, is_malformed) = decode(encoding.unwrap_or(UTF_8));
-    // Excel saves CSV in the system's code page, and the file does not say which code page that is.
-    // A guess is safe only if all names are ASCII, which is the same in every code page.
-    if is_malformed
-        && encoding.is_none()
-        && let Ok(ledger) = parse(&decode(WINDOWS_1252).0)
-        && ledger.accounts.iter().all(|name| name.is_ascii())
-    {
-        return Ok(ledger);
+    let (text, ..) = encoding.unwrap_or(UTF_8).decode(bytes);
+    parse(&text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// Fails if `text` had bytes that could not be decoded. `what` names the text in the message.
+fn check_decoded(what: &str, text: &str) -> Result<()> {
+    if !text.contains(char::REPLACEMENT_CHARACTER) {
+        return Ok(());
     }
-    parse(&text)
+    Err(format!(
+        "cannot decode {what} {}; save the table as CSV in UTF-8, or name its encoding, as in \
+         --encoding windows-1252",
+        quoted(text)
+    )
+    .into())
 }
 
 fn parse(text: &str) -> Result<Ledger> {
     let table = SEPARATORS.iter().find_map(|separator| table(text, *separator));
-    let (header, rows) = table.ok_or_else(|| no_header(text))?;
+    let Some((header, rows)) = table else { return no_header(text) };
     let (mut accounts, mut payments) = (Accounts::default(), Vec::new());
     for row in rows {
         let row = row?;
@@ -141,16 +141,20 @@ fn filled(row: &StringRecord) -> usize {
     row.iter().filter(|field| !trim(field).is_empty()).count()
 }
 
-fn no_header(text: &str) -> String {
+/// Fails with the reason why `text` has no header.
+fn no_header(text: &str) -> Result<Ledger> {
     let mut lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
-    match lines.next() {
-        None => format!("it is empty; expected the header `{HEADER}`"),
-        // For example, the file is a workbook, or is UTF-16 without a byte order mark.
-        Some(_) if text.contains('\0') => "it is not a text file; save the table as CSV".into(),
-        Some((line, at)) => {
-            format!("line {at}: expected the header `{HEADER}`, found {}", quoted(line))
-        }
+    let Some((first, at)) = lines.clone().next() else {
+        return Err(format!("it is empty; expected the header `{HEADER}`").into());
+    };
+    // For example, the file is a workbook, or is UTF-16 without a byte order mark.
+    if text.contains('\0') {
+        return Err("it is not a text file; save the table as CSV".into());
     }
+    if let Some((line, at)) = lines.find(|(line, _)| line.to_lowercase().contains("cents")) {
+        check_decoded("the header", line).context(format!("line {at}"))?;
+    }
+    Err(format!("line {at}: expected the header `{HEADER}`, found {}", quoted(first)).into())
 }
 
 /// The layout of a row, according to the file's header.
@@ -208,6 +212,9 @@ fn check_quotes(row: &StringRecord, text: &str) -> Result<()> {
 }
 
 fn payment([from, to, cents]: [&str; 3], number: u32, accounts: &mut Accounts) -> Result<Payment> {
+    check_decoded("the account", from)?;
+    check_decoded("the account", to)?;
+    check_decoded("the cents", cents)?;
     let (payer, receiver) = (accounts.index(from)?, accounts.index(to)?);
     if payer == receiver {
         return Err(format!("{} pays itself", quoted(from)).into());
@@ -250,6 +257,8 @@ impl Accounts {
 
 #[cfg(test)]
 mod tests {
+    use encoding_rs::WINDOWS_1252;
+
     use super::*;
     use crate::error::in_one_line;
 
@@ -306,7 +315,6 @@ mod tests {
             ("a byte order mark", marked.clone().into_bytes()),
             ("UTF-16", marked.encode_utf16().flat_map(u16::to_le_bytes).collect()),
             ("a code page", WINDOWS_1252.encode(PLAIN).0.into_owned()),
-            ("a code page's space", b"from,to,cents\nanna,Ben\xa0,1200\nBen,chen,5\n".to_vec()),
         ];
         let saved_again = SAVED_AGAIN.iter().map(|(how, text)| (*how, text.as_bytes().to_vec()));
         for (how, bytes) in encoded.into_iter().chain(saved_again) {
@@ -340,6 +348,22 @@ mod tests {
             let marked = format!("\u{feff}{text}");
             let utf_16: Vec<_> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
             assert_eq!(parse_bytes(&utf_16, Some(encoding)).unwrap().accounts, names);
+        }
+    }
+
+    /// A spreadsheet may put a no-break space into any field.
+    #[test]
+    fn a_field_that_cannot_be_decoded_names_the_option() {
+        for (text, start) in [
+            ("from;to;cents\nanna;Ben\u{a0};1200\n", "line 2: cannot decode the account"),
+            ("from;to;cents\nanna;Ben;1\u{a0}200\n", "line 2: cannot decode the cents"),
+            ("May\nfrom;to;Cents\u{a0}\nanna;Ben;1200\n", "line 2: cannot decode the header"),
+        ] {
+            let bytes = WINDOWS_1252.encode(text).0;
+            let error = in_one_line(&*parse_bytes(&bytes, None).unwrap_err());
+            assert!(error.starts_with(start), "{error}");
+            assert!(error.contains("--encoding"), "{error}");
+            assert_eq!(parse_bytes(&bytes, Some(WINDOWS_1252)).unwrap(), parse(text).unwrap());
         }
     }
 

@@ -11,13 +11,6 @@ const LONGEST: usize = 100;
 /// without the controls that would change the direction of the text around it.
 pub(super) fn checked(text: &str) -> Result<String> {
     let found = quoted(text);
-    if text.contains(char::REPLACEMENT_CHARACTER) {
-        return Err(format!(
-            "cannot decode the account {found}; save the table as CSV in UTF-8, or name its \
-             encoding, as in --encoding windows-1251"
-        )
-        .into());
-    }
     // Excel writes `?` for each character that its code page lacks. Different accounts would then
     // have the same name.
     if text.contains('?') {
