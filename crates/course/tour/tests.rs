@@ -1,8 +1,8 @@
-//! Tests which arguments of `cargo run` start the build of the full command.
+//! Tests the arguments of `cargo run`.
 
 use std::process::{Command, Output};
 
-/// Runs the program with a Cargo that does not exist, so that it can build nothing.
+/// Runs the program as `cargo run` does, which sets the variable `CARGO`.
 fn run(words: &str) -> (Output, String) {
     let mut tour = Command::new(env!("CARGO_BIN_EXE_tour"));
     tour.args(words.split(' ')).env("CARGO", "no/such/cargo");
@@ -12,7 +12,7 @@ fn run(words: &str) -> (Output, String) {
 }
 
 #[test]
-fn help_needs_no_build() {
+fn help_lists_the_options() {
     for words in ["--help", "-h", "help", "help tour", "tour --help", "tour --url x --help"] {
         let (done, stderr) = run(words);
         assert!(done.status.success(), "{words}: {stderr}");
@@ -23,7 +23,7 @@ fn help_needs_no_build() {
 }
 
 #[test]
-fn wrong_arguments_need_no_build() {
+fn wrong_arguments_get_an_example() {
     for words in ["tuor", "--ledger a.csv", "tour spinlock", "tour --url x --fast", "help tuor"] {
         let (done, stderr) = run(words);
         assert_eq!(done.status.code(), Some(2), "{words}: {stderr}");
@@ -32,16 +32,17 @@ fn wrong_arguments_need_no_build() {
 }
 
 #[test]
-fn a_build_is_announced() {
-    for words in ["run a.lock true", "compare --help", "help run", "tour --url=redis://cache"] {
-        let (_, stderr) = run(words);
-        let places = ["takes several minutes", "cannot start cargo"];
-        assert!(places.map(|text| stderr.find(text).expect(&stderr)).is_sorted(), "{words}");
+fn other_verbs_and_servers_name_the_command_that_installs_them() {
+    for words in ["run a.lock true", "compare --help", "help run", "tour --url=redis://127.0.0.1:1"]
+    {
+        let (done, stderr) = run(words);
+        assert_eq!(done.status.code(), Some(2), "{words}: {stderr}");
+        assert!(stderr.contains("cargo install --locked --path"), "{words}: {stderr}");
     }
 }
 
 #[test]
-fn the_tour_needs_no_build_and_leads_to_the_tests() {
+fn the_tour_leads_to_the_tests() {
     let (done, stderr) = run("tour remote --url sqlite:leases.db");
     assert!(done.status.success(), "{stderr}");
     assert!(String::from_utf8(done.stdout).unwrap().ends_with(": cargo xtask test\n"));

@@ -5,9 +5,10 @@ use std::io::{self, stdout};
 use std::process;
 use std::time::Duration;
 
-use lockset_cli::error::{Context, Result};
-use lockset_cli::setting;
 use lockset_compare::{Server, everything};
+
+use crate::arguments::setting;
+use crate::error::{Context, Result};
 
 /// Measure locks beside their rivals, under your workload or built-in ones
 #[derive(clap::Args)]

@@ -1,4 +1,4 @@
-//! The command's errors and exit codes. Each error is printed as one line.
+//! The command's errors. Each error is printed as one line.
 
 use std::env;
 use std::error::Error;
@@ -6,55 +6,15 @@ use std::fmt;
 use std::io::{self, Write};
 use std::iter::successors;
 
-use lockset::ErrorKind;
-
-/// The arguments are wrong. This code and the next three come from `sysexits.h`.
-pub const USAGE: u8 = 64;
-const UNAVAILABLE: u8 = 69;
-/// The lock is busy.
-pub const BUSY: u8 = 75;
-const DENIED: u8 = 77;
-/// `once` has left its job out, and a person has to look into that.
-pub const LEFT_OUT: u8 = 78;
-/// The lease was lost. This is the first code after those of `sysexits.h`.
-pub const LOST: u8 = 79;
-/// The command cannot be run. This code and the next have the same meaning as in a shell.
-pub const CANNOT_RUN: u8 = 126;
-/// The command was not found.
-pub const NOT_FOUND: u8 = 127;
-
-/// The text at the end of `lockset run --help`.
-pub const EXIT_CODES: &str = "\
-The command's environment has LOCKSET_LOCK, the lock without its password. Under a lease, it also
-has LOCKSET_FENCE, a number that rises with each grant.
-
-The exit code is that of the command, or 128+N if signal N has ended it, or one of these:
-   64  the arguments are wrong or unsupported, or the call would wait for an enclosing call
-   69  the server or the file is not available
-   75  the lock is busy, and the command has not run
-   77  the server or the file system has denied access
-   79  the lease was lost while the command ran
-  126  the command cannot be run
-  127  the command was not found";
-
-/// Returns the exit code for an error of a lock.
-pub fn code_of(error: &lockset::Error) -> u8 {
-    match error.kind() {
-        ErrorKind::Config | ErrorKind::InvalidName | ErrorKind::Unsupported => USAGE,
-        ErrorKind::Denied => DENIED,
-        _ => UNAVAILABLE,
-    }
-}
-
 /// Returns the exit code 0 on success. On an error, prints the error and returns 1.
-pub fn or_failure(done: Result<()>) -> u8 {
+pub(crate) fn or_failure(done: Result<()>) -> u8 {
     done.inspect_err(|error| complain(&in_one_line(&**error))).is_err().into()
 }
 
 /// The result of an operation.
 ///
 /// Nearly all errors are only printed, so they are boxed instead of listed in an enum.
-pub type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 #[derive(Debug)]
 struct InContext {
@@ -75,7 +35,7 @@ impl Error for InContext {
 }
 
 /// Adds context to an error: what the program was doing.
-pub trait Context<T> {
+pub(crate) trait Context<T> {
     /// Puts `what`, such as `cannot write the page`, before the text of the error.
     fn context(self, what: impl fmt::Display) -> Result<T>;
 }
@@ -121,11 +81,11 @@ pub(crate) fn complain(line: &str) {
 
 /// Prints a line to stderr in one write, so that it does not mix with the lines of other processes.
 /// Does nothing if stderr is closed.
-pub fn tell(line: &str) {
+pub(crate) fn tell(line: &str) {
     let _ = io::stderr().write_all(format!("lockset: {}\n", printable(line)).as_bytes());
 }
 
 /// Replaces control characters, which a terminal could interpret as commands.
-pub fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{FFFD}")
 }

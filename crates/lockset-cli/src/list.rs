@@ -4,8 +4,8 @@ use std::ffi::OsString;
 
 use lockset::Error;
 use lockset::remote::{Listed, url};
-use lockset_cli::error::{printable, tell};
 
+use crate::error::{printable, tell};
 use crate::run::leftovers;
 use crate::state::{State, roughly};
 use crate::status::{as_json, say};

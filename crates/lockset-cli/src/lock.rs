@@ -10,7 +10,8 @@ use std::{env, fs};
 use lockset::file::{NetworkFs, Options};
 use lockset::remote::url;
 use lockset::{Error, ErrorKind, FileLock, RemoteLock};
-use lockset_cli::error::tell;
+
+use crate::error::tell;
 
 /// The help for the argument LOCK in `-h`.
 pub(crate) const SUMMARY: &str = "A path, a URL such as redis://HOST#NAME, or env:VARIABLE#NAME";

@@ -22,9 +22,10 @@ use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use lockset::{Error, ErrorReason};
-use lockset_cli::error::{code_of, tell};
 use serde_json::{Value, json};
 
+use crate::error::tell;
+use crate::exit::code_of;
 use crate::lock::{AnyLock, refuse};
 pub(crate) use lead::{Lead, lead};
 pub(crate) use once::{HELP as ONCE_HELP, Once, once};

@@ -8,9 +8,9 @@ use std::thread;
 use std::time::Duration;
 
 use lockset::{Error, ErrorKind, RemoteLock, block_on};
-use lockset_cli::error::{printable, tell};
 use serde_json::{Value, json};
 
+use crate::error::{printable, tell};
 use crate::history::report::{self, Entry};
 use crate::history::store::Store;
 use crate::lock::{self, AnyLock};

@@ -6,8 +6,8 @@ use std::path::{self, Path, PathBuf};
 
 use lockset::remote::url;
 use lockset::{Error, Locks};
-use lockset_cli::error::tell;
 
+use crate::error::tell;
 use crate::label;
 use crate::lock::{self, AnyLock, refuse};
 use crate::state::State;

@@ -11,9 +11,10 @@ mod ledger;
 mod page;
 mod report;
 mod same_balance;
+pub(crate) mod standalone;
 mod steps;
 mod system;
-pub mod worker;
+pub(crate) mod worker;
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -29,11 +30,12 @@ use lockset::{Deadline, FileGuard, FileLock, Released, RemoteLease, RemoteLock};
 use report::{Record, Report, count};
 use steps::{PARTS, Part, Side, Step};
 
+use crate::arguments::setting;
 use crate::error::{Context, Result};
 
 /// Run jobs without and with each kind of lock, and see what is lost
 #[derive(clap::Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Run only this step
     #[arg(value_enum, value_name = "STEP")]
     step: Option<Step>,
@@ -62,9 +64,8 @@ const DEFAULT_OUT: &str = "lockset-tour";
 
 impl Options {
     /// Returns whether the user has chosen a server other than SQLite, which every build has.
-    #[must_use]
-    pub fn needs_a_client(&self) -> bool {
-        let url = self.url.as_deref().and_then(|url| crate::setting(url).ok());
+    fn needs_a_client(&self) -> bool {
+        let url = self.url.as_deref().and_then(|url| setting(url).ok());
         url.is_some_and(|url| !url.starts_with("sqlite:"))
     }
 }
@@ -102,7 +103,7 @@ impl Tour {
 }
 
 /// Runs the tour. Fails if something does not work, or if a part does not show what it should.
-pub fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(options: &Options) -> Result<()> {
     let started = Instant::now();
     let chosen = |part: &&Part| options.step.is_none_or(|step| step == part.step);
     let parts: Vec<&Part> = PARTS.iter().filter(chosen).collect();
@@ -166,7 +167,7 @@ fn prepare(options: &Options, parts: &[&Part]) -> Result<Tour> {
     }
     let mut url = None;
     if options.url.is_some() || parts.iter().any(|part| part.step.needs_server()) {
-        let given = options.url.as_deref().map(crate::setting).transpose()?;
+        let given = options.url.as_deref().map(setting).transpose()?;
         let chosen = lock_url(given.as_deref(), &out)?;
         try_out(&chosen)?;
         url = Some(chosen);

@@ -9,10 +9,11 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use lockset::{Error, ErrorKind, FileLock};
-use lockset_cli::error::{BUSY, code_of, printable, tell};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::error::{printable, tell};
+use crate::exit::{BUSY, code_of};
 use crate::lock::{self, AnyLock, refuse};
 use crate::run::duration;
 use crate::state::{State, User};

@@ -7,9 +7,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 use std::{ptr, thread};
 
-use windows_sys::Win32::Foundation::{
-    ERROR_INVALID_PARAMETER, HANDLE, NTSTATUS, RtlNtStatusToDosError, WAIT_OBJECT_0,
-};
+use windows_sys::Win32::Foundation::{HANDLE, NTSTATUS, RtlNtStatusToDosError};
 use windows_sys::Win32::System::JobObjects::{
     AssignProcessToJobObject, CreateJobObjectW, JOB_OBJECT_LIMIT,
     JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE, JOBOBJECT_BASIC_ACCOUNTING_INFORMATION,
@@ -17,17 +15,15 @@ use windows_sys::Win32::System::JobObjects::{
     JobObjectExtendedLimitInformation, QueryInformationJobObject, SetInformationJobObject,
     TerminateJobObject,
 };
-use windows_sys::Win32::System::Threading::{
-    CREATE_SUSPENDED, OpenProcess, PROCESS_SYNCHRONIZE, WaitForSingleObject,
-};
+use windows_sys::Win32::System::Threading::CREATE_SUSPENDED;
 
 /// A child process and all its descendants, as a *job object*. Windows kills them when this value
 /// is dropped, and when this process ends in any way.
-pub struct Group(OwnedHandle);
+pub(crate) struct Group(OwnedHandle);
 
 impl Group {
     /// Starts a command in a new group. The command runs only once it is in the group.
-    pub fn start(command: &mut Command) -> io::Result<(Self, Child)> {
+    pub(crate) fn start(command: &mut Command) -> io::Result<(Self, Child)> {
         // SAFETY: both pointers may be null. The call returns a new handle, or null.
         let group = Self(unsafe { owned(CreateJobObjectW(ptr::null(), ptr::null())) }?);
         group.limit(JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE)?;
@@ -43,14 +39,14 @@ impl Group {
     }
 
     /// Kills all processes of the group.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         // SAFETY: the handle is open.
         unsafe { TerminateJobObject(self.0.as_raw_handle(), 1) };
     }
 
     /// Waits until all processes of the group have ended, for at most ten seconds. Windows ends
     /// killed processes only after [`kill`](Self::kill) has returned.
-    pub fn wait_until_empty(&self) {
+    pub(crate) fn wait_until_empty(&self) {
         let mut counts = JOBOBJECT_BASIC_ACCOUNTING_INFORMATION::default();
         let (class, size) = (JobObjectBasicAccountingInformation, size_of_val(&counts) as u32);
         for _ in 0..1000 {
@@ -66,7 +62,7 @@ impl Group {
     }
 
     /// Lets the remaining processes of the group outlive this process.
-    pub fn dismiss(self) {
+    pub(crate) fn dismiss(self) {
         let _ = self.limit(0);
     }
 
@@ -82,25 +78,15 @@ impl Group {
 }
 
 /// Stops all threads of a process.
-pub fn suspend(child: &Child) -> io::Result<()> {
+pub(crate) fn suspend(child: &Child) -> io::Result<()> {
     // SAFETY: the handle is open.
     status(unsafe { NtSuspendProcess(child.as_raw_handle()) })
 }
 
 /// Lets a process continue.
-pub fn resume(child: &Child) -> io::Result<()> {
+pub(crate) fn resume(child: &Child) -> io::Result<()> {
     // SAFETY: the handle is open.
     status(unsafe { NtResumeProcess(child.as_raw_handle()) })
-}
-
-/// Returns `true` only if it is certain that no process with this id runs.
-pub fn has_ended(pid: u32) -> bool {
-    // SAFETY: the call returns a new handle, or null.
-    match unsafe { owned(OpenProcess(PROCESS_SYNCHRONIZE, 0, pid)) } {
-        // SAFETY: the handle is open.
-        Ok(process) => WAIT_OBJECT_0 == unsafe { WaitForSingleObject(process.as_raw_handle(), 0) },
-        Err(error) => error.raw_os_error() == Some(ERROR_INVALID_PARAMETER.cast_signed()),
-    }
 }
 
 // Windows has had these two calls since XP, but does not document them. The documented calls need a

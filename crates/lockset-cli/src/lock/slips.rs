@@ -11,9 +11,8 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Once;
 
-use lockset_cli::error::tell;
-
 use super::is_path;
+use crate::error::tell;
 
 const WAY_OUT: &str = "for a file of this name, write ./NAME or /./PATH";
 /// What templates and programs print for a missing value.

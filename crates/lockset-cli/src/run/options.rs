@@ -11,12 +11,12 @@ use clap::builder::Resettable;
 use jiff::{Span, SpanRelativeTo};
 use lockset::file::{self, NetworkFs};
 use lockset::{Deadline, Error};
-use lockset_cli::error::BUSY;
 
 use super::acquire::Share;
 use super::program;
 use super::timing::Timing;
 use crate::daemon::Daemons;
+use crate::exit::BUSY;
 use crate::lock::{self, refuse};
 
 // The options of `lockset run`.

@@ -9,12 +9,12 @@ use std::{io, thread};
 use lockset::{End, Error, Loss, Released, RemoteLease};
 #[cfg(unix)]
 use lockset::{ErrorKind, FileGuard};
-use lockset_cli::error::{CANNOT_RUN, LOST, NOT_FOUND};
 use serde_json::json;
 
 use super::acquire::Held;
 use super::timing::OnLost;
 use super::{Wrapper, child, leftovers, print};
+use crate::exit::{CANNOT_RUN, LOST, NOT_FOUND};
 use crate::lock::AnyLock;
 use crate::state::{roughly, seconds};
 use crate::unlock::job;

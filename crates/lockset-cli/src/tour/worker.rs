@@ -173,7 +173,7 @@ pub(crate) enum News {
 }
 
 /// Runs the task that arrives on stdin, and reports its result on stdout.
-pub fn run() -> ExitCode {
+pub(crate) fn run() -> ExitCode {
     die_with_the_tour();
     let mut link = TourLink;
     match work(&mut link) {

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use lockset::remote::Withdrawn;
 use lockset::{Error, RemoteLock};
-use lockset_cli::error::{BUSY, tell};
 
 use super::job::{self, Claim, Job, is_marked_by, named};
 use super::{Fate, Outcome, Unlock};
+use crate::error::tell;
+use crate::exit::BUSY;
 use crate::holder::{AfterLoss, Details};
 use crate::process::{Life, Process, has_own_pids};
 use crate::state::{User, roughly};

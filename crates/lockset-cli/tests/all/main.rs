@@ -93,12 +93,13 @@ fn short_help_fits_on_one_screen() {
 }
 
 #[test]
-fn the_tour_knows_each_other_verb() {
-    let help = printed(&["--help"]);
-    let commands = help.split("\n\n").find(|text| text.starts_with("Commands:")).unwrap();
-    let verbs = commands.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    let others: Vec<_> = verbs.filter(|verb| !["", "help", "tour"].contains(verb)).collect();
-    assert_eq!(others, lockset_cli::OTHER_VERBS);
+fn without_a_verb_it_prints_the_help_and_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_lockset"));
+    let done = command.current_dir(&dir).env("COLUMNS", "100").output().unwrap();
+    assert_eq!(String::from_utf8(done.stdout).unwrap(), printed(&["-h"]));
+    assert_eq!(done.status.code(), Some(2));
+    assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
 }
 
 /// With `LOCKSET_WRITE=1`, this test writes the page `docs/src/options.md`.

@@ -2,17 +2,20 @@
 #![cfg(windows)]
 
 use std::io::{self, BufRead, BufReader, Write};
+use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
 use std::os::windows::process::CommandExt;
 use std::process::{self, Child, ChildStdout, Command, Stdio};
 use std::{env, fs};
 
-use lockset_cli::windows::has_ended;
 use tempfile::TempDir;
 use testbed::eventually;
+use windows_sys::Win32::Foundation::{ERROR_INVALID_PARAMETER, WAIT_OBJECT_0};
 use windows_sys::Win32::System::Console::{
     AttachConsole, CTRL_C_EVENT, FreeConsole, GenerateConsoleCtrlEvent, SetConsoleCtrlHandler,
 };
-use windows_sys::Win32::System::Threading::CREATE_NO_WINDOW;
+use windows_sys::Win32::System::Threading::{
+    CREATE_NO_WINDOW, OpenProcess, PROCESS_SYNCHRONIZE, WaitForSingleObject,
+};
 
 use crate::common::lockset;
 
@@ -214,4 +217,18 @@ impl Drop for Wrapper {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// Returns `true` only if it is certain that no process with this id runs.
+fn has_ended(pid: u32) -> bool {
+    // SAFETY: the call takes no pointer.
+    let handle = unsafe { OpenProcess(PROCESS_SYNCHRONIZE, 0, pid) };
+    if handle.is_null() {
+        let error = io::Error::last_os_error().raw_os_error();
+        return error == Some(ERROR_INVALID_PARAMETER.cast_signed());
+    }
+    // SAFETY: the handle is open, and has no other owner.
+    let process = unsafe { OwnedHandle::from_raw_handle(handle) };
+    // SAFETY: the handle is open.
+    WAIT_OBJECT_0 == unsafe { WaitForSingleObject(process.as_raw_handle(), 0) }
 }

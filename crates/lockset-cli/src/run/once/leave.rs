@@ -4,11 +4,11 @@
 //! slot, it says how. Only the user knows whether another job or the next slot was meant.
 
 use lockset::remote::holder::host;
-use lockset_cli::error::{LEFT_OUT, USAGE};
 use serde_json::json;
 
 use super::Call;
 use super::verdict::{Settled, Wish};
+use crate::exit::{LEFT_OUT, USAGE};
 use crate::history::History;
 use crate::history::note::{Note, Run, Skip, Stage, abridged};
 use crate::state::roughly;

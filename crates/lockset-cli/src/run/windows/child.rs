@@ -11,13 +11,13 @@ use std::time::Duration;
 use std::{io, thread};
 
 use lockset::{End, Lease, RemoteLease};
-use lockset_cli::windows::Group;
 use windows_sys::Win32::Foundation::STATUS_CONTROL_C_EXIT;
 
 use super::signals::Signals;
 use crate::run::options::Job;
 use crate::run::supervise::{Ending, Event};
 use crate::run::timing::OnLost;
+use crate::windows::Group;
 
 /// How often the wrapper checks its lease. Timers stand still while the machine sleeps, but the lease
 /// runs out. So after a sleep, no timer reports the loss in time.
