@@ -119,7 +119,7 @@ async fn slot_in_a_store_is_run_once() -> Result<(), Error> {
 mod stored {
     use std::fmt::Debug;
 
-    use lockset::remote::{Mode, RequestId, Ticket};
+    use lockset::remote::{RequestId, Ticket, backend::Mode};
     use lockset::{Fence, Name, Released};
     use serde::{Serialize, de::DeserializeOwned};
     use serde_json::{Value, from_value, json, to_value};

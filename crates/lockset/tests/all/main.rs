@@ -26,7 +26,7 @@ mod urls;
 use std::time::Duration;
 
 use lockset::file::{FencedFile, Options};
-use lockset::remote::{Attempt, LeaseStore, Op, Renewed, Request, StoreError, Withdrawn};
+use lockset::remote::backend::{Attempt, LeaseStore, Op, Renewed, Request, StoreError, Withdrawn};
 use lockset::{DynLock, Error, ErrorKind, Fence, FileLock, Lock, Locks, Opened, Semaphore, open};
 
 /// Defines one test for each example. The test must have the example's name: some examples start

@@ -12,6 +12,7 @@ mod beside;
 mod fenced_hash;
 #[path = "../../examples/job_queue.rs"]
 mod job_queue;
+mod names;
 #[path = "../../examples/while_held.rs"]
 mod while_held;
 
