@@ -20,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The parts `semver`, `scripts` and `upgrade` need the commits of earlier releases.
+          # The parts `upgrade`, `scripts` and `released-docs` need the commit of the last release.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Let the tests run programs in memory

@@ -27,18 +27,3 @@ refuses() {
     [ "$(grep -c '^lockset: ' stderr)/$(wc -l <stderr)/$(wc -c <stdout)" = 1/1/0 ] ||
         fails "${*:2}: does not say why in one line"
 }
-
-# has_fields FIELDS JSON: each recorded field is there, and of its type. More may be.
-has_fields() {
-    local gone
-    gone=$(fields "$2" | comm -23 "$here/$1" -)
-    [ -z "$gone" ] || fails "$1: these are gone: $gone"
-}
-
-# A line for each field. Those in lists are told apart by what they are of, if by anything.
-fields() {
-    jq -r 'if .parts then .parts |= (map({key: "\(.step)-\(.part)", value: .}) | from_entries)
-        else . end | . as $all | paths(type != "object" and type != "array") | . as $path |
-        (map(if type == "number" then "[]" else . end) | join(".")) + " " +
-        ($all | getpath($path) | type)' "$1" | sort -u
-}

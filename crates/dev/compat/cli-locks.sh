@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Calls the verbs of `lockset` that came with 0.1.1 in every way that a release had: flags,
+# Calls the verbs of `lockset` for locks in every way that the last release allowed: flags,
 # variables, exit codes and JSON. It needs no server: its leases are in SQLite.
 # Usage: cli-locks.sh BINARY; it fails if one of them is gone. Needs jq, and setpriv if run as root.
 . "$(dirname "$0")/cli-common.sh"
@@ -75,14 +75,23 @@ reports() {
     jq -es --arg event "$2" 'any(.event == $event)' "$1"
 }
 
-# keeps FIELDS JSON: checks the fields. At a release, it first adds the new ones.
+# keeps FIELDS JSON: checks that each recorded field is there. At a release, it first adds new ones.
 keeps() {
     if [ "$mode" = --add-fields ]; then
         touch "$here/$1"
         fields "$2" | sort -u -o "$here/$1" - "$here/$1"
     fi
     holds "$1: no fields are recorded" test -s "$here/$1"
-    has_fields "$@"
+    local gone
+    gone=$(fields "$2" | comm -23 "$here/$1" -)
+    [ -z "$gone" ] || fails "$1: these are gone: $gone"
+}
+
+# fields JSON: prints a line for each field, with its type.
+fields() {
+    jq -r '. as $all | paths(type != "object" and type != "array") | . as $path |
+        (map(if type == "number" then "[]" else . end) | join(".")) + " " +
+        ($all | getpath($path) | type)' "$1" | sort -u
 }
 
 for verb in run once lead status unlock completions man; do

@@ -1,9 +1,8 @@
-"""Runs each script of `scripts.sh` on several versions of the command, and compares the results.
+"""Runs each script of `scripts.sh` on two versions of the command, and compares the results.
 
-    compare.py TODAYS_LOCKSET EARLIER_LOCKSET...
+    compare.py RELEASED_LOCKSET TODAYS_LOCKSET
 
-The earlier commands come in the order of the columns of `differences.md`. A script has to give the
-same result on all versions, or exactly the results that its row lists.
+A script has to give the same result on both, or exactly the results that `differences.md` lists.
 """
 
 import os
@@ -27,13 +26,13 @@ SLEEPERS = "helper", "service", "work"
 SETTLING = 1
 
 
-def main(today: str, *earlier: str) -> bool:
+def main(released: str, today: str) -> bool:
     names = re.findall(r"^script_(\w+)\(\)", (HERE / "scripts.sh").read_text(), re.MULTILINE)
     listed = differences()
     has_failed = not names
     with redis() as server, ThreadPoolExecutor(8) as pool:
         runs = {
-            (name, kind): [pool.submit(result, one, name, kind, server) for one in (*earlier, today)]
+            (name, kind): [pool.submit(result, one, name, kind, server) for one in (released, today)]
             for name in names
             for kind in KINDS
         }

@@ -1,6 +1,4 @@
 //! Starts servers for the programs of this package. A server ends when its value is dropped.
-//!
-//! Only this file uses the crate `testbed`, whose API may change.
 
 #![cfg(target_os = "linux")]
 

@@ -29,8 +29,8 @@ fn lints() -> Result<Tally> {
     };
     let mut tally = clippy(&["--all-targets"])?;
     // Cargo builds these test programs only if they are named.
-    let named = ["api", "stored", "old-and-new", "user", "built", "database"]
-        .map(|target| ["--test", target]);
+    let named =
+        ["stored", "old-and-new", "user", "built", "database"].map(|target| ["--test", target]);
     tally += clippy(named.as_flattened())?;
     // Without the feature `diagnostics`, the locks have other files.
     let locks = ["--package=lockset-mutex", "--package=lockset-semaphore"];

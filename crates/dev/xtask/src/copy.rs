@@ -1,4 +1,4 @@
-//! A copy of the workspace, in which a proof can plant bugs.
+//! A copy of the workspace that a proof may change, for example to plant bugs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ impl Copy {
 
     /// Applies a patch to this copy.
     pub(crate) fn apply(&self, patch: &Path) -> Result<()> {
-        self.git_apply(patch, &[]).map(drop)
+        self.git_apply(patch, &["--allow-empty"]).map(drop)
     }
 
     /// Runs `work` while a patch is applied, and then restores the files that it has changed.

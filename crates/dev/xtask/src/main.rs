@@ -23,6 +23,7 @@ mod process;
 mod programs;
 mod promises;
 mod prove;
+mod released_docs;
 mod releases;
 mod report;
 mod reviews;

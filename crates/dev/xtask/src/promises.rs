@@ -1,4 +1,5 @@
-//! Checks what users rely on: programs, scripts and data of earlier releases still work.
+//! Checks that the stored data of every release opens, and that the command of the last release
+//! and its scripts work beside today's.
 //!
 //! `crates/dev/compat/README.md` says what is checked, and what to do at a release.
 
@@ -6,16 +7,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{cargo, run as run_command, target_dir};
+use crate::process::{cargo, empty_dir, run as run_command, target_dir};
 use crate::programs::Program;
-use crate::releases::{RELEASES, unpack_release};
+use crate::releases::{LAST_RELEASE, unpack_last_release};
 use crate::report::Tally;
 use crate::{Result, test};
 
 const COMPAT: &str = "crates/dev/compat";
 
-/// Runs the programs and scripts of earlier releases, and checks that this version can use the data
-/// that those releases stored.
+/// Checks the flags, exit codes and JSON of the command, and the data that each release has stored.
 pub(crate) fn run() -> Result<Tally> {
     let (programs, command) = build()?;
     let mut tally = Tally::default();
@@ -29,33 +29,29 @@ pub(crate) fn run() -> Result<Tally> {
     Ok(tally)
 }
 
-/// Lets the command of each of [`RELEASES`] and today's command use the same locks.
+/// Lets the command of the last release and today's command use the same locks.
 pub(crate) fn upgrade() -> Result<Tally> {
-    RELEASES.iter().map(|release| upgrade_from(release)).sum()
-}
-
-/// Runs ordinary scripts on the command of each of [`RELEASES`] and on today's, and compares them.
-pub(crate) fn scripts() -> Result<Tally> {
-    let earlier = RELEASES.iter().copied().map(command_of).collect::<Result<Vec<_>>>()?;
-    let (_, today) = build()?;
-    let script = Path::new(COMPAT).join("scripts/compare.py");
-    check(Command::new("python3").arg(script).arg(today).args(earlier))
-}
-
-fn upgrade_from(release: &str) -> Result<Tally> {
-    let old = command_of(release)?;
+    let old = released_command()?;
     let (programs, new) = build()?;
     check(Program::named(&programs, "old-and-new")?.command().arg(old).arg(new))
 }
 
-/// Builds the command of a release, and returns its path.
-fn command_of(release: &str) -> Result<PathBuf> {
+/// Runs ordinary scripts on the command of the last release and on today's, and compares them.
+pub(crate) fn scripts() -> Result<Tally> {
+    let old = released_command()?;
+    let (_, new) = build()?;
+    let script = Path::new(COMPAT).join("scripts/compare.py");
+    check(Command::new("python3").arg(script).arg(old).arg(new))
+}
+
+/// Builds the command of the last release, and returns its path.
+fn released_command() -> Result<PathBuf> {
     let target = target_dir()?;
-    let home = target.join("releases").join(release);
+    let home = target.join("releases").join(LAST_RELEASE);
     let old = home.join("lockset");
     if !old.exists() {
-        let source = home.join("source");
-        unpack_release(release, &source)?;
+        let source = empty_dir(home.join("source"))?;
+        unpack_last_release(&["."], &source)?;
         // Both trees share their compiled dependencies.
         let mut build = cargo(&["build", "--quiet", "--locked", "--package", "lockset-cli"]);
         run_command(build.current_dir(source).env("CARGO_TARGET_DIR", &target))?;

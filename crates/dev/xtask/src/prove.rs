@@ -17,7 +17,7 @@ use crate::report::{Report, Tally};
 use crate::test::servers::Server;
 use crate::{
     Result, asan, bench, coverage, features, install, lowest, mutants, orderings, packaged,
-    platforms, promises, survivors, test, tools, tsan,
+    platforms, promises, released_docs, survivors, test, tools, tsan,
 };
 
 #[derive(Args)]
@@ -137,13 +137,16 @@ enum Part {
     Learn,
     /// Known bugs, planted one at a time: a model must refute each.
     Mutants,
-    /// Compatibility with earlier releases: programs, the command line, stored data.
+    /// The stored data of every release, and the command's flags, exit codes and JSON.
     Promises,
-    /// The commands of earlier releases beside today's, on every kind of lock.
+    /// The command of the last release beside today's, on every kind of lock.
     Upgrade,
-    /// Ordinary scripts on the commands of earlier releases and on today's: each difference must be
+    /// Ordinary scripts on the command of the last release and on today's: each difference must be
     /// in a list.
     Scripts,
+    /// The programs in the user docs of the last release, on today's crates, after the upgrade
+    /// steps of the changelog.
+    ReleasedDocs,
     /// The packages, and a user's program that depends on them. Also `cargo install` of the command
     /// without `protoc`, and the archive of `cargo xtask dist`; optimized only with `--deep`.
     Packages,
@@ -208,6 +211,7 @@ impl Part {
             Self::Portable => &[FOR_TESTS],
             Self::Promises | Self::Upgrade => &[FOR_BUILDS, SERVERS, FOR_PROMISES],
             Self::Scripts => &[FOR_BUILDS, &[REDIS], FOR_TESTS],
+            Self::ReleasedDocs => &[FOR_BUILDS, &[REDIS, POSTGRES, PGBOUNCER]],
             Self::Features | Self::Lowest => &[FOR_BUILDS],
             Self::Packages => &[FOR_INSTALLS],
             Self::Learn | Self::Benches => &[&[REDIS]],
@@ -234,6 +238,7 @@ impl Part {
             Self::Promises => promises::run(),
             Self::Upgrade => promises::upgrade(),
             Self::Scripts => promises::scripts(),
+            Self::ReleasedDocs => released_docs::run(),
             Self::Packages => {
                 let mut tally = packaged::run()?;
                 tally += install::prove(if args.deep { "release" } else { "dev" })?;

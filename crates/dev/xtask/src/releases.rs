@@ -1,20 +1,13 @@
-//! What Lockset publishes, and its earlier releases.
+//! What Lockset publishes, and its last release.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::Result;
-use crate::process::{empty_dir, output_of};
+use crate::process::output_of;
 
-/// The commits of the releases with which the API and the command are compared. 0.1.0 has no
-/// `lockset run`, and 0.1.1 has all its public items.
-pub(crate) const RELEASES: &[&str] = &[
-    "0602151066469e134c6460a395c220fda4549a2f", // 0.1.1
-    "ccab69f1f34eac94c437d55e6d742044968a750e", // 0.1.2
-    "a4693cf4e508c046bec46ac643a0a38bca693395", // 0.1.3
-    "f93ea46ccf294bd019a4ebc99e7dd0218c311ec0", // 0.1.4
-    "ae7588b1ceea5fc4566314409dd1a1ab34a3410b", // 0.1.5
-];
+/// The commit of 0.1.6, whose command and user docs are tried with today's code.
+pub(crate) const LAST_RELEASE: &str = "f96d86dac443c693fb4cac2778cc65376606844d";
 
 /// The packages that users get: the libraries, and the command.
 pub(crate) const PUBLISHED: &[&str] = &[
@@ -37,17 +30,19 @@ pub(crate) const PUBLISHED: &[&str] = &[
 /// packages' directories next to the program's directory.
 pub(crate) const USER: &str = "crates/dev/compat/user";
 
-/// Writes the files of a release into `folder`. Fails in a clone that lacks that commit.
-pub(crate) fn unpack_release(release: &str, folder: &Path) -> Result<()> {
-    empty_dir(folder.to_owned())?;
-    let archive = folder.with_extension("tar");
-    let mut git = Command::new("git");
-    git.args(["archive", "--output"]).arg(&archive).arg(release).stderr(Stdio::null());
-    if !git.status()?.success() {
+/// Writes these files and folders of the last release into `folder`, over those that are there.
+/// Fails in a clone that lacks that commit.
+pub(crate) fn unpack_last_release(paths: &[&str], folder: &Path) -> Result<()> {
+    let mut find = Command::new("git");
+    if !find.args(["cat-file", "-e", LAST_RELEASE]).stderr(Stdio::null()).status()?.success() {
         return Err(format!(
-            "this clone lacks an earlier release, commit {release}; run `git fetch --unshallow`"
+            "this clone lacks the last release, commit {LAST_RELEASE}; run `git fetch --unshallow`"
         )
         .into());
     }
-    output_of(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(folder)).map(drop)
+    let archive = folder.with_extension("tar");
+    let mut git = Command::new("git");
+    output_of(git.args(["archive", "--output"]).arg(&archive).arg(LAST_RELEASE).args(paths))?;
+    // Without `-m`, the files would have the commit's date, and Cargo would reuse an earlier build.
+    output_of(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(folder)).map(drop)
 }

@@ -8,7 +8,7 @@ use crate::models::PACKAGES;
 use crate::process::files_of_the_tree;
 use crate::releases::{PUBLISHED, USER};
 use crate::source::has_word;
-use crate::{Result, asan, bench, mutants, packages, platforms, survivors, tsan};
+use crate::{Result, asan, bench, mutants, packages, platforms, released_docs, survivors, tsan};
 
 impl Part {
     /// Returns the files in which the part can notice a change.
@@ -63,6 +63,10 @@ impl Part {
             Self::Promises | Self::Upgrade | Self::Scripts => {
                 Inputs::new(&["compat", "lockset-cli"], &[])?.using(&[]).run_by(&["promises"])
             }
+            Self::ReleasedDocs => Inputs::new(PUBLISHED, &[released_docs::PATCH])?
+                .using(&[])
+                .reading("crates/course/learn/tests/all/own_crate.rs")
+                .run_by(&["released_docs"]),
             Self::Packages => {
                 Inputs::new(&published_and("testbed"), &[USER, "LICENSE-APACHE", "LICENSE-MIT"])?
                     .using(&["README.md", "examples"])
@@ -146,16 +150,17 @@ mod tests {
         (
             "crates/lockset-mutex/src/mutex.rs",
             "slow portable models coverage shuttle tsan asan learn mutants promises upgrade \
-             scripts packages features lowest instructions benches platforms",
+             scripts released-docs packages features lowest instructions benches platforms",
         ),
         (
             "crates/lockset-remote/src/servers/redis/scripts/queue.lua",
-            "slow newest promises upgrade scripts packages features lowest benches platforms",
+            "slow newest promises upgrade scripts released-docs packages features lowest benches \
+             platforms",
         ),
         (
             "crates/lockset-remote/src/servers/redlock.rs",
-            "slow newest seeds mutants promises upgrade scripts packages features lowest \
-             benches platforms",
+            "slow newest seeds mutants promises upgrade scripts released-docs packages features \
+             lowest benches platforms",
         ),
         // Tests and examples.
         ("crates/lockset-cli/tests/servers/cases.py", "slow"),
@@ -187,6 +192,7 @@ mod tests {
         ("crates/dev/xtask/platforms.sh", "platforms types"),
         ("crates/dev/protocols/src/lib.rs", "protocols types"),
         ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches types"),
+        ("crates/dev/compat/upgrade.patch", "slow promises upgrade scripts released-docs types"),
         (".github/workflows/gate.yml", "workflows"),
         (".clippy.toml", "features"),
         ("LICENSE-MIT", "packages"),
