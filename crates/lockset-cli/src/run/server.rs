@@ -3,7 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset::{Deadline, Error, ErrorKind, ErrorReason, Term};
+use lockset::remote::backend::Term;
+use lockset::{Deadline, Error, ErrorKind, ErrorReason};
 use serde_json::json;
 use tokio::sync::oneshot;
 

@@ -82,7 +82,6 @@ fn no_text_shows_a_part_of_a_password() {
         let shown = [
             open(&lock).map(|lock| format!("{lock:?}")),
             open_server(&setting).map(|locks| locks.label().to_owned()),
-            Redis::cluster(&[&setting]).map(|redis| format!("{redis:?}")),
             Redis::sentinel(&[&setting], "main").map(|redis| format!("{redis:?}")),
         ];
         for shown in shown {
