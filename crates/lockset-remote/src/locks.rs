@@ -311,32 +311,6 @@ impl Locks {
         Ok(RemoteSemaphore { claim: Claim::new(self, names, &[mode])?, permits })
     }
 
-    /// The former name of [`mutex`](Self::mutex). It does not take the lock.
-    ///
-    /// # Errors
-    ///
-    /// As [`mutex`](Self::mutex).
-    #[deprecated(
-        since = "0.1.2",
-        note = "it only names the lock, and does not take it; use `mutex(name)?.lock()?`"
-    )]
-    pub fn lock(&self, name: &str) -> Result<RemoteLock, Error> {
-        self.mutex(name)
-    }
-
-    /// The former name of [`mutex_of_all`](Self::mutex_of_all). It does not take the locks.
-    ///
-    /// # Errors
-    ///
-    /// As [`mutex_of_all`](Self::mutex_of_all).
-    #[deprecated(
-        since = "0.1.2",
-        note = "it only names the locks, and does not take them; use `mutex_of_all(names)?.lock()?`"
-    )]
-    pub fn lock_all(&self, names: &[&str]) -> Result<RemoteLock, Error> {
-        self.mutex_of_all(names)
-    }
-
     /// Resumes and renews a lease that another thread or process has [put into a
     /// ticket](RemoteLease::into_ticket). The lease keeps its TTL. Its renewal and margin are reset
     /// to the defaults.

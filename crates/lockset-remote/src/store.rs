@@ -358,12 +358,6 @@ pub trait Direct: Sync {
 
     /// Like [`LeaseStore::release`].
     fn release_blocking<'a>(&'a self, request: &'a Request) -> Op<'a, Withdrawn>;
-
-    /// Has no effect. The driver makes the exchanges of all callers that must not block.
-    #[deprecated(since = "0.1.3", note = "it has no effect; `Locks::on` saves the thread switches")]
-    fn is_open_to_tasks(&self) -> bool {
-        false
-    }
 }
 
 /// The exchange with which a process keeps a lock for its own waiters.

@@ -32,7 +32,7 @@ struct Key {
     created: i64,
 }
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let (server, runtime) = (servers::etcd()?, Runtime::new()?);
     let mut client = runtime.block_on(Client::connect([&server.address], None))?;
     runtime.block_on(raise(&mut client, 300))?;
@@ -52,7 +52,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let stored: Stored = serde_json::from_str(&fs::read_to_string(dir.join(KEYS))?)?;
     let (server, runtime) = (servers::etcd()?, Runtime::new()?);
     runtime.block_on(async {

@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use lockset::file::{FencedFile, Options};
-use lockset::{ErrorKind, Fence, FileLock, Lock};
+use lockset::{ErrorKind, Fence, FileLock};
 use lockset_trace::{Event, History, Stamp, What};
 
 use crate::Result;
@@ -18,7 +18,7 @@ const RECORD: &str = "holder.lock";
 const TRACE: &str = "trace.jsonl";
 const WRITTEN: &[u8] = b"by the newer holder\n";
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let temp = tempfile::tempdir()?;
     let report = temp.path().join(REPORT);
     FencedFile::open(&report)?.write(Fence::new(34), WRITTEN)?;
@@ -33,7 +33,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let temp = tempfile::tempdir()?;
     let report = temp.path().join(REPORT);
     fs::copy(dir.join(REPORT), &report)?;

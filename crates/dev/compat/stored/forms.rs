@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use lockset::file::{self, Options, Scope};
 use lockset::recipes::{Election, JobState, Leader, Recorded, Slot};
-use lockset::remote::{Mode, SlotState, Status, Ticket, Withdrawn};
+use lockset::remote::backend::Mode;
+use lockset::remote::{SlotState, Status, Ticket, Withdrawn};
 use lockset::{
     End, ErrorKind, ErrorReason, Fence, Locks, Loss, Name, Released, Renewal, StaleFence,
 };
@@ -51,9 +52,9 @@ struct Constants {
     withdrawn: [Withdrawn; 2],
 }
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let locks = Locks::in_memory().with_holder(HOLDER);
-    let lock = locks.lock(HELD)?.with_ttl(DAY)?.with_note(NOTE);
+    let lock = locks.mutex(HELD)?.with_ttl(DAY)?.with_note(NOTE);
     let lease = lock.lock()?;
     let waits = locks::wait_in_line(&locks)?;
     let status = locks.inspect(HELD)?;
@@ -75,7 +76,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let text = fs::read_to_string(dir.join(FORMS))?;
     let forms: Forms = serde_json::from_str(&text)?;
     assert_eq!(forms.constants, constants()?);

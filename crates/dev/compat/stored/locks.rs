@@ -4,34 +4,34 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use lockset::remote::Acquire;
-use lockset::{Deadline, Lease, Lock, Locks, Permits, Released, SharedLock};
+use lockset::{Deadline, Locks, Released};
 
 use crate::Result;
 
 /// A free lock that was held [`GRANTS`] times.
-pub const FREE: &str = "billing/nightly";
-pub const GRANTS: u64 = 7;
+pub(crate) const FREE: &str = "billing/nightly";
+pub(crate) const GRANTS: u64 = 7;
 /// The latest fence of [`FREE`], in stores that compute fences from the time. There, the next fence
 /// is the time in microseconds, or the latest fence plus one if that is greater.
 ///
 /// `AHEAD` is a time in the year 2096, as if a clock had been wrong. So the next fence is greater
 /// than `AHEAD` only if the store computes it from `AHEAD`.
-pub const AHEAD: u64 = 4_000_000_000_000_007;
+pub(crate) const AHEAD: u64 = 4_000_000_000_000_007;
 /// A lock that a process of the earlier version still holds. [`READ`] is held by a reader, and two
 /// of the three permits of [`GATEWAY`] are taken.
-pub const HELD: &str = "held";
-pub const READ: &str = "read";
-pub const GATEWAY: &str = "gateway";
+pub(crate) const HELD: &str = "held";
+pub(crate) const READ: &str = "read";
+pub(crate) const GATEWAY: &str = "gateway";
 
-pub const NOTE: &str = "the nightly run";
+pub(crate) const NOTE: &str = "the nightly run";
 /// The longest TTL that a lease can have.
-pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long a check waits for a free lock. This only guards against hanging.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The modes that a store supports. Each variant adds a mode to the one above it.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Can {
+pub(crate) enum Can {
     Exclude,
     AndShare,
     AndCount,
@@ -39,10 +39,10 @@ pub enum Can {
 
 /// Takes these locks, and releases only [`FREE`]. Returns the latest fence of [`FREE`] and the
 /// ticket of [`HELD`].
-pub fn fill(locks: &Locks, can: Can, ttl: Duration) -> Result<(u64, String)> {
+pub(crate) fn fill(locks: &Locks, can: Can, ttl: Duration) -> Result<(u64, String)> {
     let mut last = 0;
     for _ in 0..GRANTS {
-        let lease = locks.lock(FREE)?.lock()?;
+        let lease = locks.mutex(FREE)?.lock()?;
         last = lease.fence().value();
         assert_eq!(lease.release()?, Released::InTime);
     }
@@ -53,14 +53,14 @@ pub fn fill(locks: &Locks, can: Can, ttl: Duration) -> Result<(u64, String)> {
     if can == Can::AndCount {
         drop(locks.semaphore(GATEWAY, 3)?.with_ttl(ttl)?.acquire(2)?.into_ticket());
     }
-    let held = locks.lock(HELD)?.with_ttl(ttl)?.with_note(NOTE).lock()?;
+    let held = locks.mutex(HELD)?.with_ttl(ttl)?.with_note(NOTE).lock()?;
     Ok((last, held.into_ticket().to_string()))
 }
 
 /// Adds a waiter for [`HELD`]. It waits until the returned value is dropped.
-pub fn wait_in_line(locks: &Locks) -> Result<Acquire> {
-    let lock = locks.lock(HELD)?.with_ttl(Duration::from_secs(1))?;
-    let waits = lock.acquire(Deadline::NEVER);
+pub(crate) fn wait_in_line(locks: &Locks) -> Result<Acquire> {
+    let lock = locks.mutex(HELD)?.with_ttl(Duration::from_secs(1))?;
+    let waits = lock.request(Deadline::NEVER);
     while locks.inspect(HELD)?.waiters.is_empty() {
         sleep(Duration::from_millis(5));
     }
@@ -68,8 +68,8 @@ pub fn wait_in_line(locks: &Locks) -> Result<Acquire> {
 }
 
 /// Checks that the next fence of a free lock is greater than `last`.
-pub fn goes_on_from(locks: &Locks, name: &str, last: u64) -> Result {
-    let lease = locks.lock(name)?.lock_until(Deadline::after(PATIENCE))?;
+pub(crate) fn goes_on_from(locks: &Locks, name: &str, last: u64) -> Result {
+    let lease = locks.mutex(name)?.lock_until(Deadline::after(PATIENCE))?;
     let lease = lease.unwrap_or_else(|| panic!("{name} is free, but was not granted"));
     let fence = lease.fence().value();
     assert!(fence > last, "the fence of {name} is {fence}, and {last} was given out before");
@@ -78,8 +78,8 @@ pub fn goes_on_from(locks: &Locks, name: &str, last: u64) -> Result {
 }
 
 /// Checks that the held locks are still held.
-pub fn are_held(locks: &Locks, can: Can) -> Result {
-    assert!(locks.lock(HELD)?.try_lock()?.is_none(), "{HELD} is held twice");
+pub(crate) fn are_held(locks: &Locks, can: Can) -> Result {
+    assert!(locks.mutex(HELD)?.try_lock()?.is_none(), "{HELD} is held twice");
     if can != Can::Exclude {
         let lock = locks.rw_lock(READ)?;
         assert!(lock.try_lock()?.is_none(), "a writer ignored a reader of the earlier version");
@@ -94,7 +94,7 @@ pub fn are_held(locks: &Locks, can: Can) -> Result {
 }
 
 /// Checks that the status of [`HELD`] names the holder and this number of waiters.
-pub fn is_told(locks: &Locks, waiters: usize) -> Result {
+pub(crate) fn is_told(locks: &Locks, waiters: usize) -> Result {
     let status = locks.inspect(HELD)?;
     let notes: Vec<_> = status.holders.iter().map(|holder| holder.note.as_deref()).collect();
     assert_eq!(notes, [Some(NOTE)], "{status:?}");
@@ -103,7 +103,7 @@ pub fn is_told(locks: &Locks, waiters: usize) -> Result {
 }
 
 /// Checks that the stored ticket resumes the lease, and that the lock is free after its release.
-pub fn is_resumed(locks: &Locks, ticket: &str) -> Result {
+pub(crate) fn is_resumed(locks: &Locks, ticket: &str) -> Result {
     let lease = locks.resume(ticket.parse()?)?;
     let fence = lease.fence().value();
     assert_eq!(lease.release()?, Released::InTime);

@@ -3,9 +3,6 @@
 //! and fails unless this version continues with them. The folder is named after its version.
 
 #![allow(clippy::disallowed_methods, reason = "other processes send no notification")]
-#![allow(deprecated, reason = "a later release may deprecate what an earlier one offered")]
-#![allow(unreachable_pub, reason = "a program exports nothing, and its lines must not change")]
-#![allow(unused_imports, reason = "a type may gain the methods that once needed a trait")]
 
 mod etcd;
 mod files;

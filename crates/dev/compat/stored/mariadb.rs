@@ -19,7 +19,7 @@ use crate::table::{self, Sql};
 const DUMP: &str = "mariadb.sql";
 const TICKET: &str = "mariadb.ticket";
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let server = servers::mariadb()?;
     let locks = open_server(&server.url)?;
     slots::make(&locks)?;
@@ -42,7 +42,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let server = servers::mariadb()?;
     let mut db = Client::connect(&server)?;
     db.runtime.block_on(db.conn.query_drop(fs::read_to_string(dir.join(DUMP))?))?;

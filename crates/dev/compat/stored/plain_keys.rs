@@ -19,7 +19,7 @@ const FREEZE: &str = r"
     for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('PERSIST', key) end
     redis.call('SET', 'shop:lockset:plain:fence', ARGV[1])";
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let server = servers::redis()?;
     let locks = open(&server)?;
     slots::make(&locks)?;
@@ -32,7 +32,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let server = servers::redis_with(&dir.join(DUMP))?;
     let locks = open(&server)?;
     locks::goes_on_from(&locks, locks::FREE, locks::AHEAD)?;

@@ -22,7 +22,7 @@ const DUMP: &str = "postgres.sql";
 /// is left.
 const CRASHED: &str = "crashed";
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let server = servers::postgres()?;
     let locks = open_server(&server.url)?;
     slots::make(&locks)?;
@@ -43,7 +43,7 @@ pub fn make(dir: &Path) -> Result {
 }
 
 /// Saves a server's data as SQL.
-pub fn save(server: &Server, to: &Path) -> Result {
+pub(crate) fn save(server: &Server, to: &Path) -> Result {
     let (host, port) = server.address.split_once(':').expect("HOST:PORT");
     let dump = Command::new("pg_dump")
         .args(["--inserts", "--no-owner", "--no-comments", "--username=postgres"])
@@ -59,7 +59,7 @@ pub fn save(server: &Server, to: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let server = servers::postgres()?;
     // The dump changes the settings of its session, so it gets a session of its own.
     execute(&server, &fs::read_to_string(dir.join(DUMP))?)?;
@@ -85,7 +85,7 @@ pub fn check(dir: &Path) -> Result {
 }
 
 /// Runs statements in a new session.
-pub fn execute(server: &Server, sql: &str) -> Result {
+pub(crate) fn execute(server: &Server, sql: &str) -> Result {
     let db = Client::connect(server)?;
     Ok(db.runtime.block_on(db.client.batch_execute(sql))?)
 }

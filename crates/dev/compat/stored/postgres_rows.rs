@@ -14,7 +14,7 @@ use crate::slots;
 const DUMP: &str = "postgres-rows.sql";
 const TICKET: &str = "postgres-rows.ticket";
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let server = servers::postgres()?;
     let locks = open(&server)?;
     slots::make(&locks)?;
@@ -31,7 +31,7 @@ pub fn make(dir: &Path) -> Result {
     save(&server, &dir.join(DUMP))
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let server = servers::postgres()?;
     execute(&server, &fs::read_to_string(dir.join(DUMP))?)?;
     let locks = open(&server)?;

@@ -25,7 +25,7 @@ const CONTINUE: &str = r#"
         redis.call('HSET', 'lockset:member', 'run', run)
     end"#;
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let servers = [servers::redis()?, servers::redis()?, servers::redis()?];
     let locks = quorum(&servers)?;
     slots::make(&locks)?;
@@ -36,7 +36,7 @@ pub fn make(dir: &Path) -> Result {
     save(&servers[0], &[locks::FREE], &dir.join(DUMP))
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let dump = dir.join(DUMP);
     let start = || servers::redis_with(&dump);
     let servers = [start()?, start()?, start()?];

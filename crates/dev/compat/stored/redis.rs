@@ -30,7 +30,7 @@ const FREEZE: &str = r#"
         end
     end"#;
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let server = servers::redis()?;
     let locks = open_server(&server.url)?;
     slots::make(&locks)?;
@@ -43,7 +43,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let server = servers::redis_with(&dir.join(DUMP))?;
     let locks = open_server(&server.url)?;
     locks::goes_on_from(&locks, locks::FREE, locks::AHEAD)?;
@@ -63,7 +63,7 @@ pub fn check(dir: &Path) -> Result {
 
 /// Saves a server's data. The locks in `ahead` get the latest fence [`locks::AHEAD`], as if the
 /// server's clock had been far ahead.
-pub fn save(server: &Server, ahead: &[&str], to: &Path) -> Result {
+pub(crate) fn save(server: &Server, ahead: &[&str], to: &Path) -> Result {
     let mut redis = connect(server)?;
     redis::cmd("EVAL").arg(FREEZE).arg(0).exec(&mut redis)?;
     for name in ahead {
@@ -75,12 +75,12 @@ pub fn save(server: &Server, ahead: &[&str], to: &Path) -> Result {
     Ok(())
 }
 
-pub fn connect(server: &Server) -> Result<Connection> {
+pub(crate) fn connect(server: &Server) -> Result<Connection> {
     Ok(Client::open(&*server.url)?.get_connection()?)
 }
 
 /// Opens the quorum of these servers.
-pub fn quorum(servers: &[Server]) -> Result<Locks> {
+pub(crate) fn quorum(servers: &[Server]) -> Result<Locks> {
     let urls: Vec<_> = servers.iter().map(|server| &*server.url).collect();
     Ok(open_server(&format!("redlock:{}", urls.join(",")))?)
 }

@@ -16,8 +16,8 @@ const BEGUN: [u64; 3] = [7, 1_798_243_200, (1 << 62) + 1];
 const NOTE: &str = r#"{"slot":7,"said":"done"}"#;
 
 /// Begins the job in each of the slots, and leaves a note on them.
-pub fn make(locks: &Locks) -> Result {
-    let job = OncePerSlot::in_store(locks.lock(JOB)?);
+pub(crate) fn make(locks: &Locks) -> Result {
+    let job = OncePerSlot::in_store(locks.mutex(JOB)?);
     for slot in BEGUN {
         let turn = job.begin(Slot::new(slot), Deadline::NEVER)?;
         let Turn::Ours(lease) = turn else { panic!("{turn:?}") };
@@ -27,7 +27,7 @@ pub fn make(locks: &Locks) -> Result {
 }
 
 /// Checks that the stored slots are taken, and that the slots after them are free.
-pub fn check(dir: &Path, locks: &Locks) -> Result {
+pub(crate) fn check(dir: &Path, locks: &Locks) -> Result {
     if !is_before_third_release(dir) {
         let stored = locks.slots(JOB)?;
         assert_eq!(stored.recorded, BEGUN.into());

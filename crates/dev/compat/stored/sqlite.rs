@@ -8,7 +8,7 @@ use std::path::Path;
 use lockset::recipes::{Claims, JobState, OncePerSlot, Slot, SlotFile, Turn};
 use lockset::remote::fenced::Dialect;
 use lockset::remote::sqlite::Sqlite;
-use lockset::{Deadline, Lease, Locks};
+use lockset::{Deadline, Locks};
 use rusqlite::{Connection, params_from_iter};
 
 use crate::Result;
@@ -21,7 +21,7 @@ const TICKET: &str = "sqlite.ticket";
 const SLOTS: &str = "timetable.slots";
 const JOBS: [&str; 2] = ["cat.png", "dog.png"];
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let temp = tempfile::tempdir()?;
     let [database, slots] = [DATABASE, SLOTS].map(|name| temp.path().join(name));
     let locks = Locks::new(Sqlite::open(&database)?);
@@ -30,7 +30,7 @@ pub fn make(dir: &Path) -> Result {
     // After `fill`: `check` expects the one more fence that the first lock of a database reserves.
     slots::make(&locks)?;
 
-    let timetable = OncePerSlot::new(locks.lock("timetable")?, SlotFile::open(&slots)?);
+    let timetable = OncePerSlot::new(locks.mutex("timetable")?, SlotFile::open(&slots)?);
     for slot in [7, 8] {
         let turn = timetable.begin(Slot::new(slot), Deadline::NEVER)?;
         let Turn::Ours(lease) = turn else { panic!("{turn:?}") };
@@ -59,7 +59,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let temp = tempfile::tempdir()?;
     let copy = |from: &str, to: &str| -> Result<_> {
         let path = temp.path().join(to);
@@ -93,7 +93,7 @@ pub fn check(dir: &Path) -> Result {
     locks::is_resumed(&locks, &fs::read_to_string(dir.join(TICKET))?)?;
 
     let record = SlotFile::open(copy(SLOTS, SLOTS)?)?;
-    let timetable = OncePerSlot::new(locks.lock("timetable")?, record);
+    let timetable = OncePerSlot::new(locks.mutex("timetable")?, record);
     for slot in [7, 8] {
         let turn = timetable.begin(Slot::new(slot), Deadline::NEVER)?;
         assert!(matches!(turn, Turn::Taken), "slot {slot} is run once more: {turn:?}");

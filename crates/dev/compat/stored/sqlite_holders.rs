@@ -18,12 +18,12 @@ const DETACHED: &str = "detached";
 /// A network namespace that does not exist. A process in another namespace may always be alive.
 const ELSEWHERE: &str = "net:[0]";
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let temp = tempfile::tempdir()?;
     let database = temp.path().join(DATABASE);
     let locks = Locks::new(Sqlite::open(&database)?);
-    let attached = locks.lock(ATTACHED)?.with_ttl(DAY)?.lock()?;
-    drop(locks.lock(DETACHED)?.with_ttl(DAY)?.lock()?.into_ticket());
+    let attached = locks.mutex(ATTACHED)?.with_ttl(DAY)?.lock()?;
+    drop(locks.mutex(DETACHED)?.with_ttl(DAY)?.lock()?.into_ticket());
     // The store works in order, so it has detached the lease before it answers.
     locks.inspect(DETACHED)?;
     let saved = dir.join(DATABASE);
@@ -36,20 +36,20 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let temp = tempfile::tempdir()?;
 
     // The boot id differs, as in another container. Only the TTL shows that the latest renewal was
     // not before a restart, so that the holders may be alive.
     let locks = open(dir, &temp.path().join("elsewhere.db"), ELSEWHERE)?;
     for name in [ATTACHED, DETACHED] {
-        assert!(locks.lock(name)?.try_lock()?.is_none(), "{name} is held twice");
+        assert!(locks.mutex(name)?.try_lock()?.is_none(), "{name} is held twice");
     }
 
     // In this namespace, the store can see that the holder's process has ended.
     let locks = open(dir, &temp.path().join("here.db"), &namespace()?)?;
     locks::goes_on_from(&locks, ATTACHED, 1)?;
-    assert!(locks.lock(DETACHED)?.try_lock()?.is_none(), "a ticket ended with its process");
+    assert!(locks.mutex(DETACHED)?.try_lock()?.is_none(), "a ticket ended with its process");
     Ok(())
 }
 

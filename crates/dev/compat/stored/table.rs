@@ -6,7 +6,7 @@ use lockset::remote::fenced::{Dialect, FencedTable};
 use crate::Result;
 
 /// A client of a database. All parameters are numbers.
-pub trait Sql {
+pub(crate) trait Sql {
     /// Runs a statement and returns how many rows it changed.
     fn write(&mut self, sql: &str, values: &[i64]) -> Result<u64>;
     /// Returns the single number that a query finds.
@@ -17,7 +17,7 @@ const ID: i64 = 7;
 const CENTS: &str = "SELECT cents FROM account WHERE id = 7";
 
 /// Creates an account, and writes its balance of 105 cents with the fence 34.
-pub fn make(dialect: Dialect, db: &mut impl Sql) -> Result {
+pub(crate) fn make(dialect: Dialect, db: &mut impl Sql) -> Result {
     let account = FencedTable::new(dialect, "account", &["id"])?;
     db.write("CREATE TABLE account (id BIGINT PRIMARY KEY, cents BIGINT NOT NULL)", &[])?;
     db.write("INSERT INTO account VALUES (7, 100)", &[])?;
@@ -26,7 +26,7 @@ pub fn make(dialect: Dialect, db: &mut impl Sql) -> Result {
     Ok(())
 }
 
-pub fn check(dialect: Dialect, db: &mut impl Sql) -> Result {
+pub(crate) fn check(dialect: Dialect, db: &mut impl Sql) -> Result {
     let account = FencedTable::new(dialect, "account", &["id"])?;
     let update = account.update(&["cents"])?;
     assert_eq!(db.read(CENTS, &[])?, 105);

@@ -35,7 +35,7 @@ struct Node {
     created: i64,
 }
 
-pub fn make(dir: &Path) -> Result {
+pub(crate) fn make(dir: &Path) -> Result {
     let (server, runtime) = (servers::zookeeper()?, Runtime::new()?);
     let client = runtime.block_on(async {
         let client = Client::connect(&server.address).await?;
@@ -52,7 +52,7 @@ pub fn make(dir: &Path) -> Result {
     Ok(())
 }
 
-pub fn check(dir: &Path) -> Result {
+pub(crate) fn check(dir: &Path) -> Result {
     let stored: Stored = serde_json::from_str(&fs::read_to_string(dir.join(NODES))?)?;
     let (server, runtime) = (servers::zookeeper()?, Runtime::new()?);
     runtime.block_on(async {

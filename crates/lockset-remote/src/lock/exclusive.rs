@@ -219,12 +219,6 @@ impl RemoteLock {
     pub fn request(&self, deadline: Deadline) -> Acquire {
         self.claim.acquire_until(Mode::Exclusive, deadline)
     }
-
-    /// The former name of [`request`](Self::request).
-    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
-    pub fn acquire(&self, deadline: Deadline) -> Acquire {
-        self.request(deadline)
-    }
 }
 
 impl Lock for RemoteLock {

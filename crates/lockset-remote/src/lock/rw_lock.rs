@@ -186,21 +186,9 @@ impl RemoteRwLock {
         self.claim.acquire_until(Mode::Exclusive, deadline)
     }
 
-    /// The former name of [`request`](Self::request).
-    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
-    pub fn acquire(&self, deadline: Deadline) -> Acquire {
-        self.request(deadline)
-    }
-
     /// Like [`request`](Self::request), as a reader.
     pub fn request_shared(&self, deadline: Deadline) -> Acquire {
         self.claim.acquire_until(Mode::Shared, deadline)
-    }
-
-    /// The former name of [`request_shared`](Self::request_shared).
-    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request_shared`")]
-    pub fn acquire_shared(&self, deadline: Deadline) -> Acquire {
-        self.request_shared(deadline)
     }
 }
 

@@ -156,16 +156,6 @@ impl RemoteSemaphore {
         Ok(self.claim.acquire_until(self.mode(n)?, deadline))
     }
 
-    /// The former name of [`request`](Self::request).
-    ///
-    /// # Errors
-    ///
-    /// As [`request`](Self::request).
-    #[deprecated(since = "0.1.2", note = "it returns a future, not a lease; use `request`")]
-    pub fn acquire_by(&self, n: usize, deadline: Deadline) -> Result<Acquire, Error> {
-        self.request(n, deadline)
-    }
-
     fn mode(&self, n: usize) -> Result<Mode, Error> {
         match u32::try_from(n) {
             Ok(n) if (1..=self.permits).contains(&n) => Ok(Mode::Permits { n, of: self.permits }),

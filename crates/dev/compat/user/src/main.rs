@@ -1,8 +1,6 @@
 //! Uses a mutex, a semaphore, a file lock and a lease in SQLite. It is built with Lockset's packages,
 //! as a user's program is.
 
-#![allow(deprecated, reason = "a later release may deprecate what an earlier one offered")]
-
 use lockset::{Error, FileLock, Mutex, Released, Semaphore, open_server};
 
 static BALANCE: Mutex<i64> = Mutex::new(100);
@@ -26,7 +24,7 @@ fn main() -> Result<(), Error> {
     drop(guard);
 
     let locks = open_server(&format!("sqlite:{}", dir.path().join("locks.db").display()))?;
-    let lease = locks.lock("billing/nightly")?.lock()?;
+    let lease = locks.mutex("billing/nightly")?.lock()?;
     assert!(lease.fence().value() > 0);
     assert_eq!(lease.release()?, Released::InTime);
     println!("a mutex, a semaphore, a file lock and a lease work");
