@@ -46,10 +46,6 @@ const KINDS: &[(&str, Kind, &str)] = &[
     ("PostgreSQL", Kind::Postgres, ""),
     ("etcd", Kind::Etcd, ""),
     ("ZooKeeper", Kind::ZooKeeper, ""),
-];
-
-/// Like [`KINDS`], for the formats that 0.1.1 lacks.
-const SINCE_0_1_2: &[(&str, Kind, &str)] = &[
     ("plain keys in Redis", Kind::Redis, PLAIN_KEYS),
     ("plain keys in a quorum", Kind::Quorum, PLAIN_KEYS),
     ("a prefix in Redis", Kind::Redis, "?prefix=app:"),
@@ -67,10 +63,8 @@ fn main() -> ExitCode {
     };
     let version = Command::new(old).arg("--version").output().expect("OLD should start").stdout;
     let version = String::from_utf8_lossy(version.trim_ascii());
-    // The command of 0.1.1 calls itself 0.1.0.
-    let newer_kinds = if version == "lockset 0.1.0" { &[] } else { SINCE_0_1_2 };
     let mut failed = 0;
-    for &(name, kind, parameters) in KINDS.iter().chain(newer_kinds) {
+    for &(name, kind, parameters) in KINDS {
         // If one kind of lock fails, the others are still checked.
         let done = catch_unwind(|| {
             check(kind, parameters, old, new).map_err(|error| eprintln!("{error:?}"))
