@@ -15,7 +15,7 @@ use lockset_api::{End, Error, ErrorKind, Fence, Loss, Lost, Name, Released};
 use crate::engine::driver::{Caller, Outcome, Work, answer};
 use crate::engine::release;
 use crate::engine::renewal::Held;
-use crate::{Mode, Request, RequestId};
+use crate::request::{Mode, Request, RequestId};
 
 /// A lock that a server has granted for a time. While this value lives, the lease is renewed in the
 /// background. [`Renewal`](crate::Renewal) can limit how long renewals continue.
@@ -397,7 +397,7 @@ impl<'de> serde::Deserialize<'de> for Ticket {
 }
 
 /// Refuses names and permits that no lease can have, because a store relies on the invariants of a
-/// [`Request`](crate::Request).
+/// [`Request`](crate::backend::Request).
 fn parse(text: &str) -> Option<Ticket> {
     let mut lines = text.lines();
     let mut words = lines.next()?.split(' ');

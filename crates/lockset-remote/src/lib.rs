@@ -1,6 +1,5 @@
 //! Leases with fences: locks that a server keeps for a limited time.
 //!
-// `lockset::remote` shows a copy of this text.
 #![doc = include_str!("overview.md")]
 #![allow(clippy::disallowed_methods, reason = "renewals and retries wait for a time")]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -59,12 +58,6 @@ pub use servers::sqlite;
 pub use servers::zookeeper;
 pub use slots::{SlotNotes, Slots};
 pub use store::{LeaseStore, Listed, Party, SlotState, Status, Withdrawn};
-// Programs may still use these paths. `lockset::remote` hides them.
-#[doc(no_inline)]
-pub use backend::{
-    Attempt, Direct, Enrolled, Grant, LossNotice, Memory, Mode, Op, Raised, Renewed, Request,
-    StoreError, Wake,
-};
 
 pub mod backend {
     //! What the author of a backend needs. A program that only takes locks needs none of it.

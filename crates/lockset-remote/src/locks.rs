@@ -15,8 +15,9 @@ use crate::in_memory::InMemory;
 use crate::lease::{RemoteLease, Ticket};
 use crate::list::Listing;
 use crate::lock::{Claim, RemoteLock, RemoteRwLock, RemoteSemaphore};
+use crate::request::{Mode, Request, RequestId};
 use crate::store::{LeaseStore, Renewed, SlotState, Status, Withdrawn};
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 
 /// The locks of one server, by name. Their guards are leases.
 ///

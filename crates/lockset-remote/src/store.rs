@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 use lockset_api::{Error, ErrorKind, Fence, Name};
 use tokio::time::sleep;
 
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::request::{Mode, Request, RequestId};
+use crate::{SlotNotes, Slots};
 
 pub use error::StoreError;
 #[allow(unused_imports, reason = "only some servers need it")]

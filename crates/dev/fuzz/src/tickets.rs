@@ -2,8 +2,9 @@
 
 use std::sync::LazyLock;
 
+use lockset::remote::Ticket;
+use lockset::remote::backend::Mode;
 use lockset::remote::in_memory::InMemory;
-use lockset::remote::{Mode, Ticket};
 use lockset::{ErrorKind, Locks};
 
 use crate::assert_one_line;

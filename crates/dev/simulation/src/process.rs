@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use lockset_api::Error;
+use lockset_remote::backend::LossNotice;
 use lockset_remote::redlock::{Redlock, Surroundings};
-use lockset_remote::{LeaseStore, Locks, LossNotice, RemoteLease};
+use lockset_remote::{LeaseStore, Locks, RemoteLease};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use lockset_api::{Deadline, Error, Released};
-use lockset_remote::{Locks, LossNotice, RemoteLease, RemoteLock, Renewal};
+use lockset_remote::backend::LossNotice;
+use lockset_remote::{Locks, RemoteLease, RemoteLock, Renewal};
 use tokio::time::timeout;
 
 use crate::history::What;

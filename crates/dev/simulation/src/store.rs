@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
-use lockset_remote::backend::{Limits, Relay, Relayed};
-use lockset_remote::holder::hash;
-use lockset_remote::{
-    Attempt, Enrolled, Grant, LeaseStore, LossNotice, Memory, Op, Party, Raised, Renewed, Request,
-    Status, StoreError, Wake, Withdrawn,
+use lockset_remote::backend::{
+    Attempt, Enrolled, Grant, Limits, LossNotice, Memory, Op, Raised, Relay, Relayed, Renewed,
+    Request, StoreError, Wake,
 };
+use lockset_remote::holder::hash;
+use lockset_remote::{LeaseStore, Party, Status, Withdrawn};
 
 use crate::network::{Answer, Broken, Question, Tray, line, parse};
 use crate::process::Shared;

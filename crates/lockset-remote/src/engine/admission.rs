@@ -15,9 +15,9 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
 use super::Engine;
-use crate::Request;
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::request::Request;
 use crate::store::{Limits, StoreError};
 
 /// The servers of a store, by the numbers of [`Limits::server_of`].

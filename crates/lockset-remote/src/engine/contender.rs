@@ -18,8 +18,8 @@ use super::renewal::LeaseConfig;
 use super::wait_mode::{Failures, GRACE_PAUSE, Verdict, WaitMode};
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::store::{Attempt, Grant, Passed, Renewed, StoreError, Wake};
-use crate::{Request, RequestId};
 
 /// A request that competes for its lock.
 pub(super) struct Contender {

@@ -14,7 +14,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::Request;
+use crate::request::Request;
 use crate::store::Passed;
 
 /// The shortest pause. Most locks are held for less, so most requests are served in order.

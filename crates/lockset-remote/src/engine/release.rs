@@ -11,9 +11,9 @@ use super::handoff::{Departure, HandoffRequest};
 use super::order::Entry;
 use super::renewal::{Held, LeaseConfig};
 use super::{Engine, telemetry};
-use crate::Request;
 use crate::clock::{limited, now};
 use crate::process::Unfinished;
+use crate::request::Request;
 use crate::store::{StoreError, Withdrawn};
 
 /// Passes a lease on or starts its release, and gives the outcome to `report`. Returns the work that

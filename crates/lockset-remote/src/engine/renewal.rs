@@ -8,9 +8,9 @@ use lockset_api::{End, Error, ErrorKind, Fence, Loss, Term};
 use super::handoff::{Departure, ReservedFences};
 use super::schedule::Due;
 use super::{Engine, telemetry};
-use crate::Request;
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
+use crate::request::Request;
 use crate::store::{LossNotice, Renewed, Revocable, StoreError};
 
 /// Whether a lease is renewed in the background.

@@ -116,8 +116,9 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::store::{Attempt, Renewed, Withdrawn};
-    use crate::{LeaseStore, Locks, Op, RemoteLock, Request};
+    use crate::request::Request;
+    use crate::store::{Attempt, Op, Renewed, Withdrawn};
+    use crate::{LeaseStore, Locks, RemoteLock};
 
     thread_local! {
         /// How long the tests of this thread pretend that the machine was suspended.

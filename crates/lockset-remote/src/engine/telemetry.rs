@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use lockset_api::{End, Fence};
 
-use crate::Request;
 #[cfg(any(feature = "tracing", feature = "metrics"))]
 use crate::clock::now;
+use crate::request::Request;
 use crate::store::{LeaseStore, Renewed, StoreError};
 
 /// A `tracing` span; empty without the feature `tracing`.

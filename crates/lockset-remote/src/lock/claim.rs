@@ -13,8 +13,7 @@ use crate::engine::renewal::{LeaseConfig, Renewal};
 use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
 use crate::locks::Locks;
-use crate::request::DisplayNames;
-use crate::{Mode, Request};
+use crate::request::{DisplayNames, Mode, Request};
 
 /// A lock of any kind with its settings, ready to be requested.
 #[derive(Clone)]

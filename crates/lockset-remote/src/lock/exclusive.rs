@@ -6,12 +6,12 @@ use std::time::Duration;
 use lockset_api::{AsyncLock, Deadline, Error, Lock, Name, Released};
 
 use super::Claim;
-use crate::Mode;
 use crate::engine::acquire::Acquire;
 use crate::engine::renewal::Renewal;
 use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
 use crate::locks::{Locks, Observer};
+use crate::request::Mode;
 
 /// An exclusive lock on a server, with one or more names. All of its names are locked together.
 ///

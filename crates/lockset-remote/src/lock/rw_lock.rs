@@ -8,13 +8,13 @@ use lockset_api::{
 };
 
 use super::Claim;
-use crate::Mode;
 #[cfg(doc)]
 use crate::RemoteLock;
 use crate::engine::acquire::Acquire;
 use crate::engine::renewal::Renewal;
 use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
+use crate::request::Mode;
 
 /// A readers-writer lock on a server: readers share it, and a writer has it alone.
 ///

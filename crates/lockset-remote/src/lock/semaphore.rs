@@ -6,13 +6,13 @@ use std::time::Duration;
 use lockset_api::{Admission, AsyncPermits, Deadline, Error, ErrorKind, Name, Permits};
 
 use super::Claim;
-use crate::Mode;
 #[cfg(doc)]
 use crate::RemoteLock;
 use crate::engine::acquire::Acquire;
 use crate::engine::renewal::Renewal;
 use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
+use crate::request::Mode;
 
 /// A counting semaphore that several machines can share. Its permits are leases.
 ///

@@ -3,7 +3,7 @@
 
 use core::cmp::Reverse;
 
-use crate::Mode;
+use crate::request::Mode;
 
 /// How much of a lock a request asks for: see [`Mode`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

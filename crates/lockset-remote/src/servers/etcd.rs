@@ -198,11 +198,12 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::request::{Mode, Request, RequestId};
 use crate::servers::prefix;
 use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use config::Config;
 use connection::Cluster;
 use requests::Inner;

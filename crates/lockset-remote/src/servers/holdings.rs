@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use lockset_api::Name;
 
-use crate::Request;
 use crate::mutex::Mutex;
+use crate::request::Request;
 use crate::store::LossNotice;
 
 /// The least number of grants between two sweeps.

@@ -13,11 +13,12 @@ use tokio::time::timeout;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::request::{Mode, Request, RequestId};
 use crate::store::{
     Attempt, Cursor, LeaseStore, Listed, LossNotice, Op, Page, Party, Passed, Renewed, SlotState,
     Status, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 
 /// A store without a server. [`Locks::in_memory`](crate::Locks::in_memory) is the usual way to use
 /// it. Name this type to wrap it in a store of your own, for example to inject faults.

@@ -221,6 +221,7 @@ use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::request::{Mode, Request, RequestId};
 use crate::secrets::Secrets;
 use crate::servers::shared_wait::SharedWaits;
 use crate::servers::{credentials, prefix};
@@ -228,7 +229,7 @@ use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
     Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use config::Config;
 use connection::Server;
 use requests::Requests;

@@ -40,10 +40,10 @@ use tokio::sync::{Mutex as AsyncMutex, OnceCell, OwnedSemaphorePermit, Semaphore
 use tokio::time::timeout;
 
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::servers::holdings::Holdings;
 use crate::servers::net::{Connection, Idle};
 use crate::store::{Attempt, StoreError, Wake};
-use crate::{Request, RequestId};
 
 /// The least limit: one connection for a lock, and one to cancel or check its wait.
 const LEAST: usize = 2;

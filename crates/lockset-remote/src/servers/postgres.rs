@@ -52,7 +52,7 @@
 //!   server counts the idle time anew. So a holder that is paused or cut off loses the lock. By
 //!   the holder's own clock, the lease ends before the server ends the session.
 //! - **at once when the connection breaks**, when the server restarts, or when an administrator
-//!   ends the session. The holder gets a [notice](crate::LossNotice) when its own end of the
+//!   ends the session. The holder gets a [notice](crate::backend::LossNotice) when its own end of the
 //!   connection closes. By then, the next holder may already have the lock. So an unreliable
 //!   network can end a lease. As with any lock that can be lost, the fence protects the resource.
 //! - in a [failover](#failovers).
@@ -375,13 +375,14 @@ use std::time::Duration;
 
 use lockset_api::{Error, Name};
 
+use crate::request::{Mode, Request, RequestId};
 use crate::secrets::Secrets;
 use crate::servers::credentials::password_in;
 use crate::store::{
     Attempt, Cursor, LeaseStore, Limits, LossNotice, Op, Page, Passed, Renewed, SlotState, Status,
     StoreError, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use config::{Leases, Settings};
 use error::Forbidden;
 use rows::RowLeases;

@@ -46,11 +46,12 @@ use std::time::{Duration, SystemTime};
 
 use lockset_api::{Error, ErrorKind, Name};
 
+use crate::request::{Mode, Request, RequestId};
 use crate::store::{
     Attempt, Cursor, LeaseStore, Op, Page, Passed, Renewed, SlotState, Status, StoreError, Wake,
     Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use node::{Node, Round};
 use quorum::{Quorum, Verdict};
 

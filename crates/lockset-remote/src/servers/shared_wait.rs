@@ -15,10 +15,10 @@ use tokio::time::timeout;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::request::{Mode, Request, RequestId};
 use crate::servers::net::longest_silence;
 use crate::servers::pool::{Pool, Pooled, Seat};
 use crate::store::{Attempt, Party, StoreError, Wake};
-use crate::{Mode, Request, RequestId};
 
 #[derive(Default)]
 pub(crate) struct SharedWaits(Mutex<HashMap<Name, Line>>);

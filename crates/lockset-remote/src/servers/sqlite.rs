@@ -223,11 +223,12 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 
+use crate::request::{Mode, Request};
 use crate::store::{
     Attempt, Cursor, Direct, LeaseStore, Op, Page, Passed, Raised, Relay, Relayed, Renewed,
     SlotState, Status, StoreError, Wake, Withdrawn,
 };
-use crate::{Mode, Request, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use acquire::{Claim, Due, Ledger};
 use connection::Database;
 use error::{DatabaseError, Problem};

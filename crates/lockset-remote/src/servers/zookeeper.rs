@@ -208,11 +208,12 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind, Name};
 
 use crate::mutex::Mutex;
+use crate::request::{Mode, Request, RequestId};
 use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
     Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use acquire::Requests;
 use config::Ensemble;
 use connection::Transport;

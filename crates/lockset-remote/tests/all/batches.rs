@@ -12,9 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lockset_api::{End, ErrorKind, Fence, Loss};
-use lockset_remote::{
-    Attempt, LeaseStore, Locks, Op, RemoteLease, Renewed, Request, StoreError, Withdrawn,
-};
+use lockset_remote::backend::{Attempt, Op, Renewed, Request, StoreError};
+use lockset_remote::{LeaseStore, Locks, RemoteLease, Withdrawn};
 use tokio::runtime::{Builder, Handle};
 
 use crate::simulated::{CERTAIN, TTL, now, pass};

@@ -5,7 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::Deadline;
-use lockset_remote::{Attempt, LeaseStore, Locks, Op, Renewed, Request, Wake, Withdrawn};
+use lockset_remote::backend::{Attempt, Op, Renewed, Request, Wake};
+use lockset_remote::{LeaseStore, Locks, Withdrawn};
 
 use crate::common::LONG;
 

@@ -301,7 +301,8 @@ fn request_ids_are_random() {
     let name = lockset_api::Name::new("job").unwrap();
     let mut seen = [0_u128, 0];
     for _ in 0..200 {
-        let request = lockset_remote::Request::new(name.clone(), Duration::from_secs(1)).unwrap();
+        let request =
+            lockset_remote::backend::Request::new(name.clone(), Duration::from_secs(1)).unwrap();
         let bits = u128::from_str_radix(&request.id.to_string(), 16).unwrap();
         seen = [seen[0] | !bits, seen[1] | bits];
     }

@@ -7,10 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
-use lockset_remote::{
-    Attempt, LeaseStore, Locks, Observer, Op, Party, Renewed, Request, Status, StoreError,
-    Withdrawn,
-};
+use lockset_remote::backend::{Attempt, Op, Renewed, Request, StoreError};
+use lockset_remote::{LeaseStore, Locks, Observer, Party, Status, Withdrawn};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{sleep, timeout};
 

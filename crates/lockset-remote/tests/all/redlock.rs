@@ -10,10 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Released};
+use lockset_remote::backend::{Attempt, Op, Raised, Renewed, Request, StoreError};
 use lockset_remote::holder::hash;
 use lockset_remote::{
-    Attempt, LeaseStore, Locks, Op, Raised, RemoteLease, RemoteLock, Renewal, Renewed, Request,
-    RequestId, SlotNotes, Slots, StoreError, Withdrawn, redlock::Redlock,
+    LeaseStore, Locks, RemoteLease, RemoteLock, Renewal, RequestId, SlotNotes, Slots, Withdrawn,
+    redlock::Redlock,
 };
 use tokio::runtime::{Builder, Handle};
 

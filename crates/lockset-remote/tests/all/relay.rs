@@ -9,11 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use lockset_api::{Deadline, Error, Fence, Name, Released, block_on};
-use lockset_remote::backend::{Relay, Relayed};
-use lockset_remote::{
-    Acquire, Attempt, LeaseStore, Locks, Mode, Op, RemoteLease, RemoteLock, Renewed, Request,
-    RequestId, StoreError, Withdrawn,
-};
+use lockset_remote::backend::{Attempt, Mode, Op, Relay, Relayed, Renewed, Request, StoreError};
+use lockset_remote::{Acquire, LeaseStore, Locks, RemoteLease, RemoteLock, RequestId, Withdrawn};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::simulated::{CERTAIN, now, pass};

@@ -12,10 +12,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Released};
-use lockset_remote::{
-    Attempt, Grant, LeaseStore, Locks, Op, RemoteLock, Renewal, Renewed, Request, RequestId,
-    SlotState, StoreError, Wake, Withdrawn,
-};
+use lockset_remote::backend::{Attempt, Grant, Op, Renewed, Request, StoreError, Wake};
+use lockset_remote::{LeaseStore, Locks, RemoteLock, Renewal, RequestId, SlotState, Withdrawn};
 use tokio::runtime::{Builder, Handle};
 
 pub(crate) const TTL: Duration = Duration::from_secs(10);

@@ -21,9 +21,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, block_on};
-use lockset_remote::{
-    LeaseStore as _, Locks, Op, RemoteLock, Renewal, Renewed, Withdrawn, sqlite::Sqlite,
-};
+use lockset_remote::backend::{Op, Renewed};
+use lockset_remote::{LeaseStore as _, Locks, RemoteLock, Renewal, Withdrawn, sqlite::Sqlite};
 use rusqlite::Connection;
 use tempfile::TempDir;
 use testbed::eventually;

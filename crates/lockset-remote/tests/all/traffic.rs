@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{Deadline, Error, Fence, Name, Released};
-use lockset_remote::backend::{Limits, Mode};
-use lockset_remote::{Attempt, LeaseStore, Locks, Op, Renewed, Request, StoreError, Withdrawn};
+use lockset_remote::backend::{Attempt, Limits, Mode, Op, Renewed, Request, StoreError};
+use lockset_remote::{LeaseStore, Locks, Withdrawn};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, Notify};
 use tokio::task::JoinSet;

@@ -5,8 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::{Fence, Name, Released};
-use lockset_remote::backend::Relayed;
-use lockset_remote::{Attempt, LeaseStore, Locks, Mode, Renewed, Request, Withdrawn};
+use lockset_remote::backend::{Attempt, Mode, Relayed, Renewed, Request};
+use lockset_remote::{LeaseStore, Locks, Withdrawn};
 
 use super::store::{BRIEF, granted, request, runtime, until_expired};
 use super::{HOUR, LONG};

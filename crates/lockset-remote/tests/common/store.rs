@@ -5,11 +5,8 @@
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
-use lockset_remote::backend::Passed;
-use lockset_remote::{
-    Attempt, LeaseStore, Locks, Mode, Op, Raised, Renewed, Request, SlotNotes, SlotState, Slots,
-    Withdrawn,
-};
+use lockset_remote::backend::{Attempt, Mode, Op, Passed, Raised, Renewed, Request};
+use lockset_remote::{LeaseStore, Locks, SlotNotes, SlotState, Slots, Withdrawn};
 use tokio::runtime::{Builder, Runtime};
 
 use super::LONG;

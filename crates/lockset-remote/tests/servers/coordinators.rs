@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::{Deadline, Name};
-use lockset_remote::{Attempt, LeaseStore, Locks, Mode, Request, SlotState, Wake};
+use lockset_remote::backend::{Attempt, Mode, Request, Wake};
+use lockset_remote::{LeaseStore, Locks, SlotState};
 use testbed::{Direction, Proxy};
 use tokio::task::JoinSet;
 

@@ -18,9 +18,10 @@ mod queue;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, ErrorKind, Loss, Name, Released, block_on};
+use lockset_remote::backend::{Attempt, Renewed, Request, Wake};
 use lockset_remote::etcd::etcd_client::{Client, Txn, TxnOp};
 use lockset_remote::etcd::{Etcd, while_held};
-use lockset_remote::{Attempt, LeaseStore, Renewal, Renewed, Request, Wake, Withdrawn};
+use lockset_remote::{LeaseStore, Renewal, Withdrawn};
 use testbed::{Etcd as Server, eventually};
 use tokio::time::timeout;
 

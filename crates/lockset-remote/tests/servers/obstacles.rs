@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use lockset_api::ErrorKind::Unavailable;
 use lockset_api::{Deadline, block_on};
-use lockset_remote::{Attempt, LeaseStore, Mode, Request};
+use lockset_remote::LeaseStore;
+use lockset_remote::backend::{Attempt, Mode, Request};
 #[cfg(feature = "mysql")]
 use mysql_async::{Conn, prelude::Queryable as _};
 use testbed::{Direction, Etcd, EtcdCluster, MariaDb, Postgres, ZooKeeper, eventually};

@@ -34,7 +34,8 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss};
-use lockset_remote::{Attempt, Enrolled, LeaseStore as _, Locks, Memory, Renewal, redis::Redis};
+use lockset_remote::backend::{Attempt, Enrolled, Memory};
+use lockset_remote::{LeaseStore as _, Locks, Renewal, redis::Redis};
 use testbed::{Proxy, Redis as Server, eventually};
 use tokio::time::timeout;
 

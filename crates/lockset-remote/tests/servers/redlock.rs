@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 use std::{hint, thread};
 
 use lockset_api::{Deadline, Error, ErrorKind, Fence, Lost};
+use lockset_remote::backend::Attempt;
 use lockset_remote::{
-    Attempt, LeaseStore, Locks, RemoteLease, RemoteLock, Renewal, SlotState, redis::Redis,
-    redlock::Redlock,
+    LeaseStore, Locks, RemoteLease, RemoteLock, Renewal, SlotState, redis::Redis, redlock::Redlock,
 };
 use testbed::{Proxy, Redis as Server, eventually};
 

@@ -9,10 +9,9 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, Error, ErrorKind, Name, Released, block_on};
+use lockset_remote::backend::{Mode, Request, StoreError};
 use lockset_remote::sqlite::Sqlite;
-use lockset_remote::{
-    Acquire, LeaseStore, Locks, Mode, RemoteLease, RemoteLock, Request, StoreError,
-};
+use lockset_remote::{Acquire, LeaseStore, Locks, RemoteLease, RemoteLock};
 #[cfg(feature = "redis")]
 use lockset_remote::{redis::Redis, redlock::Redlock};
 use testbed::Proxy;

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, Released};
-use lockset_remote::backend::Limits;
+use lockset_remote::backend::{Attempt, Limits, Op, Renewed, Request, Wake};
 #[cfg(feature = "etcd")]
 use lockset_remote::etcd::Etcd;
 #[cfg(feature = "mysql")]
@@ -15,10 +15,7 @@ use lockset_remote::mysql::Mysql;
 use lockset_remote::postgres::Postgres;
 #[cfg(feature = "zookeeper")]
 use lockset_remote::zookeeper::ZooKeeper;
-use lockset_remote::{
-    Attempt, LeaseStore, Locks, Op, Renewed, Request, Wake, Withdrawn, in_memory::InMemory,
-    sqlite::Sqlite,
-};
+use lockset_remote::{LeaseStore, Locks, Withdrawn, in_memory::InMemory, sqlite::Sqlite};
 #[cfg(feature = "redis")]
 use lockset_remote::{redis::Redis, redlock::Redlock};
 use tokio::runtime::Builder;

@@ -13,8 +13,8 @@ use core::mem;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::Request;
 use crate::engine::wait_mode::WaitMode;
+use crate::request::Request;
 
 /// How long the queue waits for one holder. Beside a longer section, an exchange hardly counts, and
 /// the waiters should have their places in the server's queue.

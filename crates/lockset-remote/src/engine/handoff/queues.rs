@@ -13,7 +13,7 @@ use crate::engine::driver::Caller;
 use crate::engine::{Engine, Inner};
 use crate::mutex::Mutex;
 use crate::process::ProcessState;
-use crate::{Mode, Request};
+use crate::request::{Mode, Request};
 
 #[derive(Default)]
 pub(in crate::engine) struct LocalQueues(Mutex<HashMap<Name, LocalQueue<Waiter>>>);

@@ -28,8 +28,8 @@ use super::messages::{
 use super::queue::{Queue, nearest};
 use super::requests::{Claim, Inner, recall};
 use super::session::Session;
-use crate::Request;
 use crate::holder::{MOVED, UNMOVED};
+use crate::request::Request;
 use crate::servers::net::withdrawn;
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 

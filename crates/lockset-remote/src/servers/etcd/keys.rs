@@ -4,7 +4,7 @@ use core::fmt::Write;
 
 use lockset_api::Name;
 
-use crate::{Mode, Request, RequestId};
+use crate::request::{Mode, Request, RequestId};
 
 /// Creates the keys that begin with one prefix.
 #[derive(Clone, Copy)]

@@ -8,9 +8,9 @@
 use super::connection::Link;
 use super::keys::{Keys, parse_key};
 use super::messages::{KeyValue, Range, RangeResponse};
+use crate::request::{Mode, Request};
 use crate::servers::capacity::{Share, blocking, leave_room};
 use crate::store::StoreError;
-use crate::{Mode, Request};
 
 /// How many keys a reader reads at first. If none of them blocks it, it reads the rest.
 const READERS_PAGE: usize = 16;

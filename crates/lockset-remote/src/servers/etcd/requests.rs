@@ -17,9 +17,9 @@ use super::queue::Queue;
 use super::session::Session;
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::servers::session_ttls::session_ttl;
 use crate::store::{Op, StoreError};
-use crate::{Request, RequestId};
 
 /// The state of a store, which its methods share with the maintenance tasks.
 pub(super) struct Inner {

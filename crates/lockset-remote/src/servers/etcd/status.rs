@@ -11,10 +11,10 @@ use super::connection::Link;
 use super::keys::parse_key;
 use super::messages::{Compare, Delete, KeyValue, Range, Txn};
 use super::requests::Inner;
+use crate::request::{Mode, RequestId};
 use crate::servers::capacity::Room;
 use crate::servers::net::withdrawn;
 use crate::store::{Party, Status, StoreError, Withdrawn};
-use crate::{Mode, RequestId};
 
 pub(super) async fn inspect(store: &Inner, name: &Name) -> Result<Status, StoreError> {
     let queue = &store.keys().queue(name);

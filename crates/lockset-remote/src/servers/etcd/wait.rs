@@ -19,8 +19,8 @@ use super::messages::WatchRequest;
 use super::queue::{Earlier, Queue};
 use super::requests::Inner;
 use super::watch::{Watch, until_deleted};
-use crate::Request;
 use crate::clock::now;
+use crate::request::Request;
 use crate::store::{Grant, Pauses, Renewed, StoreError, Wake};
 
 /// The most keys that a waiter watches one by one. A waiter for a semaphore with more holders

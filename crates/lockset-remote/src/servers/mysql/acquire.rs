@@ -10,7 +10,7 @@ use super::connection::{Answer, Server};
 use super::session::{Session, Text, Token, first_number};
 use super::sql::{self, Start, Take, Taken};
 use super::wait::{End, PendingWait};
-use crate::Request;
+use crate::request::Request;
 use crate::servers::net::{longest_silence, withdrawn};
 use crate::servers::pool::{Need, Seat, unseated};
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};

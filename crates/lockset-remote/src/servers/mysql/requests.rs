@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::acquire::RequestSession;
 use crate::mutex::Mutex;
-use crate::{Request, RequestId};
+use crate::request::{Request, RequestId};
 
 /// The server has ended a holder's session once that has been idle for the TTL and this time.
 const SLACK: Duration = Duration::from_secs(2);

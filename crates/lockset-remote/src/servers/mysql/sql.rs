@@ -16,7 +16,7 @@ use mysql_async::Row;
 use super::session::{KEPT, REFUSES, Text, first_number};
 use super::tables::Tables;
 use crate::holder::{MOVED, UNMOVED};
-use crate::{Request, RequestId};
+use crate::request::{Request, RequestId};
 
 /// Returns the statement that creates the table with one row for each lock. `name` is binary,
 /// because text comparison would treat some different names as equal.

@@ -13,10 +13,10 @@ use super::connection::Answer;
 use super::session::{SESSION, Text, first_number, number, text};
 use super::sql::{FREE, LEFT, hex};
 use super::tables::Tables;
+use crate::request::{Mode, RequestId};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
 use crate::store::{Cursor, Listed, Page, Party, Status, StoreError, Withdrawn};
-use crate::{Mode, RequestId};
 
 pub(super) async fn inspect(store: &Mysql, name: &Name) -> Result<Status, StoreError> {
     let tables = store.server.tables();

@@ -13,9 +13,9 @@ use super::connection::{Answer, Server};
 use super::session::{REFUSES, SESSION, Session, Text, Token, first_number};
 use super::sql::{Start, Take, mark};
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::servers::pool::Need;
 use crate::store::{Grant, Pauses, StoreError, Wake};
-use crate::{Request, RequestId};
 
 /// The connection counts as dead if the answer is this much later than the wait's time limit.
 /// Shorter delays are normal: the server may be busy, and a waiter that holds `GET_LOCK` pauses

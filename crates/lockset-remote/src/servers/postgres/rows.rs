@@ -19,11 +19,12 @@ use lockset_api::{Error, Name};
 use super::config::Settings;
 use super::slots::Statement;
 use super::tables::literal;
+use crate::request::{Mode, Request, RequestId};
 use crate::store::{
     Attempt, Cursor, LeaseStore, Limits, LossNotice, Op, Page, Passed, Renewed, SlotState, Status,
     StoreError, Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use acquire::Unacked;
 use connection::Server;
 use wait::GroupPoller;

@@ -21,13 +21,14 @@ use lockset_api::{Error, ErrorKind, Name};
 use super::config::Settings;
 use super::slots::{Call, Statement};
 use super::tables::Keys;
+use crate::request::{Mode, Request, RequestId};
 use crate::servers::pool::Need;
 use crate::servers::shared_wait::SharedWaits;
 use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
     Wake, Withdrawn,
 };
-use crate::{Mode, Request, RequestId, SlotNotes, Slots};
+use crate::{SlotNotes, Slots};
 use connection::{Server, Session};
 use requests::Requests;
 

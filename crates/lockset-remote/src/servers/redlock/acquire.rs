@@ -9,8 +9,8 @@ use super::ballot::{Ballot, Defeat, Outlook};
 use super::node::limit;
 use super::quorum::{Quorum, rejoining};
 use super::{READ_TIME_LIMIT, status};
-use crate::Request;
 use crate::clock::now;
+use crate::request::Request;
 use crate::store::{Attempt, StoreError, Wake};
 
 /// How many bids a try makes at most. Two or three usually decide, but the votes of a lock that

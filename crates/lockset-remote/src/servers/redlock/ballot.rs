@@ -18,8 +18,8 @@ use super::bid::Bid;
 use super::held::Held;
 use super::node::{Exchange, GRACE, Round};
 use super::quorum::{Quorum, rejoining};
-use crate::Request;
 use crate::clock::now;
+use crate::request::Request;
 use crate::store::{Attempt, Grant, Raised, StoreError, Wake, Withdrawn, with_causes};
 
 #[derive(Clone, Copy)]

@@ -9,8 +9,8 @@ use tokio::time::timeout_at;
 use super::held::{Held, Renewal};
 use super::node::{Exchange, Node, limit};
 use super::quorum::Quorum;
-use crate::Request;
 use crate::clock::now;
+use crate::request::Request;
 use crate::store::{Renewed, StoreError};
 
 type Answer = Result<Renewed, StoreError>;

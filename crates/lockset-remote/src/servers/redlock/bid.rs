@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
 
 use super::node::Released;
-use crate::Request;
 use crate::mutex::Mutex;
+use crate::request::Request;
 
 /// The request of one try to win a majority. The bid also records whether the request has been
 /// released, and which nodes have not answered yet.

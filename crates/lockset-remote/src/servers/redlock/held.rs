@@ -28,9 +28,10 @@ use super::bid::Bid;
 use super::node::{Asked, Exchange, Round};
 use super::quorum::Quorum;
 use crate::clock::now;
+use crate::holder;
 use crate::mutex::Mutex;
+use crate::request::Request;
 use crate::store::{Attempt, Grant, Renewed, StoreError, Withdrawn};
-use crate::{Request, holder};
 
 /// How often a renewal asks a node whose vote another request has.
 const MOST_ATTEMPTS: u32 = 10;

@@ -15,8 +15,8 @@ use super::health::Health;
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
 use crate::process::spawn_unfinished;
-use crate::store::{Attempt, LeaseStore, NotForQuorums, StoreError, Withdrawn};
-use crate::{Op, Request};
+use crate::request::Request;
+use crate::store::{Attempt, LeaseStore, NotForQuorums, Op, StoreError, Withdrawn};
 
 /// The greatest number of unconfirmed releases that are kept for a node. This bounds the memory if
 /// the node is down for long. If a release is dropped from the list, other requests may have to

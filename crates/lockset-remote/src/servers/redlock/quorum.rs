@@ -16,8 +16,8 @@ use super::held::Held;
 use super::node::{Exchange, Node, Released, Round, limit};
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::store::{Enrolled, Memory, StoreError};
-use crate::{Request, RequestId};
 
 /// The state that all requests to a quorum share.
 ///

@@ -12,8 +12,8 @@ use super::queue::LAST_PLACE;
 use super::reserve::{Outlives, Reserve};
 use super::wake::{POLL, Signals, ends_leases};
 use crate::holder::{MOVED, UNMOVED, hash};
+use crate::request::{Mode, Request, RequestId};
 use crate::store::{Attempt, Raised, Relayed, Renewed, Withdrawn};
-use crate::{Mode, Request, RequestId};
 
 /// The longest time between two attempts of a waiter. The attempts are then frequent enough for the
 /// waiter to keep its place in the queue.

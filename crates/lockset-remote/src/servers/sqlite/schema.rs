@@ -161,7 +161,7 @@ const FROM_SECOND: &str = "
 /// latest boot. A program that still uses the first layout fails, because the new table has the
 /// same name but different columns.
 fn from_first(transaction: &Transaction<'_>, boot: &str) -> rusqlite::Result<()> {
-    let exclusive = crate::Mode::Exclusive.weight();
+    let exclusive = crate::request::Mode::Exclusive.weight();
     let now = clock::now();
     transaction
         .execute_batch("INSERT INTO lockset_lock SELECT name, fence, 0 FROM lockset_lease_1")?;

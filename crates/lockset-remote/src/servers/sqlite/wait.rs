@@ -14,8 +14,8 @@ use super::acquire::{Ledger, Look};
 use super::wake::POLL;
 use super::worker::Shared;
 use super::{Sqlite, clock};
+use crate::request::{Request, RequestId};
 use crate::store::{Grant, StoreError, Wake};
-use crate::{Request, RequestId};
 
 /// Waits until the lock is granted, but no longer than the duration `held`.
 pub(super) async fn wait(

@@ -20,8 +20,8 @@ use super::wait::RETRY_AFTER;
 use super::{ZooKeeper, status};
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::request::{Mode, Request, RequestId};
 use crate::store::{Attempt, LossNotice, Pauses, Renewed, StoreError, Withdrawn};
-use crate::{Mode, Request, RequestId};
 
 pub(super) async fn attempt(
     store: &ZooKeeper,

@@ -1,7 +1,7 @@
 //! The nodes in a lock's queue, and what a request knows of the nodes ahead of its own.
 
+use crate::request::{Mode, RequestId};
 use crate::servers::capacity::{Share, blocking, leave_room};
-use crate::{Mode, RequestId};
 
 /// One node in the queue. Its name is `ID.WEIGHT-LIMIT.SEQUENCE`: see the top of `zookeeper.rs`.
 #[derive(Clone, Debug, PartialEq, Eq)]

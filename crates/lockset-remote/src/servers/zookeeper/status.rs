@@ -9,9 +9,9 @@ use super::ZooKeeper;
 use super::acquire::find_nodes;
 use super::connection::{Session, failed};
 use super::queue::{Node, in_order};
+use crate::request::{Request, RequestId};
 use crate::servers::capacity::Room;
 use crate::store::{Party, Status, StoreError, Withdrawn};
-use crate::{Request, RequestId};
 
 pub(super) async fn inspect(store: &ZooKeeper, name: &Name) -> Result<Status, StoreError> {
     let session = store.sessions.any().await?;

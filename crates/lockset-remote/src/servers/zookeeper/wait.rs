@@ -15,8 +15,8 @@ use super::ZooKeeper;
 use super::acquire::{Location, OwnNode, Place, Requests};
 use super::connection::failed;
 use super::queue::{Ahead, Node};
-use crate::Request;
 use crate::clock::now;
+use crate::request::Request;
 use crate::store::{Grant, Pauses, StoreError, Wake};
 
 /// After this time, a waiter makes another attempt, even if no watch has reported a change. This is

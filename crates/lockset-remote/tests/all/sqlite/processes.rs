@@ -5,7 +5,8 @@ use std::mem;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, ErrorKind};
-use lockset_remote::{Attempt, LeaseStore as _, Locks, RemoteLock, Renewed, sqlite::Sqlite};
+use lockset_remote::backend::{Attempt, Renewed};
+use lockset_remote::{LeaseStore as _, Locks, RemoteLock, sqlite::Sqlite};
 use rusqlite::Connection;
 use testbed::eventually;
 

@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use lockset_api::Deadline;
-use lockset_remote::{Attempt, LeaseStore as _, Locks, Request, Wake, Withdrawn, sqlite::Sqlite};
+use lockset_remote::backend::{Attempt, Request, Wake};
+use lockset_remote::{LeaseStore as _, Locks, Withdrawn, sqlite::Sqlite};
 #[cfg(target_os = "linux")]
 use rustix::process::{Signal, kill_process};
 use testbed::eventually;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
-use lockset_remote::backend::Relayed;
+use lockset_remote::backend::{Attempt, Mode, Relayed, Request, Wake};
 use lockset_remote::sqlite::Sqlite;
-use lockset_remote::{Attempt, LeaseStore as _, Mode, Request, Status, Wake, Withdrawn};
+use lockset_remote::{LeaseStore as _, Status, Withdrawn};
 
 use super::{File, admin, answer, open};
 use crate::common::store::{granted, request};

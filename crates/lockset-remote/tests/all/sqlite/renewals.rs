@@ -4,9 +4,10 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use lockset_api::Name;
-use lockset_remote::Renewed::{Gone, Yes};
+use lockset_remote::LeaseStore as _;
+use lockset_remote::backend::Renewed::{Gone, Yes};
+use lockset_remote::backend::{Mode, Renewed, Request};
 use lockset_remote::sqlite::Sqlite;
-use lockset_remote::{LeaseStore as _, Mode, Renewed, Request};
 
 use super::{admin, answer, open};
 use crate::common::HOUR;

@@ -1,11 +1,12 @@
 //! Tests access to an etcd server: logins, permissions and certificates.
 
 use lockset_api::ErrorKind;
+use lockset_remote::backend::{Attempt, Wake};
 use lockset_remote::etcd::Etcd;
 use lockset_remote::etcd::etcd_client::{
     Client, ConnectOptions, Permission, RoleRevokePermissionOptions,
 };
-use lockset_remote::{Attempt, LeaseStore as _, Locks, Renewal, Wake};
+use lockset_remote::{LeaseStore as _, Locks, Renewal};
 use testbed::{Etcd as Server, Proxy, eventually};
 use tokio::runtime::Runtime;
 

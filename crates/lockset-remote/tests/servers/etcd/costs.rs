@@ -4,7 +4,8 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::Deadline;
-use lockset_remote::{Attempt, LeaseStore, Mode, etcd::Etcd};
+use lockset_remote::backend::{Attempt, Mode};
+use lockset_remote::{LeaseStore, etcd::Etcd};
 use testbed::eventually;
 
 use super::{figure, keys, server, sessions};

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::Name;
+use lockset_remote::backend::{Attempt, Renewed, Request, StoreError};
 use lockset_remote::etcd::Etcd;
-use lockset_remote::{Attempt, LeaseStore, Renewed, Request, SlotState, StoreError, Withdrawn};
+use lockset_remote::{LeaseStore, SlotState, Withdrawn};
 use testbed::{Etcd as Server, eventually};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

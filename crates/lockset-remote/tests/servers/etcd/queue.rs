@@ -6,8 +6,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, block_on};
+use lockset_remote::LeaseStore;
+use lockset_remote::backend::{Attempt, Wake};
 use lockset_remote::etcd::{Etcd, etcd_client::Client};
-use lockset_remote::{Attempt, LeaseStore, Wake};
 use testbed::{Etcd as Server, eventually};
 use tokio::time::timeout;
 

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use lockset_api::{Deadline, ErrorKind, Name, block_on};
-use lockset_remote::{Attempt, LeaseStore as _, Locks, Renewal, Request, Wake, mysql::Mysql};
+use lockset_remote::backend::{Attempt, Request, Wake};
+use lockset_remote::{LeaseStore as _, Locks, Renewal, mysql::Mysql};
 use mysql_async::{Conn, Opts, prelude::Queryable};
 use testbed::{MariaDb, Proxy, eventually};
 

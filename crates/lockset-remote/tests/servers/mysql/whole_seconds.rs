@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use lockset_api::Deadline;
-use lockset_remote::{Attempt, LeaseStore as _, Mode, mysql::Mysql};
+use lockset_remote::backend::{Attempt, Mode};
+use lockset_remote::{LeaseStore as _, mysql::Mysql};
 use testbed::MariaDb;
 
 use crate::server::{

@@ -1,8 +1,9 @@
 //! Statements whose answers are lost, and sessions that outlive their connections.
 
 use lockset_api::{ErrorKind, Name};
+use lockset_remote::backend::{Attempt, Mode};
 use lockset_remote::postgres::Postgres;
-use lockset_remote::{Attempt, LeaseStore, Mode, SlotState};
+use lockset_remote::{LeaseStore, SlotState};
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::Direction;
 use tokio::time::{Duration, timeout};

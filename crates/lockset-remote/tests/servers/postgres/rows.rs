@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
 use lockset_api::{Deadline, ErrorKind, Name};
-use lockset_remote::backend::Page;
+use lockset_remote::backend::{Attempt, Mode, Page, Renewed, Request};
 use lockset_remote::in_memory::InMemory;
 use lockset_remote::postgres::Postgres;
-use lockset_remote::{Attempt, LeaseStore, Locks, Mode, Renewed, Request, SlotNotes, SlotState};
+use lockset_remote::{LeaseStore, Locks, SlotNotes, SlotState};
 use testbed::Direction::Requests;
 use testbed::{PgBouncer, Proxy, eventually};
 

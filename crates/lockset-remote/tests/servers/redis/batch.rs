@@ -5,9 +5,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use lockset_api::{Fence, Name};
-use lockset_remote::{
-    Attempt, Enrolled, LeaseStore as _, Memory, Op, Request, StoreError, Withdrawn, redis::Redis,
-};
+use lockset_remote::backend::{Attempt, Enrolled, Memory, Op, Request, StoreError};
+use lockset_remote::{LeaseStore as _, Withdrawn, redis::Redis};
 use testbed::{Direction, Redis as Server, RedisCluster};
 use tokio::runtime::Runtime;
 

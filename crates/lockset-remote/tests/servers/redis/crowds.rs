@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use lockset_api::Name;
-use lockset_remote::{LeaseStore as _, Renewed, Request};
+use lockset_remote::LeaseStore as _;
+use lockset_remote::backend::{Renewed, Request};
 
 use super::{open, server};
 use crate::common::crowd;

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use lockset_api::{Deadline, Name};
-use lockset_remote::{Attempt, LeaseStore as _, Locks, Mode, Request, redis::Redis};
+use lockset_remote::backend::{Attempt, Mode, Request};
+use lockset_remote::{LeaseStore as _, Locks, redis::Redis};
 use testbed::{Redis as Server, RedisCluster, eventually};
 use tokio::task::JoinSet;
 use tokio::time::timeout;

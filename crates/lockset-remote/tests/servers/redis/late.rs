@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use lockset_api::{Deadline, Fence};
-use lockset_remote::{Attempt, Enrolled, LeaseStore as _, Locks, Memory, SlotState, redis::Redis};
+use lockset_remote::backend::{Attempt, Enrolled, Memory};
+use lockset_remote::{LeaseStore as _, Locks, SlotState, redis::Redis};
 use testbed::{Direction, Proxy, Redis as Server};
 use tokio::time::timeout;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lockset_api::{ErrorKind, Name};
-use lockset_remote::backend::Page;
-use lockset_remote::{LeaseStore as _, Locks, Request, redis::Redis};
+use lockset_remote::backend::{Page, Request};
+use lockset_remote::{LeaseStore as _, Locks, redis::Redis};
 use testbed::RedisCluster;
 use tokio::task::JoinSet;
 

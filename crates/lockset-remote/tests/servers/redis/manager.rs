@@ -7,7 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::{Deadline, ErrorKind, block_on};
-use lockset_remote::{Attempt, LeaseStore as _, Locks, redis::Redis};
+use lockset_remote::backend::Attempt;
+use lockset_remote::{LeaseStore as _, Locks, redis::Redis};
 use redis::Client;
 use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use tokio::runtime::Handle;

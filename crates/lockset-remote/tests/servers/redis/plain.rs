@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Released};
-use lockset_remote::{Attempt, LeaseStore as _, Locks, Memory, Withdrawn, redis::Redis};
+use lockset_remote::backend::{Attempt, Memory};
+use lockset_remote::{LeaseStore as _, Locks, Withdrawn, redis::Redis};
 use redis::Commands as _;
 use testbed::{Direction, Redis as Server, RedisCluster};
 

@@ -12,10 +12,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, ErrorKind, Fence, Loss};
-use lockset_remote::{
-    Attempt, Enrolled, LeaseStore as _, Memory, RemoteLease, Renewal, Request, SlotState,
-    redis::Redis,
-};
+use lockset_remote::backend::{Attempt, Enrolled, Memory, Request};
+use lockset_remote::{LeaseStore as _, RemoteLease, Renewal, SlotState, redis::Redis};
 use testbed::{Redis as Server, eventually};
 
 use super::{History, Masters, TTL, answered, contend};

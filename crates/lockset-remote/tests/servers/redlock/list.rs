@@ -1,7 +1,7 @@
 //! Listings of the held locks of a quorum.
 
 use lockset_api::ErrorKind;
-use lockset_remote::Request;
+use lockset_remote::backend::Request;
 use testbed::Redis as Server;
 
 use crate::common::list::{

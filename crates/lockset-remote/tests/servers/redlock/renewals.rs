@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lockset_api::Name;
-use lockset_remote::{Attempt, LeaseStore, Renewed, Request, redis::Redis, redlock::Redlock};
+use lockset_remote::backend::{Attempt, Renewed, Request};
+use lockset_remote::{LeaseStore, redis::Redis, redlock::Redlock};
 use testbed::eventually;
 
 use super::Masters;

@@ -8,9 +8,8 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::{Deadline, block_on};
-use lockset_remote::{
-    Attempt, LeaseStore, Mode, StoreError, Wake, Withdrawn, zookeeper::ZooKeeper,
-};
+use lockset_remote::backend::{Attempt, Mode, StoreError, Wake};
+use lockset_remote::{LeaseStore, Withdrawn, zookeeper::ZooKeeper};
 use testbed::{Proxy, ZooKeeper as Server, eventually};
 use tokio::task::yield_now;
 use tokio::time::timeout;

@@ -10,10 +10,10 @@ use super::connection::column;
 use super::{RowLeases, array, interval, literal};
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
 use crate::store::{Attempt, Passed, StoreError, Withdrawn};
-use crate::{Request, RequestId};
 
 /// How long a waiter keeps its place after an attempt.
 const STAY: Duration = Duration::from_secs(20);

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::connection::{Server, column};
 use super::{array, interval, literal};
 use crate::holder::{MOVED, UNMOVED};
+use crate::request::{Request, RequestId};
 use crate::servers::pool::Need;
 use crate::store::{Renewed, StoreError};
-use crate::{Request, RequestId};
 
 /// The most leases in one transaction. It takes some milliseconds, and their stripes are locked
 /// meanwhile.

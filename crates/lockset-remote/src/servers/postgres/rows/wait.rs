@@ -14,11 +14,11 @@ use tokio_postgres::SimpleQueryRow;
 use super::RowLeases;
 use super::connection::Server;
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::servers::net::longest_silence;
 use crate::servers::pool::Need;
 use crate::servers::postgres::transport::Task;
 use crate::store::{Pauses, StoreError, Wake};
-use crate::{Request, RequestId};
 
 /// How often a poller that listens polls all the same. Its connection may have silently broken,
 /// and the server sends no notification when a call expires.

@@ -15,12 +15,12 @@ use super::statements::{FORGET_TTL, RENEW, Statements};
 use super::wait::Place;
 use super::{SessionLeases, closed, pipeline, reserved, status, sweep};
 use crate::clock::now;
+use crate::request::{Mode, Request};
 use crate::servers::pool::{Need, Pooled, unseated};
 use crate::servers::postgres::error::{ReadOnly, failed};
 use crate::servers::postgres::transport::{Pending, one, send};
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 use crate::transaction::Strength;
-use crate::{Mode, Request};
 
 /// The release of an exclusive lease with a longer TTL removes that TTL from the lock's row, so that
 /// a later failover does not delay the free lock. For shorter TTLs that is not worth its cost: the

@@ -12,12 +12,13 @@ use tokio_postgres::types::Type;
 
 use super::SessionLeases;
 use super::connection::Session;
+use crate::holder;
+use crate::request::{Mode, Request, RequestId};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
 use crate::servers::postgres::error::failed;
 use crate::servers::postgres::tables::Keys;
 use crate::store::{Listed, Page, Party, Status, StoreError, Withdrawn};
-use crate::{Mode, Request, RequestId, holder};
 
 pub(super) async fn inspect(store: &SessionLeases, name: &Name) -> Result<Status, StoreError> {
     if let Some(rows) = parties_without_tables(store, Some(store.key(name)?)).await? {

@@ -12,10 +12,10 @@ use super::SessionLeases;
 use super::acquire::fence_of;
 use super::connection::{SIDE_TIMEOUT, Session};
 use super::requests::State;
+use crate::request::{Request, RequestId};
 use crate::servers::postgres::error::is_end_of_wait;
 use crate::servers::postgres::transport::{Pending, one};
 use crate::store::{Grant, Pauses, StoreError, Wake};
-use crate::{Request, RequestId};
 
 /// How often a waiter checks that it is still in the server's queue. Each time, the waiter also
 /// checks that its statement does not delay `CREATE INDEX CONCURRENTLY` in another session.

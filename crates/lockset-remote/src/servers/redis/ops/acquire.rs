@@ -8,7 +8,7 @@ use lockset_api::Fence;
 use redis::{FromRedisValue, ParsingError, Value};
 
 use super::run;
-use crate::Request;
+use crate::request::Request;
 use crate::servers::net::withdrawn;
 use crate::servers::redis::Redis;
 use crate::servers::redis::connection::Answer;

@@ -3,7 +3,7 @@
 use lockset_api::Fence;
 
 use super::run;
-use crate::Request;
+use crate::request::Request;
 use crate::servers::net::withdrawn;
 use crate::servers::redis::Redis;
 use crate::servers::redis::protocol::call::Call;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lockset_api::Fence;
 
 use super::run;
-use crate::Request;
+use crate::request::Request;
 use crate::servers::redis::Redis;
 use crate::servers::redis::protocol::call::Call;
 use crate::servers::redis::protocol::millis;

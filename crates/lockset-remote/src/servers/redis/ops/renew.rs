@@ -1,7 +1,7 @@
 //! Renews a lease, or many leases with one script.
 
-use crate::Request;
 use crate::holder::{MOVED, UNMOVED};
+use crate::request::Request;
 use crate::servers::redis::Redis;
 use crate::servers::redis::protocol::call::Call;
 use crate::servers::redis::protocol::millis;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use lockset_api::{Fence, Name};
 
 use super::run;
+use crate::request::{Mode, RequestId};
 use crate::servers::redis::Redis;
 use crate::servers::redis::protocol::call::Call;
 use crate::store::{Party, Status, StoreError};
-use crate::{Mode, RequestId};
 
 pub(crate) async fn inspect(redis: &Redis, name: &Name) -> Result<Status, StoreError> {
     let names = slice::from_ref(name);

@@ -13,8 +13,8 @@ use tokio::time::sleep;
 
 use super::group_poller::{Duty, Groups, Key};
 use crate::mutex::Mutex;
+use crate::request::{Request, RequestId};
 use crate::store::{Grant, Pauses, StoreError, Wake};
-use crate::{Request, RequestId};
 
 /// Waits until the server pushes the grant of a queued request, until an attempt is due, or until
 /// the connection is closed.

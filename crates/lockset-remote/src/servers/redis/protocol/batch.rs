@@ -13,7 +13,7 @@ use redis::Cmd;
 use super::call::Call;
 use super::millis;
 use super::step::{Action, Step, holder_of};
-use crate::Request;
+use crate::request::Request;
 
 /// Steps of one store and one connection that share a call.
 pub(crate) struct Batch {

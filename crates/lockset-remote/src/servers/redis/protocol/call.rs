@@ -10,7 +10,7 @@ use super::Protocol;
 use super::keys::Keys;
 use super::script::Script;
 use super::step::Step;
-use crate::Request;
+use crate::request::Request;
 
 /// A script with its keys and arguments.
 pub(crate) struct Call<'a> {

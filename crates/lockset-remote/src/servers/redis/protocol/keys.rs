@@ -4,8 +4,8 @@ use lockset_api::{Error, ErrorKind, Name};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::hash_slots::{slot_of, tag_of};
+use crate::request::{Mode, RequestId};
 use crate::servers::prefix;
-use crate::{Mode, RequestId};
 
 /// Decides which keys a name stands for. Two stores share their locks only if they agree on this.
 #[derive(Clone, Debug, Default)]

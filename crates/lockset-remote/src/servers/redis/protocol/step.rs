@@ -7,7 +7,7 @@ use redis::Cmd;
 use super::call::Call;
 use super::script::Script;
 use super::{Protocol, millis};
-use crate::{Mode, Request};
+use crate::request::{Mode, Request};
 
 pub(crate) struct Step {
     pub(crate) protocol: Arc<Protocol>,

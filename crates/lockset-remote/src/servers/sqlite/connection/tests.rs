@@ -11,9 +11,9 @@ use rusqlite::hooks::{AuthContext, Authorization};
 use tempfile::TempDir;
 
 use super::*;
+use crate::request::{Mode, Request};
 use crate::sqlite::acquire::{Claim, Due};
 use crate::store::{Attempt, Relayed, SlotState};
-use crate::{Mode, Request};
 
 /// A database, and a copy of what is certain to be on disk.
 struct Machine {
