@@ -180,12 +180,11 @@ fn label_of(url: &str) -> Option<String> {
 }
 
 /// Returns what each function that takes a URL shows of it.
-fn shown(server: &str, lock: &str) -> [Result<String, Error>; 5] {
+fn shown(server: &str, lock: &str) -> [Result<String, Error>; 4] {
     let label = |redis: Redis| redis.label().to_owned();
     [
         lockset::open(lock).map(|lock| format!("{lock:?}")),
         lockset::open_server(server).map(|locks| locks.label().to_owned()),
-        Redis::cluster(&[server]).map(label),
         Redis::sentinel(&[server], "main").map(label),
         Redis::sentinel(&["redis://h"], server).map(label),
     ]

@@ -17,7 +17,7 @@
 //! transaction that creates a request's key. If an attempt was undone, the session's key prevents
 //! that attempt from taking effect later: see `etcd/acquire.rs`. Both kinds of keys belong to a
 //! session, so nothing is left behind. An etcd user needs permission to read and write the keys
-//! that begin with `lockset/`, and no others. A [prefix](Etcd::with_prefix) stands in front of all
+//! that begin with `lockset/`, and no others. A [prefix](Etcd::new) stands in front of all
 //! keys.
 //!
 //! Each [recorded slot](crate::Locks::record_slot) of a job has the key `lockset/slot/NAME/SLOT`,
@@ -199,7 +199,6 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind, Name};
 
 use crate::request::{Mode, Request, RequestId};
-use crate::servers::prefix;
 use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, Wake, Withdrawn,
 };
@@ -228,13 +227,16 @@ impl Etcd {
     ///
     /// | parameter | the same as |
     /// |---|---|
-    /// | `prefix=TEXT` | [`with_prefix`](Self::with_prefix) |
     /// | `password_file=FILE`, with `USER@HOST` | [`with_password_file`](Self::with_password_file) |
     /// | `cacert=FILE`, also `sslrootcert` or `ssl-ca` | `with_root_certificates` |
     /// | `cert=FILE&key=FILE`, also `sslcert` and `sslkey`, or `ssl-cert` and `ssl-key` | `with_client_certificate` |
     ///
     /// This call reads the files, and so does each new connection. If a file is unusable by then, its
     /// last value stays.
+    ///
+    /// `prefix=TEXT` stands in front of every key: with `/shop/`, the keys begin with
+    /// `/shop/lockset/`, and the user needs no permission for other keys. A prefix has 1 to 128 bytes
+    /// and no control character. Stores with different prefixes have different locks.
     ///
     /// Any other parameter is refused.
     ///
@@ -259,27 +261,6 @@ impl Etcd {
     /// ```
     pub fn new(url: &str) -> Result<Self, Error> {
         Self::of(config::parse(url)?)
-    }
-
-    /// Puts `prefix` in front of every key: with `/shop/`, the keys begin with `/shop/lockset/`.
-    /// The user needs no permission for other keys. Stores with different prefixes have different
-    /// locks. The prefix replaces that of the URL.
-    ///
-    /// # Errors
-    ///
-    /// As [`new`](Self::new); also [`ErrorKind::Config`] if `prefix` is empty, has more than 128
-    /// bytes, or has a control character.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use lockset::remote::etcd::Etcd;
-    ///
-    /// let store = Etcd::new("etcd://127.0.0.1:2379")?.with_prefix("/shop/")?;
-    /// # Ok::<(), lockset::Error>(())
-    /// ```
-    pub fn with_prefix(self, prefix: &str) -> Result<Self, Error> {
-        Self::of(Config { prefix: prefix::of_keys(prefix)?, ..self.config().clone() })
     }
 
     /// Reads the password of the URL's user from a file, now and for each new connection. It
@@ -335,7 +316,7 @@ impl Etcd {
 /// etcd checks the condition and writes your data in one step. This is the strongest way to use a
 /// lock in etcd, because no pause or delay can come between the check and the write. The data must
 /// be in the same etcd. For a lease that is kept elsewhere, the condition is never true. The
-/// condition reads the lease's key, including the store's [prefix](Etcd::with_prefix).
+/// condition reads the lease's key, including the store's [prefix](Etcd::new).
 ///
 /// # Examples
 ///

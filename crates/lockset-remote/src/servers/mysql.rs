@@ -8,8 +8,8 @@
 //! that row.
 //!
 //! Each lock that is in use has one row in the table `lockset_lease` of the database in the URL.
-//! The table is created if it is missing. A [prefix](Mysql::with_prefix) stands in front of the names
-//! of all tables.
+//! The table is created if it is missing. A [prefix](Mysql::new) in the URL stands in front of the
+//! names of all tables.
 //!
 //! | column | |
 //! |---|---|
@@ -79,7 +79,7 @@
 //! Each lease has a connection of its own. A store also needs one connection for each lock that it
 //! waits for. A store never has more connections to a server than its limit, idle ones included:
 //!
-//! - The limit is `connection_limit` in the URL, or [`Mysql::with_connection_limit`].
+//! - The limit is `connection_limit` in the URL. A limit of one counts as two.
 //! - By default, it is a quarter of `max_connections`, or of the user's limit if that is lower: 37
 //!   of the usual 151. If that is less than eight, it is a half, but at most eight.
 //! - One of the connections, or two from a limit of 16, never holds or waits for a lock. So
@@ -223,8 +223,8 @@ use lockset_api::{Error, ErrorKind, Name};
 
 use crate::request::{Mode, Request, RequestId};
 use crate::secrets::Secrets;
+use crate::servers::credentials;
 use crate::servers::shared_wait::SharedWaits;
-use crate::servers::{credentials, prefix};
 use crate::store::{
     Attempt, Cursor, LeaseStore, LossNotice, Op, Page, Renewed, SlotState, Status, StoreError,
     Wake, Withdrawn,
@@ -234,7 +234,6 @@ use config::Config;
 use connection::Server;
 use requests::Requests;
 use sweep::Sweeps;
-use tables::Tables;
 
 /// A store that keeps leases in a database on a MySQL or MariaDB server.
 pub struct Mysql {
@@ -251,7 +250,13 @@ impl Mysql {
     ///
     /// The URL may list a primary and its replicas: `HOST:PORT,HOST:PORT`. See
     /// [Failovers](self#failovers), also for the parameter `allow_replica=true`. The parameter
-    /// `connection_limit=N` is the same as [`with_connection_limit`](Self::with_connection_limit).
+    /// `connection_limit=N` sets how many [connections](self#sessions) the store may have.
+    ///
+    /// `prefix=TEXT` stands in front of the names of the tables: with `shop_`, the leases are in
+    /// `shop_lockset_lease`. A prefix has 1 to 30 of the characters `a` to `z`, `0` to `9` and `_`,
+    /// and no digit first. Stores with different prefixes have different locks, which never wait for
+    /// each other. [Locks in a transaction](crate::transaction) lock rows of your own tables and use
+    /// no store, so no prefix applies to them.
     ///
     /// With the parameter `?require_ssl=true`, connections use TLS (feature `mysql-tls`). Such
     /// connections trust the public certificate authorities that Mozilla trusts, unless
@@ -261,7 +266,6 @@ impl Mysql {
     ///
     /// | parameter | the same as |
     /// |---|---|
-    /// | `prefix=TEXT` | [`with_prefix`](Self::with_prefix) |
     /// | `password_file=FILE`, with `USER@HOST` | [`with_password_file`](Self::with_password_file) |
     /// | `ssl-ca=FILE`, also `sslrootcert` or `cacert` | `with_root_certificates` |
     /// | `ssl-cert=FILE&ssl-key=FILE`, also `sslcert` and `sslkey`, or `cert` and `key` | `with_client_certificate` |
@@ -281,32 +285,6 @@ impl Mysql {
         config::parse(url).map(Self::of)
     }
 
-    /// Puts `prefix` in front of the names of the tables: with `shop_`, the leases are in
-    /// `shop_lockset_lease`. Stores with different prefixes have different locks, which never wait
-    /// for each other. The prefix replaces that of the URL.
-    ///
-    /// [Locks in a transaction](crate::transaction) lock rows of your own tables and use no store,
-    /// so no prefix applies to them.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Config`] unless `prefix` has 1 to 30 of the characters `a` to `z`, `0` to `9`
-    /// and `_`, and no digit first.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use lockset::remote::mysql::Mysql;
-    ///
-    /// let store = Mysql::new("mysql://app@127.0.0.1/app")?.with_prefix("shop_")?;
-    /// # Ok::<(), lockset::Error>(())
-    /// ```
-    pub fn with_prefix(self, prefix: &str) -> Result<Self, Error> {
-        let mut config = self.config().clone();
-        config.tables = Tables::new(&config.tables.database, prefix::of_tables(prefix)?);
-        Ok(Self::of(config))
-    }
-
     /// Reads the password from a file, now and for each new connection. It replaces a password in the
     /// URL. Line ends after the password do not count.
     ///
@@ -316,15 +294,6 @@ impl Mysql {
     pub fn with_password_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
         let password = credentials::password_in(path.as_ref())?;
         Ok(Self::of(Config { password: Some(password), ..self.config().clone() }))
-    }
-
-    /// Sets how many connections the store may have, in place of a share of the server's limit. See
-    /// [Sessions](self#sessions). A limit below two counts as two.
-    #[must_use]
-    pub fn with_connection_limit(self, limit: usize) -> Self {
-        let mut config = self.config().clone();
-        config.connection_limit = Some(limit);
-        Self::of(config)
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the default ones. If the

@@ -40,9 +40,13 @@
 //! The schema and the tables are created if they are missing and the user may create them.
 //! If the user may not create them, an error says which statements the database's owner has to run.
 //!
-//! With `keys=number` in the URL, a lock's name is [the key itself](Postgres::with_number_keys), as
-//! other programs choose it. [`list`](crate::Locks::list) then shows their advisory locks, too.
-//! Without that parameter, it shows only the locks that have a row with their name.
+//! With `keys=number` in the URL, a lock's name is the key itself, as other programs choose it: the
+//! lock `"12345"` excludes another program's `pg_advisory_lock(12345)`. [`list`](crate::Locks::list)
+//! then shows their advisory locks, too. Without that parameter, it shows only the locks that have a
+//! row with their name.
+//!
+//! Such a name is a `bigint` in decimal digits, without leading zeros. The 16 lowest numbers are
+//! refused. Advisory locks with two numbers are other locks, and have no name here.
 //!
 //! # What can end a lease
 //!
@@ -91,9 +95,9 @@
 //! # Connections
 //!
 //! A [`Postgres`] value has at most as many connections as its limit. Set the limit with
-//! `connection_limit` in the URL, or with [`Postgres::with_connection_limit`]. By default, it is a
-//! quarter of what the server, the database and the role allow: 24 with `max_connections = 100`. If
-//! they allow fewer than 32, it is a half, up to 8. With more than three busy processes, set a limit.
+//! `connection_limit` in the URL; a limit of one counts as two. By default, it is a quarter of what
+//! the server, the database and the role allow: 24 with `max_connections = 100`. If they allow fewer
+//! than 32, it is a half, up to 8. With more than three busy processes, set a limit.
 //!
 //! Each lease takes one connection, and so does each lock that the process waits for. Two
 //! connections, or one if the limit is below 16, are left for cancellations, checks, slots and
@@ -219,10 +223,9 @@
 //!
 //! # Leases in rows
 //!
-//! With `leases=rows` in the URL, or [`Postgres::with_row_leases`], a lease is a row with an expiry by
-//! the server's clock. Acquiring, renewing and releasing take one round trip each, and renewals that are due
-//! together share it. Each is a single
-//! transaction that leaves nothing in its session, so any pooler can carry it. Only
+//! With `leases=rows` in the URL, a lease is a row with an expiry by the server's clock. Acquiring,
+//! renewing and releasing take one round trip each, and renewals that are due together share it. Each
+//! is a single transaction that leaves nothing in its session, so any pooler can carry it. Only
 //! [slots](crate::Locks::record_slot) do not work with a pool in statement mode.
 //!
 //! | table | has a row for |
@@ -278,6 +281,9 @@
 //!
 //! The same holds for the other tables and the functions. The parameters `schema`, `currentSchema` and
 //! `search_path` are about the application's own tables, and are ignored.
+//!
+//! A prefix has 1 to 30 of the characters `a` to `z`, `0` to `9` and `_`, and no digit first. The name
+//! of a schema has 1 to 63 ASCII letters, digits, `_` and `-`, and the case of the letters matters.
 //!
 //! Stores with different tables have different locks. In a session, the lock `NAME` then has the
 //! [`key`] of `SCHEMA.PREFIX:NAME`, such as `app.shop_:job`. Only with `keys=number` is the advisory
@@ -387,7 +393,6 @@ use config::{Leases, Settings};
 use error::Forbidden;
 use rows::RowLeases;
 use sessions::SessionLeases;
-use tables::Keys;
 
 pub use transaction::limit_waits;
 
@@ -405,6 +410,13 @@ impl Postgres {
     /// ignored. If the URL has several hosts, the [primary](self#failovers) is used. Nothing is sent
     /// yet.
     ///
+    /// | parameter | meaning |
+    /// |---|---|
+    /// | `leases=rows` | keeps the [leases in rows](self#leases-in-rows) |
+    /// | `keys=number` | takes each name for the [number of an advisory lock](self#leases-in-sessions); not with `leases=rows` |
+    /// | `prefix=TEXT`, `lockset_schema=NAME` | [tables of one's own](self#tables-of-ones-own) |
+    /// | `connection_limit=N` | the most [connections](self#connections) of this store |
+    ///
     /// [TLS](self#tls) is used if the URL or the [settings for `psql`](self#settings-for-psql) ask for
     /// it (feature `postgres-tls`). If the URL has no
     /// password, the store [looks for one](self#passwords) as `psql` does.
@@ -415,74 +427,6 @@ impl Postgres {
     /// [`Unsupported`](lockset_api::ErrorKind::Unsupported) for TLS without the feature.
     pub fn new(url: &str) -> Result<Self, Error> {
         config::parse(url).map(Self::of)
-    }
-
-    /// Keeps the [leases in rows](self#leases-in-rows), as `leases=rows` in the URL does. Such leases
-    /// do not exclude those in sessions, so all programs that use a lock have to agree.
-    ///
-    /// ```
-    /// use lockset::Locks;
-    /// use lockset::remote::postgres::Postgres;
-    ///
-    /// let store = Postgres::new("postgres://app@pooler.example:6543/app")?.with_row_leases()?;
-    /// let exports = Locks::new(store).semaphore("exports", 4)?;
-    /// # Ok::<(), lockset::Error>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Config`](lockset_api::ErrorKind::Config) if the store has
-    /// [numbers as keys](Self::with_number_keys).
-    pub fn with_row_leases(mut self) -> Result<Self, Error> {
-        self.settings.leases = Leases::Rows;
-        self.settings.checked().map(Self::of)
-    }
-
-    /// Takes each name for the number of an advisory lock, as `keys=number` in the URL does. The lock
-    /// `"12345"` then excludes another program's `pg_advisory_lock(12345)`.
-    ///
-    /// A name is a `bigint` in decimal digits, without leading zeros. The 16 lowest numbers are
-    /// refused. Advisory locks with two numbers are other locks, and have no name here.
-    ///
-    /// # Errors
-    ///
-    /// [`Config`](lockset_api::ErrorKind::Config) if the store keeps its
-    /// [leases in rows](Self::with_row_leases).
-    pub fn with_number_keys(mut self) -> Result<Self, Error> {
-        self.settings.keys = Keys::Numbers;
-        self.settings.checked().map(Self::of)
-    }
-
-    /// Keeps the [tables](self#tables-of-ones-own) in this schema, as `lockset_schema` in the URL
-    /// does. The case of the letters matters.
-    ///
-    /// # Errors
-    ///
-    /// [`Config`](lockset_api::ErrorKind::Config) unless the name has 1 to 63 ASCII letters, digits,
-    /// `_` and `-`.
-    pub fn with_schema(mut self, schema: &str) -> Result<Self, Error> {
-        self.settings.tables = self.settings.tables.with_schema(schema)?;
-        Ok(Self::of(self.settings))
-    }
-
-    /// Puts `prefix` before the name of each [table](self#tables-of-ones-own), as `prefix` in the URL
-    /// does.
-    ///
-    /// # Errors
-    ///
-    /// [`Config`](lockset_api::ErrorKind::Config) unless the prefix has 1 to 30 of the characters
-    /// `a` to `z`, `0` to `9` and `_`, and no digit first.
-    pub fn with_prefix(mut self, prefix: &str) -> Result<Self, Error> {
-        self.settings.tables = self.settings.tables.with_prefix(prefix)?;
-        Ok(Self::of(self.settings))
-    }
-
-    /// Sets how many [connections](self#connections) this store may have, as `connection_limit` in
-    /// the URL does. A limit below two counts as two.
-    #[must_use]
-    pub fn with_connection_limit(mut self, limit: usize) -> Self {
-        self.settings.connection_limit = Some(limit);
-        Self::of(self.settings)
     }
 
     /// Reads the password from a file, now and for each new connection, as `password_file` in the URL

@@ -64,7 +64,7 @@ stores! {
     rows: kinds::Rows::shared_url(), |url| Postgres::new(url).unwrap();
     #[cfg(feature = "redis")]
     sentinel: kinds::RedisSentinel::start().unwrap(), |it| {
-        Redis::sentinel(&[it.url()], it.master_name()).unwrap()
+        Redis::new(&format!("redis+sentinel://{}/{}", it.addr(), it.master_name())).unwrap()
     };
     sqlite: tempfile::tempdir().unwrap(), |dir| Sqlite::open(dir.path().join("locks.db")).unwrap();
     #[cfg(feature = "zookeeper")]
@@ -76,7 +76,8 @@ stores! {
 fn hanging_master_delays_no_lock_of_another() {
     let cluster = kinds::RedisCluster::own();
     let runtime = runtime();
-    let locks = Locks::on(runtime.handle(), Redis::cluster(&cluster.urls()).unwrap());
+    let url = kinds::RedisCluster::url_at(&cluster.addrs());
+    let locks = Locks::on(runtime.handle(), Redis::new(&url).unwrap());
     let node_of = |tag| cluster.node_of(&format!("lockset:{{{{{tag}}}}}")).unwrap();
     let healthy = (1..).find(|tag| node_of(*tag) != node_of(0)).unwrap();
     let hanging = cluster.node(node_of(0));

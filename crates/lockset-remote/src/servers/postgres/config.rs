@@ -101,7 +101,7 @@ impl Settings {
         [&label(&self.config), mark, &query.join("&")].concat()
     }
 
-    pub(super) fn checked(self) -> Result<Self, Error> {
+    fn checked(self) -> Result<Self, Error> {
         if self.leases == Leases::Rows && self.keys == Keys::Numbers {
             return refuse(
                 "`keys=number` names advisory locks, which leases in rows do not exclude; remove \

@@ -111,17 +111,20 @@ impl Config {
         }
     }
 
-    pub(super) fn cluster(urls: &[impl AsRef<str>]) -> Result<Self, Error> {
-        let urls = read_all(urls)?;
-        Self::of_cluster(infos_of_all(&urls, login)?)?.with_parameters(&urls)
-    }
-
     pub(super) fn sentinel(urls: &[impl AsRef<str>], name: &str) -> Result<Self, Error> {
-        let mut urls = read_all(urls)?;
-        let sentinels = infos_of_all(&urls, |url| match login(url)? {
-            (None, None) => sentinel_login(url),
-            own => Ok(own),
-        })?;
+        if urls.is_empty() {
+            return Err(refuse("no server was given"));
+        }
+        let mut urls = urls.iter().map(|url| read(url.as_ref())).collect::<Result<Vec<_>, _>>()?;
+        let mut sentinels = Vec::new();
+        for url in &urls {
+            let db = number(url, url.path.trim_start_matches('/'))?;
+            let login = match login(url)? {
+                (None, None) => sentinel_login(url)?,
+                own => own,
+            };
+            sentinels.extend(infos(url, PORT, &login, db)?);
+        }
         let is_url = name.contains("://");
         let url = read(&if is_url { name.into() } else { format!("redis://{name}") })?;
         let name = url.hosts.split(':').next().unwrap_or_default();
@@ -286,26 +289,6 @@ fn not_a_url(why: &str) -> Error {
 
 /// The parameters by which some clients choose the database.
 const DATABASE: &[&str] = &["db", "database"];
-
-fn read_all(urls: &[impl AsRef<str>]) -> Result<Vec<Url>, Error> {
-    if urls.is_empty() {
-        return Err(refuse("no server was given"));
-    }
-    urls.iter().map(|url| read(url.as_ref())).collect()
-}
-
-/// Returns the settings of all servers in these URLs. `login` reads the login of a URL.
-fn infos_of_all(
-    urls: &[Url],
-    login: impl Fn(&Url) -> Result<Login, Error>,
-) -> Result<Vec<Address>, Error> {
-    let mut all = Vec::new();
-    for url in urls {
-        let db = number(url, url.path.trim_start_matches('/'))?;
-        all.extend(infos(url, PORT, &login(url)?, db)?);
-    }
-    Ok(all)
-}
 
 fn sentinel_login(url: &Url) -> Result<Login, Error> {
     let parameter = |key| url.parameter(&[key]).map(str::to_owned);
@@ -512,13 +495,25 @@ mod tests {
         }
     }
 
+    #[cfg(feature = "redis-tls")]
+    #[test]
+    fn master_and_sentinels_may_differ_in_tls() {
+        let uses_tls = |sentinel, master| {
+            let mut config = Config::sentinel(&[sentinel], master).unwrap();
+            let (masters, sentinels) = config.servers.settings("TLS").unwrap();
+            [&sentinels[0], &masters[0]].map(has_tls)
+        };
+        assert_eq!(uses_tls("redis://a", "rediss://m"), [false, true]);
+        assert_eq!(uses_tls("rediss://a", "m"), [true, false]);
+    }
+
     #[test]
     fn every_url_may_allow_eviction() {
         let url = "redis://h?eviction=allow&timeout=5";
         for (config, allows) in [
             (Config::parse(url), true),
             (Config::parse("redis+sentinel://a,b/m?eviction=allow"), true),
-            (Config::cluster(&["redis://g", url]), true),
+            (Config::parse("redis+cluster://g,h?eviction=allow"), true),
             (Config::sentinel(&[url], "m"), true),
             (Config::parse("redis://h?eviction=no"), false),
         ] {

@@ -105,7 +105,7 @@ fn password_comes_from_file() {
     let url = format!("etcd://root@{}", server.addr());
     let store = || Etcd::new(&url).unwrap();
     child_logs_in(&Etcd::new(&format!("{url}?password_file={}", value(&file))).unwrap());
-    child_logs_in(&store().with_password_file(&file).unwrap().with_prefix("a/").unwrap());
+    child_logs_in(&store().with_password_file(&file).unwrap());
     refused(Locks::new(store()).mutex("job"), ErrorKind::Config, "needs a password");
     let anonymous = Etcd::new(&server.url()).unwrap();
     refused(anonymous.with_password_file(&file), ErrorKind::Config, "needs a user");
@@ -234,7 +234,7 @@ mod tls {
 
         let [roots, certificate, key] = files.map(|file| fs::read(file).unwrap());
         let store = Etcd::new(&url).unwrap().with_client_certificate(&certificate, &key).unwrap();
-        let store = store.with_prefix("a/").unwrap().with_root_certificates(&roots).unwrap();
+        let store = store.with_root_certificates(&roots).unwrap();
         use_every_operation(&Locks::new(store));
     }
 

@@ -20,15 +20,16 @@ use crate::server::{
 
 #[test]
 fn prefixes_are_separate_locks() {
-    let [(prefix, url), (_, other)] = [space(), space()];
+    let [(_, url), (_, other)] = [space(), space()];
     let held = job(&url, LONG).lock().unwrap();
     release(job(&other, LONG).try_lock().unwrap().expect("another lock"));
 
-    let store = Etcd::new(&other).unwrap().with_prefix(&prefix).unwrap();
+    let store = Etcd::new(&url).unwrap();
     assert_eq!(store.reopen().unwrap().unwrap().label(), url);
     assert!(Locks::new(store).mutex("job").unwrap().try_lock().unwrap().is_none());
 
-    let odd = Etcd::new("etcd://h").unwrap().with_prefix("a&b#%41").unwrap();
+    let odd = Etcd::new("etcd://h?prefix=a%26b%23%2541").unwrap();
+    assert_eq!(odd.key_prefix(), "a&b#%41");
     assert_eq!(odd.label(), "etcd://h:2379?prefix=a%26b%23%2541");
 
     let check = Txn::new().when([while_held(&held)]);
@@ -47,7 +48,6 @@ fn no_parameter_is_ignored() {
     ] {
         refused(Etcd::new(&format!("etcd://h?{query}")), ErrorKind::Config, why);
     }
-    refused(Etcd::new(&shared().url()).unwrap().with_prefix(""), ErrorKind::Config, "1 to 128");
 }
 
 /// The server's service for locks has the same recipe and keys as `etcdctl lock`.

@@ -52,8 +52,7 @@ fn password_comes_from_file() {
     let file = password_file();
     let url = SERVER.url_of("filed");
     child_logs_in(&Mysql::new(&format!("{url}?password_file={}", value(&file))).unwrap());
-    let store = Mysql::new(&url).unwrap().with_password_file(&file).unwrap();
-    child_logs_in(&store.with_connection_limit(4));
+    child_logs_in(&Mysql::new(&url).unwrap().with_password_file(&file).unwrap());
 }
 
 #[test]

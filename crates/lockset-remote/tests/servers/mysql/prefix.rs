@@ -22,8 +22,7 @@ fn prefixes_are_separate_locks() {
             assert_eq!(listed(&locks(other), name)[0].status.waiters, []);
         }
 
-        let store = Mysql::new(&urls[0]).unwrap().with_prefix("two_").unwrap();
-        let store = store.with_connection_limit(4);
+        let store = Mysql::new(&format!("{}&connection_limit=4", urls[1])).unwrap();
         assert!(store.reopen().unwrap().unwrap().label().ends_with("/lockset?prefix=two_"));
         assert!(Locks::new(store).mutex(name).unwrap().try_lock().unwrap().is_none());
         drain(one, [waiting]);
@@ -37,6 +36,7 @@ fn prefixes_are_separate_locks() {
 fn no_parameter_is_ignored() {
     for (query, why) in [
         ("prefix=", "a prefix of tables"),
+        ("prefix=A", "a to z"),
         ("prefix=a%60b", "a prefix of tables"),
         ("prefix=a&prefix=b", "two different values"),
         ("schema=a", "`schema` is unknown"),
@@ -45,5 +45,4 @@ fn no_parameter_is_ignored() {
     ] {
         refused(Mysql::new(&format!("mysql://h/db?{query}")), ErrorKind::Config, why);
     }
-    refused(Mysql::new("mysql://h/db").unwrap().with_prefix("A"), ErrorKind::Config, "a to z");
 }

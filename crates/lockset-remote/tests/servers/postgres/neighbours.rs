@@ -1,8 +1,8 @@
 //! Lockset beside other programs in one database: tables of its own, and their advisory locks.
 
 use lockset_api::{Deadline, ErrorKind, Name};
+use lockset_remote::SlotState;
 use lockset_remote::postgres::{Postgres, key};
-use lockset_remote::{Locks, SlotState};
 
 use super::{Server, client, server};
 use crate::common::list;
@@ -34,10 +34,6 @@ fn prefixes_and_schemas_have_locks_of_their_own() {
             assert_eq!(list::names(&locks, ""), ["job"], "{url}");
             lease
         });
-        // The methods mean the same locks as the parameters.
-        let store = Postgres::new(&shop).unwrap().with_schema("Shop-1").unwrap();
-        let locks = Locks::new(store.with_prefix(&"x".repeat(30)).unwrap());
-        assert!(locks.mutex("job").unwrap().try_lock().unwrap().is_none());
         held.into_iter().for_each(release);
     }
 }
@@ -113,6 +109,4 @@ fn unclear_parameters_are_refused() {
     ] {
         refused(Postgres::new(&format!("postgres://db/app?{query}")), ErrorKind::Config, part);
     }
-    let store = Postgres::new("postgres://db/app").unwrap().with_number_keys().unwrap();
-    refused(store.with_row_leases(), ErrorKind::Config, "do not exclude");
 }

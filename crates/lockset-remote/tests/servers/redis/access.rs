@@ -151,7 +151,7 @@ fn every_password_is_redacted() {
         Redis::new("redis+sentinel://:hunter1@h/m"),
         Redis::sentinel(&["redis://g", "redis://:hunter1@h"], "m"),
         Redis::sentinel(&["redis://h"], "redis://:hunter1@m"),
-        Redis::cluster(&["redis://g", "redis://:hunter1@h"]),
+        Redis::new("redis+cluster://:hunter1@g,h"),
         Ok(Redis::from_client(&client)),
     ] {
         let store = store.unwrap();

@@ -299,11 +299,10 @@ fn silent_seed_is_skipped() {
 
 #[test]
 fn cluster_and_server_are_not_confused() {
-    let none: [&str; 0] = [];
-    refused(Redis::cluster(&none), ErrorKind::Config, "");
-    refused(Redis::cluster(&["redis://host/1"]), ErrorKind::Config, "");
+    refused(Redis::new("redis+cluster://"), ErrorKind::Config, "");
+    refused(Redis::new("redis+cluster://host/1"), ErrorKind::Config, "");
     let alone = testbed::Redis::own();
-    let locks = Locks::new(Redis::cluster(&[alone.url()]).unwrap());
+    let locks = Locks::new(Redis::new(&RedisCluster::url_at(&[alone.addr()])).unwrap());
     refused(locks.mutex("job").unwrap().lock(), ErrorKind::Denied, "cluster support disabled");
     let cluster = RedisCluster::own();
     let name = name_on(&cluster, 0);
@@ -313,7 +312,7 @@ fn cluster_and_server_are_not_confused() {
 
 /// The cluster's locks, with connections of their own, as in another process.
 fn locks(cluster: &RedisCluster) -> Locks {
-    Locks::new(Redis::cluster(&cluster.urls()).unwrap())
+    Locks::new(Redis::new(&RedisCluster::url_at(&cluster.addrs())).unwrap())
 }
 
 /// A lock name whose keys are on this node.

@@ -27,7 +27,7 @@ fn password_comes_from_a_file_and_is_redacted() {
         assert_redacted(&store);
         release(Locks::new(store).mutex("job").unwrap().lock().unwrap());
     }
-    assert_redacted(&Redis::cluster(&[&with_file]).unwrap());
+    assert_redacted(&Redis::new(&with_file.replace("redis:", "redis+cluster:")).unwrap());
     assert_redacted(&Redis::sentinel(&["redis://h"], &with_file).unwrap());
     fs::write(&file, "hunter2\t\n").unwrap();
     refused(job(&with_file, LONG).lock(), ErrorKind::Denied, "blank");

@@ -70,7 +70,7 @@ fn forgotten_lock_keeps_its_fence_rising() {
 #[test]
 fn cluster_keeps_two_keys_for_each_slot() {
     let cluster = RedisCluster::own();
-    let locks = Locks::new(Redis::cluster(&cluster.urls()).unwrap());
+    let locks = Locks::new(Redis::new(&RedisCluster::url_at(&cluster.addrs())).unwrap());
     let key = "lockset:{{pay}/first}";
     let node = cluster.node(cluster.node_of(key).unwrap());
     node.command(&["HSET", key, "fence", &AHEAD.to_string()]).unwrap();

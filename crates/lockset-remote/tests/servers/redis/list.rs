@@ -82,7 +82,7 @@ fn listing_fails_if_the_server_is_replaced() {
 #[ignore = "slow: cargo xtask prove"]
 fn listing_fails_if_slots_move() {
     let cluster = RedisCluster::own();
-    let store = Redis::cluster(&cluster.urls()).unwrap();
+    let store = Redis::new(&RedisCluster::url_at(&cluster.addrs())).unwrap();
     let runtime = runtime();
     // Each master has one page.
     let first = runtime.block_on(store.list("", None)).unwrap();

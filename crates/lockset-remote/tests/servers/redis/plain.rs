@@ -162,7 +162,8 @@ fn locks_that_one_key_cannot_be_are_refused() {
 #[test]
 fn names_with_braces_work_in_a_cluster_or_are_refused() {
     let cluster = RedisCluster::own();
-    let locks = Locks::new(Redis::cluster(&cluster.urls()).unwrap().with_plain_keys());
+    let locks =
+        Locks::new(Redis::new(&RedisCluster::url_at(&cluster.addrs())).unwrap().with_plain_keys());
     for name in ["job", "{a}", "{a}/1", "a{b}c", "{", "a}{b}", "ü{ß}", "a}:{b}:holder"] {
         let lock = locks.mutex(name).unwrap();
         let held = lock.lock().unwrap();

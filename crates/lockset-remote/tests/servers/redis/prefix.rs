@@ -66,8 +66,9 @@ fn user_of_a_prefix_can_do_everything_behind_sentinels() {
     let servers = RedisSentinel::start().unwrap();
     let master = &servers.servers()[0];
     limit(master, "shop:");
-    let url = format!("redis://shop:secret@{}?prefix=shop:", servers.master_name());
-    do_everything(&[master], || Redis::sentinel(&[servers.url()], &url).unwrap());
+    let name = servers.master_name();
+    let url = format!("redis+sentinel://shop:secret@{}/{name}?prefix=shop:", servers.addr());
+    do_everything(&[master], || Redis::new(&url).unwrap());
 }
 
 #[test]

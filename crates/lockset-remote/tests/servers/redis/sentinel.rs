@@ -203,8 +203,7 @@ fn address_of_master_is_the_only_needed_permission() {
 fn store_keeps_one_connection_to_sentinel() {
     let servers = servers();
     let proxy = Proxy::start(servers.addr()).unwrap();
-    let url = format!("redis://{}", proxy.addr());
-    let locks = Locks::new(Redis::sentinel(&[url], servers.master_name()).unwrap());
+    let locks = locks_at(&[proxy.addr()], servers.master_name());
     let lock = |n| locks.mutex(&format!("job/{n}")).unwrap().with_ttl(LONG).unwrap();
     let requests: Vec<_> = (0..300).map(|n| lock(n).request(soon())).collect();
     release_all(requests.into_iter().map(granted).collect());
@@ -291,22 +290,21 @@ fn refused_write_wakes_no_waiter() {
 fn unreachable_sentinels_are_skipped() {
     let servers = servers();
     let closed = ClosedPort::take().unwrap();
-    let down = format!("redis://{}", closed.addr().unwrap());
+    let down = closed.addr().unwrap();
     let name = servers.master_name();
-    let redis = |urls: &[String], name: &str| Locks::new(Redis::sentinel(urls, name).unwrap());
     let kind = |locks: Locks| locks.mutex("job").unwrap().lock().unwrap_err().kind();
-    let some = redis(&[down.clone(), servers.url()], name);
+    let some = locks_at(&[down, servers.addr()], name);
     release(some.mutex("job").unwrap().lock().unwrap());
     // This listener accepts connections, but never answers.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let silent = format!("redis://{}", listener.local_addr().unwrap());
-    let some = redis(&[silent, servers.url()], name).mutex("job").unwrap();
+    let silent = listener.local_addr().unwrap();
+    let some = locks_at(&[silent, servers.addr()], name).mutex("job").unwrap();
     // The TTL limits the whole attempt, so the client must soon stop waiting for the silent
     // sentinel.
     let some = some.with_ttl(Duration::from_secs(5)).unwrap();
     release(some.lock().unwrap());
-    assert_eq!(kind(redis(&[down], name)), ErrorKind::Unavailable);
-    assert_eq!(kind(redis(&[servers.url()], "unheard-of")), ErrorKind::Denied);
+    assert_eq!(kind(locks_at(&[down], name)), ErrorKind::Unavailable);
+    assert_eq!(kind(locks_at(&[servers.addr()], "unheard-of")), ErrorKind::Denied);
     let none: [&str; 0] = [];
     assert_eq!(Redis::sentinel(&none, name).unwrap_err().kind(), ErrorKind::Config);
 }
@@ -331,10 +329,10 @@ fn sentinels_may_have_their_own_password() {
 #[test]
 fn majority_of_sentinels_decides() {
     let [servers, stale] = [servers(), servers()];
-    let urls = [stale.url(), servers.url(), servers.url()];
+    let sentinels = [stale.addr(), servers.addr(), servers.addr()];
     for _ in 0..20 {
         // Each client discovers the master again.
-        let locks = Locks::new(Redis::sentinel(&urls, servers.master_name()).unwrap());
+        let locks = locks_at(&sentinels, servers.master_name());
         release(locks.mutex("job").unwrap().lock().unwrap());
     }
     let keys = |of: &RedisSentinel| of.servers()[0].command(&["EXISTS", "lockset:{job}"]).unwrap();
@@ -377,7 +375,12 @@ fn servers() -> RedisSentinel {
 
 /// The master's locks, with connections of their own, as in another process.
 fn locks(servers: &RedisSentinel) -> Locks {
-    Locks::new(Redis::sentinel(&[servers.url()], servers.master_name()).unwrap())
+    locks_at(&[servers.addr()], servers.master_name())
+}
+
+fn locks_at(sentinels: &[SocketAddr], master: &str) -> Locks {
+    let hosts: Vec<_> = sentinels.iter().map(ToString::to_string).collect();
+    Locks::new(Redis::new(&format!("redis+sentinel://{}/{master}", hosts.join(","))).unwrap())
 }
 
 /// Waits until the replica has a holder and this many waiters.

@@ -141,7 +141,7 @@ mod tests {
             assert!(said.contains(advice), "{said}");
         }
         assert!(!refusal("password=a&hunter2").contains("hunter2"));
-        assert!(Redis::cluster(&["redis://g", "redis://h?namespace=a"]).is_err());
+        assert!(Redis::new("redis+cluster://g,h?namespace=a").is_err());
         assert!(Redis::sentinel(&["redis://g"], "redis://m?namespace=a").is_err());
     }
 
@@ -162,6 +162,6 @@ mod tests {
         ] {
             assert!(refusal(query).contains(advice), "{}", refusal(query));
         }
-        assert!(Redis::cluster(&["redis://g?prefix=a", "redis://h?prefix=b"]).is_err());
+        assert!(Redis::sentinel(&["redis://g?prefix=a"], "redis://m?prefix=b").is_err());
     }
 }
