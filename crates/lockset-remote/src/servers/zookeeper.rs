@@ -176,14 +176,6 @@
 //!
 //! A user needs the permission `c` on CHROOT, or on its nearest parent that exists. Alternatively,
 //! an administrator creates `CHROOT/lockset` and `CHROOT/lockset-slots`, and grants `cdrw` on them.
-//!
-//! # Beside version 0.1.0
-//!
-//! Version 0.1.0 takes a URL's parameters as part of its path. With the same URL, it could thus have
-//! other locks than this version. So upgrade all programs before you add parameters to a URL with a
-//! path. The methods are always safe, and so is `password_file`, because version 0.1.0 refuses a
-//! user without a password. As a safeguard, a new session fails if it finds locks at the mistaken
-//! path. It cannot notice a program that starts later, or that has been idle for a minute.
 
 mod acquire;
 mod budget;
@@ -248,8 +240,7 @@ impl ZooKeeper {
     /// This call reads the files, and so does each new connection. If a file is unusable by then, its
     /// last value stays.
     ///
-    /// Any other parameter is refused, also `prefix`: the path does that job. See also [Beside
-    /// version 0.1.0](self#beside-version-010).
+    /// Any other parameter is refused, also `prefix`: the path does that job.
     ///
     /// # Errors
     ///

@@ -16,8 +16,6 @@ pub(super) struct Ensemble {
     /// The path of Lockset's data. It is either empty, or begins with a slash and does not end with
     /// a slash.
     pub(super) chroot: String,
-    /// If the URL has a path and parameters: both together, which Lockset 0.1.0 takes as the path.
-    pub(super) mistaken_chroot: Option<String>,
     /// For ZooKeeper's authentication scheme `digest`.
     pub(super) login: Login,
     pub(super) is_tls: bool,
@@ -59,15 +57,13 @@ pub(super) fn parse(text: &str) -> Result<Ensemble, Error> {
         label: format!("{}://{hosts}{chroot}", if is_tls { "zks" } else { "zk" }),
         hosts,
         chroot,
-        mistaken_chroot: path_of(text).filter(|_| !url.parameters.is_empty()).map(str::to_owned),
         login,
         is_tls,
         certificates: Certificates::of(&url)?,
     })
 }
 
-/// Refuses a lock's name and all parameters except the credentials. Lockset 0.1.0 treats `#` and
-/// `?` as part of the path, so the two versions would keep the same lock at different paths.
+/// Refuses a lock's name and all parameters except the credentials.
 fn check_ending(url: &Url) -> Result<(), Error> {
     const NOT_IN_PATH: &str = "a path has no `#` and no `?`";
     if url.has_name {
@@ -81,14 +77,6 @@ fn check_ending(url: &Url) -> Result<(), Error> {
         )),
         Some((key, _)) => Err(refuse(&format!("{}, and {NOT_IN_PATH}", url.unknown(key)))),
     }
-}
-
-/// Returns the path of a URL as Lockset 0.1.0 reads it.
-fn path_of(url: &str) -> Option<&str> {
-    let (_, rest) = url.trim().split_once("://")?;
-    let rest = rest.rsplit('@').next()?;
-    let path = &rest[rest.find(['/', '?'])?..];
-    path.starts_with('/').then_some(path)
 }
 
 fn needs_tls() -> Error {

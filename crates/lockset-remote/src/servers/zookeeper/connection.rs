@@ -97,9 +97,6 @@ impl Session {
         transport.refresh();
         CONNECTED.get_or_init(|| Box::new(Process::current()));
         let client = transport.connect(connector, &ensemble.hosts).await?;
-        if let Some(chroot) = &ensemble.mistaken_chroot {
-            check_unused(&client, chroot).await?;
-        }
         let acls = if logins.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
         let _rotation = rotation::follow(client.clone(), transport.clone(), logins.clone());
         let lasts = client.session_timeout();
@@ -285,21 +282,6 @@ impl Session {
             sleep(Pauses::COMMON.pause(in_vain)).await;
         }
         self.connected_or_over().await;
-    }
-}
-
-/// Fails if Lockset 0.1.0 keeps locks at this path, because it has taken the URL's parameters as
-/// part of the path.
-async fn check_unused(client: &Client, chroot: &str) -> Result<(), StoreError> {
-    let root = format!("{chroot}/lockset");
-    match client.check_stat(&root).await {
-        // The path may be invalid, or the user may not be allowed to see it.
-        Ok(None) | Err(_) => Ok(()),
-        Ok(Some(_)) => Err(StoreError::refused(format!(
-            "lockset 0.1.0 takes the parameters of this URL as part of the path, and has other \
-             locks at {root}; upgrade all programs before you add parameters, and delete that node \
-             if it stays"
-        ))),
     }
 }
 

@@ -71,23 +71,9 @@ fn password_comes_from_file() {
     child_logs_in(&store("me", "").unwrap().with_password_file(&file).unwrap());
     let incomplete = Locks::new(store("me", "").unwrap());
     refused(incomplete.mutex("job"), ErrorKind::Config, "needs a password");
-    // Version 0.1.0 would accept this URL, and use another path.
     refused(store("me:", query), ErrorKind::Config, "without a colon");
     refused(store("me", "?prefix=shop"), ErrorKind::Config, "use a path");
     refused(store("me", "?namespace=shop"), ErrorKind::Config, "`namespace` is unknown");
-}
-
-/// Version 0.1.0 takes the parameters as part of the path.
-#[test]
-fn locks_at_mistaken_path_are_not_ignored() {
-    let server = space();
-    let file = password_file();
-    let query = format!("?password_file={}", value(&file));
-    administer(&server, async |client| {
-        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
-        client.mkdir(&format!("{}{query}/lockset", server.chroot), &options).await.unwrap();
-    });
-    refused(job(&(server.url_of("me") + &query), LONG).lock(), ErrorKind::Denied, "0.1.0");
 }
 
 /// A release removes the lease's node from the server. The server refuses the removal while the
@@ -167,6 +153,12 @@ mod tls {
             assert_eq!(store.unwrap_err().kind(), ErrorKind::Config, "{url}");
         }
         refused(ZooKeeper::new("zks://me:hunter2@h1,no(name"), ErrorKind::Config, "");
+    }
+
+    #[test]
+    fn empty_client_certificate_is_refused() {
+        let store = ZooKeeper::new("zks://h").unwrap().with_client_certificate(b"", b"");
+        refused(store, ErrorKind::Config, "certificate");
     }
 
     fn tls() -> ZooKeeperTls {
