@@ -21,8 +21,9 @@
 //! for. Its column `bell` has the address at which the waiter's process can be woken. A holder's
 //! row has the same kind of address, in the column `process`.
 //!
-//! Tables of an earlier version are upgraded when the database is opened; tables of a later version
-//! are refused. The database may also have tables of other programs.
+//! The tables of an earlier release are upgraded when the database is opened. Those of a later
+//! version are refused, and so is a layout that no release has stored. The database may also have
+//! tables of other programs.
 //!
 //! Each attempt and release is one transaction, during which no other connection can write. Up to
 //! 500 leases that are due at about the same time are renewed in one transaction. A killed process
@@ -56,14 +57,6 @@
 //! that only reads, so it blocks no other connection.
 //!
 //! The tables take no prefix. For a separate set of locks, use another file.
-//!
-//! # Beside versions 0.1.0 and 0.1.1
-//!
-//! These versions can share a database with this one, but expect that no lock is ever forgotten. So
-//! stores forget nothing for a minute after they have upgraded the tables, and for ten minutes
-//! after each grant by an earlier version. If such a process stays idle for longer while locks are
-//! forgotten, a trigger may refuse it the locks that have no row, until the process is restarted.
-//! It never grants a fence that is too low.
 //!
 //! # What is synced to disk
 //!
@@ -114,9 +107,7 @@
 //! A holder can rely on its lease for the TTL. The TTL is counted on the machine's monotonic clock,
 //! which cannot be set, and which all processes share. A restart of the machine ends all holders.
 //! So the database must be on a disk of this machine, and all processes that open it must run on
-//! one kernel. A store allows for the offset of its time namespace. Earlier versions do not. So a
-//! store with an offset cannot be opened while they hold a lease, and once it has been opened,
-//! their requests are refused until the machine restarts.
+//! one kernel. A store allows for the offset of its time namespace.
 //!
 //! All processes must also find the same SQLite log, which is in the file's folder. So a file with
 //! a hard link is refused, and so is a file that is mounted without its folder, for example in a
@@ -163,9 +154,9 @@
 //! A frozen process costs one TTL, however many waiters it has. If a lease that it was granted
 //! expires unconfirmed, its other waiters for that lock lose their places. They queue again when
 //! the process continues. A renewal confirms a grant. Without one, a store that has waiters writes
-//! a confirmation after half the TTL. Waiters of Lockset 0.1.2 and earlier each get a turn. A
-//! process that is frozen in the middle of a write blocks the whole database until it continues or
-//! ends, like [any open transaction](#transactions-of-other-programs).
+//! a confirmation after half the TTL. A process that is frozen in the middle of a write blocks the
+//! whole database until it continues or ends, like [any open
+//! transaction](#transactions-of-other-programs).
 //!
 //! A waiter's lease starts with the transaction that grants it, not when the waiter learns of the
 //! grant.
@@ -260,11 +251,11 @@ impl Sqlite {
     /// - `Unavailable` for most problems with the file: it cannot be opened, is not a database, is
     ///   locked by another program for 5 s, cannot have a write-ahead log, or its disk is full.
     /// - `Denied` if the file can be read but not written.
-    /// - `Unsupported` if a later version of this crate has created the tables. `Unsupported` is
-    ///   also returned if programs could use the file without excluding each other, that is, if the
-    ///   file has a hard link, is mounted without its folder, or is on a network file system.
-    ///   Finally, `Unsupported` is returned in a [forked child](self#forks) whose parent had the
-    ///   database open, and in a time namespace while an earlier version holds a lease.
+    /// - `Unsupported` if a later version of this crate has created the tables, or if they have a
+    ///   layout that no release has stored. `Unsupported` is also returned if programs could use
+    ///   the file without excluding each other, that is, if the file has a hard link, is mounted
+    ///   without its folder, or is on a network file system. Finally, `Unsupported` is returned in
+    ///   a [forked child](self#forks) whose parent had the database open.
     /// - `Other` if the thread for the database cannot be started.
     ///
     /// Most errors say what to do.

@@ -10,7 +10,7 @@ use rusqlite::{Connection, OptionalExtension, Params, Row, params};
 use super::clock;
 use super::queue::LAST_PLACE;
 use super::reserve::{Outlives, Reserve};
-use super::wake::{POLL, Signals, ends_leases};
+use super::wake::{POLL, Signals};
 use crate::holder::{MOVED, UNMOVED, hash};
 use crate::request::{Mode, Request, RequestId};
 use crate::store::{Attempt, Raised, Relayed, Renewed, Withdrawn};
@@ -417,7 +417,7 @@ impl<'t> Ledger<'t> {
         address: Option<&str>,
     ) -> rusqlite::Result<i64> {
         let fence = claim.floor.unwrap_or(0).max(latest + 1);
-        let process = Some(address.unwrap_or(self.address)).filter(|process| ends_leases(process));
+        let process = address.unwrap_or(self.address);
         for name in &claim.names {
             self.set_fence(name, fence, claim.floor)?;
             let Claim { id, weight, ttl, holder, note, .. } = claim;

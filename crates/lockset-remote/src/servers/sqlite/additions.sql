@@ -1,19 +1,19 @@
--- What version 0.1.2 has added to `schema.sql`. The version of the tables stays the same, so that
--- earlier versions can share the database. The triggers also run in their transactions.
+-- Completes the tables of `schema.sql`. A database of Lockset 0.1.0 or 0.1.1 lacks all this, and
+-- gets it when it is opened. The version of the tables stays the same.
 
 -- No lock whose row was deleted has had a greater fence.
 ALTER TABLE lockset_schema ADD COLUMN forgotten INTEGER NOT NULL DEFAULT 0;
 -- The next sweep begins after this name.
 ALTER TABLE lockset_schema ADD COLUMN swept TEXT NOT NULL DEFAULT '';
--- No lock is forgotten before this time, because an earlier version may still be running.
+-- Only the statements of Lockset 0.1.6 use these two columns, and fail without them.
 ALTER TABLE lockset_schema ADD COLUMN keeps_until INTEGER;
--- The latest `boot` in which a process with a shifted clock opened the database.
 ALTER TABLE lockset_schema ADD COLUMN shifted TEXT;
 
 -- The time of the latest grant.
 ALTER TABLE lockset_lock ADD COLUMN used INTEGER NOT NULL DEFAULT 0;
 
--- NULL if an earlier version has granted the lease.
+-- Each grant sets this to 1. Lockset 0.1.6 and the triggers that it creates take a lease with NULL
+-- for that of a process which cannot allow for time namespaces or forgotten locks.
 ALTER TABLE lockset_lease ADD COLUMN edition INTEGER;
 
 -- In the row of a request's least name: the name that last kept the request waiting. Only a hint.
@@ -51,18 +51,10 @@ BEGIN
     DELETE FROM lockset_share WHERE name = OLD.name AND taken <= 0;
 END;
 
--- Earlier versions start a lock without a row at the `base` that they read when they opened the
--- database. Locks with greater fences may have been forgotten since.
+-- Makes a process fail instead of granting a fence that a forgotten lock may have had. That guards
+-- the stored fences against a process of Lockset 0.1.0 or 0.1.1, which does not read `forgotten`.
 CREATE TRIGGER lockset_fence_rises AFTER INSERT ON lockset_lock
 WHEN NEW.fence <= (SELECT forgotten FROM lockset_schema)
 BEGIN
     SELECT RAISE(ROLLBACK, 'a later version of lockset has removed unused locks since this program opened the database, so this fence could be too low; restart or upgrade this program');
-END;
-
--- Each grant by an earlier version keeps all locks for ten more minutes.
-CREATE TRIGGER lockset_earlier_grant AFTER INSERT ON lockset_lease WHEN NEW.edition IS NULL
-BEGIN
-    SELECT RAISE(ROLLBACK, 'a program in a time namespace has used this database since the machine started, and this version of lockset cannot allow for that; upgrade this program')
-    FROM lockset_schema WHERE shifted = boot;
-    UPDATE lockset_schema SET keeps_until = NEW.since + 600000000000;
 END;

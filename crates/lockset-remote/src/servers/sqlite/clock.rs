@@ -45,9 +45,9 @@ pub(super) fn now() -> i64 {
     (i128::from(ticks) * 1_000_000_000 / i128::from(in_a_second)) as i64
 }
 
-/// Makes [`now`] allow for the time namespace of this process. Returns the namespace's offset in
-/// nanoseconds, or `None` if the system does not report it.
-pub(super) fn adjust() -> Option<i64> {
+/// Makes [`now`] allow for the time namespace of this process. Returns `None` if the system does
+/// not report the namespace's offset.
+pub(super) fn adjust() -> Option<()> {
     /// Linux gives its first time namespace this number.
     const FIRST: &str = "time:[4026531834]";
     let own = cfg!(unix).then(|| fs::read_link("/proc/self/ns/time").ok()).flatten();
@@ -59,7 +59,7 @@ pub(super) fn adjust() -> Option<i64> {
     };
     // Relaxed: see `now`.
     OFFSET.store(offset, Ordering::Relaxed);
-    Some(offset)
+    Some(())
 }
 
 /// Finds the line `monotonic SECONDS NANOSECONDS`.

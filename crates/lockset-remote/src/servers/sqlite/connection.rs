@@ -168,18 +168,16 @@ impl Database {
         if self.connection.is_readonly(rusqlite::MAIN_DB).map_err(failed)? {
             return Err(DatabaseError::new(path, Problem::ReadOnly));
         }
-        let offset = clock::adjust().ok_or_else(|| DatabaseError::new(path, Problem::NoOffset))?;
-        match schema::layout(&self.connection, &boot, offset).map_err(failed)? {
+        clock::adjust().ok_or_else(|| DatabaseError::new(path, Problem::NoOffset))?;
+        match schema::layout(&self.connection, &boot).map_err(failed)? {
             Layout::Ready => can_write(&mut self.connection).map_err(failed)?,
             Layout::Newer => return Err(DatabaseError::new(path, Problem::Newer)),
+            Layout::Unreleased => return Err(DatabaseError::new(path, Problem::Unreleased)),
             Layout::Outdated => {
                 let behavior = TransactionBehavior::Immediate;
                 let transaction =
                     self.connection.transaction_with_behavior(behavior).map_err(failed)?;
                 schema::create_or_upgrade(&transaction, &boot).map_err(failed)?;
-                if offset != 0 && !schema::admit_offset(&transaction, offset).map_err(failed)? {
-                    return Err(DatabaseError::new(path, Problem::EarlierClock));
-                }
                 transaction.commit().map_err(failed)?;
             }
         }

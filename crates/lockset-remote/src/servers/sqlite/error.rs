@@ -54,8 +54,8 @@ impl DatabaseError {
             Problem::Inherited
             | Problem::Interrupted
             | Problem::NoOffset
-            | Problem::EarlierClock
             | Problem::Newer
+            | Problem::Unreleased
             | Problem::Linked
             | Problem::MountedAlone
             | Problem::Network => ErrorKind::Unsupported,
@@ -105,10 +105,10 @@ pub(super) enum Problem {
     MountedAlone,
     Network,
     Newer,
+    Unreleased,
     NoWal,
     NoBoot,
     NoOffset,
-    EarlierClock,
     Other,
 }
 
@@ -178,6 +178,10 @@ impl Problem {
             Self::Newer => {
                 "its tables were created by a later version of lockset; use that version here too"
             }
+            Self::Unreleased => {
+                "its tables have a layout that no release of lockset has stored; open it once with \
+                 lockset 0.1.6, which upgrades them and keeps the fences, or use another file"
+            }
             Self::NoWal => {
                 "it cannot have a write-ahead log; put it on a file system of this machine, and \
                  end all programs that have it open in another journal mode"
@@ -189,10 +193,6 @@ impl Problem {
             Self::NoOffset => {
                 "this process is in a time namespace whose offset the system does not report; \
                  start it in the namespace that it has created, or outside all time namespaces"
-            }
-            Self::EarlierClock => {
-                "this process is in a time namespace, and an earlier version of lockset, which \
-                 does not allow for that, holds a lease; end or upgrade that program first"
             }
             Self::Other => "SQLite failed",
         }

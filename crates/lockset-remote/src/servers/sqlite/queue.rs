@@ -6,7 +6,6 @@ use std::slice;
 use rusqlite::{OptionalExtension, params};
 
 use super::acquire::{Claim, Ledger};
-use super::wake::CONFIRMS;
 use crate::store::Passed;
 
 /// The places in a queue are counted only up to this number.
@@ -170,7 +169,7 @@ impl Ledger<'_> {
              WHERE name = ?1 AND ends <= ?2 AND +bell <> ?3",
             params![name, self.now, self.address],
         )?;
-        for address in silent.iter().filter(|address| address.ends_with(CONFIRMS)) {
+        for address in silent {
             self.execute(
                 "UPDATE lockset_waiter SET ends = ?3 WHERE request IN (
                      SELECT request FROM lockset_waiter WHERE name = ?1 AND bell = ?2)",

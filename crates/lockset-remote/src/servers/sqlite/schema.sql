@@ -1,4 +1,4 @@
--- The tables of version 0.1.1. `additions.sql` completes them.
+-- The tables as Lockset 0.1.1 stores them. `additions.sql` completes them.
 
 -- A power cut may lose the latest fences of locks, and even whole rows of locks. None of the lost
 -- fences is above `base`.
@@ -28,7 +28,7 @@ CREATE TABLE lockset_lease (
     holder TEXT NOT NULL,
     note TEXT,
     bell TEXT,
-    -- Version 0.1.0 does not know the following columns, and leaves them NULL.
+    -- The following columns are NULL in a lease that Lockset 0.1.0 has stored.
     --
     -- The latest grant or renewal was made at `ends - ttl`.
     ttl INTEGER,

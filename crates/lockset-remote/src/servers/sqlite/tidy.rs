@@ -23,15 +23,12 @@ const KEPT: i64 = 1000;
 /// No lock is forgotten while the table has no more rows than this.
 const FEW: i64 = 1500;
 
-/// How far a sweep raises the `base` above the forgotten fences. Earlier versions read the `base`
-/// only when they open the database, so this lets them work on through further sweeps.
+/// How far a sweep raises the stored `base` above the forgotten fences. Lockset 0.1.6, which may
+/// share the database, uses the same distance.
 const HEADROOM: i64 = 1000;
 
 /// How long expired leases and places stay. By then, the waiters behind them have been served.
 const STALE: Duration = Duration::from_secs(60);
-
-/// The longest time for which `keeps_until` is set. A later time is from before a restart.
-const LONGEST_KEEPING: Duration = Duration::from_secs(600);
 
 /// The result of a sweep.
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,7 +68,7 @@ impl Ledger<'_> {
         for request in self.abandoned_waiters(&window)? {
             self.dequeue(&request)?;
         }
-        let has_forgotten = locks > FEW && !self.keeps_all()? && self.forget(&window)?;
+        let has_forgotten = locks > FEW && self.forget(&window)?;
         Ok(Swept { has_forgotten, is_midway: window.last.is_some(), is_partial })
     }
 
@@ -123,13 +120,6 @@ impl Ledger<'_> {
              WHERE name > ?1 AND name <= coalesce(?2, x'') AND ends < ?3",
             params![window.after, window.last, self.now - clock::nanos(STALE)],
         )
-    }
-
-    /// Whether a process of an earlier version may still need the rows of all locks.
-    fn keeps_all(&self) -> rusqlite::Result<bool> {
-        let keeps = "SELECT 1 FROM lockset_schema WHERE keeps_until BETWEEN ?1 AND ?1 + ?2";
-        let found = self.value::<i64>(keeps, [self.now, clock::nanos(LONGEST_KEEPING)])?;
-        Ok(found.is_some())
     }
 
     /// Deletes the rows of free locks, except for the most recently used ones. Returns whether it

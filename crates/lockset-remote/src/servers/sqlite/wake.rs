@@ -195,25 +195,18 @@ impl Signal {
     }
 }
 
-/// The prefix of the sockets' names. A random number follows the prefix. Lockset 0.1.0 uses the
-/// shorter prefix `lockset-`.
+/// The prefix of the sockets' names. A random number follows the prefix. Lockset 0.1.6 lets a lease
+/// end with its process only if the address has this prefix.
 const PREFIX: &str = "lockset-holder-";
 
-/// Ends the address of a store that confirms its grants, and notices when its waiters are skipped.
-/// Lockset 0.1.2 and earlier do neither.
-pub(super) const CONFIRMS: &str = "-confirms";
+/// The end of the sockets' names. Lockset 0.1.6 skips the waiters of a frozen process only if the
+/// address has this end.
+const CONFIRMS: &str = "-confirms";
 
 fn random_name() -> io::Result<String> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     Ok(format!("{PREFIX}{:032x}{CONFIRMS}", u128::from_ne_bytes(bytes)))
-}
-
-/// Whether the leases of the process at `address` end when that process ends. This is false for a
-/// process that runs Lockset 0.1.0, because that version does not record whether the process has
-/// handed a lease over to another process in a ticket.
-pub(super) fn ends_leases(address: &str) -> bool {
-    address.contains(PREFIX)
 }
 
 /// Sockets in the abstract namespace.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use lockset_api::{Deadline, End, Error, ErrorKind, Loss};
 use lockset_remote::{Locks, RemoteLock, sqlite::Sqlite};
-use rusqlite::{Connection, params};
+use rusqlite::Connection;
 #[cfg(target_os = "linux")]
 use rustix::process::{Uid, getuid};
 #[cfg(target_os = "linux")]
@@ -339,79 +339,24 @@ fn full_disk_is_reported_at_the_opening() {
     assert!(error.contains("file system is full"), "{error}");
 }
 
-/// Creates the table that the oldest databases have. These databases use the *first layout*, which
-/// has no other table.
-const FIRST: &str = "
-    CREATE TABLE IF NOT EXISTS lockset_lease (
-        name TEXT PRIMARY KEY,
-        fence INTEGER NOT NULL,
-        request TEXT,
-        holder TEXT,
-        boot TEXT NOT NULL,
-        expires_ms INTEGER NOT NULL
-    ) WITHOUT ROWID";
-/// Acquires a lock in the first layout.
-const TAKE: &str = "
-    INSERT OR REPLACE INTO lockset_lease (name, fence, request, holder, boot, expires_ms)
-    VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-
-// Not on Windows: it reads `/proc`.
-#[cfg(target_os = "linux")]
 #[test]
-fn first_layout_is_upgraded() {
-    let (_dir, path) = database();
-    let old = Connection::open(&path).unwrap();
-    old.execute_batch("CREATE TABLE bystander (n); INSERT INTO bystander VALUES (7)").unwrap();
-    old.execute_batch(FIRST).unwrap();
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
-    let uptime = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic).tv_sec * 1000;
-    let id = "00000000000000000000000000000abc";
-    let lease = |name, fence: i64, request: Option<&str>, boot: &str, ends: i64| {
-        old.execute(TAKE, params![name, fence, request, "old", boot, ends]).unwrap();
-    };
-    lease("held", 41, Some(id), boot.trim(), uptime + 60_000);
-    lease("over", 51, Some(id), boot.trim(), 1);
-    lease("free", 61, None, boot.trim(), uptime + 60_000);
-    lease("of an earlier start", 71, Some(id), "another", uptime + 60_000);
-
-    let locks = Locks::new(Sqlite::open(&path).unwrap());
-    assert!(locks.mutex("held").unwrap().try_lock().unwrap().is_none());
-    let holder = &locks.inspect("held").unwrap().holders[0];
-    assert_eq!((&*holder.id.to_string(), &*holder.holder), (id, "old"));
-    assert!(holder.remaining <= Duration::from_secs(60));
-    for (name, fence) in [("over", 52), ("free", 62), ("of an earlier start", 72)] {
-        assert_eq!(locks.mutex(name).unwrap().lock().unwrap().fence().value(), fence, "{name}");
+fn layout_of_no_release_is_refused() {
+    let without_version = "CREATE TABLE lockset_lease (name TEXT PRIMARY KEY, fence INTEGER);
+                           INSERT INTO lockset_lease VALUES ('job', 41);";
+    let second_version = format!(
+        "{without_version}
+         CREATE TABLE lockset_schema (version INTEGER, boot TEXT);
+         INSERT INTO lockset_schema VALUES (2, '')"
+    );
+    for tables in [without_version, &second_version] {
+        let (_dir, path) = database();
+        let other = Connection::open(&path).unwrap();
+        other.execute_batch(tables).unwrap();
+        refused(&path, ErrorKind::Unsupported, &["no release", "open it once with lockset 0.1.6"]);
+        assert_eq!(Sqlite::open_to_read(&path).unwrap_err().kind(), ErrorKind::Unsupported);
+        let fence = other.query_row("SELECT fence FROM lockset_lease", [], |row| row.get(0));
+        assert_eq!(fence, Ok(41));
     }
-    // Programs that still use the first layout fail, even if they start after the upgrade.
-    old.execute_batch(FIRST).unwrap();
-    let late = old.execute(TAKE, params!["free", 1, id, "old", boot.trim(), 1]).unwrap_err();
-    assert!(late.to_string().contains("no column named boot"), "{late}");
-    let n: i64 = old.query_row("SELECT n FROM bystander", [], |row| row.get(0)).unwrap();
-    assert_eq!(n, 7);
-}
-
-/// In the second layout of the tables, no fences (fencing tokens) are reserved in advance. Each
-/// fence is synced to disk before it is granted. So after the upgrade, a lock's next fence is its
-/// last fence plus one.
-#[test]
-fn second_layout_is_upgraded() {
-    let (_dir, path) = database();
-    let locks = Locks::new(Sqlite::open(&path).unwrap());
-    let held = locks.mutex("held").unwrap().lock().unwrap();
-    drop(locks.mutex("free").unwrap().lock().unwrap());
-    let old = Connection::open(&path).unwrap();
-    old.execute_batch(
-        "ALTER TABLE lockset_lock DROP COLUMN ceiling;
-         ALTER TABLE lockset_schema DROP COLUMN base;
-         UPDATE lockset_schema SET version = 2",
-    )
-    .unwrap();
-    let (later, also) = (Sqlite::open(&path).unwrap(), Sqlite::open(&path).unwrap());
-    let (later, also) = (Locks::new(later), Locks::new(also));
-    assert!(later.mutex("held").unwrap().try_lock().unwrap().is_none());
-    assert_eq!(later.mutex("free").unwrap().lock().unwrap().fence().value(), 2);
-    release(held);
-    assert_eq!(also.mutex("held").unwrap().lock().unwrap().fence().value(), 2);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs;
 use std::ops::Range;
 
 use lockset_remote::Locks;
-use rusqlite::{Connection, params};
+use rusqlite::Connection;
 use testbed::eventually;
 
 use super::{File, admin};
@@ -111,78 +111,18 @@ fn log_shrinks_after_a_long_read() {
     eventually("the log has shrunk", || size(&file, "-wal") < 8 << 20);
 }
 
+/// The database itself refuses the row, whichever program writes it.
 #[test]
-fn earlier_version_grants_no_forgotten_fence() {
+fn forgotten_fence_cannot_be_stored_again() {
     let file = File::new();
     let locks = file.locks();
-    let running = Earlier::open(&file);
     fill(&admin(&file), 3000);
     take(&locks, "job");
     assert_eq!(locks.inspect("filler/1").unwrap().fence, None);
-    let refusal = running.take("filler/1").unwrap_err();
+    let again = "INSERT INTO lockset_lock (name, fence) VALUES ('filler/1', 7)";
+    let refusal = admin(&file).execute(again, []).unwrap_err();
     assert!(refusal.to_string().contains("restart"), "{refusal}");
-    assert!(Earlier::open(&file).take("filler/1").unwrap() > 7);
-}
-
-#[test]
-fn nothing_is_forgotten_while_an_earlier_version_works() {
-    let file = File::new();
-    let locks = file.locks();
-    let running = Earlier::open(&file);
-    running.take("job").unwrap();
-    fill(&admin(&file), 3000);
-    take(&locks, "job");
-    assert_eq!(running.take("filler/1").unwrap(), 8);
-    assert_eq!(running.take("new").unwrap(), 1);
-}
-
-/// Runs the statements of versions 0.1.0 and 0.1.1.
-pub(super) struct Earlier {
-    connection: Connection,
-    /// These versions read the base only when they open the database.
-    base: i64,
-}
-
-impl Earlier {
-    pub(super) fn open(file: &File) -> Self {
-        let connection = admin(file);
-        let base = "SELECT base FROM lockset_schema";
-        let base = connection.query_row(base, [], |row| row.get(0)).unwrap();
-        Self { connection, base }
-    }
-
-    /// Acquires a free lock and releases it. Returns the fence.
-    pub(super) fn take(&self, name: &str) -> rusqlite::Result<i64> {
-        let fence = self.hold(name, 1 << 30)?;
-        self.connection.execute("DELETE FROM lockset_lease WHERE name = ?1", [name])?;
-        Ok(fence)
-    }
-
-    /// Acquires this much of a lock for an hour. Returns the fence.
-    pub(super) fn hold(&self, name: &str, weight: u32) -> rusqlite::Result<i64> {
-        let latest = "SELECT coalesce((SELECT fence FROM lockset_lock WHERE name = ?1), 0)";
-        let latest: i64 = self.connection.query_row(latest, [name], |row| row.get(0))?;
-        let fence = latest.max(self.base) + 1;
-        self.connection.execute(
-            "INSERT INTO lockset_lock (name, fence, ceiling) VALUES (?1, ?2, ?2 + 1000)
-             ON CONFLICT (name) DO UPDATE
-             SET fence = excluded.fence, ceiling = max(ceiling, excluded.ceiling)",
-            params![name, fence],
-        )?;
-        self.connection.execute(
-            "INSERT INTO lockset_lease (name, request, weight, fence, since, ends, holder)
-             VALUES (?1, lower(hex(randomblob(16))), ?2, ?3, ?4, ?4 + 3600000000000, 'earlier')",
-            params![name, weight, fence, now()],
-        )?;
-        Ok(fence)
-    }
-}
-
-/// Returns the time by the database's clock.
-fn now() -> i64 {
-    let file = File::new();
-    let _lease = super::job(&file).lock().unwrap();
-    admin(&file).query_row("SELECT since FROM lockset_lease", [], |row| row.get(0)).unwrap()
+    assert!(take(&locks, "filler/1") > 7);
 }
 
 fn take(locks: &Locks, name: &str) -> u64 {
@@ -196,7 +136,7 @@ fn pay(locks: &Locks, numbers: Range<u32>) {
     numbers.for_each(|number| _ = take(locks, &format!("payment/{number}")));
 }
 
-/// Adds free locks with the fence 7, as an earlier version leaves them.
+/// Adds free locks with the fence 7.
 fn fill(admin: &Connection, count: u32) {
     let fill = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?1)
                 INSERT INTO lockset_lock (name, fence) SELECT 'filler/' || i, 7 FROM n";

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use lockset_api::{Deadline, Name, block_on};
 use lockset_remote::{LeaseStore as _, SlotState};
-use testbed::eventually;
 use tokio::time::timeout;
 
-use super::growth::Earlier;
 use super::{File, admin, job, open};
 use crate::common::LONG;
 use crate::common::queue::{granted, in_line, release};
@@ -123,15 +121,4 @@ fn attempt_of_a_caller_that_gave_up_takes_no_lock() {
     assert!(runtime.block_on(async { timeout(brief, store.attempt(&late, LONG)).await }).is_err());
     other.execute_batch("ROLLBACK").unwrap();
     assert_eq!(runtime.block_on(store.inspect(&late.names[0])).unwrap().holders, []);
-}
-
-#[test]
-fn permits_of_an_earlier_version_count() {
-    let file = File::new();
-    let pool = file.locks().semaphore("pool", 3).unwrap();
-    Earlier::open(&file).hold("pool", 2).unwrap();
-    assert!(pool.try_acquire(2).unwrap().is_none());
-    release(pool.try_acquire(1).unwrap().unwrap());
-    admin(&file).execute("DELETE FROM lockset_lease", []).unwrap();
-    eventually("all permits are free", || pool.try_acquire(3).unwrap().is_some());
 }

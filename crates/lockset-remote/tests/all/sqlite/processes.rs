@@ -189,24 +189,6 @@ fn time_namespaces_exclude_each_other() {
     assert!(file.locks().inspect("job").unwrap().holders[0].remaining <= LONG);
 }
 
-/// Earlier versions write times by the clock of their own time namespace.
-// Not on Windows: it needs a time namespace.
-#[cfg(target_os = "linux")]
-#[test]
-#[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
-fn earlier_version_is_not_mixed_with_time_namespaces() {
-    let file = File::new();
-    drop(file.locks());
-    let earlier = super::growth::Earlier::open(&file);
-    earlier.hold("job", 1).unwrap();
-    let refusal = shifted(&file, "3600").ask("try job");
-    assert!(refusal.contains("time namespace"), "{refusal}");
-    admin(&file).execute("DELETE FROM lockset_lease", []).unwrap();
-    assert_eq!(shifted(&file, "3600").ask("try job"), "held 2");
-    let refusal = earlier.take("job").unwrap_err();
-    assert!(refusal.to_string().contains("time namespace"), "{refusal}");
-}
-
 /// Starts a child whose monotonic clock is ahead by this many seconds.
 #[cfg(target_os = "linux")]
 fn shifted(file: &File, seconds: &str) -> Child {
