@@ -97,10 +97,9 @@ fn key_outlasts_its_longest_lease() {
     drop((long, short));
 }
 
-/// Version 0.1.1 leaves a key's expiry as it is if the key's fence begins like the time of day. Its
-/// lease may last for a day, so it would lose the key.
+/// Without the zero, no store forgets the lock, be it of this version or of 0.1.6.
 #[test]
-fn earlier_version_is_made_to_set_expiry() {
+fn stored_fence_begins_with_zero() {
     let server = server();
     let lease = locks(&server.url()).mutex("job").unwrap().lock().unwrap();
     let stored = server.command(&["HGET", "lockset:{job}", "fence"]).unwrap();
@@ -129,9 +128,9 @@ fn turn_costs_the_same_among_many_holders() {
     assert_eq!(calls(&server, "hgetall"), before);
 }
 
-/// Version 0.1.1 releases a lease by deleting its entry, and updates no sum.
+/// The stored sum of the holders still counts the lease.
 #[test]
-fn release_by_earlier_version_frees_a_permit() {
+fn deleted_lease_frees_a_permit() {
     let server = server();
     let locks = locks(&server.url());
     let pool = locks.semaphore("pool", 20).unwrap().with_ttl(LONG).unwrap();

@@ -393,9 +393,9 @@ fn restart_in_turn(rounds: usize) {
 }
 
 /// A server notices its own restart because its process id has changed. It stores that id when it
-/// becomes a member of a quorum. Lockset 0.1 does not store the id. Even so, a quorum that version
-/// 0.1 has created must keep voting without a pause. Clients of version 0.1 treat a server as a
-/// member if it has the field `base`, so a restart must remove that field.
+/// becomes a member of a quorum. The stored data of Lockset 0.1.0 lacks the id. Even so, such a
+/// quorum must keep voting without a pause. A server is a member if it has the field `base`, so a
+/// restart must remove that field.
 #[test]
 fn members_of_first_version_stay_members() {
     let mut server = Server::start().unwrap();

@@ -40,8 +40,8 @@ local function enqueue()
     if before then redis.call('PEXPIRE', waiters_of(locks[1]), LINGER) end
     local whole = cjson.encode(request)
     for i, lock in ipairs(locks) do
-        -- With many names, the other queues only say where the request is. The limit of 0 keeps
-        -- earlier versions of Lockset from granting such a part.
+        -- With many names, the other queues only say where the request is. Such a part has the
+        -- limit 0, as in Lockset 0.1.6, so it can never be granted by itself.
         local record = (i == 1 or #locks <= FEW) and whole or cjson.encode({
             home = locks[1], locks = { lock }, ends = request.ends, since = request.since,
             weight = request.weight, limit = 0, holder = '\n',

@@ -1,8 +1,8 @@
 -- The holders of a lock: how much they hold, and how one is added or removed.
 --
 -- A lock with many holders has their sum in the field SUM, so that a call need not read them all.
--- The sum looks like a lease that has expired. So earlier versions of Lockset ignore it, and delete
--- it before they grant anything. If they release a lease, the number of fields shows that.
+-- The sum has the form of an expired lease, in which Lockset 0.1.6 reads and writes it too. If a
+-- lease was deleted without an update of the sum, the number of fields shows that.
 
 -- The least number of holders for which the sum is stored.
 local MANY = 8
@@ -104,7 +104,7 @@ local function next_fence(locks, floor)
 end
 
 -- Grants a request all its locks for `ttl`, and returns the fence. A hand-over records the
--- waiter's `client` after the fence, where earlier versions of Lockset ignore it.
+-- waiter's `client` after the fence, where Lockset 0.1.6 reads it too.
 local function grant(id, request, ttl, client)
     local floor = tonumber(request.floor)
     local fence = next_fence(request.locks, floor)

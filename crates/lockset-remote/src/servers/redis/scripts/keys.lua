@@ -14,18 +14,13 @@ local IS_SINGLE = RECENT == PREFIX .. 'lockset:recent'
 -- Deletes a lock's key if the lock is free. The key need not belong to the call, so a cluster may
 -- refuse to read it. It then expires later.
 --
--- A stored fence begins with 0 if RECENT has counted it. The 0 also makes Lockset 0.1.1 set the
--- key's expiry at its next grant. Otherwise it would assume that the key stays for two days.
+-- A stored fence begins with 0 if RECENT has counted it. Stored data may have fences without it,
+-- whose keys have to stay until they expire.
 local function forget(lock)
     if redis.pcall('HGET', lock, SUM) then return end
     local fields = redis.call('HGETALL', lock)
     if #fields ~= 2 or fields[1] ~= 'fence' or string.sub(fields[2], 1, 1) ~= '0' then return end
     redis.call('HDEL', lock, 'fence')
-    -- In a quorum, earlier versions of Lockset know only `base` as a bound for forgotten fences.
-    local base = IS_SINGLE and redis.pcall('HGET', MEMBER, 'base')
-    if type(base) == 'string' and tonumber(base) < tonumber(fields[2]) then
-        redis.call('HSET', MEMBER, 'base', string.sub(fields[2], 2))
-    end
 end
 
 -- Records the fence of a lock that is held now. Forgets the oldest lock if there are too many.

@@ -35,7 +35,7 @@ local function base_of_member()
     local known, run = redis.call('HMGET', MEMBER, 'base', 'run'), run_id()
     if not run or known[2] == run then return tonumber(known[1]), run or '' end
     redis.call('HSET', MEMBER, 'run', run)
-    -- Lockset 0.1 enrolls a server without storing `run`.
+    -- A member in the stored data of Lockset 0.1.0 lacks `run`.
     if known[1] and not known[2] then return tonumber(known[1]), run end
     redis.call('HDEL', MEMBER, 'base', 'since')
     -- A server without any data may have been emptied while it ran, or may replace another machine.

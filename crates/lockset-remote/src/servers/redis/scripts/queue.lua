@@ -85,7 +85,7 @@ end
 local function hand_over(id, waiter)
     local ttl, polls = waiter.ttl, waiter.channel == ''
     if not polls and redis.call('PUBSUB', 'NUMSUB', waiter.channel)[2] == 0 then return false end
-    -- A waiter of an earlier version lacks `seen`, and would not understand the message.
+    -- A waiter in the stored data of Lockset 0.1.2 or earlier lacks `seen`.
     local client = waiter.seen and string.sub(waiter.channel, -32)
     if client and is_silent(waiter, client) then
         if not polls then redis.call('PUBLISH', waiter.channel, id) end

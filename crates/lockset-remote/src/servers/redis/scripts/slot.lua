@@ -16,7 +16,7 @@ local function new()
     remember(0, 1)
     local process, since = string.match(redis.call('HGET', MEMBER, 'intact') or '', '(.*) (%d+)')
     if process ~= run then
-        -- An earlier version of Lockset has enrolled the server.
+        -- The stored data of an earlier release may lack `intact`.
         since = digits(now)
         redis.call('HSET', MEMBER, 'intact', run .. ' ' .. since)
     end
