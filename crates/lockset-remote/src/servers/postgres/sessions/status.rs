@@ -218,7 +218,7 @@ fn party(row: &Row) -> Result<(Party, bool), tokio_postgres::Error> {
     Ok((party.with_note(note), granted))
 }
 
-/// Stands for the details of a holder's text in an application name.
+/// Lockset 0.1.6 appends this to an application name, in place of the details of a holder's text.
 const NO_DETAILS: &str = " in ?";
 
 /// Returns the application name of a request's session: the request's id, its TTL, and its note. A
@@ -232,11 +232,8 @@ pub(super) fn application(request: &Request) -> String {
     let room = LONGEST - start.len();
     let who = match (&request.note, holder::split(&request.holder)) {
         (Some(note), _) => note.to_string(),
-        // The details do not fit. The text must not end with the name of a host, whole or cut
-        // short, because the command of 0.1.1 would then trust the pid.
-        (None, (readable, Some(_))) if readable.len() + NO_DETAILS.len() <= room => {
-            [readable, NO_DETAILS].concat()
-        }
+        // The details do not fit.
+        (None, (readable, Some(_))) if readable.len() <= room => readable.to_owned(),
         (None, (readable, Some(_))) => readable.chars().take(room - 1).chain(['~']).collect(),
         (None, (own, None)) => own.to_owned(),
     };
