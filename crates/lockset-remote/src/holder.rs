@@ -3,9 +3,6 @@
 //! [`Party::new`](crate::Party::new) separates the details from the part that people read. The
 //! details are pairs `KEY=NUMBER`, separated by commas. A reader ignores keys that it does not know.
 //!
-//! The command of Lockset 0.1.1 shows the text up to ` in `. It checks the holder's pid only if all
-//! that follows ` on ` is the name of its own machine, so it never takes such a holder for dead.
-//!
 //! This module is public only for the crate `lockset-cli`.
 
 use std::fs;

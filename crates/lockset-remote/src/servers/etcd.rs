@@ -42,8 +42,7 @@
 //! `etcdctl lock lockset/lock/job` wait for each other, as does `concurrency.NewMutex` with that
 //! name. [`inspect`](crate::Locks::inspect) shows such a key as "another program", and
 //! [`revoke`](crate::Locks::revoke) deletes it. The other program does not notice that. A key without
-//! a session blocks the lock until it is deleted. Versions 0.1.0 and 0.1.1 do not wait for such keys,
-//! but fail.
+//! a session blocks the lock until it is deleted.
 //!
 //! # etcd needs compaction
 //!

@@ -124,9 +124,8 @@
 //! and at most for 10 s. A lock with a longer TTL is not granted until that TTL has passed. This
 //! may also delay a free lock, unless its last lease was exclusive and had a TTL of over a minute.
 //! If the promoted server crashes within that TTL, its own grants count like the old primary's.
-//! The locks of earlier versions of Lockset count with a TTL of 10 s, and their processes do not
-//! wait. A standby lacks the record of a longer TTL if it lags, or if the session that wrote the
-//! record was ended while it waited for the standby.
+//! A lock without a recorded TTL counts with 10 s. A standby lacks the record of a longer TTL if it
+//! lags, or if the session that wrote the record was ended while it waited for the standby.
 //!
 //! The time counts from the promotion if the user may see the server's own processes
 //! (`pg_read_all_stats`). Otherwise it counts from the latest checkpoint or from the first
@@ -251,9 +250,9 @@
 //!
 //! **A dead process** costs one turn, however many waiters it has. A waiter has its TTL, but at
 //! least 1 s and at most 5 s, to claim its turn. Otherwise all waiters of its store for that name
-//! are skipped, and queue again if they live. The next waiter notices that within 2 s. With the
-//! functions of Lockset 0.1.2, each dead waiter gets a turn, for up to 20 s in all. A store updates
-//! these functions when it connects as their owner, if that user may create functions.
+//! are skipped, and queue again if they live. The next waiter notices that within 2 s. If the
+//! database still has the functions of Lockset 0.1.2, each dead waiter gets a turn, for up to 20 s in
+//! all. A store updates them when it connects as their owner, if that user may create functions.
 //!
 //! **Connections.** A store opens up to eight, as it needs them, and fewer if the server allows fewer
 //! than 16. `connection_limit` sets another limit. While the store has waiters and no pooler is in

@@ -164,8 +164,6 @@ use quorum::{Quorum, Verdict};
 ///   tries fail, until the holder's next renewal.
 /// - *A revocation* can miss a lease whose holder is just winning back votes, or reaches other
 ///   nodes than the caller does. The status then still shows the holder: revoke it again.
-/// - *A holder of Lockset 0.1.2 or earlier* wins back no votes. The status in those versions shows
-///   too high a fence for a lease that has won some back.
 /// - *Shared locks and permits* are refused. The errors give the reasons.
 ///
 /// # Examples

@@ -28,8 +28,7 @@
 //! as another client in the model.
 //!
 //! A holder may *add* a key that it lacks. The master's counter rises, but the holder keeps its
-//! fence. No holder has to add a key, so the model includes clients of Lockset 0.1.2, which never
-//! do.
+//! fence. No holder has to add a key, so the model includes holders that never do.
 //!
 //! Each test named `mutant_...` breaks one rule of the protocol, and the checker must find two
 //! grants with one fence, or a fence that is too low.

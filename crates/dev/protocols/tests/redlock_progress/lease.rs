@@ -16,7 +16,7 @@ const TTL: u8 = 2;
 enum Rule {
     /// The holder adds votes after a majority has renewed, or while its lease is certain.
     WhileCertain,
-    /// Mutant: the holder adds no votes, as in Lockset 0.1.2.
+    /// Mutant: the holder adds no votes.
     Never,
     /// Mutant: the holder adds votes only after a majority has renewed.
     AfterMajority,

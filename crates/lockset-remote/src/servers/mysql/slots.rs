@@ -2,8 +2,8 @@
 //!
 //! A slot is a row of the job's name and the slot's number. The call that adds the row also adds a
 //! *receipt*, a second row whose name contains a random id of the call. If the statements are
-//! repeated, they find that receipt. A column for the id would break earlier versions, which insert
-//! exactly two values, and would need the right to alter the table.
+//! repeated, they find that receipt. Lockset 0.1.6 writes and reads the same rows. A column for
+//! the id would need the right to alter the table.
 //!
 //! A note is a row of the same table, so a user who may record slots may also write notes. The row's
 //! name is the byte 2, a hash of the job's name, and the note.

@@ -42,10 +42,10 @@ impl Sweeps {
 /// Returns the SQL of a sweep. Only its reads have a `LIMIT`, because a write with a `LIMIT` is not
 /// safe to replicate as a statement.
 ///
-/// Two kinds of free rows stay. A row with the fence 0 is about to be taken by an earlier version,
-/// or was added by an administrator. A row whose fence is ahead of the clock stays because earlier
-/// versions ignore the mark, and would continue from the clock; but if the mark itself is ahead, the
-/// clock was set back, and all new fences are ahead.
+/// Two kinds of free rows stay, as in the sweeps of Lockset 0.1.6. A row with the fence 0 has never
+/// been granted, and an administrator may have added it. A row whose fence is ahead of the clock
+/// would raise the mark of all locks; but if the mark itself is ahead, the clock was set back, and
+/// all new fences are ahead.
 fn sweep_sql(leases: &str) -> String {
     let unused = format!("name > '' AND fence > 0 AND {FREE}");
     let page = format!(

@@ -1,12 +1,12 @@
 //! The contents of `lockset.reserved`: all that has to survive a crash or a failover.
 //!
-//! Everything is in the two columns of version 0.1.0. A new table or column would need rights that
-//! the users of existing databases do not have.
+//! Everything is in the two columns that every release stores. A new table or column would need
+//! rights that the users of existing databases do not have.
 //!
 //! The row of a lock has the lock's key. Its `below` is a whole second in microseconds, which all
 //! fences of the lock are less than, plus the TTL of its latest leases in tenths of a second. The
-//! longest TTL, a day, is less than a million tenths. Earlier versions add nothing, which stands for
-//! the default TTL, and take the sum for a bound on the fences, which it is.
+//! longest TTL, a day, is less than a million tenths. A stored row may have a whole second
+//! alone, which stands for the default TTL.
 //!
 //! The rows with the lowest keys are about the whole database. A name has one of these keys with a
 //! probability of 2^-60.

@@ -147,8 +147,9 @@ fn sweep(session: Arc<Session>) -> Pending<'static, Option<i64>> {
 /// that a grant has changed meanwhile. A grant that comes later finds either the lock's row in
 /// `lockset.reserved` or the raised floor, because both change in one transaction.
 ///
-/// A fence that is ahead of the clock stays, because earlier versions do not read the floor. But if
-/// the floor itself is ahead, the clock has been set back, and all new fences are ahead.
+/// A fence that is ahead of the clock stays, as in the sweeps of Lockset 0.1.6, so that it does not
+/// raise the floor of all locks. But if the floor itself is ahead, the clock has been set back, and
+/// all new fences are ahead.
 ///
 /// `orphans` are the locks that have not been granted since a crash or a promotion. Their rows stay
 /// while a lease of the former primary may last.
