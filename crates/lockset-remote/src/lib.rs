@@ -56,7 +56,9 @@ pub use servers::redlock;
 pub use servers::sqlite;
 #[cfg(feature = "zookeeper")]
 pub use servers::zookeeper;
-pub use slots::{SlotNotes, Slots};
+#[doc(hidden)]
+pub use slots::SlotNotes;
+pub use slots::Slots;
 pub use store::{LeaseStore, Listed, Party, SlotState, Status, Withdrawn};
 
 pub mod backend {
@@ -74,13 +76,13 @@ pub mod backend {
 
     pub use crate::request::{Mode, Request};
     pub use crate::store::{
-        Attempt, Cursor, Direct, Enrolled, Grant, Limits, LossNotice, Memory, Op, Page, Passed,
-        Raised, Relay, Relayed, Renewed, SlotVote, StoreError, Wake,
+        Attempt, Cursor, Grant, Limits, LossNotice, Op, Page, Raised, Renewed, StoreError, Wake,
     };
+    // Only this crate's stores implement these. The simulation and the tests wrap those stores.
+    #[doc(hidden)]
+    pub use crate::store::{Direct, Enrolled, Memory, Passed, Relay, Relayed, SlotVote};
     #[doc(no_inline)]
-    pub use crate::{
-        LeaseStore, Listed, Party, RequestId, SlotNotes, SlotState, Slots, Status, Withdrawn,
-    };
+    pub use crate::{LeaseStore, Listed, Party, RequestId, SlotState, Slots, Status, Withdrawn};
 }
 
 mod mutex {

@@ -216,6 +216,7 @@ impl Locks {
     }
 
     /// Returns a URL by which another program can open the same locks, if it knows the password.
+    /// This is public only for the crate `lockset-cli`.
     ///
     /// For locks from `lockset::open` and `lockset::open_server`, it has what the
     /// [`label`](Self::label) leaves out: the user of a database, the mode of TLS, and the paths of
@@ -229,6 +230,7 @@ impl Locks {
     /// # }
     /// # Ok::<(), lockset::Error>(())
     /// ```
+    #[doc(hidden)]
     #[must_use]
     pub fn url(&self) -> &str {
         self.url.as_deref().unwrap_or_else(|| self.label())
@@ -529,16 +531,9 @@ impl Locks {
     /// the lock.
     ///
     /// ```
-    /// use lockset::remote::SlotNotes;
-    ///
     /// let locks = lockset::Locks::in_memory();
     /// locks.record_slot("nightly", 7)?;
-    /// locks.note_slots("nightly", &SlotNotes::new("7 has begun", &[])?)?;
-    /// locks.note_slots("nightly", &SlotNotes::new("7 has failed", &["7 has begun"])?)?;
-    ///
-    /// let slots = locks.slots("nightly")?;
-    /// assert!(slots.recorded.contains(&7));
-    /// assert_eq!(Vec::from_iter(slots.notes), ["7 has failed"]);
+    /// assert!(locks.slots("nightly")?.recorded.contains(&7));
     /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
@@ -563,14 +558,29 @@ impl Locks {
     }
 
     /// Changes the notes on the slots of this name. The server keeps a note until a later call
-    /// removes it. [`slots`](Self::slots) has an example.
+    /// removes it. This is public only for the crate `lockset-cli`.
     ///
     /// The command `lockset once` notes its runs here, and leaves other notes alone.
+    ///
+    /// ```
+    /// use lockset::remote::SlotNotes;
+    ///
+    /// let locks = lockset::Locks::in_memory();
+    /// locks.record_slot("nightly", 7)?;
+    /// locks.note_slots("nightly", &SlotNotes::new("7 has begun", &[])?)?;
+    /// locks.note_slots("nightly", &SlotNotes::new("7 has failed", &["7 has begun"])?)?;
+    ///
+    /// let slots = locks.slots("nightly")?;
+    /// assert!(slots.recorded.contains(&7));
+    /// assert_eq!(Vec::from_iter(slots.notes), ["7 has failed"]);
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
     ///
     /// # Errors
     ///
     /// As [`revoke`](Self::revoke). After an error, the change may have been made in part. It is
     /// safe to repeat the call. In a quorum, a removed note may come back.
+    #[doc(hidden)]
     pub fn note_slots(&self, name: &str, notes: &SlotNotes) -> Result<(), Error> {
         self.engine.driver.block_on(self.note_slots_async(name, notes))
     }
@@ -580,6 +590,7 @@ impl Locks {
     /// # Errors
     ///
     /// As [`note_slots`](Self::note_slots).
+    #[doc(hidden)]
     pub async fn note_slots_async(&self, name: &str, notes: &SlotNotes) -> Result<(), Error> {
         let engine = self.engine.for_this_process()?;
         let name = Name::new(name)?;

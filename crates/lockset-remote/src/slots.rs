@@ -6,7 +6,7 @@ use lockset_api::{Error, ErrorKind};
 
 use crate::store::SlotState;
 
-/// The recorded slots of a name, and the notes that its callers have left.
+/// The recorded slots of a name, and the notes on them.
 ///
 /// [`Locks::slots`](crate::Locks::slots) returns it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Slots {
     /// The slots that [`record_slot`](crate::Locks::record_slot) has recorded, and that the server
     /// still keeps.
     pub recorded: BTreeSet<u64>,
-    /// The notes that [`note_slots`](crate::Locks::note_slots) has added and not removed.
+    /// The notes that the command `lockset once` keeps on its runs.
     pub notes: BTreeSet<String>,
 }
 
@@ -41,6 +41,7 @@ impl Slots {
 ///
 /// A note is a text of 1 to 400 printable ASCII characters, such as who has run a slot and how the
 /// run has ended. The notes of a name are a set, so it does no harm to make a change twice.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotNotes {
     added: String,

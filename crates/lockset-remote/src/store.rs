@@ -118,6 +118,7 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// In each queue in which the request is first, the store visits the waiters in order. It grants
     /// the lock to each waiter for which all its names have room. It stops at the first waiter that
     /// has a single name and no room. The request keeps its places. By default, no waiter passes.
+    #[doc(hidden)]
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
         let _ = request;
         Box::pin(async { Ok(Passed::None) })
@@ -156,12 +157,14 @@ pub trait LeaseStore: Send + Sync + 'static {
 
     /// Returns the exchanges that a caller can make on its own thread, if the store has such
     /// exchanges. By default, it has none.
+    #[doc(hidden)]
     fn direct(&self) -> Option<&dyn Direct> {
         None
     }
 
     /// Returns the exchange with which a lease passes from one waiter of this process to the next,
     /// if the store has it. By default, it has none, and every waiter joins the server's queue.
+    #[doc(hidden)]
     fn relay(&self) -> Option<&dyn Relay> {
         None
     }
@@ -297,6 +300,7 @@ pub trait LeaseStore: Send + Sync + 'static {
 
     /// Adds a note on the slots of this name, and then removes others. The store keeps a note until
     /// it is removed, and as safely as a slot.
+    #[doc(hidden)]
     fn note_slots<'a>(&'a self, name: &'a Name, notes: &'a SlotNotes) -> Op<'a, ()> {
         let _ = (name, notes);
         Box::pin(async { Err(StoreError::refused("it keeps no notes on slots")) })
@@ -304,6 +308,7 @@ pub trait LeaseStore: Send + Sync + 'static {
 
     /// In a quorum: records a slot like [`record_slot`](Self::record_slot), and says how far the
     /// answer can be trusted. The default is for servers that cannot lose their data.
+    #[doc(hidden)]
     fn vote_on_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotVote> {
         Box::pin(async move {
             Ok(match self.record_slot(name, slot).await? {
@@ -326,6 +331,7 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// In a quorum: returns what the server remembers of the quorum, or `None` if it remembers
     /// nothing. If the server is not a member, this memory is [outdated](Memory::outdated). This
     /// method is needed only for servers that can lose their data.
+    #[doc(hidden)]
     fn recall(&self) -> Op<'_, Option<Memory>> {
         unsupported_in_quorum()
     }
@@ -336,6 +342,7 @@ pub trait LeaseStore: Send + Sync + 'static {
     /// grants no locks in the quorum until the period is over. As a member, the server starts with
     /// `memory`, which combines what all servers of the quorum remember. If the server restarts or
     /// loses its data, it loses its membership, and the period starts anew.
+    #[doc(hidden)]
     fn enroll(&self, abstinence: Duration, memory: Memory) -> Op<'_, Enrolled> {
         let _ = (abstinence, memory);
         unsupported_in_quorum()
@@ -351,6 +358,7 @@ pub trait LeaseStore: Send + Sync + 'static {
 ///
 /// The caller calls these two methods and makes the *first* poll, so both may block briefly. Later
 /// polls must not block, because the engine's thread finishes an exchange that the caller has given up.
+#[doc(hidden)]
 pub trait Direct: Sync {
     /// Like [`LeaseStore::attempt`]. `time_left` is the time until the caller's deadline, or zero
     /// if the caller only tries the lock. If the deadline is near, this method should not block.
@@ -367,6 +375,7 @@ pub trait Direct: Sync {
 /// without an exchange. On the server, the lease stays under the id of its first holder. Each
 /// holder needs a fence of its own, so the server reserves fences for several holders at a time. The
 /// engine calls [`watch`](LeaseStore::watch) for each holder, with that one id.
+#[doc(hidden)]
 pub trait Relay: Sync {
     /// Keeps the lease for `successors` further holders, or releases it. `request` is exclusive and
     /// has one name. The server does the first of these that applies, in one atomic step:
@@ -387,6 +396,7 @@ pub trait Relay: Sync {
 }
 
 /// The server's answer to [`Relay::pass_on`].
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Relayed {
@@ -433,6 +443,7 @@ pub enum Attempt {
     },
     /// The server is not a member of its quorum: it is new, has restarted, or has lost its data. It
     /// may have forgotten grants. Returned only for a request with a [floor](Request::floor).
+    #[doc(hidden)]
     Stranger,
     /// Like [`Busy`](Self::Busy), for a lock that has a holder and no waiters. Returned only for a
     /// request with a [floor](Request::floor). With this answer, a quorum can tell a held lock from
@@ -484,6 +495,7 @@ impl Grant {
 }
 
 /// Whether waiters have [passed](LeaseStore::let_pass) a request.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(clippy::exhaustive_enums, reason = "there is no third answer")]
 pub enum Passed {
@@ -539,6 +551,7 @@ impl SlotState {
 }
 
 /// The answer of a server in a quorum to a request to record a slot.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SlotVote {
@@ -568,6 +581,7 @@ pub enum Raised {
 }
 
 /// What a server remembers of its quorum. [`LeaseStore::enroll`] sets the first values.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Memory {
@@ -595,6 +609,7 @@ impl Memory {
 }
 
 /// The answer of a server that is asked to join a quorum.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Enrolled {

@@ -23,7 +23,7 @@
 //! Each [recorded slot](crate::Locks::record_slot) of a job has the key `lockset/slot/NAME/SLOT`,
 //! which belongs to no session and does not expire. Its value is a random id of the call that has
 //! recorded it, so that the call recognises its own record after a lost answer.
-//! Each [note on the slots](crate::Locks::note_slots) has the key `lockset/slot/NAME%notes/NOTE`.
+//! Each [note on the slots](crate::Slots::notes) has the key `lockset/slot/NAME%notes/NOTE`.
 //!
 //! # Features
 //!

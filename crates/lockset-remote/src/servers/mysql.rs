@@ -24,7 +24,7 @@
 //! of the table `lockset_slot`, which is created when the first slot is recorded. The user needs
 //! `SELECT`, `INSERT` and `DELETE` on that table. Each slot has a second row, whose name begins with
 //! the byte 1. By that row, a call whose answer was lost recognises its own record. Each
-//! [note on the slots](crate::Locks::note_slots) is a row whose name begins with the byte 2.
+//! [note on the slots](crate::Slots::notes) is a row whose name begins with the byte 2.
 //!
 //! Each request has its own session. Each of the following steps is one exchange with the server,
 //! which sends several statements as one text:

@@ -33,7 +33,7 @@
 //! | the value from which fences continue after a crash, and the TTL | the row of `lockset.reserved` with that key |
 //! | a bound on the fences of forgotten locks, and the latest promotion | four rows of `lockset.reserved` with the lowest keys |
 //! | the [slots](crate::Locks::record_slot) of a job | two rows of `lockset.slots` for each; the table is created for its first row |
-//! | the [notes](crate::Locks::note_slots) on them | rows of the same table, whose names begin with the byte 2 |
+//! | the [notes](crate::Slots::notes) on them | rows of the same table, whose names begin with the byte 2 |
 //! | holders and waiters | `pg_locks`, and the sessions' `application_name` |
 //! | the TTL | the session's `idle_session_timeout` |
 //!

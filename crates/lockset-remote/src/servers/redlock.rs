@@ -10,9 +10,9 @@
 //! Each grant of a lock has a *fence*, a number that is greater than the fences of all earlier
 //! grants. The nodes have to agree on the fence. So in addition to what every store does, a node
 //! must not grant a fence below [`Request::floor`], and must be able to
-//! [`raise`](LeaseStore::raise) a fence. Nodes that can lose data also need
-//! [`recall`](LeaseStore::recall) and [`enroll`](LeaseStore::enroll), to become members of the
-//! quorum again after a restart.
+//! [`raise`](LeaseStore::raise) a fence. A node that loses its data also has to abstain for a while,
+//! and then learn the latest fences from the others. Only this crate's Redis store does that, so
+//! any other node must keep its data across a restart.
 //!
 //! All servers must be of one kind. They should fail independently of each other. They must have no
 //! replicas: while a replica takes over, some clients may still reach the old server, and one node
@@ -242,6 +242,7 @@ impl Redlock {
 
     /// Replaces the sources of random numbers and of the time of day, for a simulation. All other
     /// times come from the runtime's clock: see [`Locks::on`](crate::Locks::on).
+    #[doc(hidden)]
     #[must_use]
     pub fn within(self, surroundings: impl Surroundings) -> Self {
         let quorum = Quorum::new(self.quorum.nodes.clone(), Arc::new(surroundings));
@@ -374,6 +375,7 @@ impl fmt::Debug for Redlock {
 ///
 /// A [simulation](Redlock::within) derives the random numbers and the time of day from a seed, so
 /// that the simulation can be repeated.
+#[doc(hidden)]
 pub trait Surroundings: Send + Sync + 'static {
     /// Returns 128 random bits that cannot be guessed and have never been returned before, in any
     /// process. They are used for the ids of bids, and for the pauses between bids.

@@ -7,7 +7,7 @@
 //! | `lockset_share` | each lock that has several readers or holders of permits, with their total weight |
 //! | `lockset_waiter` | each waiter for a lock, with its `place` in the queue |
 //! | `lockset_slot` | each [recorded slot](crate::Locks::record_slot); this table is created when the first slot is recorded |
-//! | `lockset_slot_note` | each [note on slots](crate::Locks::note_slots); this table is created for the first note |
+//! | `lockset_slot_note` | each [note on slots](crate::Slots::notes); this table is created for the first note |
 //! | `lockset_schema` | the database, with the version of these tables, the id of the machine's latest start, the `base`, and the greatest `forgotten` fence |
 //!
 //! Each grant of a lock has a *fence*, a number that is greater than the fences of all earlier

@@ -10,7 +10,7 @@
 //! | `CHROOT/lockset/NAME` | a container: the queue of one lock |
 //! | `CHROOT/lockset/NAME/ID.WEIGHT-LIMIT.SEQUENCE` | an ephemeral sequential node: one request |
 //! | `CHROOT/lockset-slots/NAME/SLOT` | a persistent node: a [recorded slot](crate::Locks::record_slot) |
-//! | `CHROOT/lockset-slots/NAME%notes/NOTE` | a persistent node: a [note on the slots](crate::Locks::note_slots), percent-encoded |
+//! | `CHROOT/lockset-slots/NAME%notes/NOTE` | a persistent node: a [note on the slots](crate::Slots::notes), percent-encoded |
 //!
 //! - CHROOT is the path in the store's URL. It may be empty.
 //! - NAME is the lock's name. Each `/` and `%`, a leading dot, and all bytes other than printable
