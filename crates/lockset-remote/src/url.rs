@@ -78,8 +78,7 @@ pub fn of_path(path: &Path) -> String {
     escape(path.as_os_str().as_encoded_bytes(), "%?#")
 }
 
-/// Returns a lock's name as it stands after the `#` of a URL. Encodes only a name that needs it,
-/// because some servers refuse encoded names.
+/// Returns a lock's name as it stands after the `#` of a URL. Encodes only a name that needs it.
 #[must_use]
 pub fn of_name(name: &str) -> String {
     let is_plain = !name.contains('#')

@@ -36,24 +36,27 @@ enum Kind {
     ZooKeeper,
 }
 
-/// The name of each check, its kind of lock, and the parameters of the lock's URL.
+/// The name of each check, its kind of lock, and the end of the lock's URL.
 const KINDS: &[(&str, Kind, &str)] = &[
-    ("a lock file", Kind::File, ""),
-    ("SQLite", Kind::Sqlite, ""),
-    ("Redis", Kind::Redis, ""),
-    ("a quorum of Redis servers", Kind::Quorum, ""),
-    ("MariaDB", Kind::MariaDb, ""),
-    ("PostgreSQL", Kind::Postgres, ""),
-    ("etcd", Kind::Etcd, ""),
-    ("ZooKeeper", Kind::ZooKeeper, ""),
+    ("a lock file", Kind::File, "job.lock"),
+    ("SQLite", Kind::Sqlite, "#job"),
+    ("Redis", Kind::Redis, "#job"),
+    ("a quorum of Redis servers", Kind::Quorum, "#job"),
+    ("MariaDB", Kind::MariaDb, "#job"),
+    ("PostgreSQL", Kind::Postgres, "#job"),
+    ("etcd", Kind::Etcd, "#job"),
+    ("ZooKeeper", Kind::ZooKeeper, "#job"),
     ("plain keys in Redis", Kind::Redis, PLAIN_KEYS),
     ("plain keys in a quorum", Kind::Quorum, PLAIN_KEYS),
-    ("a prefix in Redis", Kind::Redis, "?prefix=app:"),
-    ("a prefix in etcd", Kind::Etcd, "?prefix=app/"),
-    ("rows in PostgreSQL", Kind::Postgres, "?leases=rows"),
+    ("a prefix in Redis", Kind::Redis, "?prefix=app:#job"),
+    ("a prefix in etcd", Kind::Etcd, "?prefix=app/#job"),
+    ("rows in PostgreSQL", Kind::Postgres, "?leases=rows#job"),
+    // The last release refuses an encoded name on most other servers.
+    ("an encoded name in SQLite", Kind::Sqlite, "#order%2317"),
+    ("an encoded name in Redis", Kind::Redis, "#Gr%C3%B6%C3%9Fe"),
 ];
 
-const PLAIN_KEYS: &str = "?keys=plain";
+const PLAIN_KEYS: &str = "?keys=plain#job";
 
 fn main() -> ExitCode {
     let programs: Vec<_> = env::args_os().skip(1).map(path::absolute).collect();
@@ -64,10 +67,12 @@ fn main() -> ExitCode {
     let version = Command::new(old).arg("--version").output().expect("OLD should start").stdout;
     let version = String::from_utf8_lossy(version.trim_ascii());
     let mut failed = 0;
-    for &(name, kind, parameters) in KINDS {
+    for &(name, kind, ending) in KINDS {
         // If one kind of lock fails, the others are still checked.
         let done = catch_unwind(|| {
-            check(kind, parameters, old, new).map_err(|error| eprintln!("{error:?}"))
+            // Each version has to use the tables and keys that the other one has created.
+            let done = check(kind, ending, old, new).and_then(|()| check(kind, ending, new, old));
+            done.map_err(|error| eprintln!("{error:?}"))
         });
         let is_done = matches!(done, Ok(Ok(())));
         println!(
@@ -79,29 +84,30 @@ fn main() -> ExitCode {
     ExitCode::from(failed)
 }
 
-fn check(kind: Kind, parameters: &str, old: &Path, new: &Path) -> Result {
+/// Checks one kind of lock on a fresh server, which `first` sets up.
+fn check(kind: Kind, ending: &str, first: &Path, second: &Path) -> Result {
     let dir = tempfile::tempdir()?;
     let servers = start(kind)?;
     let urls: Vec<_> = servers.iter().map(|server| &*server.url).collect();
     let url = match kind {
-        Kind::File => "job.lock".to_owned(),
-        Kind::Sqlite => "sqlite:locks.db#job".to_owned(),
-        Kind::Quorum => format!("redlock:{}{parameters}#job", urls.join(",")),
-        _ => format!("{}{parameters}#job", urls[0]),
+        Kind::File => ending.to_owned(),
+        Kind::Sqlite => format!("sqlite:locks.db{ending}"),
+        Kind::Quorum => format!("redlock:{}{ending}", urls.join(",")),
+        _ => format!("{}{ending}", urls[0]),
     };
-    let has_queue = kind != Kind::Quorum && parameters != PLAIN_KEYS;
+    let has_queue = kind != Kind::Quorum && ending != PLAIN_KEYS;
     let lock = Lock { has_queue, url, dir: dir.path().to_owned() };
 
-    lock.hand_over(old, new)?;
-    lock.hand_over(new, old)?;
+    lock.hand_over(first, second)?;
+    lock.hand_over(second, first)?;
     if kind != Kind::File {
         let fences = fs::read_to_string(lock.dir.join("fences"))?;
         let fences = fences.lines().map(|line| Ok(line.parse()?)).collect::<Result<Vec<u64>>>()?;
         assert_eq!(fences.len(), 4);
         assert!(fences.is_sorted_by(|earlier, later| earlier < later), "fences: {fences:?}");
     }
-    lock.run_once("a", old, new)?;
-    lock.run_once("b", new, old)
+    lock.run_once("a", first, second)?;
+    lock.run_once("b", second, first)
 }
 
 fn start(kind: Kind) -> Result<Vec<Server>> {
