@@ -126,22 +126,6 @@ fn compare_and_keep(
     Ok(Some(report))
 }
 
-/// Calls [`compare`].
-///
-/// # Errors
-///
-/// As for [`compare`].
-#[deprecated(since = "0.1.2", note = "its goals are not maintained; `compare` measures every lock")]
-pub fn compare_with_goals(
-    options: &Options,
-    entries: Entries,
-    servers: &[Server],
-    command: impl Fn() -> Result<Command>,
-    out: &mut impl Write,
-) -> Result<()> {
-    compare(options, entries, servers, command, out)
-}
-
 /// Returns the block that says how the figures were measured.
 fn about(report: &Report) -> String {
     block("about", &format!("The run had {} rounds, on {}.\n", report.rounds, report.machine))

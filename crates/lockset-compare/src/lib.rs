@@ -151,8 +151,6 @@ pub use baseline::{Change, Changes};
 #[cfg(feature = "criterion")]
 pub use bench::bench;
 pub use book::results;
-#[expect(deprecated, reason = "programs may still call it")]
-pub use command::compare_with_goals;
 pub use command::{compare, main};
 pub use condvars::condvars;
 pub use entry::{Entry, Origin, Primitive};

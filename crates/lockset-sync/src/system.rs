@@ -140,10 +140,6 @@ macro_rules! operations {
 pub struct Word(AtomicU32);
 
 impl Word {
-    /// A mask for [`wait_among`](Self::wait_among) and [`wake_among`](Self::wake_among).
-    #[deprecated(since = "0.1.4", note = "let such a thread sleep on a word of its own")]
-    pub const APART: u32 = 1 << 31;
-
     /// Creates a word with this value.
     #[must_use]
     pub const fn new(value: u32) -> Self {

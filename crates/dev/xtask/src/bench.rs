@@ -37,9 +37,6 @@ enum Part {
     Load,
     /// What the feature `diagnostics` costs.
     Diagnostics,
-    /// Deprecated: the same as `locks`.
-    #[value(hide = true)]
-    Goals,
     /// The instructions of uncontended locks, counted by callgrind and compared with
     /// `benches/instructions/README.md`.
     Instructions,
@@ -116,8 +113,7 @@ pub(crate) fn run(args: &Bench) -> Result<ExitCode> {
         && args.against.is_none()
         && args.agree.is_empty();
     let kinds: Vec<Part> = KINDS.into_iter().filter(is_asked).collect();
-    let is_all =
-        args.only.is_empty() || is_asked(&Part::Locks) || is_asked(&Part::Goals) || kinds == KINDS;
+    let is_all = args.only.is_empty() || is_asked(&Part::Locks) || kinds == KINDS;
     if is_all {
         locks::compare(args, &[])?;
     } else if !kinds.is_empty() {
