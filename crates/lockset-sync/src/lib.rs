@@ -1,8 +1,9 @@
 //! Atomics, sleeping and deadlines for locks between threads, both on the real machine and under
 //! model checkers.
 //!
-//! **Internal**: the other crates of Lockset share this crate, and its API changes whenever they
-//! need a change. Do not depend on it directly; use `lockset`.
+//! Chapter 21 of the course builds on [`Word`] and [`Waited`], so releases keep these two types.
+//! **The rest is internal**: the other crates of Lockset share it, and it changes whenever they need
+//! a change. For a ready-made lock, use `lockset`.
 //!
 //! ```
 //! # #[cfg(not(any(lockset_loom, lockset_shuttle)))] {
