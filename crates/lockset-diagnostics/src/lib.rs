@@ -6,7 +6,7 @@
 //!
 //! | to | set | or call |
 //! |---|---|---|
-//! | hear of deadlocks, stuck locks and long waits | `LOCKSET_STALL=5s` | [`report_stalls`], [`on_report`], [`on_stall`] |
+//! | hear of deadlocks, stuck locks and long waits | `LOCKSET_STALL=5s` | [`report_stalls`], [`on_report`] |
 //! | add the waiters' stacks to reports and snapshots | `LOCKSET_STACKS=1` | |
 //! | find the lines that cause the most waiting | `LOCKSET_PROFILE=PATH` | [`profile`] |
 //! | see who holds and who waits now | | [`snapshot`] |
@@ -82,12 +82,10 @@ pub mod record;
 mod report;
 mod snapshot;
 mod stacks;
-mod stall;
 #[cfg(any(unix, windows))]
 mod startup;
 mod system;
 mod text;
-mod watcher;
 
 pub use profiler::{Profiler, profile};
 pub use report::{Finding, Report, on_report, report_stalls};
@@ -95,4 +93,3 @@ pub use snapshot::{
     Activity, Deadlock, Holder, Kind, LockId, LockState, Mode, Request, Snapshot, Thread, Waiter,
     snapshot,
 };
-pub use stall::{Stall, on_stall};

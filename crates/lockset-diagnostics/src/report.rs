@@ -11,7 +11,9 @@ mod lines;
 mod repeats;
 mod wanted;
 
+use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use core::time::Duration;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
 use self::causes::Causes;
@@ -19,7 +21,7 @@ use self::idle::Idlers;
 use self::repeats::Repeats;
 use self::wanted::History;
 pub(crate) use self::wanted::obstacles;
-use crate::{LockState, Waiter, stacks, system, watcher};
+use crate::{LockState, Waiter, stacks, system};
 
 /// Reports hangs and long waits on stderr, as `LOCKSET_STALL` does.
 ///
@@ -55,9 +57,9 @@ pub fn report_stalls(limit: Duration) {
 /// | has a known caller, and is for another lock with the same lines | `limit`, doubled for each report of another lock, up to a minute |
 /// | has a known caller, and is for another lock behind the cause | `limit`, doubled for each such lock that was reported |
 ///
-/// The call replaces an earlier one, [`on_stall`](crate::on_stall), and `LOCKSET_STALL`. The
-/// handler runs on a thread of its own, and must not need a lock that may be stuck. If it panics,
-/// later reports still come. If that thread cannot start, a message on stderr says so.
+/// The call replaces an earlier one, and `LOCKSET_STALL`. The handler runs on a thread of its own,
+/// and must not need a lock that may be stuck. If it panics, later reports still come. If that
+/// thread cannot start, a message on stderr says so.
 ///
 /// ```
 /// use lockset::diagnostics::{Finding, on_report};
@@ -87,9 +89,9 @@ pub fn on_report(limit: Duration, handler: impl FnMut(&Report) + Send + 'static)
             // Look up the symbols now. A handler would do that while it holds the lock of its log.
             reports.iter().for_each(|report| drop(report.to_string()));
         }
-        (reports, pause.max(watcher::period(limit)))
+        (reports, pause.max(period(limit)))
     };
-    watcher::start(check, handler);
+    start_watcher(check, handler);
 }
 
 /// A cause of long waits. Its `Display` is a report for people.
@@ -146,6 +148,36 @@ impl Report {
             limit,
             unrecorded,
         }
+    }
+}
+
+/// Returns the pause between two checks for waits that last for `limit`.
+fn period(limit: Duration) -> Duration {
+    (limit / 4).clamp(Duration::from_millis(5), Duration::from_secs(1))
+}
+
+/// Replaces the thread that checks the locks. The new one passes the reports of `check` to
+/// `handler`, and then pauses for the time that `check` has returned.
+fn start_watcher(
+    mut check: impl FnMut() -> (Vec<Report>, Duration) + Send + 'static,
+    mut handler: impl FnMut(&Report) + Send + 'static,
+) {
+    static CALLS: AtomicU64 = AtomicU64::new(0);
+    // Relaxed, both: the count only tells an earlier thread to end.
+    let call = CALLS.fetch_add(1, Relaxed) + 1;
+    let is_latest = move || CALLS.load(Relaxed) == call;
+    let started = system::spawn("lockset-stall", move || {
+        while is_latest() {
+            let (reports, pause) = check();
+            for report in reports {
+                // The panic hook has shown the panic.
+                let _ = catch_unwind(AssertUnwindSafe(|| handler(&report)));
+            }
+            system::pause(pause);
+        }
+    });
+    if let Err(error) = started {
+        system::say(format_args!("stalls are not reported: {error}"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! The text of snapshots and stalls.
+//! The text of snapshots and reports.
 
 mod report;
 
@@ -11,8 +11,7 @@ use std::sync::Arc;
 use crate::record::Site;
 use crate::stacks::Stack;
 use crate::{
-    Activity, Deadlock, Holder, Kind, LockId, LockState, Mode, Request, Snapshot, Stall, Thread,
-    Waiter,
+    Activity, Deadlock, Holder, Kind, LockId, LockState, Mode, Request, Snapshot, Thread, Waiter,
 };
 
 /// The words before the place of a thread that waits on a `Condvar`.
@@ -42,17 +41,6 @@ impl Display for Snapshot {
 impl Display for Deadlock {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write_deadlock(f, &self.locks)
-    }
-}
-
-impl Display for Stall {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if self.is_deadlock {
-            write_deadlock(f, &self.locks)?;
-        } else {
-            write!(f, "stall: a wait has lasted for {:?}{}", self.limit, list(&self.locks))?;
-        }
-        write!(f, "{}{}", unrecorded(self.unrecorded), missing_lines(&self.locks, &[]))
     }
 }
 

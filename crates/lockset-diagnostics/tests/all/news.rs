@@ -1,9 +1,9 @@
 //! An earlier report hides no later hang, and idle workers do not flood the log.
 
 use std::sync::mpsc;
-use std::{mem, thread};
+use std::thread;
 
-use lockset::diagnostics::{Finding, Report, on_stall, snapshot};
+use lockset::diagnostics::{Finding, Report, snapshot};
 use lockset::{Condvar, Mutex, MutexGuard, Semaphore};
 
 use crate::child::alone;
@@ -165,19 +165,6 @@ fn a_deadlock_is_reported_after_its_lock_was_called_stuck() {
         reports.news(|it| matches!(it.finding, Finding::Stuck { .. }));
         send.send(()).unwrap();
         assert_eq!(reports.next().finding, Finding::Deadlock);
-    });
-}
-
-#[test]
-fn a_handler_of_stalls_hears_of_each_wait_behind_an_idle_pool() {
-    alone(|| {
-        let (send, stalls) = mpsc::channel();
-        on_stall(LIMIT, move |stall| drop(send.send(stall.clone())));
-        mem::forget(lock(&JOBS));
-        for _ in 0..3 {
-            forever(worker);
-            assert_eq!(stalls.recv_timeout(LONG).unwrap().locks[0].waiters.len(), 1);
-        }
     });
 }
 

@@ -11,7 +11,7 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
-use lockset::diagnostics::{Finding, Kind, Report, Snapshot, on_report, on_stall, snapshot};
+use lockset::diagnostics::{Finding, Kind, Report, Snapshot, on_report, snapshot};
 use lockset::mutex::{Bounded, MutexWith, Sendable};
 use lockset::{AsyncMutex, AsyncRwLock, Condvar, FairMutex, Keyed, Mutex, RwLock, Semaphore};
 
@@ -225,20 +225,6 @@ fn a_long_hold_is_not_stuck_for_its_first_waiter() {
         nap(1_500);
         assert!(MUTEX.try_lock_for(GENEROUS / 3).is_none());
         reports.has_no_more();
-    });
-}
-
-#[test]
-fn a_handler_of_stalls_hears_of_no_waiter_that_gives_up_early() {
-    static MUTEX: Mutex<()> = Mutex::new(());
-    alone(|| {
-        let (send, stalls) = mpsc::channel();
-        on_stall(GENEROUS, move |stall| drop(send.send(stall.clone())));
-        let _held = MUTEX.lock();
-        forever(|| drop(MUTEX.try_lock_for(GENEROUS / 10)));
-        nap(1_000);
-        thread::spawn(deadlock);
-        assert!(stalls.recv_timeout(LONG).unwrap().is_deadlock);
     });
 }
 

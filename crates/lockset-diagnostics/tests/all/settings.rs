@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{env, fs, panic, thread};
 
-use lockset::diagnostics::{on_stall, profile};
+use lockset::diagnostics::{Finding, on_report, profile};
 use lockset::{Condvar, Mutex};
 
 use crate::child::{alone, running, stderr_of};
@@ -80,18 +80,18 @@ fn the_guard_writes_the_profile_where_it_began() {
 }
 
 #[test]
-fn each_wait_is_reported_once_even_if_the_handler_panics() {
+fn a_handler_that_panics_gets_reports_until_it_is_replaced() {
     static HELD: Mutex<()> = Mutex::new(());
     const LIMIT: Duration = Duration::from_millis(30);
     alone(|| {
         thread::spawn(|| Condvar::new().wait_while(&mut Mutex::new(()).lock(), |()| true));
-        let (send, stalls) = mpsc::channel();
-        on_stall(LIMIT, move |stall| {
-            send.send(stall.clone()).unwrap();
+        let (send, reports) = mpsc::channel();
+        on_report(LIMIT, move |report| {
+            send.send(report.clone()).unwrap();
             panic::resume_unwind(Box::new(()));
         });
         let _held = HELD.lock();
-        for name in ["deadlocked", "second", "third"] {
+        for name in ["deadlocked", "stuck"] {
             let is_deadlock = name == "deadlocked";
             let hang = move || {
                 let own = Mutex::new(());
@@ -99,14 +99,14 @@ fn each_wait_is_reported_once_even_if_the_handler_panics() {
                 let _never = if is_deadlock { own.lock() } else { HELD.lock() };
             };
             thread::Builder::new().name(name.into()).spawn(hang).unwrap();
-            let stall = stalls.recv_timeout(LONG).unwrap();
-            let [waiter] = &stall.locks[0].waiters[..] else { panic!("{stall}") };
+            let report = reports.recv_timeout(LONG).unwrap();
+            let [waiter] = &report.cause[0].waiters[..] else { panic!("{report}") };
             assert_eq!(waiter.request.thread.name.as_deref(), Some(name));
             assert!(waiter.waited >= LIMIT);
-            assert_eq!(stall.is_deadlock, is_deadlock);
+            assert_eq!(report.finding == Finding::Deadlock, is_deadlock);
         }
-        on_stall(LONG, |_| {});
-        assert!(stalls.recv().is_err(), "the first handler is dropped");
+        on_report(LONG, |_| {});
+        assert!(reports.recv().is_err(), "the first handler is dropped");
     });
 }
 
