@@ -44,7 +44,7 @@ pub fn no_more_than_there_are<S: PermitsSubject>(subject: &S) -> Result<(), Stri
         // Half of the contenders take two permits at once.
         let n = 1 + id % 2;
         start.wait();
-        for _ in 0..subject.rounds() {
+        for _ in 0..S::ROUNDS {
             let permit = permits.acquire(n).map_err(|error| error.to_string())?;
             // Relaxed, here and below: each operation is atomic, and the order between the two
             // counters does not matter.
@@ -94,7 +94,7 @@ pub fn a_wait_gives_up_at_its_deadline_and_not_before<S: PermitsSubject>(
 /// gets it.
 pub fn abandoned_waiters_lose_no_permit<S: PermitsSubject>(subject: &S) -> Result<(), String> {
     let permits = subject.with_permits(2);
-    for round in 0..subject.rounds() / 2 {
+    for round in 0..S::ROUNDS as u32 / 2 {
         // One permit is free. The `hasty` waiter requests two permits, and may reserve the free
         // permit before it gives up.
         let held = permits.acquire(1).map_err(|error| error.to_string())?;

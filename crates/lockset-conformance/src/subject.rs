@@ -92,11 +92,9 @@ pub trait PermitsSubject: Send + Sync + 'static {
     /// The semaphore that the contenders share.
     type Permits: Permits + Sync;
 
-    /// Returns how often each contender takes permits, at most, in checks with contention. Use a
-    /// lower number if the semaphore is slow, for example because it is on a server.
-    fn rounds(&self) -> u32 {
-        200
-    }
+    /// How often each contender takes permits, at most, in checks with contention. Use a lower
+    /// number if the semaphore is slow, for example because it is on a server.
+    const ROUNDS: usize = 200;
 
     /// Creates a fresh semaphore with this many permits.
     fn with_permits(&self, permits: usize) -> Self::Permits;
@@ -206,10 +204,7 @@ where
 
 impl<S: PermitsSubject> PermitsSubject for Watched<S> {
     type Permits = Checked<S::Permits>;
-
-    fn rounds(&self) -> u32 {
-        self.subject.rounds()
-    }
+    const ROUNDS: usize = S::ROUNDS;
 
     fn with_permits(&self, permits: usize) -> Self::Permits {
         Checked::new(self.subject.with_permits(permits)).permits(permits)
