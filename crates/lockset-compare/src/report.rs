@@ -72,8 +72,7 @@ impl Report {
     pub fn load(path: &Path) -> Result<Self> {
         let text = fs::read_to_string(path)
             .map_err(|error| format!("cannot read the figures {}: {error}", path.display()))?;
-        // Some editors begin a file with a byte order mark, which is not JSON.
-        let report: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        let report: Self = serde_json::from_str(&text)
             .map_err(|error| format!("{} has no figures of a run: {error}", path.display()))?;
         if report.format != FORMAT {
             let (path, is) = (path.display(), report.format);

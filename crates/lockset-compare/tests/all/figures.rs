@@ -363,14 +363,6 @@ fn changes_smaller_than_the_noise_are_not_reported() {
 }
 
 #[test]
-fn figures_may_begin_with_a_byte_order_mark() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let figures = serde_json::to_string(&leases()).unwrap();
-    std::fs::write(file.path(), format!("\u{feff}{figures}")).unwrap();
-    assert_eq!(Report::load(file.path()).unwrap().locks.len(), leases().locks.len());
-}
-
-#[test]
 fn runs_with_the_same_locks_ahead_agree() {
     let (one, other) = (noisy(1, 1.3, 1.0, 0.01), noisy(2, 1.2, 0.5, 0.01));
     let agreement = Agreement::between(&one, &other);
