@@ -139,7 +139,7 @@ type Parsed<T> = std::result::Result<T, String>;
 /// Parses the value of `--duration`.
 pub(crate) fn duration(text: &str) -> Parsed<Duration> {
     let allowed = Duration::from_millis(20)..=Duration::from_secs(600);
-    let duration = with_unit(text.trim()).filter(|duration| allowed.contains(duration));
+    let duration = with_unit(text).filter(|duration| allowed.contains(duration));
     duration.ok_or_else(|| "write a time from 20ms to 600s, with its unit".into())
 }
 
@@ -177,33 +177,22 @@ fn percentages(text: &str) -> Parsed<Sweep> {
 }
 
 fn times(text: &str) -> Parsed<Sweep> {
-    let nanoseconds = |text: &str| match text {
-        "0" => Some(0),
-        _ => with_unit(text).filter(|time| *time <= LONGEST_WORK).map(|time| time.subsec_nanos()),
+    let nanoseconds = |text: &str| {
+        with_unit(text).filter(|time| *time <= LONGEST_WORK).map(|time| time.subsec_nanos())
     };
     let form = "write a time up to 100ms with its unit (ns, us or ms), a list such as 50ns,2us, or \
                 a range such as 100ns..10us";
     sweep(text, 10, nanoseconds).ok_or_else(|| form.into())
 }
 
-/// Parses a time. humantime and jiff would refuse some of its forms, such as `1e3ns` and `.5us`.
 fn with_unit(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
-    let seconds = match unit {
-        "ns" => 1e-9,
-        // The micro sign, and the Greek letter.
-        "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
-        "ms" => 1e-3,
-        "s" => 1.0,
-        _ => return None,
-    };
-    Duration::try_from_secs_f64(number.trim_end().parse::<f64>().ok()? * seconds).ok()
+    // humantime knows the micro sign, but not the Greek letter that looks the same.
+    humantime::parse_duration(&text.replace('\u{3bc}', "u")).ok()
 }
 
 /// Parses a list of values and ranges. In a range, each value is `factor` times the previous one.
 fn sweep(text: &str, factor: u32, value: impl Fn(&str) -> Option<u32>) -> Option<Sweep> {
-    // In `1...5us`, the third dot would become a decimal point.
-    let value = |text: &str| value(text.trim()).filter(|_| !text.starts_with('.'));
+    let value = |text: &str| value(text.trim());
     let mut all = Vec::new();
     for item in text.split(',') {
         let (first, last) =
@@ -225,7 +214,9 @@ fn steps(first: u32, last: u32, factor: u32) -> Vec<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Sweep, counts, percentages, times};
+    use std::time::Duration;
+
+    use super::{Sweep, counts, duration, percentages, times};
     use crate::scenario::Short;
 
     #[test]
@@ -233,6 +224,17 @@ mod tests {
         assert_eq!(counts("48, 3..20,6", 1..=99), Ok(Sweep(vec![3, 6, 12, 20, 48])));
         assert_eq!(times("0,50ns..=1.5 µs"), Ok(Sweep(vec![0, 50, 500, 1_500])));
         assert_eq!(percentages("0..100%"), Ok(Sweep(vec![0, 1, 10, 100])));
+    }
+
+    #[test]
+    fn a_time_has_a_unit_and_may_have_a_fraction() {
+        for text in ["1500ns", "1.5us", "1.5\u{b5}s", "1.5\u{3bc}s", "0.0015 ms"] {
+            assert_eq!(times(text), Ok(Sweep(vec![1_500])), "{text}");
+        }
+        assert_eq!(duration("0.5s"), Ok(Duration::from_millis(500)));
+        for text in ["2", "-1us", "1us...5ms", "101ms", "5m", "1s 1ns"] {
+            assert!(times(text).is_err(), "{text}");
+        }
     }
 
     #[test]
