@@ -45,14 +45,6 @@
 //! }
 //! ```
 //!
-//! Such a benchmark needs neither SQLite nor the client of Redis. To leave both out of the build,
-//! save this as `.cargo/config.toml`:
-//!
-//! ```toml
-//! [build]
-//! rustflags = ["--cfg", "lockset_no_leases"]
-//! ```
-//!
 //! # Which function to use
 //!
 //! | to | use |
@@ -114,7 +106,7 @@ mod workload;
 // The built-in locks.
 mod condvars;
 pub mod files;
-#[cfg(not(lockset_no_leases))]
+#[cfg(feature = "leases")]
 mod leases;
 mod mutexes;
 mod rwlocks;
@@ -155,7 +147,7 @@ pub use command::{compare, main};
 pub use condvars::condvars;
 pub use entry::{Entry, Origin, Primitive};
 pub use files::files;
-#[cfg(not(lockset_no_leases))]
+#[cfg(feature = "leases")]
 pub use leases::leases;
 pub use mutexes::{async_mutexes, mutexes};
 pub use options::Options;
@@ -183,11 +175,11 @@ pub mod internal {
 /// The result of a run. Errors are only shown to people, so any error with a message will do.
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Returns all locks that this crate can measure by itself. These are the local locks, and the
-/// leases that are kept on `servers`.
+/// Returns all locks that this crate can measure by itself. These are the local locks. The feature
+/// `leases` adds the leases in SQLite and on `servers`.
 #[must_use]
 pub fn everything(servers: &[Server]) -> Vec<Entry> {
-    #[cfg(lockset_no_leases)]
+    #[cfg(not(feature = "leases"))]
     let leases = |_| Vec::new();
     [mutexes(), rwlocks(), condvars(), async_mutexes(), semaphores(), files(), leases(servers)]
         .concat()

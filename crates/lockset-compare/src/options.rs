@@ -182,7 +182,8 @@ impl Options {
 
 #[cfg(test)]
 mod tests {
-    use super::{Options, TABLE};
+    use super::Options;
+    use crate::scenario::{Group, Scenario, TABLE};
 
     fn selected(words: &str) -> Vec<String> {
         let options = Options { scenario: Some(words.into()), full: true, ..Options::default() };
@@ -192,7 +193,9 @@ mod tests {
 
     #[test]
     fn each_scenario_is_selected_by_its_name_and_a_variant_only_by_its_own_words() {
-        for name in TABLE.iter().filter(|it| it.hung == 0).map(ToString::to_string) {
+        let has_lock =
+            |it: &&Scenario| it.hung == 0 && (it.group != Group::Many || cfg!(feature = "leases"));
+        for name in TABLE.iter().filter(has_lock).map(ToString::to_string) {
             assert!(selected(&name).contains(&name), "{name}");
         }
         assert!(!selected("busy").is_empty());
