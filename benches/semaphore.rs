@@ -10,7 +10,11 @@ fn main() -> ExitCode {
     let mut bench = Bench::new();
     let mut all = semaphores();
     // With one permit, a semaphore can be compared with a mutex.
-    bench.compare_with_ladder("semaphore", &all, &["semaphore/Semaphore", "semaphore/Barging"]);
+    bench.compare_with_ladder(
+        "semaphore",
+        &all,
+        &["semaphore/Semaphore", "semaphore/UnfairSemaphore"],
+    );
     // The stages are only built with one permit.
     all.retain(|lock| lock.origin() != Origin::Stage);
     let loads =

@@ -54,7 +54,7 @@ fn main() -> Result<()> {
 
 fn locks(_: &[Server]) -> Vec<Entry> {
     let mut all = mutexes();
-    all.retain(|lock| lock.id().starts_with("mutex/Mutex"));
+    all.retain(|lock| ["mutex/Mutex", "mutex/Mutex (again)"].contains(&lock.id().as_str()));
     all.push(Entry::new::<Slowed>(Primitive::Mutex, Origin::Yours, "slowed"));
     all
 }

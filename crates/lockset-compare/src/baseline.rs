@@ -68,9 +68,9 @@ impl Changes {
     pub fn in_words(&self) -> String {
         let mut text = String::from("\nAgainst the baseline\n");
         text.extend(self.warning.map(|warning| format!("  {warning}\n")));
-        let shown = || self.all.iter().filter_map(|it| Some((it.shown_as.as_ref()?, it)));
-        let significant = || shown().filter(|(_, change)| change.is_significant);
-        for (lock, Change { scenario, metric, ratio, interval, .. }) in significant() {
+        let shown = || self.all.iter().filter(|change| !change.is_twin);
+        let significant = || shown().filter(|change| change.is_significant);
+        for Change { lock, scenario, metric, ratio, interval, .. } in significant() {
             let word = if *ratio < 1.0 { "WORSE " } else { "better" };
             let _ = writeln!(text, "  {word} {interval}  {}, {scenario}: {metric}", one_line(lock));
         }
@@ -100,8 +100,8 @@ pub struct Change {
     pub is_significant: bool,
     /// `ratio` with its interval.
     pub interval: Ratio,
-    /// `None` for a twin, which is not shown.
-    shown_as: Option<String>,
+    /// Whether the lock is a twin, which is not shown.
+    is_twin: bool,
 }
 
 /// Returns the most similar scenario that the control can run.
@@ -168,7 +168,7 @@ fn change(
     let is_sure = at_least > explained || relative_at_least > 1.0;
     Some(Change {
         lock: lock.1.id(),
-        shown_as: (lock.1.origin != Origin::Twin).then(|| lock.1.shown_id()),
+        is_twin: lock.1.origin == Origin::Twin,
         scenario: scenario.to_string(),
         metric,
         ratio: interval.value,

@@ -475,18 +475,6 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// Returns the name under which a lock is shown. Stored figures name some of Lockset's locks by
-/// their policy, but users know them by their type.
-pub(crate) fn shown_name(origin: Origin, primitive: Primitive, name: &str) -> &str {
-    match (origin, primitive, name) {
-        (Origin::Ours, Primitive::Mutex, "Fifo") => "FairMutex",
-        (Origin::Ours, Primitive::Mutex, "Barging") => "MutexWith<Barging>",
-        (Origin::Ours, Primitive::Mutex, "Asymmetric") => "MutexWith<Asymmetric>",
-        (Origin::Ours, Primitive::Semaphore, "Barging") => "UnfairSemaphore",
-        _ => name,
-    }
-}
-
 /// Returns whether `word` is a lock's full `name`, or the part of it before a comma. So `std`
 /// stands for both `std` and `std, polled`.
 pub(crate) fn is_called(name: &str, word: &str) -> bool {

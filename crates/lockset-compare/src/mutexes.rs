@@ -23,9 +23,9 @@ pub fn mutexes() -> Vec<Entry> {
     let mut all = vec![
         entry::<Ours<Bounded>>("Mutex", Origin::Ours).timed::<Ours<Bounded>>(),
         entry::<Ours<Bounded>>("Mutex (again)", Origin::Twin).timed::<Ours<Bounded>>(),
-        entry::<Ours<Barging>>("Barging", Origin::Ours).timed::<Ours<Barging>>(),
-        entry::<Ours<Fifo>>("Fifo", Origin::Ours).timed::<Ours<Fifo>>().ordered(),
-        entry::<Ours<Asymmetric<Bounded>>>("Asymmetric", Origin::Ours)
+        entry::<Ours<Barging>>("MutexWith<Barging>", Origin::Ours).timed::<Ours<Barging>>(),
+        entry::<Ours<Fifo>>("FairMutex", Origin::Ours).timed::<Ours<Fifo>>().ordered(),
+        entry::<Ours<Asymmetric<Bounded>>>("MutexWith<Asymmetric>", Origin::Ours)
             .timed::<Ours<Asymmetric<Bounded>>>(),
         entry::<Std>("std", Origin::Rival),
         entry::<Raw<parking_lot::RawMutex>>("parking_lot", Origin::Rival)

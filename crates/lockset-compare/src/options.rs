@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::Result;
-use crate::entry::{Entry, Origin, Primitive, is_called, shown_name};
+use crate::entry::{Entry, Origin, Primitive, is_called};
 use crate::measure::SHORTEST_RACE;
 use crate::scenario::{Extent, Scenario, TABLE};
 use crate::workload::{self, Workload};
@@ -92,10 +92,7 @@ impl Options {
         }
         let kinds = self.kinds();
         let against = self.against.as_deref();
-        let is_named = |entry: &Entry| {
-            let shown = shown_name(entry.origin, entry.primitive, &entry.name);
-            against.is_some_and(|name| name == shown || is_called(&entry.name, name))
-        };
+        let is_named = |entry: &Entry| against.is_some_and(|name| is_called(&entry.name, name));
         // A server that the user has named takes part in a workload, too.
         all.retain(|it| {
             kinds.contains(&it.primitive) || self.only.is_empty() && it.server.is_some()

@@ -1,7 +1,7 @@
 //! Ranks the locks that ran one scenario, and names the best of them.
 
 use crate::entry::{Origin, Primitive, is_called};
-use crate::report::{LockReport, Report, Row, shown_server};
+use crate::report::{LockReport, Report, Row};
 use crate::scenario::{Group, Scenario};
 use crate::stats::{Ratio, geometric_mean, median};
 use crate::text::{Table, digits, one_line, rate, time};
@@ -49,7 +49,7 @@ impl<'r> Ranking<'r> {
             (None, _) => "Workload".to_owned(),
             (Some(kind), None) => kind.plural().to_owned(),
             (Some(kind), Some(server)) => {
-                format!("{} on {}", kind.plural(), one_line(&shown_server(server)))
+                format!("{} on {}", kind.plural(), one_line(server))
             }
         };
         format!("{locks}: {}", self.scenario)
@@ -79,7 +79,7 @@ impl<'r> Ranking<'r> {
         for is_ordered in [false, true] {
             let locks = || self.locks.iter().filter(|(lock, _)| lock.is_ordered == is_ordered);
             let base = locks().min_by_key(|(lock, _)| match (against, lock.origin) {
-                (Some(name), _) if lock.shown_name() == name => 0,
+                (Some(name), _) if lock.name == name => 0,
                 (Some(name), _) if is_called(&lock.name, name) => 1,
                 (_, Origin::Rival) => 2,
                 (_, Origin::Ours | Origin::Yours) => 3,

@@ -8,7 +8,7 @@ use std::{fmt, fs, thread};
 use serde::{Deserialize, Serialize};
 
 use crate::Result;
-use crate::entry::{Entry, Origin, Primitive, shown_name};
+use crate::entry::{Entry, Origin, Primitive};
 use crate::scenario::{Scenario, TABLE};
 use crate::stats::{Histogram, median};
 use crate::text::time;
@@ -72,12 +72,13 @@ impl Report {
     pub fn load(path: &Path) -> Result<Self> {
         let text = fs::read_to_string(path)
             .map_err(|error| format!("cannot read the figures {}: {error}", path.display()))?;
-        let report: Self = serde_json::from_str(&text)
+        let mut report: Self = serde_json::from_str(&text)
             .map_err(|error| format!("{} has no figures of a run: {error}", path.display()))?;
         if report.format != FORMAT {
             let (path, is) = (path.display(), report.format);
             return Err(format!("{path} has format {is}, and this program reads {FORMAT}").into());
         }
+        report.locks.iter_mut().for_each(LockReport::update_names);
         Ok(report)
     }
 
@@ -118,7 +119,7 @@ pub struct LockReport {
     pub name: String,
     /// Where the lock comes from.
     pub origin: Origin,
-    /// The name of the server that keeps the lock, such as `redis, 1 ms away`.
+    /// The name of the server that keeps the lock, such as `redis, 2 ms round trip`.
     pub server: Option<String>,
     /// The lock's fault, if it has one. A lock with a fault has no rows, since its speed is
     /// irrelevant.
@@ -151,13 +152,19 @@ impl LockReport {
         format!("{}/{}", self.primitive, self.name)
     }
 
-    pub(crate) fn shown_name(&self) -> &str {
-        shown_name(self.origin, self.primitive, &self.name)
-    }
-
-    /// Like [`id`](Self::id), with the name that users see.
-    pub(crate) fn shown_id(&self) -> String {
-        format!("{}/{}", self.primitive, self.shown_name())
+    /// Replaces the names under which releases before 0.2.0 store some of Lockset's locks, and the
+    /// distant servers of its benchmark.
+    fn update_names(&mut self) {
+        let rename_server = |name: &str| name.replace(", 1 ms away", ", 2 ms round trip");
+        self.server = self.server.as_deref().map(rename_server);
+        self.name = match (self.origin, self.primitive, self.name.as_str()) {
+            (Origin::Ours, Primitive::Mutex, "Fifo") => "FairMutex".into(),
+            (Origin::Ours, Primitive::Mutex, "Barging") => "MutexWith<Barging>".into(),
+            (Origin::Ours, Primitive::Mutex, "Asymmetric") => "MutexWith<Asymmetric>".into(),
+            (Origin::Ours, Primitive::Semaphore, "Barging") => "UnfairSemaphore".into(),
+            (_, _, name) if self.server.is_some() => rename_server(name),
+            _ => return,
+        };
     }
 
     /// See [`Entry::blocks_in`].
@@ -168,7 +175,7 @@ impl LockReport {
     /// Returns the lock's name without that of its server, and says if threads block on it.
     pub(crate) fn label(&self, scenario: &Scenario) -> String {
         let server = format!(", {}", self.server.as_deref().unwrap_or("sqlite"));
-        let name = self.name.strip_suffix(&server).unwrap_or(self.shown_name());
+        let name = self.name.strip_suffix(&server).unwrap_or(&self.name);
         format!("{name}{}", if self.blocks_in(scenario) { " (blocking)" } else { "" })
     }
 
@@ -182,8 +189,8 @@ impl LockReport {
     /// Returns the lock's name for a list that has all kinds of lock.
     pub(crate) fn title(&self) -> String {
         match (self.origin, self.primitive) {
-            (Origin::Ours, Primitive::Lease) => format!("lease: {}", shown_server(&self.name)),
-            _ => self.shown_name().into(),
+            (Origin::Ours, Primitive::Lease) => format!("lease: {}", self.name),
+            _ => self.name.clone(),
         }
     }
 
@@ -305,12 +312,6 @@ impl Row {
             ns => time(ns),
         }
     }
-}
-
-/// Returns the name under which a server is shown. Stored figures name the distant servers of
-/// Lockset's benchmark by their delay in one direction, but readers know a distance from `ping`.
-pub(crate) fn shown_server(name: &str) -> String {
-    name.replace(", 1 ms away", ", 2 ms round trip")
 }
 
 /// Rounds to five significant digits. More digits would be noise, and would enlarge the file.

@@ -25,7 +25,7 @@ pub fn semaphores() -> Vec<Entry> {
     let mut all = vec![
         ours::<Fifo>("Semaphore", Origin::Ours).ordered(),
         ours::<Fifo>("Semaphore (again)", Origin::Twin).ordered(),
-        ours::<Barging>("Barging", Origin::Ours),
+        ours::<Barging>("UnfairSemaphore", Origin::Ours),
         for_tasks::<Shared<tokio::sync::Semaphore>>("tokio", Origin::Rival)
             .timed::<Tokio>()
             .ordered()

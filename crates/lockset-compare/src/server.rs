@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Server {
-    /// The server's name in the tables, such as `redis, 1 ms away`.
+    /// The server's name in the tables, such as `redis, 2 ms round trip`.
     pub name: String,
     /// The URL for [`lockset::open_server`]; for a quorum, all URLs with commas between them.
     pub url: String,

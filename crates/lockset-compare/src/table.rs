@@ -61,7 +61,7 @@ pub(crate) const RANGES: &str = "Throughput against the fastest other library th
 /// Returns the faults of locks, and what else makes figures useless.
 pub(crate) fn warnings(report: &Report) -> Vec<String> {
     let faults = report.locks.iter().filter_map(|lock| {
-        Some(one_line(&format!("{} has no figures: {}", lock.shown_id(), lock.fault.as_ref()?)))
+        Some(one_line(&format!("{} has no figures: {}", lock.id(), lock.fault.as_ref()?)))
     });
     let unoptimised = "Built without optimisations: these figures are meaningless. Use --release.";
     let unoptimised = (!report.machine.is_optimised).then(|| unoptimised.to_owned());

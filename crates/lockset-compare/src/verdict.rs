@@ -77,7 +77,7 @@ pub(crate) fn round_trip(report: &Report, lock: &LockReport) -> Option<f64> {
     Some(exact.or(as_far)?.row(&ALONE)?.time_ns())
 }
 
-/// Returns the distance that a server's name contains: `1 ms away` for `redis, 1 ms away`.
+/// Returns the distance in a server's name: `2 ms round trip` for `redis, 2 ms round trip`.
 pub(crate) fn distance(server: &str) -> &str {
     server.split_once(", ").map_or("", |(_, way)| way)
 }

@@ -195,16 +195,18 @@ mod tests {
         assert!(table(&report).is_empty());
 
         save(home, 2, "8 threads", "std", 200.0);
-        save(home, 2, "uncontended", "Fifo", 15.0);
-        save(home, 2, "8 threads", "Fifo", 8_000.0);
+        save(home, 2, "uncontended", "FairMutex", 15.0);
+        save(home, 2, "8 threads", "FairMutex", 8_000.0);
         let right = [
             "mutex in order uncontended 8 threads",
-            "Fifo (FairMutex) yes 15.0 ns 8.00 µs",
+            "FairMutex yes 15.0 ns 8.00 µs",
             "std no - 200 ns",
         ];
         assert_eq!(table(&report), right);
 
-        report.remove(&["mutex/8 threads".into(), "mutex/uncontended".into()], "Fifo").unwrap();
+        report
+            .remove(&["mutex/8 threads".into(), "mutex/uncontended".into()], "FairMutex")
+            .unwrap();
         assert_eq!(table(&report), ["mutex in order 8 threads", "std no 200 ns"]);
     }
 }

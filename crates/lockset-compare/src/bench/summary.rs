@@ -1,7 +1,7 @@
 //! The tables at the end of a benchmark: a row for each lock, and a column for each load.
 
 use super::estimates::Estimate;
-use crate::entry::{Entry, Origin, shown_name};
+use crate::entry::{Entry, Origin};
 use crate::text::{Table, time};
 
 /// Stands above the tables.
@@ -35,7 +35,6 @@ struct Column {
 struct Row {
     /// The lock's name in criterion.
     name: String,
-    label: String,
     serves_in_order: &'static str,
 }
 
@@ -52,20 +51,16 @@ impl Summary {
     }
 
     pub(super) fn add_lock(&mut self, name: &str, lock: &Entry) {
-        // Criterion names some of Lockset's locks by their policy, but users know their types.
-        let shown = shown_name(lock.origin, lock.primitive, &lock.name);
-        let label = if shown == lock.name { name.to_owned() } else { format!("{name} ({shown})") };
         let serves_in_order = match lock.origin {
             _ if lock.is_ordered => "yes",
             Origin::Yours => "not stated",
             _ => "no",
         };
-        self.rows.push(Row { name: name.to_owned(), label, serves_in_order });
+        self.rows.push(Row { name: name.to_owned(), serves_in_order });
     }
 
     pub(super) fn add_unordered(&mut self, name: &str) {
-        let name = name.to_owned();
-        self.rows.push(Row { label: name.clone(), name, serves_in_order: "no" });
+        self.rows.push(Row { name: name.to_owned(), serves_in_order: "no" });
     }
 
     /// Returns the rows and columns that have an estimate.
@@ -89,8 +84,7 @@ impl Summary {
             if figures.iter().any(Option::is_some) {
                 let cells = columns.iter().zip(&figures);
                 let cells = cells.map(|(column, it)| column.right(it.as_deref().unwrap_or("-")));
-                table
-                    .push([row.label.clone(), row.serves_in_order.into()].into_iter().chain(cells));
+                table.push([row.name.clone(), row.serves_in_order.into()].into_iter().chain(cells));
             }
         }
         Some(table)

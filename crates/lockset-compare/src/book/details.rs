@@ -32,7 +32,7 @@ const LOCKS: [(&str, Primitive, &str); 9] = [
     ("`FileLock`", Primitive::File, "FileLock"),
     ("Lease in SQLite", Primitive::Lease, "sqlite"),
     ("Lease on a local Redis", Primitive::Lease, "redis"),
-    ("Lease on a distant Redis", Primitive::Lease, "redis, 1 ms away"),
+    ("Lease on a distant Redis", Primitive::Lease, "redis, 2 ms round trip"),
 ];
 
 /// Has the scenario and the other library in which each lock compares worst.

@@ -97,7 +97,7 @@ fn semaphore(report: &Report) -> Option<String> {
         time("Semaphore", CROWD)?,
         time("tokio", CROWD)?,
         time("async-lock", CROWD)?,
-        time("Barging", CROWD)?,
+        time("UnfairSemaphore", CROWD)?,
     ))
 }
 
@@ -115,7 +115,7 @@ fn file_lock(report: &Report) -> Option<String> {
 }
 
 fn lease(report: &Report) -> Option<String> {
-    let distant = "redis, 1 ms away";
+    let distant = "redis, 2 ms round trip";
     let trip_ms = round_trip(report, report.lock(Primitive::Lease, distant)?)? / 1e6;
     let time = |name, scenario| time_of(report, Primitive::Lease, name, scenario);
     Some(format!(
@@ -124,8 +124,8 @@ fn lease(report: &Report) -> Option<String> {
          python-redis-lock and {} with the crate rslock. But locking and unlocking a free lock on a \
          local Redis takes {}, against {} with rslock.",
         time(distant, HANDED_OVER)?,
-        time("python-redis-lock (python), redis, 1 ms away", HANDED_OVER)?,
-        time("rslock, redis, 1 ms away", HANDED_OVER)?,
+        time("python-redis-lock (python), redis, 2 ms round trip", HANDED_OVER)?,
+        time("rslock, redis, 2 ms round trip", HANDED_OVER)?,
         time("redis", ALONE)?,
         time("rslock, redis", ALONE)?,
     ))

@@ -100,7 +100,7 @@ pub(super) const MUTEX_WAITS: Layout = Layout {
 const FAIR_MUTEX: Layout = Layout {
     block: "fair mutex",
     columns: &[
-        ("Lockset's `FairMutex`", "Fifo"),
+        ("Lockset's `FairMutex`", "FairMutex"),
         ("parking_lot's `FairMutex`", "parking_lot, fair"),
     ],
     scenarios: &[threads(8, 50), threads(8, 20_000)],
@@ -133,7 +133,7 @@ const SEMAPHORE_OF_TASKS: Layout = Layout {
     kind: Primitive::Semaphore,
     columns: &[
         ("Lockset", "Semaphore"),
-        ("Lockset, unfair", "Barging"),
+        ("Lockset, unfair", "UnfairSemaphore"),
         ("tokio", "tokio"),
         ("async-lock", "async-lock"),
     ],
@@ -213,10 +213,10 @@ const REDIS_TIMES: Layout = Layout {
     block: "redis, time",
     unit: MS,
     columns: &[
-        ("Lockset", "redis, 1 ms away"),
-        ("rslock", "rslock, redis, 1 ms away"),
-        ("redis-py", "redis-py (python), redis, 1 ms away"),
-        ("python-redis-lock", "python-redis-lock (python), redis, 1 ms away"),
+        ("Lockset", "redis, 2 ms round trip"),
+        ("rslock", "rslock, redis, 2 ms round trip"),
+        ("redis-py", "redis-py (python), redis, 2 ms round trip"),
+        ("python-redis-lock", "python-redis-lock (python), redis, 2 ms round trip"),
     ],
     scenarios: &[ALONE, CROWD],
     ..LOCAL_REDIS
@@ -239,10 +239,10 @@ const REDIS_WAITS: Layout = Layout {
 const QUORUM: Layout = Layout {
     block: "quorum",
     columns: &[
-        ("Lockset", "redlock, 1 ms away"),
-        ("rslock", "rslock, redlock, 1 ms away"),
-        ("pottery for Python", "pottery (python), redlock, 1 ms away"),
-        ("redlock for Node.js", "redlock 5 (node), redlock, 1 ms away"),
+        ("Lockset", "redlock, 2 ms round trip"),
+        ("rslock", "rslock, redlock, 2 ms round trip"),
+        ("pottery for Python", "pottery (python), redlock, 2 ms round trip"),
+        ("redlock for Node.js", "redlock 5 (node), redlock, 2 ms round trip"),
     ],
     scenarios: &[ALONE, CROWD, HUNG],
     ..REDIS_TIMES
@@ -251,10 +251,10 @@ const QUORUM: Layout = Layout {
 /// The label of each row, and the server's name in the run. SQLite has no server.
 const OTHER_SERVERS: [(&str, Option<&str>); 5] = [
     ("SQLite, against a write transaction", None),
-    ("etcd, against its lock service", Some("etcd, 1 ms away")),
-    ("ZooKeeper, against the lock of zookeeper-client", Some("zookeeper, 1 ms away")),
-    ("PostgreSQL, against `pg_advisory_lock`", Some("postgres, 1 ms away")),
-    ("MariaDB, against `GET_LOCK`", Some("mariadb, 1 ms away")),
+    ("etcd, against its lock service", Some("etcd, 2 ms round trip")),
+    ("ZooKeeper, against the lock of zookeeper-client", Some("zookeeper, 2 ms round trip")),
+    ("PostgreSQL, against `pg_advisory_lock`", Some("postgres, 2 ms round trip")),
+    ("MariaDB, against `GET_LOCK`", Some("mariadb, 2 ms round trip")),
 ];
 
 /// Has a row for each of [`OTHER_SERVERS`], with Lockset's lease and the lock that is usual there.

@@ -1,8 +1,12 @@
 //! Tests the statistics, the tables of a run, and the comparison of two runs. The figures in these
 //! tests are invented, so the right answer is known.
 
+use std::fs;
+use std::path::Path;
+
 use lockset_compare::stats::{Histogram, Ratio, geometric_mean, jain, mean, median};
 use lockset_compare::{ALONE, Agreement, CROWD, Changes, Report, Scenario, plots, results, table};
+use lockset_compare::{Entry, Origin, everything};
 use serde_json::{Value, json};
 
 #[test]
@@ -84,19 +88,19 @@ fn lock(
 /// Returns a run with a mutex, a lease in SQLite, and leases on two servers. A `bare` entry is not
 /// a lock: it is a plain round trip to the server.
 fn leases() -> Report {
-    let (etcd, mariadb) = (Some("etcd, 1 ms away"), Some("mariadb, 1 ms away"));
+    let (etcd, mariadb) = (Some("etcd, 2 ms round trip"), Some("mariadb, 2 ms round trip"));
     let lease = |name, origin, server, pair_ns: f64| {
         lock(["lease", name, origin], server, &ALONE, &[1e9 / pair_ns; ROUNDS])
     };
     let locks = [
         lock(["mutex", "Mutex", "ours"], None, &ALONE, &[1e9 / 5.0; ROUNDS]),
         lease("sqlite", "ours", None, 400_000.0),
-        lease("etcd, 1 ms away", "ours", etcd, 4_200_000.0),
-        lease("bare round trip, etcd, 1 ms away", "bare", etcd, 2_000_000.0),
-        lease("lock RPC, etcd, 1 ms away", "rival", etcd, 8_400_000.0),
-        lease("mariadb, 1 ms away", "ours", mariadb, 4_800_000.0),
-        lease("bare round trip, mariadb, 1 ms away", "bare", mariadb, 2_400_000.0),
-        lease("GET_LOCK, mariadb, 1 ms away", "rival", mariadb, 4_800_000.0),
+        lease("etcd, 2 ms round trip", "ours", etcd, 4_200_000.0),
+        lease("bare round trip, etcd, 2 ms round trip", "bare", etcd, 2_000_000.0),
+        lease("lock RPC, etcd, 2 ms round trip", "rival", etcd, 8_400_000.0),
+        lease("mariadb, 2 ms round trip", "ours", mariadb, 4_800_000.0),
+        lease("bare round trip, mariadb, 2 ms round trip", "bare", mariadb, 2_400_000.0),
+        lease("GET_LOCK, mariadb, 2 ms round trip", "rival", mariadb, 4_800_000.0),
     ];
     report(1, &locks)
 }
@@ -113,9 +117,9 @@ fn words(table: &str, name: &str) -> String {
 #[test]
 fn leases_are_compared_with_the_rival_on_their_server() {
     let text = table(&leases(), None);
-    assert_eq!(words(&text, "* etcd, 1 ms away"), "4.20 ms 2.00 (2.00-2.00)");
+    assert_eq!(words(&text, "* etcd, 2 ms round trip"), "4.20 ms 2.00 (2.00-2.00)");
     assert_eq!(words(&text, "  lock RPC"), "8.40 ms 1 (base)");
-    assert_eq!(words(&text, "* mariadb, 1 ms away"), "4.80 ms 1.00 (1.00-1.00) undecided");
+    assert_eq!(words(&text, "* mariadb, 2 ms round trip"), "4.80 ms 1.00 (1.00-1.00) undecided");
     assert_eq!(words(&text, "* sqlite"), "400 µs 1 (base)");
 }
 
@@ -139,8 +143,8 @@ fn a_summary_compares_the_default_lock_with_the_best_rival_of_its_order() {
             mutex("Mutex", "ours", 100.0, &[]),
             // A run of one scenario has no summary.
             lock(["file", "FileLock", "ours"], None, &ALONE, &[1.0; ROUNDS]),
-            mutex("Barging", "ours", 900.0, &[]),
-            mutex("Fifo", "ours", 10.0, &["is_ordered"]),
+            mutex("MutexWith<Barging>", "ours", 900.0, &[]),
+            mutex("FairMutex", "ours", 10.0, &["is_ordered"]),
             mutex("spin", "rival", 50.0, &[]),
             mutex("std", "rival", 200.0, &[]),
             rival,
@@ -186,12 +190,12 @@ fn the_verdict_names_the_fastest_locks_and_the_next() {
 }
 
 #[test]
-fn one_workload_has_its_table_first_one_name_for_each_lock_and_no_plot() {
+fn one_workload_has_its_table_first_and_neither_a_twin_nor_a_plot() {
     let locks = |rate| {
         [
             mutex("Mutex", "ours", rate, &[]),
             mutex("Mutex (again)", "twin", 3.0 * rate, &[]),
-            mutex("Fifo", "ours", rate, &["is_ordered"]),
+            mutex("FairMutex", "ours", rate, &["is_ordered"]),
             mutex("std", "rival", 200.0, &[]),
         ]
     };
@@ -204,7 +208,7 @@ fn one_workload_has_its_table_first_one_name_for_each_lock_and_no_plot() {
     let changes = Changes::between(&workload(&locks(900.0)), &run).in_words();
     assert!(changes.contains("mutex/FairMutex"), "{changes}");
     for text in outputs.iter().chain([&changes]) {
-        for absent in ["Fifo", "(again)", "Scaling", "<svg"] {
+        for absent in ["(again)", "Scaling", "<svg"] {
             assert!(!text.contains(absent), "{absent}: {text}");
         }
     }
@@ -360,6 +364,38 @@ fn changes_smaller_than_the_noise_are_not_reported() {
         let changes = Changes::between(&before, &after);
         assert_eq!(changes.significant().count(), 0, "seed {seed}: {}", changes.in_words());
     }
+}
+
+#[test]
+fn the_stored_locks_of_each_release_have_the_names_of_the_built_in_ones() {
+    let built_in: Vec<_> = everything(&[]).iter().map(Entry::id).collect();
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dev/compat/data");
+    for release in fs::read_dir(releases).unwrap() {
+        let path = release.unwrap().path().join("figures.json");
+        let report = Report::load(&path).unwrap();
+        assert!(report.locks.iter().any(|lock| lock.name == "FairMutex"), "{}", path.display());
+        for lock in report.locks.iter().filter(|lock| lock.origin == Origin::Ours) {
+            let id = format!("{}/{}", lock.primitive, lock.name);
+            assert!(built_in.contains(&id), "{}: {id}", path.display());
+        }
+    }
+}
+
+#[test]
+fn loading_renames_only_locksets_own_locks_and_its_distant_servers() {
+    let stored = [
+        (["semaphore", "Barging", "ours"], None),
+        (["mutex", "Fifo", "yours"], None),
+        (["lease", "rslock, redis, 1 ms away", "rival"], Some("redis, 1 ms away")),
+    ];
+    let locks = stored.map(|(names, server)| lock(names, server, &ALONE, &[1.0; ROUNDS]));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    serde_json::to_writer(&file, &report(1, &locks)).unwrap();
+
+    let locks = Report::load(file.path()).unwrap().locks;
+    let names: Vec<_> = locks.iter().map(|lock| lock.name.as_str()).collect();
+    assert_eq!(names, ["UnfairSemaphore", "Fifo", "rslock, redis, 2 ms round trip"]);
+    assert_eq!(locks[2].server.as_deref(), Some("redis, 2 ms round trip"));
 }
 
 #[test]

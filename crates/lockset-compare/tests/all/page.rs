@@ -57,8 +57,8 @@ fn the_stored_figures_bear_out_the_words_of_the_readme() {
     };
     let time = |kind, name, scenario| row(kind, name, scenario).time_ns();
     let crowd = "contended, 8 threads, section 50 ns, think 50 ns";
-    let distant = "redis, 1 ms away";
-    let python = "python-redis-lock (python), redis, 1 ms away";
+    let distant = "redis, 2 ms round trip";
+    let python = "python-redis-lock (python), redis, 2 ms round trip";
     let dropped = "dropped, redis, 0.2 ms away";
     let awaited = "rslock, redis, 0.2 ms away";
     let spawned = "rslock with a spawned unlock, redis, 0.2 ms away";
@@ -70,11 +70,11 @@ fn the_stored_figures_bear_out_the_words_of_the_readme() {
         (Primitive::Semaphore, "uncontended, awaited", "Semaphore", "tokio"),
         (Primitive::Semaphore, "uncontended, awaited", "Semaphore", "async-lock"),
         (Primitive::Semaphore, crowd, "async-lock", "Semaphore"),
-        (Primitive::Semaphore, crowd, "Barging", "Semaphore"),
+        (Primitive::Semaphore, crowd, "UnfairSemaphore", "Semaphore"),
         (Primitive::File, "handover between processes, timed", "FileLock", "std, polled"),
         (Primitive::File, "uncontended", "std", "FileLock"),
         (Primitive::Lease, "handover, 1 waiter", distant, python),
-        (Primitive::Lease, "handover, 1 waiter", distant, "rslock, redis, 1 ms away"),
+        (Primitive::Lease, "handover, 1 waiter", distant, "rslock, redis, 2 ms round trip"),
         (Primitive::Lease, "uncontended", "rslock, redis", "redis"),
         (Primitive::Lease, "uncontended", dropped, awaited),
         (Primitive::Lease, "uncontended", spawned, dropped),
