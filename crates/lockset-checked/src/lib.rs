@@ -1,6 +1,5 @@
 //! A wrapper that reports deadlocks before they happen, for locks with Lockset's traits.
 //!
-// `lockset::checked` shows a copy of this text.
 #![doc = include_str!("overview.md")]
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
