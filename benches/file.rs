@@ -2,8 +2,7 @@
 
 use std::process::ExitCode;
 
-use lockset_compare::files;
-use lockset_compare::internal::{Bench, THREADS};
+use lockset_compare::internal::{Bench, THREADS, files};
 
 fn main() -> ExitCode {
     let mut bench = Bench::new();

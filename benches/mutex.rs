@@ -10,10 +10,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use lockset::{Checked, Mutex};
-use lockset_compare::internal::{Bench, Load};
-use lockset_compare::{
-    Entry, Origin, Place, Primitive, Rival, async_mutexes, condvars, mutexes, rwlocks,
-};
+use lockset_compare::internal::{Bench, Load, async_mutexes, condvars, rwlocks};
+use lockset_compare::{Entry, Origin, Place, Primitive, Rival, mutexes};
 use tracing_mutex::stdsync::tracing::Mutex as TracingMutex;
 
 fn main() -> ExitCode {

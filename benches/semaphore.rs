@@ -3,8 +3,8 @@
 
 use std::process::ExitCode;
 
-use lockset_compare::internal::{Bench, Load};
-use lockset_compare::{Origin, semaphores};
+use lockset_compare::Origin;
+use lockset_compare::internal::{Bench, Load, semaphores};
 
 fn main() -> ExitCode {
     let mut bench = Bench::new();

@@ -5,7 +5,8 @@
 
 use std::env;
 
-use lockset_compare::{Result, Server};
+use lockset_compare::Server;
+use lockset_compare::internal::Result;
 
 /// The variable with the URL of a Redis server, or with several URLs and commas between them.
 pub(crate) const URLS: &str = "LOCKSET_BENCH_REDIS";

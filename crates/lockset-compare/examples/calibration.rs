@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::{env, io};
 
 use clap::Parser;
-use lockset_compare::stats::Ratio;
-use lockset_compare::work::{turns, work};
-use lockset_compare::{Entry, Options, Origin, Place, Primitive, Result, Rival, Server, mutexes};
+use lockset_compare::internal::{Options, Ratio, Result, turns, work};
+use lockset_compare::{Entry, Origin, Place, Primitive, Rival, Server, mutexes};
 
 /// The variable that tells a round's process how many nanoseconds a section takes.
 const SECTION: &str = "LOCKSET_CALIBRATION_SECTION";
@@ -22,7 +21,7 @@ struct Words {
 
 fn main() -> Result<()> {
     if env::var_os(SECTION).is_some() {
-        return lockset_compare::round(io::stdin(), io::stdout(), locks);
+        return lockset_compare::internal::round(io::stdin(), io::stdout(), locks);
     }
     let mut false_alarms = 0;
     let mut found = 0;
@@ -33,7 +32,7 @@ fn main() -> Result<()> {
             command.env(SECTION, section);
             Ok(command)
         };
-        let report = lockset_compare::run(&words.options, locks, &[], command, |_| ())?;
+        let report = lockset_compare::internal::run(&words.options, locks, &[], command, |_| ())?;
         for scenario in report.scenarios() {
             let rates = |nth: usize| report.locks[nth].row(&scenario).ok_or("a lock has a fault");
             let twin = Ratio::between(&rates(1)?.rate, &rates(0)?.rate);

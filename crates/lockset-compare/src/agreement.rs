@@ -36,12 +36,6 @@ impl Agreement {
         Self { called, compared }
     }
 
-    /// Returns whether, in every significant comparison, the same lock is ahead in both runs.
-    #[must_use]
-    pub fn holds(&self) -> bool {
-        self.reversed().next().is_none()
-    }
-
     /// Returns the comparisons about which the runs disagree.
     pub fn reversed(&self) -> impl Iterator<Item = &Called> {
         self.called.iter().filter(|called| called.is_reversed())
@@ -49,8 +43,7 @@ impl Agreement {
 
     /// Returns a sentence that says how many comparisons are significant, and in how many of them
     /// the runs disagree.
-    #[must_use]
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let compared = self.compared;
         let both = self.called.iter().filter(|called| called.is_by_both()).count();
         let one = self.called.len() - both;
@@ -89,14 +82,12 @@ pub struct Called {
 
 impl Called {
     /// Returns whether our lock is ahead in one run and behind in the other.
-    #[must_use]
-    pub fn is_reversed(&self) -> bool {
+    pub(crate) fn is_reversed(&self) -> bool {
         self.ratios[0].ln() * self.ratios[1].ln() < 0.0
     }
 
     /// Returns whether both runs call the difference significant.
-    #[must_use]
-    pub fn is_by_both(&self) -> bool {
+    pub(crate) fn is_by_both(&self) -> bool {
         self.by == [true, true]
     }
 }

@@ -6,7 +6,6 @@
 
 use std::fmt::Write;
 
-use crate::agreement::Agreement;
 use crate::entry::Origin;
 use crate::report::{LockReport, Machine, Report, Row};
 use crate::scenario::{ALONE, CROWD, Group, HANDED_OVER, Scenario};
@@ -19,8 +18,6 @@ use crate::text::one_line;
 pub struct Changes {
     /// How each figure has changed. Only figures that both runs contain are included.
     pub all: Vec<Change>,
-    /// Whether both runs agree which of our locks are faster than their rivals.
-    pub agreement: Agreement,
     /// Why the runs are hard to compare.
     warning: Option<&'static str>,
 }
@@ -55,7 +52,7 @@ impl Changes {
                 )
             }
         };
-        Self { all, agreement: Agreement::between(earlier, later), warning }
+        Self { all, warning }
     }
 
     /// Returns the changes that are more than noise.
@@ -93,9 +90,6 @@ pub struct Change {
     pub metric: &'static str,
     /// The new figure as a multiple of the old one, where more is better.
     pub ratio: f64,
-    /// The noise as a ratio. A change counts only if `ratio` is above `threshold` or below
-    /// `1 / threshold`.
-    pub threshold: f64,
     /// Whether the change is more than noise.
     pub is_significant: bool,
     /// `ratio` with its interval.
@@ -172,7 +166,6 @@ fn change(
         scenario: scenario.to_string(),
         metric,
         ratio: interval.value,
-        threshold: explained * NOISE,
         is_significant: interval.is_decided() && is_sure && estimate > explained * NOISE,
         interval,
     })

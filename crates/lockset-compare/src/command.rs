@@ -8,10 +8,17 @@ use std::{env, fs};
 
 use clap::Parser;
 
+use crate::agreement::Agreement;
+use crate::baseline::Changes;
+use crate::book::results;
+use crate::options::Options;
+use crate::page::page;
+use crate::plot::plots;
 use crate::report::Report;
 use crate::run::{Entries, Progress, round, run};
+use crate::table::table;
 use crate::text::block;
-use crate::{Agreement, Changes, Options, Result, Server, page, plots, results, table};
+use crate::{Result, Server};
 
 /// The whole `main` function of a program that compares these locks. The program takes the options
 /// of `lockset compare`, except for `--server`.
@@ -59,14 +66,14 @@ pub(crate) fn run_program(
 
 /// Runs the comparison that the options describe. Writes progress to stderr, and the tables to the
 /// writer `out`. Also writes files to the directory [`Options::out`]: the page, the tables, their
-/// plots and the raw figures. With [`Options::agree`], compares two finished runs instead of
+/// plots and the raw figures. With `--agree`, compares two finished runs instead of
 /// measuring. `entries`, `servers` and `command` are as for [`run`].
 ///
 /// # Errors
 ///
 /// Fails if [`run`] fails, or if a file cannot be read or written. To report such errors early,
 /// this function reads the baseline and creates the directory before the long measurement. With
-/// [`Options::agree`], it is an error if the two runs disagree or have no comparison in common.
+/// `--agree`, it is an error if the two runs disagree or have no comparison in common.
 pub fn compare(
     options: &Options,
     entries: Entries,
@@ -153,7 +160,7 @@ struct ProgressLine {
 }
 
 impl ProgressLine {
-    fn show(&mut self, progress: &Progress<'_>) {
+    fn show(&mut self, progress: &Progress) {
         let (done, all) = progress.done;
         let left = progress.elapsed.mul_f64(all.saturating_sub(done) as f64 / done.max(1) as f64);
         let percent = done * 100 / all.max(1);

@@ -40,9 +40,6 @@ pub enum Primitive {
 }
 
 impl Primitive {
-    /// The kinds that are measured in all basic scenarios, in the order of their cost: from
-    /// nanoseconds to milliseconds.
-    pub const ALL: [Self; 4] = [Self::Mutex, Self::Semaphore, Self::File, Self::Lease];
     /// All kinds, in the order of the tables.
     pub(crate) const SHOWN: [Self; 7] = [
         Self::Mutex,
@@ -55,8 +52,7 @@ impl Primitive {
     ];
 
     /// Returns the plural of the name, as a heading.
-    #[must_use]
-    pub const fn plural(self) -> &'static str {
+    pub(crate) const fn plural(self) -> &'static str {
         match self {
             Self::Mutex => "Mutexes",
             Self::Semaphore => "Semaphores",
@@ -268,20 +264,9 @@ impl Entry {
 
     /// Returns whether the lock is made for tasks, and this scenario blocks threads on it. Few
     /// programs do that, so such a figure says little about the lock.
-    #[must_use]
-    pub fn blocks_in(&self, scenario: &Scenario) -> bool {
+    #[cfg(feature = "criterion")]
+    pub(crate) fn blocks_in(&self, scenario: &Scenario) -> bool {
         self.is_for_tasks && !scenario.group.is_async()
-    }
-
-    /// Opens the lock for another benchmark harness, which decides how much to measure. The
-    /// returned function runs the given number of lock-unlock pairs, and returns how long they
-    /// took. `dir` and `name` are as for [`Entry::run`].
-    pub fn pairs(
-        &self,
-        dir: &Path,
-        name: String,
-    ) -> impl FnMut(u64) -> Result<Duration, Fault> + use<> {
-        (self.pairs)(&self.place(dir, name, 1))
     }
 
     fn place(&self, dir: &Path, name: String, permits: usize) -> Place {
@@ -361,12 +346,13 @@ impl Entry {
     }
 
     /// Measures the lock once. Returns `None` if the lock does not support the scenario, or if the
-    /// scenario needs another process of this program. Only a [`round`](crate::round) can start
+    /// scenario needs another process of this program. Only a [`round`](crate::run::round) can start
     /// such a process.
     ///
     /// Files are created in `dir`. `name` must be unique among the locks of a run. `seed`
     /// determines everything random. `effort` multiplies the duration of the measurement. An
     /// `effort` of 1 gives the shortest useful duration.
+    #[doc(hidden)]
     #[must_use]
     pub fn run(
         &self,
@@ -381,9 +367,10 @@ impl Entry {
         self.supports(scenario).then(|| self.run_task(task))?
     }
 
-    /// Like [`Entry::run`], for another benchmark harness: measures for about `span`, and spends
-    /// all of that time on the throughput. So the sample may have no waits, and a lock that admits
-    /// too many holders is reported only if they meet during that time.
+    /// Like [`Entry::run`], for criterion: measures for about `span`, and spends all of that time on
+    /// the throughput. So the sample may have no waits, and a lock that admits too many holders is
+    /// reported only if they meet during that time.
+    #[doc(hidden)]
     #[must_use]
     pub fn run_for(
         &self,
@@ -411,6 +398,7 @@ impl Entry {
     }
 
     /// Returns whether [`Entry::run`] can measure the lock in this scenario.
+    #[doc(hidden)]
     #[must_use]
     pub fn supports(&self, scenario: &Scenario) -> bool {
         ![Group::Processes, Group::TimedProcesses, Group::ContendedProcesses]
@@ -419,8 +407,8 @@ impl Entry {
     }
 
     /// Like [`Entry::run`], but also supports the scenarios that need another process. Call it only
-    /// in a process that runs a [`round`](crate::round): these scenarios start this program again
-    /// with the same arguments, and the new process must call `round` as well.
+    /// in a process that runs a [`round`](crate::run::round): these scenarios start this program
+    /// again with the same arguments, and the new process must call `round` as well.
     pub(crate) fn run_task(&self, task: Task) -> Option<Outcome> {
         Some(measure::with_time_limit(self.measure(&task.scenario)?, task))
     }

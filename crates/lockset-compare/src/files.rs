@@ -45,8 +45,7 @@ fn entry<R: Rival>(name: &str, origin: Origin) -> Entry {
 /// # Panics
 ///
 /// If the file cannot be opened.
-#[must_use]
-pub fn open(path: &Path) -> File {
+fn open(path: &Path) -> File {
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false);
     options.open(path).unwrap_or_else(|error| panic!("cannot open {}: {error}", path.display()))
@@ -101,7 +100,7 @@ impl Rival for OursAsync {
 
 /// The system call `flock` without a library.
 #[derive(Debug)]
-pub struct Bare(File, PathBuf);
+struct Bare(File, PathBuf);
 
 impl Rival for Bare {
     fn open(place: &Place) -> Self {
@@ -120,7 +119,7 @@ impl Rival for Bare {
 
 /// std's `File::lock`.
 #[derive(Debug)]
-pub struct Std(File, PathBuf);
+struct Std(File, PathBuf);
 
 impl Rival for Std {
     fn open(place: &Place) -> Self {
@@ -170,7 +169,7 @@ impl Timed for Polled {
 
 /// The crate `fs4`.
 #[derive(Debug)]
-pub struct Fs4(File, PathBuf);
+struct Fs4(File, PathBuf);
 
 impl Rival for Fs4 {
     fn open(place: &Place) -> Self {
@@ -189,7 +188,7 @@ impl Rival for Fs4 {
 
 /// The crate `fd-lock`.
 #[derive(Debug)]
-pub struct FdLock(fd_lock::RwLock<File>, PathBuf);
+struct FdLock(fd_lock::RwLock<File>, PathBuf);
 
 impl Rival for FdLock {
     fn open(place: &Place) -> Self {
@@ -206,7 +205,7 @@ impl Rival for FdLock {
 
 /// The crate `fslock`.
 #[derive(Debug)]
-pub struct Fslock(fslock::LockFile, PathBuf);
+struct Fslock(fslock::LockFile, PathBuf);
 
 impl Rival for Fslock {
     fn open(place: &Place) -> Self {

@@ -1,28 +1,27 @@
 //! Measures the throughput, fairness, waiting time and processor time of Lockset's locks and of the
 //! usual alternatives, which are called rivals. The scenarios are the same for all locks.
 //!
-//! ```
-//! use std::path::Path;
-//!
-//! use lockset_compare::{CROWD, mutexes};
-//!
-//! # fn main() -> Result<(), lockset_compare::Fault> {
-//! let mutexes = mutexes();
-//! let ours = mutexes.iter().find(|entry| entry.id() == "mutex/Mutex").expect("it is built in");
-//! // Eight threads lock at once, for the shortest useful time (effort 1). The last 1 is the seed.
-//! let outcome = ours.run(&CROWD, Path::new(""), String::new(), 1, 1).expect("mutexes wait");
-//! let sample = outcome?;
-//! println!("{:.0} sections a second, Jain's index {:.2}", sample.rate(), sample.jain);
-//! # Ok(())
-//! # }
-//! ```
-//!
 //! # Measure a lock of your own
 //!
-//! One line makes an [`Entry`] of a lock: [`Entry::of_lock`], [`Entry::of_raw_mutex`] or
-//! [`Entry::of_closure`]. The function `bench` measures such entries beside Lockset's `Mutex`,
-//! std's and parking_lot's. Add this crate to your dev-dependencies with the feature `criterion`,
-//! and declare the benchmark in your `Cargo.toml`:
+//! One line makes an [`Entry`] of a lock:
+//!
+//! ```
+//! use lockset::mutex::ladder::Ticket;
+//! use lockset_compare::Entry;
+//!
+//! let locks = [
+//!     // A lock that implements Lockset's trait `Lock`.
+//!     Entry::of_lock("one permit", lockset::Semaphore::new(1)),
+//!     // A `RawMutex` of lock_api. This one serves its waiters in order.
+//!     Entry::of_raw_mutex::<Ticket>("ticket").ordered(),
+//!     // Any other lock.
+//!     Entry::of_closure("spin", spin::Mutex::new(()), |it, section| section.holding(it.lock())),
+//! ];
+//! ```
+//!
+//! The function `bench` measures such entries beside Lockset's `Mutex`, std's and parking_lot's.
+//! Add this crate to your dev-dependencies with the feature `criterion`, and declare the benchmark
+//! in your `Cargo.toml`:
 //!
 //! ```toml
 //! [[bench]]
@@ -51,13 +50,20 @@
 //! |---|---|
 //! | measure locks of your own with criterion, or rank them | `bench` |
 //! | rank any locks, in a program with the options of `lockset compare` | [`main`] |
-//! | run the whole comparison, like the command `lockset compare` | [`compare`] |
-//! | run it, and get the figures as a value instead of files | [`run`] |
-//! | measure one lock once | [`Entry::run`] |
-//! | use the locks in another benchmark harness | [`Entry::run_for`], [`Entry::pairs`] |
 //!
-//! [`everything`] returns the built-in locks. A lock that needs a handle for each thread implements
-//! the three methods of [`Rival`]. [`main`] has an example.
+//! [`mutexes()`] returns the built-in mutexes, and [`everything`] all built-in locks. A lock that
+//! needs a handle for each thread implements the three methods of [`Rival`]. [`main`] has an
+//! example.
+//!
+//! # Features
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `criterion` | the function `bench` |
+//! | `leases` | leases in SQLite, Redis and Redlock, with SQLite and the client of Redis |
+//! | `etcd`, `mysql`, `postgres`, `zookeeper` | `leases`, and the client of that server |
+//!
+//! None of them is on by default.
 //!
 //! # Limits
 //!
@@ -80,9 +86,9 @@
 //!
 //! # How it works
 //!
-//! [`TABLE`] lists the scenarios, which are the same for a mutex and for a quorum of servers. A run
-//! has several rounds. Each round is a separate process that calls [`round`]. A round measures
-//! every lock once in every scenario, and each round uses a different order.
+//! The scenarios are the same for a mutex and for a quorum of servers. A run has several rounds,
+//! and starts the program again for each. A round measures every lock once in every scenario, and
+//! each round uses a different order.
 //!
 //! Every lock is checked while it is measured: a counter loses updates if two contenders hold the
 //! lock at once, and no two holds may overlap in time. A lock that fails is reported as
@@ -105,12 +111,12 @@ mod workload;
 
 // The built-in locks.
 mod condvars;
-pub mod files;
+mod files;
 #[cfg(feature = "leases")]
 mod leases;
 mod mutexes;
 mod rwlocks;
-pub mod semaphores;
+mod semaphores;
 
 // Measuring.
 #[cfg(feature = "criterion")]
@@ -121,12 +127,12 @@ mod race;
 mod report;
 mod run;
 mod system;
-pub mod work;
+mod work;
 
 // Judging.
 mod agreement;
 mod baseline;
-pub mod stats;
+mod stats;
 mod verdict;
 
 // Showing.
@@ -138,47 +144,59 @@ mod sweep;
 mod table;
 mod text;
 
-pub use agreement::{Agreement, Called};
-pub use baseline::{Change, Changes};
 #[cfg(feature = "criterion")]
 pub use bench::bench;
-pub use book::results;
-pub use command::{compare, main};
-pub use condvars::condvars;
+pub use command::main;
 pub use entry::{Entry, Origin, Primitive};
-pub use files::files;
-#[cfg(feature = "leases")]
-pub use leases::leases;
-pub use mutexes::{async_mutexes, mutexes};
-pub use options::Options;
+pub use mutexes::mutexes;
 pub use own::Section;
-pub use page::page;
-pub use plot::plots;
-pub use report::{Fault, LockReport, Machine, Outcome, Report, Row, Sample};
 pub use rival::{Cancelled, Place, Readers, Rival, Spawned, Tasks, Timed};
-pub use run::{Entries, Progress, round, run};
-pub use rwlocks::rwlocks;
-pub use scenario::{ALONE, CROWD, Group, HANDED_OVER, Scenario, TABLE};
-pub use semaphores::semaphores;
+pub use run::Entries;
 pub use server::Server;
-pub use table::table;
 
-/// The parts of the engine that Lockset's own benchmarks use. They may change in any release.
+use internal::Result;
+
+/// The parts of the engine that Lockset's command, benchmarks and tests use. They may change in any
+/// release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::agreement::Agreement;
+    pub use crate::baseline::Changes;
     #[cfg(feature = "criterion")]
     pub use crate::bench::{Bench, Load, THREADS, with_summary};
+    pub use crate::book::results;
+    pub use crate::command::compare;
+    pub use crate::condvars::condvars;
+    pub use crate::files::{Ours as OurFileLock, files};
+    #[cfg(feature = "leases")]
+    pub use crate::leases::leases;
+    pub use crate::mutexes::async_mutexes;
+    pub use crate::options::Options;
+    pub use crate::page::page;
+    pub use crate::plot::plots;
     pub use crate::race::{Apart, Race, Run};
+    pub use crate::report::{Fault, Machine, Outcome, Report, Row, Sample};
+    pub use crate::run::{round, run};
+    pub use crate::rwlocks::rwlocks;
+    pub use crate::scenario::{ALONE, CROWD, Group, Scenario, TABLE};
+    pub use crate::semaphores::semaphores;
+    pub use crate::stats::{Histogram, Ratio, geometric_mean, jain, median};
+    pub use crate::table::table;
     pub use crate::text::{Table, block, digits};
-}
+    pub use crate::work::{turns, work};
 
-/// The result of a run. Errors are only shown to people, so any error with a message will do.
-pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+    /// The result of a run. Errors are only shown to people, so any error with a message will do.
+    pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+}
 
 /// Returns all locks that this crate can measure by itself. These are the local locks. The feature
 /// `leases` adds the leases in SQLite and on `servers`.
 #[must_use]
 pub fn everything(servers: &[Server]) -> Vec<Entry> {
+    use internal::{async_mutexes, condvars, files, rwlocks, semaphores};
+
+    #[cfg(feature = "leases")]
+    let leases = leases::leases;
     #[cfg(not(feature = "leases"))]
     let leases = |_| Vec::new();
     [mutexes(), rwlocks(), condvars(), async_mutexes(), semaphores(), files(), leases(servers)]

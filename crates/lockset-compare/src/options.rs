@@ -23,13 +23,13 @@ pub struct Options {
     pub(crate) duration: Option<Duration>,
     /// Only this kind of lock; may be repeated
     #[arg(long, value_enum, value_name = "KIND")]
-    pub only: Vec<Primitive>,
+    pub(crate) only: Vec<Primitive>,
     /// Only this rival, as the base of the ratios
     #[arg(long, value_name = "RIVAL")]
-    pub against: Option<String>,
+    pub(crate) against: Option<String>,
     /// Report the changes since this figures.json
     #[arg(long, value_name = "FILE")]
-    pub baseline: Option<PathBuf>,
+    pub(crate) baseline: Option<PathBuf>,
     /// Only the built-in scenarios with these words
     ///
     /// Such as "uncontended" or "8 threads". Variants of a scenario, such as the further cells of
@@ -39,14 +39,14 @@ pub struct Options {
     /// Measure nothing, but check that two earlier runs agree: no lock that is significantly ahead
     /// in one run may be behind in the other
     #[arg(long, num_args = 2, value_name = "FILE", hide_short_help = true)]
-    pub agree: Vec<PathBuf>,
+    pub(crate) agree: Vec<PathBuf>,
     /// More rounds, and all built-in scenarios
     #[arg(long)]
-    pub full: bool,
+    pub(crate) full: bool,
     /// Determines all random choices, such as the order of the measurements [default: the current
     /// time]
     #[arg(long, value_name = "NUMBER", hide_short_help = true)]
-    pub seed: Option<u64>,
+    pub(crate) seed: Option<u64>,
     /// Where the files go
     #[arg(long, value_name = "DIR", default_value = "lockset-compare")]
     pub out: PathBuf,

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::fmt;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use lockset::{Lock, Released};
@@ -131,10 +130,6 @@ fn run_under<L: Lock>(lock: &L, section: Section<'_>) {
 /// the place carries them from the entry to the [`Handle`].
 #[derive(Clone)]
 pub(crate) struct Given(Arc<dyn Any + Send + Sync>);
-
-// A panic becomes the fault of the lock, and a lock with a fault has no figures.
-impl UnwindSafe for Given {}
-impl RefUnwindSafe for Given {}
 
 /// One thread's handle to a [`Given`] lock.
 struct Handle<L, F>(Arc<(L, F)>);

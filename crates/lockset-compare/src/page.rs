@@ -15,7 +15,7 @@ use crate::text::Table;
 const STYLE: &str = include_str!("../assets/page.css");
 
 /// Returns the page of a run. `against` names the rival lock that is the base of the ratios, as in
-/// [`table`](crate::table()).
+/// [`table`](crate::table::table).
 #[must_use]
 pub fn page(report: &Report, against: Option<&str>) -> String {
     let Report { rounds, seconds, seed, machine, .. } = report;

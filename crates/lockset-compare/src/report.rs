@@ -19,9 +19,9 @@ use crate::text::time;
 pub struct Report {
     format: u32,
     /// Whether it was a quick run, which has fewer rounds and scenarios than a full one.
-    pub quick: bool,
+    pub(crate) quick: bool,
     /// The seed of everything random, such as the order of the measurements.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// How often each lock was measured in each scenario. In the built-in scenarios, a lease on a
     /// server takes part only in every second round.
     pub rounds: u32,
@@ -128,7 +128,7 @@ pub struct LockReport {
     pub rows: Vec<Row>,
     /// Whether the lock was declared to serve its waiters in order.
     #[serde(default)]
-    pub is_ordered: bool,
+    pub(crate) is_ordered: bool,
     /// Whether the lock is made for tasks, although threads can block on it.
     #[serde(default)]
     pub(crate) is_for_tasks: bool,
@@ -167,7 +167,7 @@ impl LockReport {
         };
     }
 
-    /// See [`Entry::blocks_in`].
+    /// Returns whether the lock is made for tasks, and this scenario blocks threads on it.
     pub(crate) fn blocks_in(&self, scenario: &Scenario) -> bool {
         self.is_for_tasks && !scenario.group.is_async()
     }
@@ -238,7 +238,7 @@ pub struct Row {
     /// Jain's fairness index: 1 if all contenders locked equally often.
     pub jain: Vec<f64>,
     /// The 99th percentile of the waits, in nanoseconds.
-    pub p99_ns: Vec<u64>,
+    pub(crate) p99_ns: Vec<u64>,
     /// The longest wait, in nanoseconds.
     pub longest_ns: Vec<u64>,
     /// The waits of all rounds, in nanoseconds.
@@ -335,7 +335,7 @@ pub struct Sample {
     /// interruptions by other programs out of the result.
     pub seconds: f64,
     /// The processor time that this process used meanwhile, on all processors.
-    pub cpu_seconds: f64,
+    pub(crate) cpu_seconds: f64,
     /// Jain's index of the contenders' shares: 1 if all are equal. It is also 1 in scenarios that
     /// do not count the operations of each contender.
     pub jain: f64,
@@ -412,11 +412,11 @@ impl std::error::Error for Fault {}
 #[non_exhaustive]
 pub struct Machine {
     /// The processor's model, or its architecture if the model is unknown.
-    pub processor: String,
+    pub(crate) processor: String,
     /// How many threads can run at once.
     pub processors: usize,
     /// The operating system, and on Linux the version of the kernel.
-    pub kernel: String,
+    pub(crate) kernel: String,
     /// The load before the run: the number of threads that ran, were ready to run or waited for a
     /// disk, averaged over a minute. The value is 0 if the load is unknown.
     pub load: f64,
@@ -424,10 +424,10 @@ pub struct Machine {
     pub rustc: String,
     /// Whether the program was built without debug assertions, as optimised builds are by default.
     /// The figures of other builds are meaningless.
-    pub is_optimised: bool,
+    pub(crate) is_optimised: bool,
     /// The libraries that the program uses, with their versions. Most of the libraries provide
     /// locks that are compared with Lockset's locks.
-    pub versions: Vec<String>,
+    pub(crate) versions: Vec<String>,
 }
 
 impl fmt::Display for Machine {

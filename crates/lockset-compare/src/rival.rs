@@ -1,7 +1,7 @@
 //! The traits that a lock must implement to take part in the comparison.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -110,14 +110,6 @@ pub struct Place {
 }
 
 impl Place {
-    /// Returns the place of a lock that only needs a file.
-    #[must_use]
-    pub fn of_file(path: &Path) -> Self {
-        let dir = path.parent().unwrap_or(Path::new("")).to_owned();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Self { dir, name, url: String::new(), permits: 1, given: None }
-    }
-
     /// Returns the path of a file that no other lock uses.
     #[must_use]
     pub fn file(&self) -> PathBuf {

@@ -31,9 +31,7 @@ pub type Entries = fn(&[Server]) -> Vec<Entry>;
 /// The progress of a run.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Progress<'a> {
-    /// The lock and the scenario that were measured last.
-    pub last: (&'a str, &'a str),
+pub struct Progress {
     /// The number of finished measurements, and the total number of measurements.
     pub done: (usize, usize),
     /// The time since the run began.
@@ -55,7 +53,7 @@ pub fn run(
     entries: Entries,
     servers: &[Server],
     command: impl Fn() -> Result<Command>,
-    mut progress: impl FnMut(Progress<'_>),
+    mut progress: impl FnMut(Progress),
 ) -> Result<Report> {
     let started = Instant::now();
     let workloads = options.workload.scenarios()?;
@@ -95,8 +93,7 @@ pub fn run(
                 None => report.control.as_mut(),
             };
             if let Some(lock) = lock {
-                let last = (&*lock.id(), answer.scenario.as_str());
-                progress(Progress { last, done: (done, all), elapsed: started.elapsed() });
+                progress(Progress { done: (done, all), elapsed: started.elapsed() });
                 lock.add(&answer.scenario, answer.outcome);
             }
         })?;

@@ -60,21 +60,21 @@ pub struct Scenario {
     pub threads: u32,
     /// How many contenders may hold the lock at a time. Only a semaphore allows more than one
     /// holder.
-    pub permits: u32,
+    pub(crate) permits: u32,
     /// How long each contender works while it holds the lock.
     pub section: u32,
     /// How long each contender works without the lock before it locks again.
-    pub think: u32,
+    pub(crate) think: u32,
     /// The number of additional contenders that wait while the lock is held.
     pub waiters: u32,
     /// How many of the lock's servers hang.
-    pub hung: u32,
+    pub(crate) hung: u32,
     /// How many of a hundred sections need the lock alone. The other sections only read.
-    pub writers: u32,
+    pub(crate) writers: u32,
     /// The threads of the multi-thread runtime that runs the tasks; 0 for a runtime of one thread.
-    pub workers: u32,
+    pub(crate) workers: u32,
     /// The number of busy neighbours: threads that compute and take no lock.
-    pub busy: u32,
+    pub(crate) busy: u32,
     #[serde(skip)]
     pub(crate) extent: Extent,
 }
@@ -161,7 +161,7 @@ pub const ALONE: Scenario = row(Group::Uncontended, 1, 0, Extent::Always);
 /// with fewer than eight processors, not all contenders can run at once.
 pub const CROWD: Scenario = row(Group::Contended, 8, 50, Extent::Always);
 /// A hand-over to a single waiter.
-pub const HANDED_OVER: Scenario =
+pub(crate) const HANDED_OVER: Scenario =
     Scenario { waiters: 1, ..row(Group::Handover, 1, 0, Extent::Always) };
 /// Critical sections so long that waiters should sleep.
 const LONG: Scenario = row(Group::Contended, 8, 20_000, Extent::Near);

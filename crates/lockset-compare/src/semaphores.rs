@@ -49,19 +49,15 @@ pub fn semaphores() -> Vec<Entry> {
 }
 
 /// A semaphore that several threads can use through shared references.
-pub trait Semaphore: Send + Sync + 'static {
+pub(crate) trait Semaphore: Send + Sync + 'static {
     /// Creates a semaphore with this number of permits.
     fn of(permits: usize) -> Self;
-    /// Returns how many permits are free.
-    fn free(&self) -> usize;
     /// Waits for a permit, and holds it while `inside` runs.
     fn section<T>(&self, inside: impl FnOnce() -> T) -> T;
-    /// Like [`section`](Self::section), but returns `None` if no permit is free.
-    fn try_section<T>(&self, inside: impl FnOnce() -> T) -> Option<T>;
 }
 
 /// A semaphore for which tasks can wait, too.
-pub trait ForTasks: Semaphore {
+pub(crate) trait ForTasks: Semaphore {
     /// Waits for a permit, and holds it while `inside` runs.
     fn section_async<T>(
         &self,
@@ -216,16 +212,9 @@ impl<P: Policy> Semaphore for SemaphoreWith<P> {
     fn of(permits: usize) -> Self {
         Self::new(permits)
     }
-    fn free(&self) -> usize {
-        self.available()
-    }
     fn section<T>(&self, inside: impl FnOnce() -> T) -> T {
         let _permit = self.acquire(1).expect(OPEN);
         inside()
-    }
-    fn try_section<T>(&self, inside: impl FnOnce() -> T) -> Option<T> {
-        let _permit = self.try_acquire(1).expect(OPEN)?;
-        Some(inside())
     }
 }
 
@@ -240,16 +229,9 @@ impl Semaphore for tokio::sync::Semaphore {
     fn of(permits: usize) -> Self {
         Self::new(permits)
     }
-    fn free(&self) -> usize {
-        self.available_permits()
-    }
     fn section<T>(&self, inside: impl FnOnce() -> T) -> T {
         let _permit = self.blocking_acquire().expect(OPEN);
         inside()
-    }
-    fn try_section<T>(&self, inside: impl FnOnce() -> T) -> Option<T> {
-        let _permit = self.try_acquire().ok()?;
-        Some(inside())
     }
 }
 
@@ -264,16 +246,9 @@ impl Semaphore for async_lock::Semaphore {
     fn of(permits: usize) -> Self {
         Self::new(permits)
     }
-    fn free(&self) -> usize {
-        self.available_permits()
-    }
     fn section<T>(&self, inside: impl FnOnce() -> T) -> T {
         let _permit = self.acquire_blocking();
         inside()
-    }
-    fn try_section<T>(&self, inside: impl FnOnce() -> T) -> Option<T> {
-        let _permit = self.try_acquire()?;
-        Some(inside())
     }
 }
 
@@ -289,7 +264,7 @@ const SOUND: &str = "no section panics";
 /// The usual hand-written semaphore: a mutex around the number of free permits, and a condition
 /// variable. Both types come from std.
 #[derive(Debug)]
-pub struct StdPair {
+pub(crate) struct StdPair {
     permits: std::sync::Mutex<usize>,
     freed: std::sync::Condvar,
 }
@@ -306,23 +281,12 @@ impl Semaphore for StdPair {
     fn of(permits: usize) -> Self {
         Self { permits: std::sync::Mutex::new(permits), freed: std::sync::Condvar::new() }
     }
-    fn free(&self) -> usize {
-        *self.permits.lock().expect(SOUND)
-    }
     fn section<T>(&self, inside: impl FnOnce() -> T) -> T {
         let permits = self.permits.lock().expect(SOUND);
         *self.freed.wait_while(permits, |permits| *permits == 0).expect(SOUND) -= 1;
         let done = inside();
         self.release();
         done
-    }
-    fn try_section<T>(&self, inside: impl FnOnce() -> T) -> Option<T> {
-        let mut permits = self.permits.lock().expect(SOUND);
-        *permits = permits.checked_sub(1)?;
-        drop(permits);
-        let done = inside();
-        self.release();
-        Some(done)
     }
 }
 
@@ -342,7 +306,7 @@ impl Timed for Shared<StdPair> {
 
 /// Like [`StdPair`], but with parking_lot's mutex and condition variable.
 #[derive(Debug)]
-pub struct ParkingLotPair {
+struct ParkingLotPair {
     permits: parking_lot::Mutex<usize>,
     freed: parking_lot::Condvar,
 }
@@ -359,9 +323,6 @@ impl Semaphore for ParkingLotPair {
     fn of(permits: usize) -> Self {
         Self { permits: parking_lot::Mutex::new(permits), freed: parking_lot::Condvar::new() }
     }
-    fn free(&self) -> usize {
-        *self.permits.lock()
-    }
     fn section<T>(&self, inside: impl FnOnce() -> T) -> T {
         let mut permits = self.permits.lock();
         self.freed.wait_while(&mut permits, |permits| *permits == 0);
@@ -370,14 +331,6 @@ impl Semaphore for ParkingLotPair {
         let done = inside();
         self.release();
         done
-    }
-    fn try_section<T>(&self, inside: impl FnOnce() -> T) -> Option<T> {
-        let mut permits = self.permits.lock();
-        *permits = permits.checked_sub(1)?;
-        drop(permits);
-        let done = inside();
-        self.release();
-        Some(done)
     }
 }
 

@@ -38,6 +38,7 @@ impl Server {
     }
 
     /// Returns the part `HOST:PORT` of a single server's URL.
+    #[doc(hidden)]
     #[must_use]
     pub fn address(url: &str) -> &str {
         let address = url.split_once("://").map_or(url, |(_, address)| address);
@@ -61,8 +62,7 @@ impl Server {
     }
 
     /// Returns the minimum round-trip time.
-    #[must_use]
-    pub fn least_round_trip(&self) -> Duration {
+    pub(crate) fn least_round_trip(&self) -> Duration {
         Duration::from_micros(2 * self.one_way_us)
     }
 }

@@ -1,5 +1,4 @@
-//! Medians, means, Jain's index, a histogram of waits, ratios with their intervals, and random
-//! numbers.
+//! Medians, geometric means, Jain's index, a histogram of waits, and ratios with their intervals.
 
 mod ratio;
 
@@ -21,12 +20,6 @@ pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
 #[must_use]
 pub fn geometric_mean(ratios: &[f64]) -> f64 {
     (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp()
-}
-
-/// Returns the arithmetic mean.
-#[must_use]
-pub fn mean(values: &[f64]) -> f64 {
-    values.iter().sum::<f64>() / values.len() as f64
 }
 
 /// Returns Jain's fairness index (Jain, Chiu and Hawe, 1984): 1 if all shares are equal, 1/n if one

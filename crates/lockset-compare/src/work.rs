@@ -42,12 +42,6 @@ pub fn turns(nanoseconds: u32) -> u32 {
     (f64::from(nanoseconds) * rate) as u32
 }
 
-/// Returns the processor time that this thread has used so far.
-#[must_use]
-pub fn cpu_time() -> Duration {
-    crate::system::thread_time()
-}
-
 /// A job for several contenders that share a lock.
 pub(crate) trait Job: Sync {
     /// What a contender prepares outside the lock.

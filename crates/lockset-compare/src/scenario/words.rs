@@ -68,7 +68,7 @@ pub(crate) fn duration(nanoseconds: u32) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
-    use crate::TABLE;
+    use crate::scenario::TABLE;
 
     #[test]
     fn no_two_scenarios_have_the_same_words() {

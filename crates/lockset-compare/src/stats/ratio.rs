@@ -14,7 +14,7 @@ use crate::text::digits;
 /// Seven rounds allow only 98 %. With fewer, the interval is unbounded.
 ///
 /// ```
-/// use lockset_compare::stats::Ratio;
+/// use lockset_compare::internal::Ratio;
 ///
 /// let ratio = Ratio::of_rounds([1.9, 2.0, 2.1, 2.0, 1.8, 2.2, 2.0, 2.0]);
 /// assert_eq!(ratio.to_string(), "2.00 (1.80-2.20)");

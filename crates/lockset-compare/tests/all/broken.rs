@@ -19,10 +19,8 @@ use std::time::Duration;
 
 use files::{AtPath, ExistsIsLocked, OneDescriptor, Unlinks};
 use lockset_api::{Deadline, Lock, Permits};
-use lockset_compare::{
-    CROWD, Entry, Fault, Group, Origin, Outcome, Place, Primitive, Rival, Spawned, TABLE, Tasks,
-    Timed, mutexes,
-};
+use lockset_compare::internal::{CROWD, Fault, Group, Outcome, TABLE};
+use lockset_compare::{Entry, Origin, Place, Primitive, Rival, Spawned, Tasks, Timed, mutexes};
 use threads::Spin;
 
 /// An in-process lock, which all contenders share.
@@ -263,7 +261,7 @@ fn a_sound_lock_passes_all_scenarios() {
 }
 
 #[test]
-fn a_run_for_another_harness_measures_only_throughput_and_only_what_a_lock_supports() {
+fn a_run_for_criterion_measures_only_throughput_and_only_what_a_lock_supports() {
     let span = Duration::from_millis(20);
     let ours = mutexes().remove(0);
     let sample = ours.run_for(&CROWD, Path::new(""), String::new(), span).unwrap().unwrap();

@@ -4,8 +4,10 @@
 use std::fs;
 use std::path::Path;
 
-use lockset_compare::stats::{Histogram, Ratio, geometric_mean, jain, mean, median};
-use lockset_compare::{ALONE, Agreement, CROWD, Changes, Report, Scenario, plots, results, table};
+use lockset_compare::internal::{
+    ALONE, Agreement, CROWD, Changes, Histogram, Ratio, Report, Scenario, geometric_mean, jain,
+    median, plots, results, table,
+};
 use lockset_compare::{Entry, Origin, everything};
 use serde_json::{Value, json};
 
@@ -17,8 +19,7 @@ fn a_median_is_in_the_middle() {
 }
 
 #[test]
-fn a_mean_adds_and_a_geometric_mean_multiplies() {
-    assert_eq!(mean(&[1.0, 4.0]), 2.5);
+fn a_geometric_mean_multiplies() {
     assert!((geometric_mean(&[0.5, 2.0]) - 1.0).abs() < 1e-12);
 }
 
@@ -200,7 +201,7 @@ fn one_workload_has_its_table_first_and_neither_a_twin_nor_a_plot() {
         ]
     };
     let run = workload(&locks(100.0));
-    let outputs = [table(&run, None), lockset_compare::page(&run, None)];
+    let outputs = [table(&run, None), lockset_compare::internal::page(&run, None)];
     for text in &outputs {
         let parts = ["* FairMutex", "Fastest", "the median of the rounds"];
         assert!(parts.map(|part| text.find(part).unwrap()).is_sorted(), "{text}");
@@ -223,7 +224,7 @@ fn only_a_load_during_the_run_gives_a_warning() {
         run["machine"]["load"] = json!(before);
         run["other_load"] = json!(during);
         let run = serde_json::from_value(run).unwrap();
-        for text in [table(&run, None), lockset_compare::page(&run, None)] {
+        for text in [table(&run, None), lockset_compare::internal::page(&run, None)] {
             assert_eq!(text.contains("Warning: other programs"), warns, "{text}");
         }
     }
@@ -243,7 +244,7 @@ fn names_stay_text() {
     let name = "<b>\x1b[2J";
     let run = report(1, &[mutex(name, "yours", 1.0, &[]), mutex("std", "rival", 2.0, &[])]);
     assert!(!table(&run, None).contains('\x1b'));
-    let page = lockset_compare::page(&run, None);
+    let page = lockset_compare::internal::page(&run, None);
     assert!(page.contains("&lt;b&gt;"));
     for text in plots(&run).into_iter().map(|(_, svg)| svg).chain([page]) {
         assert!(!text.contains("<b>"), "{text}");
@@ -348,8 +349,13 @@ fn unchanged_locks_are_rarely_reported_as_changed() {
             (noisy(2 * seed, 1.3, 1.0, 0.05), noisy(2 * seed + 1, 1.3, 0.6, 0.05));
         let changes = Changes::between(&before, &after);
         called += changes.significant().count();
-        let agreement = &changes.agreement;
-        assert!(agreement.holds(), "another lock is ahead: {}", agreement.in_words());
+        let agreement = Agreement::between(&before, &after);
+        assert_eq!(
+            agreement.reversed().count(),
+            0,
+            "another lock is ahead: {}",
+            agreement.in_words()
+        );
         assert!(!agreement.called.is_empty(), "1.3 times parking_lot's rate was taken for noise");
     }
     // Each of the 100 comparisons has ten figures.
@@ -402,7 +408,7 @@ fn loading_renames_only_locksets_own_locks_and_its_distant_servers() {
 fn runs_with_the_same_locks_ahead_agree() {
     let (one, other) = (noisy(1, 1.3, 1.0, 0.01), noisy(2, 1.2, 0.5, 0.01));
     let agreement = Agreement::between(&one, &other);
-    assert!(agreement.holds(), "{}", agreement.in_words());
+    assert_eq!(agreement.reversed().count(), 0, "{}", agreement.in_words());
     assert_eq!((agreement.compared, agreement.called.len()), (3, 3), "{}", agreement.in_words());
     assert!(agreement.in_words().contains("3 are significant in both runs and 0 in one only"));
 }
@@ -411,7 +417,6 @@ fn runs_with_the_same_locks_ahead_agree() {
 fn a_reversed_comparison_is_reported() {
     let (one, other) = (noisy(1, 1.2, 1.0, 0.01), noisy(2, 0.9, 1.0, 0.01));
     let agreement = Agreement::between(&one, &other);
-    assert!(!agreement.holds(), "{}", agreement.in_words());
     let reversed: Vec<_> = agreement.reversed().map(|called| called.what.as_str()).collect();
     let what = format!("mutex/Mutex beside mutex/parking_lot, {CROWD}");
     assert_eq!(reversed, [what.as_str()]);

@@ -1,13 +1,13 @@
 //! Tests the entries that one line makes of a user's lock.
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use lockset::mutex::ladder::ThreeState;
 use lockset::{FileLock, Locks, Semaphore};
-use lockset_compare::{ALONE, CROWD, Entry, Fault, Origin, Outcome, Place};
+use lockset_compare::internal::{ALONE, CROWD, Fault, Outcome};
+use lockset_compare::{Entry, Origin};
 
 /// Measures a lock with eight threads. The effort lets a flaw show on a busy machine, too.
 fn crowded(entry: &Entry) -> Outcome {
@@ -72,10 +72,3 @@ fn two_entries_of_one_type_each_use_their_own_lock() {
     // Relaxed: as above.
     assert_eq!(counters.map(|counter| counter.load(Relaxed) > 0), [false, true]);
 }
-
-/// A user's lock must not take these traits away from released types.
-const _: () = {
-    const fn has_all<T: Send + Sync + UnwindSafe + RefUnwindSafe>() {}
-    has_all::<Entry>();
-    has_all::<Place>();
-};

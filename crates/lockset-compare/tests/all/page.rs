@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use lockset_compare::stats::{Ratio, median};
-use lockset_compare::{Origin, Primitive, Report, Row, page, plots, results, table};
+use lockset_compare::internal::{Ratio, Report, Row, median, page, plots, results, table};
+use lockset_compare::{Origin, Primitive};
 use testbed::Chromium;
 
 /// The stored figures of a run with all locks and servers.
@@ -241,7 +241,7 @@ fn in_the_stored_figures_at_most_one_twin_in_twenty_differs() {
 fn the_terminal_and_the_page_show_every_measured_row() {
     let report = Report::load(Path::new(FIGURES)).unwrap();
     assert!(report.locks.iter().all(|lock| lock.fault.is_none()));
-    assert_eq!(report.scenarios().len(), lockset_compare::TABLE.len());
+    assert_eq!(report.scenarios().len(), lockset_compare::internal::TABLE.len());
     let shown = report.locks.iter().filter(|lock| lock.origin != Origin::Twin);
     let rows: usize = shown.map(|lock| lock.rows.len()).sum();
     let text = table(&report, None);
@@ -254,7 +254,7 @@ fn the_terminal_and_the_page_show_every_measured_row() {
         page.matches("<tr><td>").count() - page.matches("<td>serving in order:").count(),
         rows
     );
-    for kind in Primitive::ALL {
+    for kind in [Primitive::Mutex, Primitive::Semaphore, Primitive::File, Primitive::Lease] {
         assert!(page.contains(&format!("data-plot=\"{kind}-ratios\"")), "{kind}");
     }
 }

@@ -11,9 +11,8 @@ use std::time::Duration;
 use std::{env, fs, io, thread};
 
 use clap::Parser;
-use lockset_compare::{
-    Changes, Entries, Entry, Options, Origin, Place, Primitive, Report, Rival, TABLE, Timed, files,
-};
+use lockset_compare::internal::{Changes, Options, OurFileLock, Report, TABLE, files};
+use lockset_compare::{Entries, Entry, Origin, Place, Primitive, Rival, Timed};
 
 use crate::broken::NoLock;
 
@@ -76,7 +75,7 @@ fn comparison(entries: Entries) -> impl Fn(&[&str], &Path) -> (String, Report) {
     }
 
     if env::var_os(ROUND).is_some() {
-        lockset_compare::round(io::stdin(), io::stdout(), entries).unwrap();
+        lockset_compare::internal::round(io::stdin(), io::stdout(), entries).unwrap();
         process::exit(0);
     }
     let this_test = || {
@@ -88,7 +87,7 @@ fn comparison(entries: Entries) -> impl Fn(&[&str], &Path) -> (String, Report) {
         let mut options = Words::parse_from([&[""], words].concat()).options;
         options.out = out.to_owned();
         let mut text = Vec::new();
-        lockset_compare::compare(&options, entries, &[], this_test, &mut text).unwrap();
+        lockset_compare::internal::compare(&options, entries, &[], this_test, &mut text).unwrap();
         (String::from_utf8(text).unwrap(), Report::load(&out.join("figures.json")).unwrap())
     }
 }
@@ -130,7 +129,7 @@ fn a_race_between_processes_measures_a_file_lock_and_finds_a_broken_one() {
 #[test]
 fn a_timed_handover_uses_the_wait_with_a_deadline() {
     /// A file lock whose waits with a deadline fail.
-    struct BrokenIfTimed(files::Ours);
+    struct BrokenIfTimed(OurFileLock);
 
     impl Rival for BrokenIfTimed {
         fn open(place: &Place) -> Self {

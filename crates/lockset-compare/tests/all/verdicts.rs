@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use lockset_compare::{Report, results};
+use lockset_compare::internal::{Report, results};
 
 use crate::page::FIGURES;
 
