@@ -8,8 +8,8 @@ mod redis_servers;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use lockset_compare::internal::{Bench, THREADS};
-use lockset_compare::{Entry, Origin, Primitive, Server, leases};
+use lockset_compare::internal::{Bench, THREADS, leases};
+use lockset_compare::{Entry, Origin, Primitive, Server};
 use redis_rs::{BlockingSetAndEval, SetAndEval};
 use redis_servers::{QUORUM, URLS};
 

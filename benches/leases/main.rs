@@ -19,7 +19,8 @@ use std::io::{stdin, stdout};
 use std::process::{Command, ExitCode};
 
 use clap::Parser;
-use lockset_compare::{Entry, Options, Origin, Primitive, Result, Rival, Server, everything};
+use lockset_compare::internal::{Options, Result};
+use lockset_compare::{Entry, Origin, Primitive, Rival, Server, everything};
 
 use crate::redis_rs::{BlockingSetAndEval, SetAndEval};
 use crate::rslock::{Rslock, SpawnedUnlock};
@@ -34,7 +35,7 @@ struct Words {
 
 fn main() -> ExitCode {
     let done = match env::args().nth(1).as_deref() {
-        Some("round") => lockset_compare::round(stdin(), stdout(), entries),
+        Some("round") => lockset_compare::internal::round(stdin(), stdout(), entries),
         Some("servers") => servers::serve(),
         _ => compare(&Words::parse()),
     };
@@ -53,7 +54,7 @@ fn compare(Words { options }: &Words) -> Result<()> {
         false => None,
     };
     let list = servers.as_ref().map_or(&[][..], |servers| &servers.list);
-    lockset_compare::compare(options, entries, list, || own("round"), &mut stdout())
+    lockset_compare::internal::compare(options, entries, list, || own("round"), &mut stdout())
 }
 
 fn own(what: &str) -> Result<Command> {

@@ -12,7 +12,8 @@ use std::net::SocketAddr;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::Duration;
 
-use lockset_compare::{Result, Server};
+use lockset_compare::Server;
+use lockset_compare::internal::Result;
 #[cfg(feature = "servers")]
 use testbed::{Etcd, MariaDb, Postgres, ZooKeeper};
 use testbed::{Proxy, Redis};
@@ -66,8 +67,8 @@ pub(crate) fn serve() -> Result<()> {
     let redis: Vec<String> = masters.iter().map(far).collect::<io::Result<_>>()?;
     let mut list = vec![
         Server::new("redis", masters[0].url(), Duration::ZERO),
-        Server::new("redis, 1 ms away", redis[0].clone(), ONE_WAY),
-        Server::new("redlock, 1 ms away", redis.join(","), ONE_WAY),
+        Server::new("redis, 2 ms round trip", redis[0].clone(), ONE_WAY),
+        Server::new("redlock, 2 ms round trip", redis.join(","), ONE_WAY),
     ];
     list[2].processes = masters.iter().map(Redis::pid).collect();
     let nearby = Proxy::with_delay(masters[0].addr(), NEARBY_ONE_WAY)?;
@@ -93,10 +94,10 @@ fn others(wires: &mut Wires, list: &mut Vec<Server>) -> Result<impl Sized + use<
         list.push(Server::new(name, wires.far(&url, addr)?, ONE_WAY));
         Ok(())
     };
-    far("etcd, 1 ms away", etcd.url(), etcd.addr())?;
-    far("zookeeper, 1 ms away", zookeeper.url(), zookeeper.addr())?;
-    far("postgres, 1 ms away", postgres.url(), postgres.addr())?;
-    far("mariadb, 1 ms away", mariadb.url(), mariadb.addr())?;
+    far("etcd, 2 ms round trip", etcd.url(), etcd.addr())?;
+    far("zookeeper, 2 ms round trip", zookeeper.url(), zookeeper.addr())?;
+    far("postgres, 2 ms round trip", postgres.url(), postgres.addr())?;
+    far("mariadb, 2 ms round trip", mariadb.url(), mariadb.addr())?;
     Ok((etcd, zookeeper, postgres, mariadb))
 }
 

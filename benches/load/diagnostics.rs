@@ -29,9 +29,9 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use lockset_compare::internal::{Table, block, digits};
-use lockset_compare::stats::{Ratio, geometric_mean, median};
-use lockset_compare::{Machine, Result};
+use lockset_compare::internal::{
+    Machine, Ratio, Result, Table, block, digits, geometric_mean, median,
+};
 use lockset_mutex::{Bounded, FairMutex, Mutex, MutexWith, ReentrantMutex, RwLock, Sendable};
 use lockset_semaphore::{Keyed, Semaphore, tasks};
 use programs::locks::Lockset;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use lockset_api::{Deadline, Released, block_on};
-use lockset_compare::Result;
+use lockset_compare::internal::Result;
 use lockset_remote::{Locks, RemoteLease};
 
 use crate::measure::{Figures, Value};

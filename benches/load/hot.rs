@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_compare::Result;
+use lockset_compare::internal::Result;
 use lockset_remote::Locks;
 
 use crate::measure::{Figures, Value, interleaved};

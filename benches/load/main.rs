@@ -15,8 +15,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::{env, fs};
 
-use lockset_compare::internal::{Table, block};
-use lockset_compare::{Machine, Result};
+use lockset_compare::internal::{Machine, Result, Table, block};
 use measure::{Figures, Value};
 use programs::{Subject, lookups, stalls};
 

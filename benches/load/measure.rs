@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use lockset_compare::Result;
-use lockset_compare::internal::digits;
-use lockset_compare::stats::Ratio;
+use lockset_compare::internal::{Ratio, Result, digits};
 use serde::{Deserialize, Serialize};
 
 /// One row of a table.

@@ -31,8 +31,7 @@ mod rwlock {
 use std::time::Duration;
 use std::{env, thread};
 
-use lockset_compare::Result;
-use lockset_compare::stats::{geometric_mean, median};
+use lockset_compare::internal::{Result, geometric_mean, median};
 
 use crate::measure::{Figures, Value};
 use crate::run_apart;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use lockset_api::Released;
-use lockset_compare::Result;
+use lockset_compare::internal::Result;
 use lockset_remote::redis::Redis;
 use lockset_remote::{Locks, RemoteLock};
 use redis::{Client, TlsCertificates};

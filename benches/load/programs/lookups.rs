@@ -6,9 +6,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use lockset_compare::Result;
-use lockset_compare::internal::{Apart, Race, Run};
-use lockset_compare::stats::{Histogram, median};
+use lockset_compare::internal::{Apart, Histogram, Race, Result, Run, median};
 
 use super::locks::{Kind, Lockset, ParkingLot, ReadMostly, Sharded, Std};
 use super::race::digest;

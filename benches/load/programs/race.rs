@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use lockset_compare::internal::{self, Apart, Run};
-use lockset_compare::{Result, Sample};
+use lockset_compare::internal::{self, Apart, Result, Run, Sample};
 
 use super::locks::longest_wait;
 

@@ -7,9 +7,7 @@ use std::hint::black_box;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_compare::Result;
-use lockset_compare::internal::{Race, Run};
-use lockset_compare::stats::median;
+use lockset_compare::internal::{Race, Result, Run, median};
 
 use super::locks::{Kind, Lockset, ParkingLot, Std};
 use super::race::digest;

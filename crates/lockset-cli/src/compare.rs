@@ -14,7 +14,7 @@ use crate::error::{Context, Result};
 #[derive(clap::Args)]
 pub(crate) struct Compare {
     #[command(flatten)]
-    options: lockset_compare::Options,
+    options: lockset_compare::internal::Options,
     /// Also compare leases on this server
     ///
     /// Such as redis://HOST:PORT/DB, or a quorum of several, separated by commas; may be repeated.
@@ -30,7 +30,7 @@ pub(crate) struct Compare {
 /// itself.
 pub(crate) fn run(options: &Compare) -> Result<()> {
     let servers = options.server.iter().map(|url| server(url)).collect::<Result<Vec<_>>>()?;
-    let done = lockset_compare::compare(
+    let done = lockset_compare::internal::compare(
         &options.options,
         everything,
         &servers,

@@ -37,7 +37,7 @@ pub fn main() -> ExitCode {
         Command::Compare(options) => or_failure(compare::run(&options)),
         Command::Completions { shell } => say(completions(shell)),
         Command::Man => say(manual().unwrap_or_default()),
-        Command::CompareRound => or_failure(lockset_compare::round(
+        Command::CompareRound => or_failure(lockset_compare::internal::round(
             io::stdin(),
             io::stdout(),
             lockset_compare::everything,

@@ -294,10 +294,7 @@ impl QueueSubject for Shared {
 
 impl PermitsSubject for Shared {
     type Permits = RemoteSemaphore;
-
-    fn rounds(&self) -> u32 {
-        20
-    }
+    const ROUNDS: usize = 20;
 
     fn with_permits(&self, permits: usize) -> RemoteSemaphore {
         self.0.semaphore("pool", permits.try_into().expect("a few")).expect("a semaphore")

@@ -219,10 +219,7 @@ fn pool<S: Server>() -> Pool {
 
 impl PermitsSubject for Pool {
     type Permits = RemoteSemaphore;
-
-    fn rounds(&self) -> u32 {
-        20
-    }
+    const ROUNDS: usize = 20;
 
     fn with_permits(&self, permits: usize) -> RemoteSemaphore {
         self.long_and_brief(permits, TTL).0
