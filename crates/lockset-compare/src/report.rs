@@ -72,8 +72,13 @@ impl Report {
     pub fn load(path: &Path) -> Result<Self> {
         let text = fs::read_to_string(path)
             .map_err(|error| format!("cannot read the figures {}: {error}", path.display()))?;
-        let mut report: Self = serde_json::from_str(&text)
-            .map_err(|error| format!("{} has no figures of a run: {error}", path.display()))?;
+        let mut report: Self = serde_json::from_str(&text).map_err(|error| {
+            format!(
+                "{} has no figures of a run: {error}; expected the JSON of `lockset compare`, \
+                 without a byte order mark",
+                path.display()
+            )
+        })?;
         if report.format != FORMAT {
             let (path, is) = (path.display(), report.format);
             return Err(format!("{path} has format {is}, and this program reads {FORMAT}").into());

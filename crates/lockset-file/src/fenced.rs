@@ -214,8 +214,9 @@ impl FencedFile {
         let read = (&file).take(LONGEST_HEADER as u64).read_to_end(&mut start);
         read.map_err(|error| explain(&self.path, "read", error))?;
         let (fence, length) = parse(&start).ok_or_else(|| {
-            let why = "the file does not begin with a fence, so it is damaged or another program's; \
-                       restore it, or move it away to start without its content";
+            let why = "the file does not begin with a fence, so it is damaged, is another program's, \
+                       or was saved with a byte order mark; restore it, or move it away to start \
+                       without its content";
             Error::new(ErrorKind::Config, why).with_lock(self.path.display())
         })?;
         let found = file.seek(SeekFrom::Start(length));
@@ -244,11 +245,8 @@ pub struct Content {
 const FORM: &[u8] = b"lockset-fence-1 ";
 /// The number of digits in the highest possible fence.
 const DIGITS: usize = 20;
-/// The byte order mark, which some editors on Windows put before the first line.
-const MARK: &[u8] = "\u{feff}".as_bytes();
-/// The greatest length of the first line. It allows for an editor that adds [`MARK`] and Windows
-/// line ends.
-const LONGEST_HEADER: usize = MARK.len() + FORM.len() + DIGITS + b"\r\n".len();
+/// The greatest length of the first line. It allows for the line ends of Windows.
+const LONGEST_HEADER: usize = FORM.len() + DIGITS + b"\r\n".len();
 
 /// Writes the file that will replace the old file, and returns once the new file is on disk.
 fn write_new(new: &Path, fence: Fence, bytes: &[u8], old: Option<File>) -> io::Result<()> {
@@ -283,7 +281,7 @@ fn header(fence: Fence) -> Vec<u8> {
 /// Returns the fence in the first line, and the length of that line, including the line end.
 fn parse(start: &[u8]) -> Option<(Fence, u64)> {
     let length = start.iter().position(|byte| *byte == b'\n')? + 1;
-    let line = start[..length - 1].strip_prefix(MARK).unwrap_or(&start[..length - 1]);
+    let line = &start[..length - 1];
     let digits = line.strip_suffix(b"\r").unwrap_or(line).strip_prefix(FORM)?;
     let is_whole = digits.len() == DIGITS && digits.iter().all(u8::is_ascii_digit);
     let number = str::from_utf8(digits).ok()?.parse().ok()?;

@@ -43,16 +43,13 @@ impl History {
         &self.events
     }
 
-    /// Reads a log with one JSON object per line. Skips empty lines, and the byte order marks that
-    /// some programs put at the start of a file.
+    /// Reads a log with one JSON object per line. Skips empty lines.
     ///
     /// # Errors
     ///
     /// [`ParseError`] names the first line that is not an event.
     pub fn from_jsonl(log: &str) -> Result<Self, ParseError> {
         log.lines()
-            // Logs can be concatenated, so there may be a byte order mark before any line.
-            .map(|line| line.trim_start_matches('\u{feff}'))
             .enumerate()
             .filter(|(_, line)| !line.trim().is_empty())
             .map(|(n, line)| {
@@ -120,7 +117,12 @@ pub struct ParseError {
 
 impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {} of the event log is not an event: {}", self.line, self.source)
+        let Self { line, source } = self;
+        write!(
+            f,
+            "line {line} of the event log is not an event: {source}; each line must be one JSON object, \
+             without a byte order mark"
+        )
     }
 }
 

@@ -43,11 +43,10 @@ pub fn check(input: &[u8]) {
 }
 
 /// Returns the fence and the content, if the first line is one that Lockset writes. An editor may
-/// have added a byte order mark and a carriage return.
+/// have added a carriage return.
 fn expected(input: &[u8]) -> Option<(u64, &[u8])> {
     let end = input.iter().position(|&byte| byte == b'\n')?;
     let line = str::from_utf8(&input[..end]).ok()?;
-    let line = line.strip_prefix('\u{feff}').unwrap_or(line);
     let line = line.strip_suffix('\r').unwrap_or(line);
     let fence = line.split_once(' ')?.1.parse().ok()?;
     (line == fence_line(fence)).then_some((fence, &input[end + 1..]))

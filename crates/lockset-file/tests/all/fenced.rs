@@ -97,7 +97,8 @@ fn a_file_without_a_fence_is_not_overwritten() {
     let too_high = whole.replace("00000000000000000001", "18446744073709551616");
     let signed = whole.replace(" 0", " +");
     let next = whole.replace("-1", "-2");
-    others.extend([&too_high[..], &signed, &next]);
+    let marked = format!("\u{feff}{whole}");
+    others.extend([&too_high[..], &signed, &next, &marked]);
     for other in others {
         let kept = Kept::new();
         fs::write(kept.path(), other).unwrap();
@@ -108,21 +109,18 @@ fn a_file_without_a_fence_is_not_overwritten() {
     }
 }
 
-/// An editor on Windows adds a byte order mark and changes the line ends.
 #[test]
-fn a_file_that_was_saved_by_an_editor_keeps_its_fence() {
+fn a_file_with_the_line_ends_of_windows_keeps_its_fence() {
     let line = format!("lockset-fence-1 {:020}", 34);
-    for (start, end) in [("", "\r\n"), ("\u{feff}", "\n"), ("\u{feff}", "\r\n")] {
-        let kept = Kept::new();
-        fs::write(kept.path(), format!("{start}{line}{end}edited{end}")).unwrap();
-        let content = kept.open().read().unwrap().unwrap();
-        assert_eq!(content.fence, Fence::new(34));
-        assert_eq!(content.bytes, format!("edited{end}").into_bytes());
-        let stale = kept.open().write(Fence::new(33), "too late").unwrap_err();
-        assert_eq!(stale.kind(), ErrorKind::Lost);
-        kept.open().write(Fence::new(34), "new").unwrap();
-        assert_eq!(fs::read_to_string(kept.path()).unwrap(), format!("{line}\nnew"));
-    }
+    let kept = Kept::new();
+    fs::write(kept.path(), format!("{line}\r\nedited\r\n")).unwrap();
+    let content = kept.open().read().unwrap().unwrap();
+    assert_eq!(content.fence, Fence::new(34));
+    assert_eq!(content.bytes, b"edited\r\n");
+    let stale = kept.open().write(Fence::new(33), "too late").unwrap_err();
+    assert_eq!(stale.kind(), ErrorKind::Lost);
+    kept.open().write(Fence::new(34), "new").unwrap();
+    assert_eq!(fs::read_to_string(kept.path()).unwrap(), format!("{line}\nnew"));
 }
 
 // Not on Windows: files have no mode.
