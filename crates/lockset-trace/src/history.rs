@@ -120,8 +120,8 @@ impl fmt::Display for ParseError {
         let Self { line, source } = self;
         write!(
             f,
-            "line {line} of the event log is not an event: {source}; each line must be one JSON object, \
-             without a byte order mark"
+            "line {line} of the event log is not an event: {source}; each line must be one JSON \
+             object, without a byte order mark"
         )
     }
 }

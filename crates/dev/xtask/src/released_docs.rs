@@ -11,8 +11,9 @@ use crate::process::{cargo, count_tests, without_settings_of_clients};
 use crate::releases::unpack_last_release;
 use crate::report::Tally;
 
-/// The upgrade steps of the changelog, as far as they change a program in [`DOCS`].
-pub(crate) const PATCH: &str = "crates/dev/compat/upgrade.patch";
+/// The upgrade steps of the changelog, as far as they change a program in [`DOCS`]. The name
+/// does not end with `.patch`, because `cargo xtask check` tries such files on today's code.
+pub(crate) const PATCH: &str = "crates/dev/compat/upgrade.diff";
 
 /// The user docs, the programs that they quote, and the files that they tell a reader to copy.
 const DOCS: &[&str] = &[
