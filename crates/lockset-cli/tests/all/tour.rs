@@ -226,7 +226,7 @@ fn a_single_step_prints_its_result_as_text() {
 fn a_log_has_both_results_of_each_lock_and_the_next_command() {
     let out = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_lockset"));
-    let done = command.current_dir(&out).env_remove("CARGO").output().unwrap();
+    let done = command.arg("tour").current_dir(&out).env_remove("CARGO").output().unwrap();
     assert_eq!(String::from_utf8(done.stderr).unwrap(), "");
     let stdout = String::from_utf8(done.stdout).unwrap();
     let paragraphs: Vec<_> = stdout.split("\n\n").collect();

@@ -192,7 +192,7 @@ mod tests {
         ("crates/dev/xtask/platforms.sh", "platforms types"),
         ("crates/dev/protocols/src/lib.rs", "protocols types"),
         ("crates/dev/protocols/Cargo.toml", "protocols dependencies benches types"),
-        ("crates/dev/compat/upgrade.diff", "slow promises upgrade scripts released-docs types"),
+        ("crates/dev/compat/upgrade.diff", "slow promises upgrade scripts released-docs platforms"),
         (".github/workflows/gate.yml", "workflows"),
         (".clippy.toml", "features"),
         ("LICENSE-MIT", "packages"),
