@@ -54,7 +54,9 @@ fn released_command() -> Result<PathBuf> {
         unpack_last_release(&["."], &source)?;
         // Both trees share their compiled dependencies.
         let mut build = cargo(&["build", "--quiet", "--locked", "--package", "lockset-cli"]);
-        run_command(build.current_dir(source).env("CARGO_TARGET_DIR", &target))?;
+        // Inside `source`, Cargo would have to merge both trees' settings, which may not fit.
+        build.arg("--manifest-path").arg(source.join("Cargo.toml"));
+        run_command(build.env("CARGO_TARGET_DIR", &target))?;
         fs::rename(target.join("debug/lockset"), &old)?;
     }
     Ok(old)
