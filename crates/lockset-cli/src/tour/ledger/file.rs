@@ -183,6 +183,7 @@ impl Header {
         let fields = self.places.map(|place| row.get(place).map(trim));
         let [Some(from), Some(to), Some(cents)] = fields else {
             let row = row.iter().collect::<Vec<_>>().join(",");
+            check_decoded("the row", &row)?;
             return Err(format!("expected `{HEADER}`, found {}", quoted(&row)).into());
         };
         if row.len() > self.width {
@@ -357,6 +358,7 @@ mod tests {
         for (text, start) in [
             ("from;to;cents\nanna;Ben\u{a0};1200\n", "line 2: cannot decode the account"),
             ("from;to;cents\nanna;Ben;1\u{a0}200\n", "line 2: cannot decode the cents"),
+            ("from;to;cents\nanna;Ben;1200\n\u{a0}\n", "line 3: cannot decode the row"),
             ("May\nfrom;to;Cents\u{a0}\nanna;Ben;1200\n", "line 2: cannot decode the header"),
         ] {
             let bytes = WINDOWS_1252.encode(text).0;
