@@ -13,10 +13,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
-use criterion::measurement::WallTime;
+use criterion::measurement::{Measurement, ValueFormatter, WallTime};
 use criterion::{
     AxisScale, BenchmarkGroup, Criterion, PlotConfiguration, PlottingBackend, SamplingMode,
 };
@@ -34,7 +34,7 @@ use crate::scenario::CROWD;
 
 /// Criterion with the options of the command line, and a folder for lock files and databases.
 pub struct Bench {
-    criterion: Criterion,
+    criterion: Criterion<Nanoseconds>,
     dir: TempDir,
     report: Report,
     summaries: Vec<Summary>,
@@ -77,6 +77,7 @@ impl Bench {
         let target = target_dir();
         let report = Report::new(&target);
         let criterion = Criterion::default()
+            .with_measurement(Nanoseconds)
             .output_directory(report.home())
             .sample_size(samples as usize)
             // Each sample warms its own lock up.
@@ -226,13 +227,48 @@ const ITERATION: Duration = Duration::from_millis(1);
 /// In a shorter measurement, some threads would hardly run.
 const SHORTEST: Duration = Duration::from_millis(10);
 
+/// Criterion's wall time, with fractions of a nanosecond.
+///
+/// A sample reports the time of only a dozen sections. As a `Duration`, all samples of a fast lock
+/// could be equal, and criterion panics if it compares two such runs.
+struct Nanoseconds;
+
+impl Measurement for Nanoseconds {
+    type Intermediate = Instant;
+    type Value = f64;
+
+    fn start(&self) -> Instant {
+        WallTime.start()
+    }
+
+    fn end(&self, start: Instant) -> f64 {
+        WallTime.to_f64(&WallTime.end(start))
+    }
+
+    fn add(&self, first: &f64, second: &f64) -> f64 {
+        first + second
+    }
+
+    fn zero(&self) -> f64 {
+        0.0
+    }
+
+    fn to_f64(&self, value: &f64) -> f64 {
+        *value
+    }
+
+    fn formatter(&self) -> &dyn ValueFormatter {
+        WallTime.formatter()
+    }
+}
+
 /// Adds one benchmark to `group`. If the command line selects it, criterion calls `prepare` and
 /// then `sample` many times. `sample` measures for the given time, and returns the seconds of a
 /// section.
 ///
 /// Returns the last sample, if criterion has taken any.
 fn measure(
-    group: &mut BenchmarkGroup<'_, WallTime>,
+    group: &mut BenchmarkGroup<'_, Nanoseconds>,
     name: &str,
     mut prepare: impl FnMut() -> Result<(), Failure>,
     sample: impl Fn(Duration) -> Result<f64, Failure>,
@@ -250,7 +286,7 @@ fn measure(
                 let span = ITERATION.mul_f64(iterations as f64).max(SHORTEST);
                 let seconds = sample(span).unwrap_or_else(abandon);
                 last = Some(seconds);
-                Duration::from_secs_f64(seconds * iterations as f64)
+                seconds * 1e9 * iterations as f64
             });
         });
         last
@@ -302,4 +338,37 @@ fn new_name() -> String {
 
 fn unwritable(error: io::Error) -> String {
     format!("cannot finish criterion's report: {error}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::{Criterion, Duration, Nanoseconds, SamplingMode, measure};
+    use crate::bench::estimates::Estimate;
+
+    #[test]
+    fn a_sample_keeps_its_fractions_of_a_nanosecond() {
+        let home = tempfile::tempdir().unwrap();
+        let mut criterion = Criterion::default()
+            .with_measurement(Nanoseconds)
+            .output_directory(home.path())
+            .without_plots()
+            .sample_size(10)
+            .nresamples(2_000)
+            .warm_up_time(Duration::from_millis(1))
+            .measurement_time(Duration::from_millis(100));
+        let mut group = criterion.benchmark_group("kind");
+        group.sampling_mode(SamplingMode::Flat);
+        let sample = |span| {
+            // Criterion chooses the number of iterations by the time that a sample takes.
+            thread::sleep(span);
+            Ok(5.0123e-9)
+        };
+        assert!(measure(&mut group, "lock", || Ok(()), sample).is_ok());
+        group.finish();
+
+        let estimate = Estimate::all(home.path())[0].nanoseconds;
+        assert!((estimate - 5.0123).abs() < 1e-6, "{estimate}");
+    }
 }
