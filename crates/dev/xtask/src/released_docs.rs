@@ -69,7 +69,7 @@ pub(crate) fn run() -> Result<Tally> {
         command
     };
     let of_packages = |verb| {
-        let mut command = in_copy(&[verb, "--quiet", "--features", FEATURES]);
+        let mut command = in_copy(&[verb, "--features", FEATURES]);
         command.args(PACKAGES.iter().flat_map(|package| ["--package", package]));
         command
     };
