@@ -4,7 +4,7 @@ use std::path::Path;
 
 use lockset::remote::url;
 
-use crate::lock::AnyLock;
+use crate::lock::{AnyLock, slips};
 
 impl AnyLock {
     /// Returns the lock's absolute path or its URL, without passwords.
@@ -12,10 +12,16 @@ impl AnyLock {
         match self {
             Self::File(lock) => of_file(lock.path()),
             Self::Lease(lock) => {
-                format!("{}#{}", lock.locks().url(), url::of_name(lock.name().as_str()))
+                format!("{}#{}", lock.locks().url(), of_name(lock.name().as_str()))
             }
         }
     }
+}
+
+/// Returns a lock's name as it stands after the `#`. Encodes a name that would look like a slip.
+pub(crate) fn of_name(name: &str) -> String {
+    let text = url::of_name(name);
+    if slips::doubt_about(&format!("#{text}")).is_some() { url::encode(name) } else { text }
 }
 
 /// Returns an absolute path as it is, or as a URL if it would not survive a terminal or `env:`.

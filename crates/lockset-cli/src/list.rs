@@ -3,9 +3,10 @@
 use std::ffi::OsString;
 
 use lockset::Error;
-use lockset::remote::{Listed, url};
+use lockset::remote::Listed;
 
 use crate::error::{printable, tell};
+use crate::label;
 use crate::run::leftovers;
 use crate::state::{State, roughly};
 use crate::status::{as_json, say};
@@ -62,7 +63,7 @@ pub(crate) fn list(options: &List) -> Result<u8, Error> {
 }
 
 fn json_line(server: &str, Listed { name, status, .. }: &Listed) -> String {
-    let label = format!("{server}#{}", url::of_name(name.as_str()));
+    let label = format!("{server}#{}", label::of_name(name.as_str()));
     let mut object = as_json(&label, &State::of_lease(status));
     object["name"] = name.as_str().into();
     format!("{object}\n")
@@ -85,7 +86,7 @@ fn row(Listed { name, status, .. }: &Listed) -> Row {
     }
     let held = first.and_then(|first| first.seconds).map(roughly).unwrap_or_default();
     let note = first.and_then(|first| first.note.clone()).unwrap_or_default();
-    [url::of_name(name.as_str()), holder, held, state.waiters.len().to_string(), note]
+    [label::of_name(name.as_str()), holder, held, state.waiters.len().to_string(), note]
 }
 
 /// A table that is printed in parts. A column widens when a part needs that.

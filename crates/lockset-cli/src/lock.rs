@@ -1,6 +1,6 @@
 //! Parses the command-line argument LOCK, and opens the lock that it names.
 
-mod slips;
+pub(crate) mod slips;
 
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};

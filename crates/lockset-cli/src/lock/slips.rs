@@ -107,7 +107,7 @@ fn check_url(url: &str) -> Result<(), String> {
 
 /// Returns a warning if a URL probably names another lock than is meant. A name and a prefix may
 /// contain anything, so this is no error.
-fn doubt_about(url: &str) -> Option<&'static str> {
+pub(crate) fn doubt_about(url: &str) -> Option<&'static str> {
     let (server, name) = url.split_once('#').unwrap_or((url, ""));
     let is_parameter = |text: &str| text.split_once('=').is_some_and(|(key, _)| is_name(key));
     let mut prefixes = server.split(['?', '&']).filter_map(|pair| pair.strip_prefix("prefix="));
