@@ -133,11 +133,17 @@ fn a_log_has_one_json_object_per_line() {
 #[test]
 fn a_parse_error_names_the_bad_line() {
     let good = history(&[(1, "a", WANT)]).to_jsonl();
-    for bad in ["nonsense", r#"{"at":1}"#, r#"{"at":1,"actor":"a","lock":"l","what":"flew"}"#] {
+    let marked = format!("\u{feff}{good}");
+    for bad in
+        ["nonsense", &marked, r#"{"at":1}"#, r#"{"at":1,"actor":"a","lock":"l","what":"flew"}"#]
+    {
         let error = History::from_jsonl(&format!("{good}\n{bad}\n{good}")).unwrap_err();
         assert_eq!(error.line, 3);
         let cause = std::error::Error::source(&error).expect("serde's error must be the source");
-        let expected = format!("line 3 of the event log is not an event: {cause}");
+        let expected = format!(
+            "line 3 of the event log is not an event: {cause}; each line must be one JSON object, \
+             without a byte order mark"
+        );
         assert_eq!(error.to_string(), expected);
     }
 }
