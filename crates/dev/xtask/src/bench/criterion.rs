@@ -33,8 +33,7 @@ const EXPECTED: &[&str] = &[
     "own-lock/2 threads/Lockset Mutex",
 ];
 
-/// The benchmark that is compared with its baseline. Brief samples are rounded to nanoseconds, so
-/// those of a mutex may all be equal, and criterion cannot compare samples that do not vary.
+/// The benchmark that is compared with its baseline.
 const COMPARED: &str = "file/8 threads/Lockset FileLock";
 
 pub(crate) fn prove() -> Result<Tally> {
@@ -71,6 +70,7 @@ pub(crate) fn prove() -> Result<Tally> {
         let plot = format!("{}/report/violin.svg", group.replace('/', "_"));
         expect(&format!("the report shows {plot}"), page.find(&plot).map(drop));
         let svg = fs::read_to_string(home.join(&plot)).unwrap_or_default();
+        let svg = svg.replace("&lt;", "<").replace("&gt;", ">");
         for (_, lock) in benchmarks.iter().filter(|(other, _)| *other == group) {
             let label = svg.lines().find(|line| line.starts_with(&format!("{lock}: ")));
             let label = label.filter(|label| label.ends_with('s'));
