@@ -68,8 +68,11 @@ use crate::FileLock;
 /// - All writers must run on one machine, because [`FileLock::open`] rejects a `PATH.lock` on a
 ///   network file system.
 /// - A write replaces the file with a new file. The new file has the permissions of the old file,
-///   but its owner and group are set as for any file that the writer creates. A symbolic or hard
-///   link is replaced by a file. The directory has to be writable.
+///   but its owner and group are set as for any file that the writer creates. The directory has to
+///   be writable.
+/// - The file must have only one name, because a write would leave the old fence under the others.
+///   So a symbolic link is refused, and a file with a hard link is not replaced. The directories in
+///   the path may be links.
 /// - Each write syncs to disk twice, and writes the whole content.
 #[derive(Clone)]
 pub struct FencedFile {
@@ -83,11 +86,13 @@ impl FencedFile {
     ///
     /// # Errors
     ///
-    /// The errors of [`FileLock::open`], if `PATH.lock` cannot be opened.
+    /// [`InvalidName`](ErrorKind::InvalidName) for a symbolic link. The errors of
+    /// [`FileLock::open`], if `PATH.lock` cannot be opened.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, Error> {
         let path = path.as_ref();
         let found =
             path::absolute(path).map_err(|error| explain(path, "resolve the path of", error))?;
+        refuse_symbolic_link(&found)?;
         let lock = FileLock::open(beside(&found, ".lock"))?;
         Ok(Self { path: found, lock })
     }
@@ -124,7 +129,8 @@ impl FencedFile {
     /// - [`Lost`](ErrorKind::Lost) if a newer holder has written. The error's source is the
     ///   [`StaleFence`].
     /// - [`Config`](ErrorKind::Config) if the file has no fence. Such a file is not overwritten.
-    /// - [`InvalidName`](ErrorKind::InvalidName) if `PATH` or `PATH.new` is a directory.
+    /// - [`InvalidName`](ErrorKind::InvalidName) if `PATH` or `PATH.new` is a directory, or if
+    ///   `PATH` is a symbolic link or has a hard link.
     /// - [`Denied`](ErrorKind::Denied) if the file may not be read, or may not be replaced.
     /// - [`Unavailable`](ErrorKind::Unavailable) for another reason, for example a full disk.
     pub fn write(&self, fence: Fence, bytes: impl AsRef<[u8]>) -> Result<(), Error> {
@@ -187,6 +193,9 @@ impl FencedFile {
             Some((_, file)) => Some(file),
             None => None,
         };
+        if let Some(old) = &old {
+            refuse_hard_link(&self.path, old)?;
+        }
         let content = content(old.as_ref())?;
         let bytes = content.as_ref();
         let new = beside(&self.path, ".new");
@@ -205,6 +214,7 @@ impl FencedFile {
     /// Returns the fence in the file, and the file itself, positioned after its first line. Returns
     /// `None` if there is no file.
     fn newest(&self) -> Result<Option<(Fence, File)>, Error> {
+        refuse_symbolic_link(&self.path)?;
         let mut file = match File::open(&self.path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -247,6 +257,39 @@ const FORM: &[u8] = b"lockset-fence-1 ";
 const DIGITS: usize = 20;
 /// The greatest length of the first line. It allows for the line ends of Windows.
 const LONGEST_HEADER: usize = FORM.len() + DIGITS + b"\r\n".len();
+
+fn refuse_symbolic_link(path: &Path) -> Result<(), Error> {
+    if path.is_symlink() {
+        let why = "a write would replace this symbolic link; use the path that it leads to";
+        return Err(Error::new(ErrorKind::InvalidName, why).with_lock(path.display()));
+    }
+    Ok(())
+}
+
+fn refuse_hard_link(path: &Path, file: &File) -> Result<(), Error> {
+    if count_names(file).map_err(|error| explain(path, "read", error))? > 1 {
+        let why = "the file has a hard link, which would keep the old fence; remove the link, or \
+                   replace it by a copy";
+        return Err(Error::new(ErrorKind::InvalidName, why).with_lock(path.display()));
+    }
+    Ok(())
+}
+
+#[cfg(unix)]
+fn count_names(file: &File) -> io::Result<u64> {
+    Ok(std::os::unix::fs::MetadataExt::nlink(&file.metadata()?))
+}
+
+#[cfg(windows)]
+fn count_names(file: &File) -> io::Result<u64> {
+    Ok(winapi_util::file::information(file)?.number_of_links())
+}
+
+/// On other systems, std does not count a file's names.
+#[cfg(not(any(unix, windows)))]
+fn count_names(_: &File) -> io::Result<u64> {
+    Ok(1)
+}
 
 /// Writes the file that will replace the old file, and returns once the new file is on disk.
 fn write_new(new: &Path, fence: Fence, bytes: &[u8], old: Option<File>) -> io::Result<()> {

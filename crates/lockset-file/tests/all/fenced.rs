@@ -247,3 +247,54 @@ fn an_update_that_fails_or_is_stale_changes_nothing() {
     assert_eq!(content.fence, Fence::new(2));
     assert_eq!(content.bytes, b"before");
 }
+
+// Not on Windows: creating a symbolic link needs a privilege.
+#[cfg(unix)]
+#[test]
+fn a_symbolic_link_is_refused_and_stays() {
+    for target in ["kept", "chain", "missing"] {
+        let kept = Kept::new();
+        kept.write(Fence::new(1), 1).unwrap();
+        symlink("kept", kept.0.path().join("chain")).unwrap();
+        let link = kept.0.path().join("link");
+        let opened_before = FencedFile::open(&link).unwrap();
+        symlink(target, &link).unwrap();
+        for refused in [
+            FencedFile::open(&link).map(drop),
+            opened_before.write(Fence::new(5), "5"),
+            opened_before.update(Fence::new(5), |_| Ok(Vec::new())),
+            opened_before.read().map(drop),
+        ] {
+            assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidName, "{target}");
+        }
+        assert!(link.is_symlink());
+        assert_eq!(kept.read(), 1);
+    }
+}
+
+// Not on Windows: creating a symbolic link needs a privilege.
+#[cfg(unix)]
+#[test]
+fn a_linked_directory_leads_to_the_same_fence() {
+    let kept = Kept::new();
+    symlink(".", kept.0.path().join("current")).unwrap();
+    let linked = FencedFile::open(kept.0.path().join("current/kept")).unwrap();
+    linked.write(Fence::new(5), "5").unwrap();
+    assert_eq!(kept.write(Fence::new(2), 2).unwrap_err().kind(), ErrorKind::Lost);
+    assert_eq!(kept.names(), ["current", "kept", "kept.lock"]);
+}
+
+/// A write would replace one name, and leave the old fence under the other.
+#[test]
+fn a_file_with_a_hard_link_is_not_replaced() {
+    let kept = Kept::new();
+    kept.write(Fence::new(1), 1).unwrap();
+    let link = kept.0.path().join("link");
+    fs::hard_link(kept.path(), &link).unwrap();
+    for file in [kept.open(), FencedFile::open(&link).unwrap()] {
+        assert_eq!(file.write(Fence::new(5), "5").unwrap_err().kind(), ErrorKind::InvalidName);
+    }
+    assert_eq!(kept.read(), 1);
+    fs::remove_file(link).unwrap();
+    kept.write(Fence::new(5), 5).unwrap();
+}
