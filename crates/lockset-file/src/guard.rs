@@ -10,7 +10,7 @@ use lockset_api::Error;
 use crate::handle::{Handle, Place};
 use crate::inode::Inode;
 use crate::state::{Deferred, Held};
-use crate::status::{clear_record, write_record};
+use crate::status::{Found, clear_record, write_record};
 use crate::sys::{Answer, Mode, explain};
 
 /// Holds a [`FileLock`](crate::FileLock), exclusively or shared; dropping it unlocks.
@@ -47,17 +47,18 @@ impl FileGuard {
     /// Returns the guard if the path still leads to the locked file. Otherwise unlocks that file
     /// and returns `None`; the next request then locks the file that is at the path. Every guard
     /// passes this check before a caller gets it.
-    pub(crate) fn at_its_path(self) -> Result<Option<Self>, Error> {
+    pub(crate) fn at_its_path(mut self) -> Result<Option<Self>, Error> {
         let place = if self.mode == Mode::Shared && !self.handle.options.removes {
             self.follow_as_reader()?
         } else {
             self.handle.follow(self.inode())?
         };
         if place == Place::Lost {
-            // `prepared` has not run yet, so dropping the guard unlocks and does nothing else.
+            // `prepare` has not run yet, so dropping the guard unlocks and does nothing else.
             return Ok(None);
         }
-        Ok(Some(self.prepared()))
+        self.prepare()?;
+        Ok(Some(self))
     }
 
     /// Checks the path, unless one of the readers that hold the lock in this process has done so.
@@ -77,18 +78,18 @@ impl FileGuard {
     }
 
     /// Decides what dropping the guard does. If the options ask for a record of who holds the lock,
-    /// also writes that record into the file.
-    fn prepared(mut self) -> Self {
+    /// also writes that record into the file. After an error, dropping the guard only unlocks.
+    #[inline]
+    fn prepare(&mut self) -> Result<(), Error> {
         if self.mode == Mode::Exclusive {
             if let Some(note) = self.handle.options.note() {
+                write_record(&self.inode().files.main, &self.handle.path, note)?;
                 self.on_drop = OnDrop::CleanUp;
-                // The lock is held whether or not the record can be written.
-                let _ = write_record(&self.inode().files.main, note);
             } else if self.handle.options.removes {
                 self.on_drop = OnDrop::CleanUp;
             }
         }
-        self
+        Ok(())
     }
 
     /// Returns whether the lock is exclusive or shared.
@@ -152,7 +153,8 @@ impl FileGuard {
     ///
     /// # Errors
     ///
-    /// If a system call fails. The lock is lost then.
+    /// If a system call fails, or if a [record](crate::Options::record) would overwrite other data.
+    /// The lock is lost then.
     pub fn try_upgrade(mut self) -> Result<Upgrade, Error> {
         let inode = Arc::clone(self.inode());
         if inode.is_foreign() {
@@ -181,7 +183,7 @@ impl FileGuard {
             None => Ok(Upgrade::Shared(self)),
             // Another process may have held the lock during the conversion, and removed the file.
             Some(Ok(Answer::Granted)) if self.place()? == Place::Lost => Ok(Upgrade::Lost),
-            Some(Ok(Answer::Granted)) => Ok(Upgrade::Upgraded(self.prepared())),
+            Some(Ok(Answer::Granted)) => self.prepare().map(|()| Upgrade::Upgraded(self)),
             Some(failed) => {
                 let failed = failed.map_err(|error| explain(&inode.files.path, "lock", error));
                 failed.map(|_| Upgrade::Lost)
@@ -251,8 +253,11 @@ impl FileGuard {
     #[cold]
     fn clean_up(&self) {
         let inode = self.inode();
-        if self.handle.options.note().is_some() {
-            let _ = clear_record(&inode.files.main);
+        if self.handle.options.note().is_some()
+            && matches!(clear_record(&inode.files.main), Ok(Found::OtherData))
+        {
+            // The holder has written data into the file, which must not be removed either.
+            return;
         }
         // The file stays if threads or tasks of this process wait for the lock. If the file were
         // removed, those waiters would have to start again with a new file.

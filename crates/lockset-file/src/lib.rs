@@ -89,6 +89,8 @@ pub use lockset_api::{self, Deadline, Error, ErrorKind, Fence, StaleFence};
 pub use network::NetworkFs;
 pub use options::Options;
 pub use range::{RangeGuard, RangeLock, Region};
+#[doc(hidden)]
+pub use status::has_other_data;
 pub use status::{Contender, Scope, Status};
 #[cfg(target_os = "linux")]
 #[doc(hidden)]

@@ -132,7 +132,8 @@ impl FileLock {
     /// # Errors
     ///
     /// If the system refuses the lock, or if the file has to be opened again and that fails. It is
-    /// not an error if the lock is held.
+    /// not an error if the lock is held. `Config` if a [record](Options::record) would overwrite
+    /// other data.
     #[inline]
     pub fn lock(&self) -> Result<FileGuard, Error> {
         self.forever(Mode::Exclusive)

@@ -146,11 +146,15 @@ impl Options {
 
     /// Makes each exclusive holder write a record into the file, for
     /// [`FileLock::status`](crate::FileLock::status). The record contains the holder's process, the
-    /// time at which it got the lock, and the first line of `note`. **This overwrites the file's
-    /// content**, and unlocking empties the file.
+    /// time at which it got the lock, and the first line of `note`. Unlocking clears the record.
+    ///
+    /// The record needs a file of its own. If the file has other content than an earlier record,
+    /// locking it exclusively fails with `Config`, and changes nothing. Data that is written into
+    /// the file while it is locked stays there, even with
+    /// [`remove_on_release`](Self::remove_on_release).
     ///
     /// Without a record, `status` reports the holder's process and command, but not when or why the
-    /// holder took the lock. A record costs about four system calls each time the file is locked. A
+    /// holder took the lock. A record costs about six system calls each time the file is locked. A
     /// record that cannot be written is omitted. That happens, for example, on a full disk, or if
     /// this process may only read the file.
     ///

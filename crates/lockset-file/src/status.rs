@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use lockset_api::Error;
+use lockset_api::{Error, ErrorKind};
 
 use crate::inode::Inode;
 use crate::proc;
@@ -357,22 +357,76 @@ impl Record {
     }
 }
 
-/// Writes this process's record.
+/// Returns whether the file has content besides a holder's record. The record may be incomplete, or
+/// of another version. This is public only for the crate `lockset-cli`.
+///
+/// # Errors
+///
+/// If the file cannot be read.
+pub fn has_other_data(file: &File) -> io::Result<bool> {
+    Ok(Found::in_file(file)? == Found::OtherData)
+}
+
+/// What a lock file contained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    Nothing,
+    Record,
+    /// Data that is not a record, alone or after a record.
+    OtherData,
+}
+
+impl Found {
+    fn in_file(file: &File) -> io::Result<Self> {
+        // A device or a pipe has no length, and must not be read.
+        if file.metadata()?.len() == 0 {
+            return Ok(Self::Nothing);
+        }
+        let mut buffer = [0; LONGEST + 1];
+        let length = read_at_start(file, &mut buffer)?;
+        let bytes = &buffer[..length];
+        let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
+        let has_end = lines.any(|line| line.strip_suffix(b"\n") == Some(END.as_bytes()));
+        let goes_on = length > LONGEST || has_end && lines.next().is_some();
+        Ok(match bytes {
+            [] => Self::Nothing,
+            _ if bytes.starts_with(ANY_HEAD) && !goes_on => Self::Record,
+            _ => Self::OtherData,
+        })
+    }
+}
+
+/// Writes this process's record, unless the file has other data. A record that cannot be written is
+/// omitted.
 #[cold]
-pub(crate) fn write_record(file: &File, note: &str) -> io::Result<()> {
+pub(crate) fn write_record(file: &File, path: &Path, note: &str) -> Result<(), Error> {
+    match clear_record(file) {
+        Ok(Found::Nothing | Found::Record) => {}
+        Ok(Found::OtherData) => {
+            let why = "a record of the holder would overwrite the content of this file; lock an \
+                       empty file instead, or leave out `record`";
+            return Err(Error::new(ErrorKind::Config, why).with_lock(path.display()));
+        }
+        Err(_) => return Ok(()),
+    }
     let note = note.lines().next().unwrap_or_default().chars().take(LONGEST_NOTE).collect();
     let pid = std::process::id();
     let record = Record { pid, start: proc::own_start(), since: SystemTime::now(), note };
-    let text = record.to_text();
-    write_at_start(file, text.as_bytes())?;
-    // If the old content was longer than the record, this removes the rest.
-    file.set_len(text.len() as u64)
+    if write_at_start(file, record.to_text().as_bytes()).is_err() {
+        // The first few bytes of a record would look like other data to the next holder.
+        let _ = file.set_len(0);
+    }
+    Ok(())
 }
 
-/// Empties the file, whatever it contains.
+/// Empties the file if it contains only a record.
 #[cold]
-pub(crate) fn clear_record(file: &File) -> io::Result<()> {
-    file.set_len(0)
+pub(crate) fn clear_record(file: &File) -> io::Result<Found> {
+    let found = Found::in_file(file)?;
+    if found == Found::Record {
+        file.set_len(0)?;
+    }
+    Ok(found)
 }
 
 #[cfg(unix)]
@@ -412,6 +466,8 @@ fn write_at_start(mut file: &File, text: &[u8]) -> io::Result<()> {
 
 /// The first line of a record.
 const HEAD: &str = "lockset-file 1";
+/// How the first line begins in every version of the format.
+const ANY_HEAD: &[u8] = b"lockset-file ";
 /// The last line of a record. Without it the record is incomplete.
 const END: &str = "end";
 /// How many bytes of a file are read for a record.

@@ -44,7 +44,9 @@ pub fn check(input: &[u8]) {
     }
 
     drop(guard);
-    assert_eq!(fs::read(&path).unwrap(), b"", "the record outlasts its holder");
+    let left = fs::read(&path).unwrap();
+    let is_cleared = left.is_empty() && content.starts_with(b"lockset-file ");
+    assert!(is_cleared || left == content, "unlocking has changed other data");
 }
 
 /// How many characters of a note are kept.

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::future::pending;
-use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -274,17 +273,14 @@ fn is_about_a_certificate(error: &Error) -> bool {
 }
 
 /// Fails if the lock file contains data, because `--note` would overwrite that data. An earlier
-/// note does not count as data.
+/// note does not count as data. The library refuses such a file too, but only after the wait.
 fn has_room_for_a_note(path: &Path) -> Result<(), Error> {
-    const RECORD: &[u8] = b"lockset-file ";
     if !path.is_file() {
         let why = "--note needs a regular file, into which it is written";
         return Err(refuse(why).with_lock(path.display()));
     }
-    let mut start = Vec::new();
-    let read = fs::File::open(path)
-        .and_then(|file| file.take(RECORD.len() as u64).read_to_end(&mut start));
-    if read.is_ok() && (start.is_empty() || start == RECORD) {
+    let has_data = fs::File::open(path).and_then(|file| lockset::file::has_other_data(&file));
+    if matches!(has_data, Ok(false)) {
         return Ok(());
     }
     let why = "--note would overwrite the content of this file; lock an empty file instead";

@@ -11,6 +11,7 @@ mod file;
 mod order;
 mod process;
 mod range;
+mod record;
 mod status;
 mod tasks;
 

@@ -223,6 +223,10 @@ fn false_records_are_ignored_and_not_overwritten() {
         drop(guard);
         assert_eq!(fs::read_to_string(&path).expect("reads"), lie, "the file was written to");
 
+        // `record.rs` tests a holder with a record on a file with other data.
+        if !lie.is_empty() && !lie.starts_with("lockset-file") {
+            continue;
+        }
         let before = SystemTime::now() - Duration::from_millis(1);
         let guard = recorded.lock().expect("locks");
         let holder = plain.status().expect("a readable status").holders.remove(0);
