@@ -294,7 +294,7 @@ fn the_late_write_of_the_pictured_lease_is_refused() -> Result<(), lockset::Erro
 
         // Ada is busy for too long. Then she goes on as if nothing had happened.
         thread::sleep(TTL + TTL / 5);
-        while account.read(|cents| *cents) == 100 {
+        while account.read_unfenced(|cents| *cents) == 100 {
             thread::yield_now();
         }
         let late = account.write(first.fence(), |cents| *cents = 0);

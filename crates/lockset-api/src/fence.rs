@@ -9,8 +9,8 @@ use crate::{Error, ErrorKind};
 /// A fencing token: a number that is greater than the fence of every earlier holder of the same
 /// lock.
 ///
-/// Send it with each write to the resource that the lock protects, and make the resource refuse the
-/// write if the resource has already seen a higher fence. [`Fenced`] is such a resource.
+/// Send it with each read and write of the resource that the lock protects, and make the resource
+/// refuse the request if it has already seen a higher fence. [`Fenced`] is such a resource.
 ///
 /// The idea is the "sequencer" of Burrows' *The Chubby lock service* (OSDI 2006). The name is from
 /// Kleppmann's *How to do distributed locking* (2016).
@@ -58,7 +58,7 @@ impl fmt::Display for Fence {
     }
 }
 
-/// A value that refuses a write if it has already accepted a write with a higher fence.
+/// A value that refuses a read or a write if it has already accepted a higher fence.
 ///
 /// The check and the write are one step. If they were separate steps, a newer holder could write in
 /// between. A database can do the same with `UPDATE … WHERE fence <= ?`.
@@ -70,12 +70,14 @@ impl fmt::Display for Fence {
 /// use lockset::{Fence, Fenced};
 ///
 /// let account = Fenced::new(100);
-/// account.write(Fence::new(2), |cents| *cents += 5).unwrap();
+/// let balance = account.read(Fence::new(2), |cents| *cents).unwrap();
 /// // The previous holder was paused until now, and writes too late.
 /// let stale = account.write(Fence::new(1), |cents| *cents = 0).unwrap_err();
 /// assert_eq!(stale.refused, Fence::new(1));
 /// assert_eq!(stale.newest, Fence::new(2));
-/// assert_eq!(account.read(|cents| *cents), 105);
+///
+/// account.write(Fence::new(2), |cents| *cents = balance + 5).unwrap();
+/// assert_eq!(account.read_unfenced(|cents| *cents), 105);
 /// ```
 pub struct Fenced<T> {
     state: Mutex<State<T>>,
@@ -108,11 +110,18 @@ impl<T> Fenced<T> {
         }
     }
 
-    /// Reads the value, without checking or storing a fence.
+    /// Stores `fence`, and runs `read` on the value. From then on, no earlier holder can change the
+    /// value.
     ///
-    /// An earlier holder may still change the value after this read. To compute a new value from the
-    /// old one, do both inside one [`write`](Self::write).
-    pub fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
+    /// # Errors
+    ///
+    /// [`StaleFence`] if a newer fence has been accepted; in that case, `read` is not called.
+    pub fn read<R>(&self, fence: Fence, read: impl FnOnce(&T) -> R) -> Result<R, StaleFence> {
+        self.write(fence, |value| read(value))
+    }
+
+    /// Runs `read` on the value without a fence, for a caller that does not hold the lock.
+    pub fn read_unfenced<R>(&self, read: impl FnOnce(&T) -> R) -> R {
         read(&self.state.lock().unwrap_or_else(PoisonError::into_inner).value)
     }
 }
@@ -123,7 +132,7 @@ impl<T> fmt::Debug for Fenced<T> {
     }
 }
 
-/// A write was refused, because a holder with a newer fence had written already.
+/// A read or a write was refused, because the resource had already accepted a newer fence.
 ///
 /// ```
 /// use lockset::{Error, ErrorKind, Fence, Fenced};
@@ -138,15 +147,15 @@ impl<T> fmt::Debug for Fenced<T> {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct StaleFence {
-    /// The fence that the refused write carried.
+    /// The fence that the refused request carried.
     pub refused: Fence,
     /// The highest fence that the resource has accepted.
     pub newest: Fence,
 }
 
 impl StaleFence {
-    /// Creates the error that your own resource returns when it refuses a write. `refused` is the
-    /// write's fence, and `newest` is the highest fence that the resource has accepted.
+    /// Creates the error that your own resource returns when it refuses a request. `refused` is
+    /// the request's fence, and `newest` is the highest fence that the resource has accepted.
     #[must_use]
     pub const fn new(refused: Fence, newest: Fence) -> Self {
         Self { refused, newest }
@@ -156,7 +165,7 @@ impl StaleFence {
 impl fmt::Display for StaleFence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { refused, newest } = self;
-        write!(f, "stale fence {refused}: a holder with fence {newest} has written since")
+        write!(f, "stale fence {refused}: a holder with fence {newest} has read or written since")
     }
 }
 
@@ -164,7 +173,7 @@ impl core::error::Error for StaleFence {}
 
 impl From<StaleFence> for Error {
     fn from(stale: StaleFence) -> Self {
-        Self::new(ErrorKind::Lost, "the write was refused").with_source(stale)
+        Self::new(ErrorKind::Lost, "the resource refused the request").with_source(stale)
     }
 }
 

@@ -103,7 +103,7 @@ pub enum Released {
 ///
 /// let account = Fenced::new(0);
 /// pay(&Locks::in_memory().mutex("account")?, &account)?;
-/// assert_eq!(account.read(|cents| *cents), 100);
+/// assert_eq!(account.read_unfenced(|cents| *cents), 100);
 /// # Ok::<(), lockset::Error>(())
 /// ```
 pub trait LeaseLock: Lock {

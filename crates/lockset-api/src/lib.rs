@@ -67,9 +67,9 @@
 //! lock*. It does not help if the holder checks its lease before it writes, because the pause can
 //! come between the check and the write.
 //!
-//! What helps is a number that rises with every grant, the [`Fence`]. Send it with each write to
-//! the *resource*, such as a database. The resource refuses a write whose fence is lower than the
-//! fence of an earlier write. [`Fenced`] is the smallest such resource.
+//! What helps is a number that rises with every grant, the [`Fence`]. Send it with each read and
+//! write of the *resource*, such as a database. The resource refuses a fence that is lower than one
+//! that it has seen. [`Fenced`] is the smallest such resource.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]

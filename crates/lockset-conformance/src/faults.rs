@@ -268,7 +268,7 @@ pub fn contenders_never_overlap_whatever_happens<S: FaultSubject>(
         hurt(subject);
         // On a busy machine, no contender may have had its turn between the outages.
         let end = by(WAIT);
-        while resource.read(Vec::is_empty) && !end.has_passed() {
+        while resource.read_unfenced(Vec::is_empty) && !end.has_passed() {
             thread::sleep(WORK);
         }
         // Relaxed: see above.
@@ -276,7 +276,7 @@ pub fn contenders_never_overlap_whatever_happens<S: FaultSubject>(
         contenders.into_iter().try_for_each(|contender| join(contender))
     })?;
     no_violation(recorder)?;
-    let writes = resource.read(Vec::clone);
+    let writes = resource.read_unfenced(Vec::clone);
     ensure(writes.is_sorted_by(|a, b| a < b), "accepted writes are out of order")?;
     ensure(!writes.is_empty(), "the lock was never granted")?;
     free_in_time(subject, TTL + SOON)

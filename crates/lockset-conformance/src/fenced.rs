@@ -19,6 +19,8 @@ macro_rules! fenced {
         $crate::$with! { fenced [
             a_stale_write_is_refused_and_changes_nothing
             a_holder_may_write_again
+            a_read_stores_its_fence
+            a_read_of_an_empty_resource_stores_its_fence
             fences_are_compared_as_whole_numbers
             writes_by_chance_end_as_they_would_in_memory
             of_writes_at_once_the_newest_stays
@@ -28,7 +30,7 @@ macro_rules! fenced {
 
 /// The checks of this group, as values.
 #[must_use]
-pub fn checks<S: FencedSubject>() -> [Check<S>; 5] {
+pub fn checks<S: FencedSubject>() -> [Check<S>; 7] {
     crate::fenced!(__values, S)
 }
 
@@ -53,6 +55,34 @@ pub fn a_holder_may_write_again<S: FencedSubject>(subject: &S) -> Result<(), Str
         accepted(subject, 5, value)?;
     }
     Ok(())
+}
+
+/// After a holder has read, the reads and writes of earlier holders are refused. Otherwise an
+/// earlier holder could write between that read and the next write, and its change would be lost.
+pub fn a_read_stores_its_fence<S: FencedSubject>(subject: &S) -> Result<(), String> {
+    accepted(subject, 5, 50)?;
+    same("the value that a holder reads", Some(50), read(subject, 7)?)?;
+    refused(subject, 5, 7)?;
+    match subject.read(Fence::new(6)) {
+        Ok(_) => return Err("a read with fence 6 was accepted after 7".into()),
+        Err(error) => is_refusal(&error, StaleFence::new(Fence::new(6), Fence::new(7)))?,
+    }
+    refused(subject, 6, 7)?;
+    accepted(subject, 7, 70)?;
+    same("the value that a holder reads again", Some(70), read(subject, 7)?)
+}
+
+/// A read stores its fence even if no holder has written yet, and leaves the resource empty.
+pub fn a_read_of_an_empty_resource_stores_its_fence<S: FencedSubject>(
+    subject: &S,
+) -> Result<(), String> {
+    let empty = read(subject, 7)?;
+    match subject.write(Fence::new(6), 60) {
+        Ok(()) => return Err("fence 6 was accepted after a read with 7".into()),
+        Err(error) => is_refusal(&error, StaleFence::new(Fence::new(6), Fence::new(7)))?,
+    }
+    same("the value before the first write", empty, read(subject, 8)?)?;
+    accepted(subject, 8, 80)
 }
 
 /// Fences are compared as integers. Comparing them as text would be wrong, because "9" would be
@@ -90,7 +120,7 @@ pub fn writes_by_chance_end_as_they_would_in_memory<S: FencedSubject>(
                 return Err(format!("write {round} with fence {fence}: {seen:?}, not {wanted:?}"));
             }
         }
-        same("the value", model.read(|kept| *kept), subject.read())?;
+        same("the value", model.read_unfenced(|kept| *kept), subject.read_unfenced())?;
     }
     Ok(())
 }
@@ -113,7 +143,7 @@ pub fn of_writes_at_once_the_newest_stays<S: FencedSubject>(subject: &S) -> Resu
                 .collect();
             writers.into_iter().map(join).collect::<Result<_, _>>()
         });
-        same("the value, which is its writer's fence", newest, subject.read())?;
+        same("the value, which is its writer's fence", newest, subject.read_unfenced())?;
         for (fence, outcome) in outcomes? {
             if let Err(error) = outcome {
                 same("the kind of a refusal", ErrorKind::Lost, error.kind())?;
@@ -124,19 +154,24 @@ pub fn of_writes_at_once_the_newest_stays<S: FencedSubject>(subject: &S) -> Resu
     Ok(())
 }
 
+fn read<S: FencedSubject>(subject: &S, fence: u64) -> Result<Option<u64>, String> {
+    let value = subject.read(Fence::new(fence));
+    value.map_err(|error| format!("a read with fence {fence} was not accepted: {error:?}"))
+}
+
 fn accepted<S: FencedSubject>(subject: &S, fence: u64, value: u64) -> Result<(), String> {
     let written = subject.write(Fence::new(fence), value);
     written.map_err(|error| format!("fence {fence} was not accepted: {error:?}"))?;
-    same("the value", value, subject.read())
+    same("the value", value, subject.read_unfenced())
 }
 
 fn refused<S: FencedSubject>(subject: &S, fence: u64, newest: u64) -> Result<(), String> {
-    let before = subject.read();
+    let before = subject.read_unfenced();
     match subject.write(Fence::new(fence), before + 1) {
         Ok(()) => Err(format!("fence {fence} was accepted after {newest}")),
         Err(error) => {
             is_refusal(&error, StaleFence::new(Fence::new(fence), Fence::new(newest)))?;
-            same("the value after a refusal", before, subject.read())
+            same("the value after a refusal", before, subject.read_unfenced())
         }
     }
 }

@@ -45,8 +45,8 @@
 //! - [`faults`], for leases on servers that the suite can disturb: how leases must behave after a
 //!   cut connection, an outage, a pause or a restart;
 //! - [`fifo`], for locks with a visible queue: first come, first served;
-//! - [`fenced`], for resources that check fences: once a newer holder has written, they refuse the
-//!   writes of earlier holders.
+//! - [`fenced`], for resources that check fences: once a newer holder has read or written, they
+//!   refuse the writes of earlier holders.
 //!
 //! To check an async lock, wrap it in [`Blocking`](lockset_api::Blocking). [`Watched`] runs the
 //! same checks with a deadlock detector.

@@ -122,12 +122,20 @@ pub trait FencedSubject: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Fails if a holder with a higher fence has already written. The error must be created from a
-    /// [`StaleFence`](lockset_api::StaleFence).
+    /// Fails if a holder with a higher fence has already read or written. The error must be created
+    /// from a [`StaleFence`](lockset_api::StaleFence).
     fn write(&self, fence: Fence, value: u64) -> Result<(), Error>;
 
-    /// Returns the value of the last accepted write.
-    fn read(&self) -> u64;
+    /// Stores `fence`, and returns the value. Before the first write, that is `None`, or the value
+    /// with which the resource begins.
+    ///
+    /// # Errors
+    ///
+    /// As [`write`](Self::write).
+    fn read(&self, fence: Fence) -> Result<Option<u64>, Error>;
+
+    /// Returns the value of the last accepted write, and stores no fence.
+    fn read_unfenced(&self) -> u64;
 }
 
 /// Runs the checks of a subject with a deadlock detector, which must not report anything.

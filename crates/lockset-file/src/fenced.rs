@@ -10,8 +10,8 @@ use lockset_api::{Deadline, Error, ErrorKind, Fence, StaleFence};
 
 use crate::FileLock;
 
-/// A file that stores the fence of its last writer, and rejects writes with a lower fence. A
-/// [`Fence`] is a number that rises with each holder of a lock.
+/// A file that stores the highest fence that it has seen, and rejects reads and writes with a lower
+/// fence. A [`Fence`] is a number that rises with each holder of a lock.
 ///
 /// The content begins after the first line, which contains the fence and is always 37 bytes long:
 ///
@@ -29,12 +29,13 @@ use crate::FileLock;
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let path = dir.path().join("report");
 /// let report = FencedFile::open(&path)?;
-/// report.write(Fence::new(34), "by the newer holder")?;
+/// assert_eq!(report.read(Fence::new(34))?, None);
 /// // The previous holder was paused, and writes too late.
 /// let refused = report.write(Fence::new(33), "too late").unwrap_err();
 /// assert_eq!(refused.kind(), ErrorKind::Lost);
 ///
-/// let content = report.read()?.unwrap();
+/// report.write(Fence::new(34), "by the newer holder")?;
+/// let content = report.read_unfenced()?.unwrap();
 /// assert_eq!(content.fence, Fence::new(34));
 /// assert_eq!(content.bytes, b"by the newer holder");
 /// # Ok::<(), lockset::Error>(())
@@ -45,7 +46,8 @@ use crate::FileLock;
 /// `PATH` is the path of the file. A write takes the [`FileLock`] on `PATH.lock`, which is never
 /// removed, and reads the fence in `PATH`. If that fence is higher than the writer's, the write is
 /// rejected. Otherwise, the writer puts the new fence and content into `PATH.new`, syncs that file
-/// to disk, renames it to `PATH`, and syncs the directory.
+/// to disk, renames it to `PATH`, and syncs the directory. A holder's [`read`](Self::read) does the
+/// same with the old content.
 ///
 /// - **Accepted** means: the content is on disk, with its fence, and no lower fence will be
 ///   accepted afterwards, even after a crash. On Unix, this guarantee also covers a power cut,
@@ -55,9 +57,9 @@ use crate::FileLock;
 /// - **A crash during a write** leaves either the complete old file or the complete new file. It
 ///   may also leave `PATH.new` behind, which the next accepted write removes. The kernel unlocks
 ///   `PATH.lock`.
-/// - **A reader** needs no lock, and sees one complete version. If the write of that version has
-///   not returned yet, a power cut may still undo it. To read the file with other tools, skip its
-///   first line: `tail -n +2`.
+/// - **[`read_unfenced`](Self::read_unfenced)** needs no lock, and sees one complete version. If
+///   the write of that version has not returned yet, a power cut may still undo it. To read the
+///   file with other tools, skip its first line: `tail -n +2`.
 /// - **A writer that is paused during a write** blocks all other writers until it continues or is
 ///   killed. Use [`write_until`](Self::write_until) to limit the wait.
 ///
@@ -73,7 +75,10 @@ use crate::FileLock;
 /// - The file must have only one name, because a write would leave the old fence under the others.
 ///   So a symbolic link is refused, and a file with a hard link is not replaced. The directories in
 ///   the path may be links.
-/// - Each write syncs to disk twice, and writes the whole content.
+/// - Each write, and each read with a fence, syncs to disk twice and writes the whole content.
+/// - A file that was read but never written has only a first line, which begins with
+///   `lockset-empty-1`. Lockset 0.1 fails with [`Config`](ErrorKind::Config) on such a file, until
+///   a later version has written it.
 #[derive(Clone)]
 pub struct FencedFile {
     path: PathBuf,
@@ -82,7 +87,7 @@ pub struct FencedFile {
 
 impl FencedFile {
     /// Opens the file at `path`, and creates `PATH.lock` if necessary. If the file itself does not
-    /// exist yet, its first write may have any fence.
+    /// exist yet, it accepts any fence.
     ///
     /// # Errors
     ///
@@ -103,18 +108,33 @@ impl FencedFile {
         &self.path
     }
 
-    /// Returns the last content and its fence; `None` if there is no file.
+    /// Stores `fence`, and returns the content; `None` if nothing has been written yet. From then
+    /// on, no earlier holder can change the file.
+    ///
+    /// # Errors
+    ///
+    /// As for [`write`](Self::write).
+    pub fn read(&self, fence: Fence) -> Result<Option<Content>, Error> {
+        let _guard = self.lock.lock()?;
+        let old = self.admit(fence)?;
+        let bytes = self.content_of(old.as_ref())?;
+        self.replace(old, fence, bytes.as_deref())?;
+        Ok(bytes.map(|bytes| Content { fence, bytes }))
+    }
+
+    /// Returns the content without a fence, for a caller that does not hold the lock; `None` if
+    /// nothing has been written yet.
     ///
     /// # Errors
     ///
     /// [`Config`](ErrorKind::Config) if the first line is not a valid fence line;
-    /// [`InvalidName`](ErrorKind::InvalidName) for a directory; [`Denied`](ErrorKind::Denied) and
-    /// [`Unavailable`](ErrorKind::Unavailable) if the file cannot be read.
-    pub fn read(&self) -> Result<Option<Content>, Error> {
-        let Some((fence, mut file)) = self.newest()? else { return Ok(None) };
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).map_err(|error| explain(&self.path, "read", error))?;
-        Ok(Some(Content { fence, bytes }))
+    /// [`InvalidName`](ErrorKind::InvalidName) for a directory or a symbolic link;
+    /// [`Denied`](ErrorKind::Denied) and [`Unavailable`](ErrorKind::Unavailable) if the file cannot
+    /// be read.
+    pub fn read_unfenced(&self) -> Result<Option<Content>, Error> {
+        let Some(version) = self.newest()? else { return Ok(None) };
+        let bytes = self.content_of(Some(&version))?;
+        Ok(bytes.map(|bytes| Content { fence: version.fence, bytes }))
     }
 
     /// Replaces the content, as the holder of `fence`.
@@ -126,8 +146,8 @@ impl FencedFile {
     ///
     /// After any other error, the file is unchanged:
     ///
-    /// - [`Lost`](ErrorKind::Lost) if a newer holder has written. The error's source is the
-    ///   [`StaleFence`].
+    /// - [`Lost`](ErrorKind::Lost) if a newer holder has read or written. The error's source is
+    ///   the [`StaleFence`].
     /// - [`Config`](ErrorKind::Config) if the file has no fence. Such a file is not overwritten.
     /// - [`InvalidName`](ErrorKind::InvalidName) if `PATH` or `PATH.new` is a directory, or if
     ///   `PATH` is a symbolic link or has a hard link.
@@ -135,11 +155,11 @@ impl FencedFile {
     /// - [`Unavailable`](ErrorKind::Unavailable) for another reason, for example a full disk.
     pub fn write(&self, fence: Fence, bytes: impl AsRef<[u8]>) -> Result<(), Error> {
         let _guard = self.lock.lock()?;
-        self.write_locked(fence, |_| Ok(bytes))
+        self.write_locked(fence, bytes.as_ref())
     }
 
     /// Replaces the content by the result of `change`, which gets the old content, or `None` if
-    /// there is no file. No other write can come in between.
+    /// nothing has been written yet. No other write can come in between.
     ///
     /// # Errors
     ///
@@ -151,13 +171,9 @@ impl FencedFile {
         change: impl FnOnce(Option<&[u8]>) -> Result<Vec<u8>, Error>,
     ) -> Result<(), Error> {
         let _guard = self.lock.lock()?;
-        self.write_locked(fence, |old| {
-            let Some(mut old) = old else { return change(None) };
-            let mut bytes = Vec::new();
-            let read = old.read_to_end(&mut bytes);
-            read.map_err(|error| explain(&self.path, "read", error))?;
-            change(Some(&bytes))
-        })
+        let old = self.admit(fence)?;
+        let bytes = change(self.content_of(old.as_ref())?.as_deref())?;
+        self.replace(old, fence, Some(&bytes))
     }
 
     /// Like [`write`](Self::write), but gives up at `deadline` if another writer still has the file
@@ -173,31 +189,37 @@ impl FencedFile {
         bytes: impl AsRef<[u8]>,
     ) -> Result<Option<()>, Error> {
         match self.lock.lock_until(deadline)? {
-            Some(_guard) => self.write_locked(fence, |_| Ok(bytes)).map(Some),
+            Some(_guard) => self.write_locked(fence, bytes.as_ref()).map(Some),
             None => Ok(None),
         }
     }
 
-    /// Calls `content` and writes its result. `content` gets the old file, positioned after the
-    /// first line. The caller has locked `PATH.lock`.
-    fn write_locked<B: AsRef<[u8]>>(
-        &self,
-        fence: Fence,
-        content: impl FnOnce(Option<&File>) -> Result<B, Error>,
-    ) -> Result<(), Error> {
-        let old = match self.newest()? {
-            Some((newest, _)) if newest > fence => {
-                let stale: Error = StaleFence::new(fence, newest).into();
-                return Err(stale.with_lock(self.path.display()));
-            }
-            Some((_, file)) => Some(file),
-            None => None,
-        };
-        if let Some(old) = &old {
-            refuse_hard_link(&self.path, old)?;
+    /// Checks the fence, and writes. The caller has locked `PATH.lock`.
+    fn write_locked(&self, fence: Fence, bytes: &[u8]) -> Result<(), Error> {
+        self.replace(self.admit(fence)?, fence, Some(bytes))
+    }
+
+    /// Returns the newest version, if the holder of `fence` may replace it. The caller has locked
+    /// `PATH.lock`.
+    fn admit(&self, fence: Fence) -> Result<Option<Version>, Error> {
+        let Some(old) = self.newest()? else { return Ok(None) };
+        if old.fence > fence {
+            let stale: Error = StaleFence::new(fence, old.fence).into();
+            return Err(stale.with_lock(self.path.display()));
         }
-        let content = content(old.as_ref())?;
-        let bytes = content.as_ref();
+        refuse_hard_link(&self.path, &old.file)?;
+        Ok(Some(old))
+    }
+
+    /// Replaces the version that [`admit`](Self::admit) has returned. Without `bytes`, the new
+    /// version has only a fence.
+    fn replace(
+        &self,
+        old: Option<Version>,
+        fence: Fence,
+        bytes: Option<&[u8]>,
+    ) -> Result<(), Error> {
+        let old = old.map(|old| old.file);
         let new = beside(&self.path, ".new");
         let replaced = write_new(&new, fence, bytes, old).and_then(|()| {
             // The new file is complete on disk.
@@ -211,17 +233,24 @@ impl FencedFile {
         })
     }
 
-    /// Returns the fence in the file, and the file itself, positioned after its first line. Returns
-    /// `None` if there is no file.
-    fn newest(&self) -> Result<Option<(Fence, File)>, Error> {
+    fn content_of(&self, version: Option<&Version>) -> Result<Option<Vec<u8>>, Error> {
+        let Some(version) = version.filter(|version| version.has_content) else { return Ok(None) };
+        let mut bytes = Vec::new();
+        let read = (&version.file).read_to_end(&mut bytes);
+        read.map_err(|error| explain(&self.path, "read", error))?;
+        Ok(Some(bytes))
+    }
+
+    /// Opens the file, and reads its first line. Returns `None` if there is no file.
+    fn newest(&self) -> Result<Option<Version>, Error> {
         refuse_symbolic_link(&self.path)?;
         let mut file = match File::open(&self.path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(explain(&self.path, "read", error)),
         };
-        let mut start = Vec::with_capacity(LONGEST_HEADER);
-        let read = (&file).take(LONGEST_HEADER as u64).read_to_end(&mut start);
+        let mut start = Vec::with_capacity(START_LENGTH);
+        let read = (&file).take(START_LENGTH as u64).read_to_end(&mut start);
         read.map_err(|error| explain(&self.path, "read", error))?;
         let (fence, length) = parse(&start).ok_or_else(|| {
             let why = "the file does not begin with a fence, so it is damaged, is another program's, \
@@ -231,7 +260,7 @@ impl FencedFile {
         })?;
         let found = file.seek(SeekFrom::Start(length));
         found.map_err(|error| explain(&self.path, "read", error))?;
-        Ok(Some((fence, file)))
+        Ok(Some(Version { fence, has_content: start.starts_with(FORM), file }))
     }
 }
 
@@ -245,18 +274,31 @@ impl fmt::Debug for FencedFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Content {
-    /// The fence of the last writer.
+    /// The fence of the last holder that has read or written.
     pub fence: Fence,
     /// What the last writer wrote. The line with the fence is not part of it.
     pub bytes: Vec<u8>,
 }
 
+/// The file as one read or write has left it.
+struct Version {
+    fence: Fence,
+    has_content: bool,
+    /// The open file, positioned after its first line.
+    file: File,
+}
+
 /// The start of the first line: the format's name and version.
 const FORM: &[u8] = b"lockset-fence-1 ";
+/// Replaces [`FORM`] in a file that has a fence, but no content yet. With `FORM`, such a file could
+/// not be told from one whose content is empty. Lockset 0.1 refuses this line, so it neither
+/// overwrites the fence nor finds content that was never written.
+const EMPTY_FORM: &[u8; FORM.len()] = b"lockset-empty-1 ";
 /// The number of digits in the highest possible fence.
 const DIGITS: usize = 20;
-/// The greatest length of the first line. It allows for the line ends of Windows.
-const LONGEST_HEADER: usize = FORM.len() + DIGITS + b"\r\n".len();
+/// How many bytes are read to parse the first line: that line, with the line end of Windows, and
+/// one more byte, which shows whether anything follows.
+const START_LENGTH: usize = FORM.len() + DIGITS + b"\r\n".len() + 1;
 
 fn refuse_symbolic_link(path: &Path) -> Result<(), Error> {
     if path.is_symlink() {
@@ -292,7 +334,7 @@ fn count_names(_: &File) -> io::Result<u64> {
 }
 
 /// Writes the file that will replace the old file, and returns once the new file is on disk.
-fn write_new(new: &Path, fence: Fence, bytes: &[u8], old: Option<File>) -> io::Result<()> {
+fn write_new(new: &Path, fence: Fence, bytes: Option<&[u8]>, old: Option<File>) -> io::Result<()> {
     // A crash may have left a file here, and another user may have placed a link. So nothing is
     // written to an existing file.
     match fs::remove_file(new) {
@@ -311,21 +353,28 @@ fn write_new(new: &Path, fence: Fence, bytes: &[u8], old: Option<File>) -> io::R
         }
         None => options.open(new)?,
     };
-    file.write_all(&header(fence))?;
-    file.write_all(bytes)?;
+    let form = if bytes.is_some() { FORM } else { EMPTY_FORM };
+    file.write_all(&header(form, fence))?;
+    file.write_all(bytes.unwrap_or_default())?;
     file.sync_all()
 }
 
-fn header(fence: Fence) -> Vec<u8> {
+fn header(form: &[u8], fence: Fence) -> Vec<u8> {
     let digits = format!("{:0DIGITS$}\n", fence.value());
-    [FORM, digits.as_bytes()].concat()
+    [form, digits.as_bytes()].concat()
 }
 
 /// Returns the fence in the first line, and the length of that line, including the line end.
 fn parse(start: &[u8]) -> Option<(Fence, u64)> {
     let length = start.iter().position(|byte| *byte == b'\n')? + 1;
     let line = &start[..length - 1];
-    let digits = line.strip_suffix(b"\r").unwrap_or(line).strip_prefix(FORM)?;
+    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let digits = match line.strip_prefix(EMPTY_FORM) {
+        // Another program has appended content.
+        Some(_) if start.len() > length => return None,
+        Some(digits) => digits,
+        None => line.strip_prefix(FORM)?,
+    };
     let is_whole = digits.len() == DIGITS && digits.iter().all(u8::is_ascii_digit);
     let number = str::from_utf8(digits).ok()?.parse().ok()?;
     is_whole.then_some((Fence::new(number), length as u64))

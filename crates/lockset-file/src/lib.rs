@@ -23,8 +23,8 @@
 //! - [`RangeLock`] locks ranges of a file's bytes, on Linux. It also excludes programs that use
 //!   POSIX record locks (`fcntl`), but does not exclude a `FileLock`.
 //! - [`FencedFile`] is a file that the holders of a remote lock write to. A holder can lose such a
-//!   lock without noticing. So once a newer holder has written, the file rejects the late writes of
-//!   earlier holders.
+//!   lock without noticing. So once a newer holder has read or written, the file rejects the late
+//!   writes of earlier holders.
 //!
 //! # Limits
 //!

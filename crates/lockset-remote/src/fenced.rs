@@ -1,24 +1,24 @@
 //! Resources that refuse a stale fence.
 //!
 //! A fence (fencing token) is a number that rises with each grant of a lock. The holder sends it
-//! along with every write. A holder that has lost its lock without noticing may still write, but
-//! its fence is lower than that of the next holder. So a lock that can be lost is safe only with a
-//! resource that refuses such writes.
+//! along with every read and write. A holder that has lost its lock without noticing may still
+//! write, but its fence is lower than that of the next holder. So a lock that can be lost is safe
+//! only with a resource that refuses such writes.
 //!
-//! A [`FencedTable`] makes the SQL statements that write a row; you send them with any client. A
-//! `FencedHash` writes a value in Redis. For a file there is `FencedFile` in the crate
+//! A [`FencedTable`] makes the SQL statements that read and write a row; you send them with any
+//! client. A `FencedHash` keeps a value in Redis. For a file there is `FencedFile` in the crate
 //! `lockset-file`, and for a value in memory there is [`lockset_api::Fenced`].
 //!
 //! All four types follow the same rule: *keep the highest fence beside the data. In one atomic
-//! step, check the fence of a write, and store that fence with the data.* The holder of the newest
-//! fence may write as often as it likes. A refusal is an [`Error`] of the kind
+//! step, check the fence of a read or a write, and store that fence with the data.* The holder of
+//! the newest fence may write as often as it likes. A refusal is an [`Error`] of the kind
 //! [`Lost`](lockset_api::ErrorKind::Lost), whose source is the [`StaleFence`]. Only
 //! `lockset_api::Fenced` returns the `StaleFence` itself.
 //!
 //! # What a fence cannot do
 //!
 //! - It does not undo writes. An earlier holder's late write is accepted if no later holder has
-//!   written yet. A fence puts writes in order, but does not make them a transaction.
+//!   read or written yet. A fence puts writes in order, but does not make them a transaction.
 //! - It works only if *every* write carries a fence. And it protects only the resource that stores
 //!   the fence. A write to two resources is checked twice, and may be accepted by only one of them.
 //! - It does not order two messages of the same holder, because both have the same fence.
@@ -33,7 +33,7 @@ use lockset_api::{Error, ErrorKind, Fence, StaleFence};
 #[cfg(feature = "redis")]
 pub use hash::FencedHash;
 
-/// A table whose rows each keep the fence of their last writer, and refuse a lower one.
+/// A table whose rows each keep the highest fence that they have seen, and refuse a lower one.
 ///
 /// This type builds the text of the SQL statements; you send them with your own client. The check
 /// is part of the statement that writes, so no other write can come in between.
@@ -53,7 +53,8 @@ pub use hash::FencedHash;
 /// assert!(write.ends_with(r#""account"."id" = ? AND "account"."fence" <= ?"#));
 ///
 /// let newer = FencedTable::number(Fence::new(34))?;
-/// assert_eq!(db.execute(&write, (105, newer, 7, newer))?, 1);
+/// let read = account.read(&["cents"])?;
+/// let cents: i64 = db.query_one(&read, (newer, 7, newer), |row| row.get(0))?;
 /// // The previous holder was paused, and writes too late.
 /// let older = FencedTable::number(Fence::new(33))?;
 /// assert_eq!(db.execute(&write, (0, older, 7, older))?, 0);
@@ -61,6 +62,8 @@ pub use hash::FencedHash;
 /// let newest = db.query_row(&account.newest(), [7], |row| row.get(0))?;
 /// let refused = account.refusal(Fence::new(33), Some(newest));
 /// assert_eq!(refused.kind(), lockset::ErrorKind::Lost);
+///
+/// assert_eq!(db.execute(&write, (cents + 5, newer, 7, newer))?, 1);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
@@ -78,7 +81,7 @@ pub use hash::FencedHash;
 ///   to set `CLIENT_FOUND_ROWS`.
 ///
 /// The tests run all statements on SQLite and PostgreSQL, and all statements except
-/// [`upsert`](Self::upsert) on MariaDB.
+/// [`read`](Self::read) and [`upsert`](Self::upsert) on MariaDB.
 ///
 /// The isolation level does not matter. SQLite has one writer at a time. PostgreSQL and MySQL wait
 /// for another writer's commit, and then read the row again or abort.
@@ -133,6 +136,63 @@ impl FencedTable {
     #[must_use]
     pub fn add_column(&self) -> String {
         format!("ALTER TABLE {} ADD COLUMN {} BIGINT NOT NULL DEFAULT 0", self.path(), self.fence)
+    }
+
+    /// Returns the statement that stores the fence and returns these columns, unless the row has a
+    /// newer fence. Once that is committed, no earlier holder can change the row.
+    ///
+    /// Parameters: the fence, the key, and the fence again. If the statement returns no row,
+    /// [`refusal`](Self::refusal) gives the reason. In SQLite, fetch all rows, as rusqlite's
+    /// `query_one` does: its `query_row` stops at the first row, and misses a failed commit.
+    ///
+    /// **A missing row stores no fence**, so an earlier holder could still insert it. If the row
+    /// may be missing, first create it with an [`upsert`](Self::upsert) of no columns.
+    ///
+    /// # Errors
+    ///
+    /// As [`new`](Self::new), for the columns' names; also if there are none.
+    /// [`Unsupported`](ErrorKind::Unsupported) in MySQL, whose `UPDATE` returns no rows: use
+    /// [`read_after_update`](Self::read_after_update).
+    pub fn read(&self, columns: &[&str]) -> Result<String, Error> {
+        if self.dialect == Dialect::MySql {
+            let why =
+                "MySQL has no UPDATE … RETURNING: run `update(&[])`, then `read_after_update`";
+            return Err(Error::new(ErrorKind::Unsupported, why));
+        }
+        Ok(format!("{} RETURNING {}", self.update(&[])?, self.selected(columns)?))
+    }
+
+    /// Returns the query for these columns, which finds the row only if it has exactly the holder's
+    /// fence. This is the second half of a holder's read in MySQL. The first half is an
+    /// [`update`](Self::update) of no columns, which stores the fence.
+    ///
+    /// Parameters: the key, and the fence. If the query returns no row, [`refusal`](Self::refusal)
+    /// gives the reason. The two statements need no transaction, and the count of updated rows does
+    /// not matter. As with [`read`](Self::read), a missing row stores no fence.
+    ///
+    /// ```
+    /// use lockset::remote::fenced::{Dialect, FencedTable};
+    ///
+    /// let account = FencedTable::new(Dialect::MySql, "account", &["id"])?;
+    /// let store = account.update(&[])?; // Send it with (fence, id, fence).
+    /// let read = account.read_after_update(&["cents"])?; // Then send this with (id, fence).
+    /// assert!(read.contains("`account`.`id` = ? AND `account`.`fence` = ?"));
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`new`](Self::new), for the columns' names; also if there are none.
+    pub fn read_after_update(&self, columns: &[&str]) -> Result<String, Error> {
+        let mut next = 0;
+        let columns = self.selected(columns)?;
+        let path = self.path();
+        let key = self.key_is(&mut next);
+        let fence = self.of_row(&self.fence);
+        let own = self.dialect.parameter(&mut next);
+        // In a transaction of MySQL, a plain query may see an older snapshot than the update did.
+        let latest = if self.dialect == Dialect::MySql { " FOR UPDATE" } else { "" };
+        Ok(format!("SELECT {columns} FROM {path} WHERE {key} AND {fence} = {own}{latest}"))
     }
 
     /// Returns the statement that writes these columns, unless the row has a newer fence.
@@ -204,12 +264,12 @@ impl FencedTable {
         format!("SELECT {fence} FROM {path} WHERE {key}")
     }
 
-    /// Returns the error for a write that changed no row. `newest` is the row's fence, which the
-    /// query [`newest`](Self::newest) reads after the write, or `None` if there is no row.
+    /// Returns the error for a read or a write that found no row. `newest` is the row's fence,
+    /// which the query [`newest`](Self::newest) reads afterwards, or `None` if there is no row.
     ///
-    /// If a newer holder has written, the error is of kind [`Lost`](ErrorKind::Lost), with the
+    /// If the row has a newer fence, the error is of kind [`Lost`](ErrorKind::Lost), with the
     /// [`StaleFence`] as its source. Otherwise it is of kind [`Other`](ErrorKind::Other), and
-    /// explains why no row was changed: for example, there is no such row.
+    /// explains why no row was found: for example, there is no such row.
     #[must_use]
     pub fn refusal(&self, fence: Fence, newest: Option<i64>) -> Error {
         let why = match newest.map(|newest| u64::try_from(newest).unwrap_or(0)) {
@@ -218,8 +278,9 @@ impl FencedTable {
             }
             None => "there is no such row",
             Some(_) => {
-                "the row does not have a newer fence, so either it was inserted after the write, \
-                 or the client counts only rows whose values changed"
+                "the row does not have a newer fence, so it was inserted after the statement, or \
+                 the client counts only rows whose values changed, or no update came before \
+                 `read_after_update`"
             }
         };
         Error::new(ErrorKind::Other, format!("nothing was written to {}: {why}", self.path()))
@@ -251,6 +312,15 @@ impl FencedTable {
             Ok(quoted)
         });
         quoted.collect()
+    }
+
+    /// Returns the list of columns that a read returns.
+    fn selected(&self, columns: &[&str]) -> Result<String, Error> {
+        if columns.is_empty() {
+            return Err(config("a read needs at least one column"));
+        }
+        let qualified = columns.iter().map(|column| Ok(self.of_row(&self.dialect.quoted(column)?)));
+        Ok(qualified.collect::<Result<Vec<_>, Error>>()?.join(", "))
     }
 
     fn path(&self) -> String {

@@ -37,7 +37,7 @@ use crate::request::{Mode, Request, RequestId};
 ///
 /// let account = Fenced::new(100);
 /// let lease = Locks::in_memory().mutex("account")?.lock()?;
-/// // The account refuses this write if the lease has expired and a later holder has written.
+/// // The account refuses this write if the lease has expired and a later holder has used it.
 /// account.write(lease.fence(), |cents| *cents += 5)?;
 /// lease.release()?;
 /// # Ok::<(), lockset::Error>(())

@@ -48,7 +48,7 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
 
     let mut ada = paused::Ada::start("fenced_file", &dir.path().to_string_lossy())?;
     ada.until_stopped()?;
-    println!("Ada has the lock, and is stopped; the file is {:?}", report.read()?);
+    println!("Ada has the lock, and is stopped; the file is {:?}", report.read_unfenced()?);
 
     // Ben waits until Ada's lease has expired.
     let lease = lock(dir.path())?.lock()?;
@@ -58,7 +58,7 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     println!("Ben had the lock ({released:?}); the file is\n{whole}");
 
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
-    let kept = report.read()?.ok_or("the file is gone")?;
+    let kept = report.read_unfenced()?.ok_or("the file is gone")?;
     assert_eq!(kept.bytes, b"by Ben\n", "Ben's text was overwritten");
     Ok(())
 }

@@ -23,7 +23,8 @@ fn connect(url: &str) -> redis::RedisResult<redis::Connection> {
     redis::Client::open(url)?.get_connection()
 }
 
-fn read(connection: &mut redis::Connection) -> redis::RedisResult<Option<String>> {
+/// Reads as an onlooker, which has no lease. A holder reads with `FencedHash::get`.
+fn look(connection: &mut redis::Connection) -> redis::RedisResult<Option<String>> {
     redis::cmd("HGET").arg("report:today").arg("value").query(connection)
 }
 
@@ -57,16 +58,16 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
 
     let mut ada = paused::Ada::start("fenced_hash", &url)?;
     ada.until_stopped()?;
-    println!("Ada has the lock, and is stopped; the report is {:?}", read(&mut connection)?);
+    println!("Ada has the lock, and is stopped; the report is {:?}", look(&mut connection)?);
 
     // Ben waits until Ada's lease has expired.
     let lease = lock(&url)?.lock()?;
     report.set(&mut connection, lease.fence(), "by Ben")?;
     let released = lease.release()?;
-    println!("Ben had the lock ({released:?}); the report is {:?}", read(&mut connection)?);
+    println!("Ben had the lock ({released:?}); the report is {:?}", look(&mut connection)?);
 
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
-    assert_eq!(read(&mut connection)?.as_deref(), Some("by Ben"), "Ben's text was overwritten");
+    assert_eq!(look(&mut connection)?.as_deref(), Some("by Ben"), "Ben's text was overwritten");
     Ok(())
 }
 

@@ -22,7 +22,7 @@ fn lock(dir: &Path) -> Result<RemoteLock, lockset::Error> {
 }
 
 /// A bank account. It is not in the database that holds the lock. The account's table also stores
-/// the fence of the latest write. A fence is a number that rises with each grant of the lock.
+/// the newest holder's fence. A fence is a number that rises with each grant of the lock.
 struct Account {
     db: Connection,
     table: FencedTable,
@@ -42,8 +42,18 @@ impl Account {
         Ok(())
     }
 
+    /// Reads as an onlooker, which has no lease.
     fn cents(&self) -> Result<i64, Box<dyn Error>> {
         Ok(self.db.query_row("SELECT cents FROM account WHERE id = 7", [], |row| row.get(0))?)
+    }
+
+    fn read(&self, fence: Fence) -> Result<i64, Box<dyn Error>> {
+        let number = FencedTable::number(fence)?;
+        let read = self.table.read(&["cents"])?;
+        match self.db.query_one(&read, (number, 7, number), |row| row.get(0)).optional()? {
+            Some(cents) => Ok(cents),
+            None => Err(self.refusal(fence)?.into()),
+        }
     }
 
     fn write(&self, fence: Fence, cents: i64) -> Result<(), Box<dyn Error>> {
@@ -52,8 +62,12 @@ impl Account {
         if self.db.execute(&update, (cents, number, 7, number))? == 1 {
             return Ok(());
         }
+        Err(self.refusal(fence)?.into())
+    }
+
+    fn refusal(&self, fence: Fence) -> rusqlite::Result<lockset::Error> {
         let newest = self.db.query_row(&self.table.newest(), [7], |row| row.get(0)).optional()?;
-        Err(self.table.refusal(fence, newest).into())
+        Ok(self.table.refusal(fence, newest))
     }
 }
 
@@ -62,7 +76,8 @@ impl Account {
 fn ada(dir: &Path) -> Result<(), Box<dyn Error>> {
     let (lock, account) = (lock(dir)?, Account::open(dir)?);
     let (lease, cents) = loop {
-        let (lease, cents) = (lock.lock()?, account.cents()? - 30);
+        let lease = lock.lock()?;
+        let cents = account.read(lease.fence())? - 30;
         // She checks that she still has the lock.
         if !lease.lost().is_lost() {
             break (lease, cents);
@@ -90,7 +105,7 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
 
     // Ben waits until Ada's lease has expired.
     let lease = lock(dir.path())?.lock()?;
-    account.write(lease.fence(), account.cents()? + 50)?;
+    account.write(lease.fence(), account.read(lease.fence())? + 50)?;
     let released = lease.release()?;
     println!("Ben had the lock, and wrote {} cents ({released:?})", account.cents()?);
 

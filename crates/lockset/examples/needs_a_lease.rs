@@ -29,6 +29,6 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     assert_eq!(deposit(&lock, &account, 250)?, Released::InTime);
     let refused = account.write(late.fence(), |balance| *balance = 250);
     println!("the late holder is told: {}", refused.unwrap_err());
-    assert_eq!(account.read(|balance| *balance), 500);
+    assert_eq!(account.read_unfenced(|balance| *balance), 500);
     Ok(())
 }

@@ -38,10 +38,11 @@ pub(crate) fn check(dir: &Path) -> Result {
     let report = temp.path().join(REPORT);
     fs::copy(dir.join(REPORT), &report)?;
     let report = FencedFile::open(report)?;
-    let content = report.read()?.expect("the file is there");
+    let content = report.read_unfenced()?.expect("the file is there");
     assert_eq!((content.fence.value(), &*content.bytes), (34, WRITTEN));
     let stale = report.write(Fence::new(33), "too late").expect_err("a stale write was taken");
     assert_eq!(stale.kind(), ErrorKind::Lost);
+    assert_eq!(report.read(Fence::new(35))?.expect("the file is there").bytes, WRITTEN);
     report.write(Fence::new(35), "by the next")?;
 
     let file = temp.path().join(RECORD);

@@ -55,8 +55,8 @@ pub(crate) fn check(dir: &Path) -> Result {
     let (report, mut redis) = (FencedHash::new("report"), connect(&server)?);
     let stale = report.set(&mut redis, Fence::new(33), "too late").expect_err("it is stale");
     assert_eq!(stale.kind(), ErrorKind::Lost);
-    let kept: String = redis::cmd("HGET").arg("report").arg("value").query(&mut redis)?;
-    assert_eq!(kept, "by the newer holder");
+    let kept = report.get(&mut redis, Fence::new(35))?.expect("the value is there");
+    assert_eq!(kept, b"by the newer holder");
     report.set(&mut redis, Fence::new(35), "by the next")?;
     Ok(())
 }

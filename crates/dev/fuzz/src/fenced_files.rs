@@ -19,7 +19,7 @@ pub fn check(input: &[u8]) {
     let file = FencedFile::open(&path).unwrap();
 
     let Some((fence, bytes)) = expected(input) else {
-        let read = file.read().unwrap_err();
+        let read = file.read_unfenced().unwrap_err();
         let written = file.write(Fence::new(u64::MAX), "new").unwrap_err();
         for error in [read, written] {
             assert_eq!(error.kind(), ErrorKind::Config, "{error}");
@@ -34,28 +34,32 @@ pub fn check(input: &[u8]) {
     // The new content begins with a fence line of its own, which must not count.
     let next = fence.saturating_add(1);
     let updated = file.update(Fence::new(next), |old| {
-        assert_eq!(old, Some(bytes));
+        assert_eq!(old, bytes);
         Ok(input.to_vec())
     });
     updated.unwrap();
-    assert_content(&file, next, input);
+    assert_content(&file, next, Some(input));
     assert_refuses_below(&file, next);
 }
 
 /// Returns the fence and the content, if the first line is one that Lockset writes. An editor may
 /// have added a carriage return.
-fn expected(input: &[u8]) -> Option<(u64, &[u8])> {
+fn expected(input: &[u8]) -> Option<(u64, Option<&[u8]>)> {
     let end = input.iter().position(|&byte| byte == b'\n')?;
     let line = str::from_utf8(&input[..end]).ok()?;
     let line = line.strip_suffix('\r').unwrap_or(line);
     let fence = line.split_once(' ')?.1.parse().ok()?;
-    (line == fence_line(fence)).then_some((fence, &input[end + 1..]))
+    let bytes = &input[end + 1..];
+    if bytes.is_empty() && line == fence_line(fence).replace("fence", "empty") {
+        return Some((fence, None));
+    }
+    (line == fence_line(fence)).then_some((fence, Some(bytes)))
 }
 
-fn assert_content(file: &FencedFile, fence: u64, bytes: &[u8]) {
-    let content = file.read().unwrap().unwrap();
-    assert_eq!(content.fence, Fence::new(fence));
-    assert_eq!(content.bytes, bytes);
+fn assert_content(file: &FencedFile, fence: u64, bytes: Option<&[u8]>) {
+    let content = file.read_unfenced().unwrap();
+    let found = content.as_ref().map(|content| (content.fence.value(), &*content.bytes));
+    assert_eq!(found, bytes.map(|bytes| (fence, bytes)));
 }
 
 fn assert_refuses_below(file: &FencedFile, fence: u64) {

@@ -104,7 +104,7 @@ fn read_files(path: &Path) -> Result<Slots, Error> {
         slots.recorded.extend(SlotFile::open(record)?.recorded()?.into_iter().map(Slot::number));
     }
     if let Some(runs) = existing("runs") {
-        let content = FencedFile::open(&runs)?.read().map_err(|error| {
+        let content = FencedFile::open(&runs)?.read_unfenced().map_err(|error| {
             let why = "the file is damaged; delete it, after which each recorded slot counts as run \
                        by all jobs of this lock";
             let damaged = || Error::new(ErrorKind::Config, why).with_lock(runs.display());

@@ -262,6 +262,15 @@ fn a_resource_that_remembers_a_refused_fence_as_the_newest() {
     assert!(found.contains(&"a_stale_write_is_refused_and_changes_nothing"), "{found:?}");
 }
 
+#[test]
+fn a_resource_that_does_not_store_the_fence_of_a_read() {
+    let empty = "a_read_of_an_empty_resource_stores_its_fence";
+    let mut found = broken_resource(Flaw::ReadOnlyChecks);
+    found.sort_unstable();
+    assert_eq!(found, [empty, "a_read_stores_its_fence"]);
+    assert_eq!(broken_resource(Flaw::NeedsAValue), [empty]);
+}
+
 /// Locks its two mutexes in a different order each time. So two threads could deadlock.
 struct EitherOrder {
     a: Checked<lockset_mutex::Mutex<()>>,
@@ -324,6 +333,10 @@ enum Flaw {
     /// Stores the fence of a refused write as the newest, and so forgets the higher fence that it
     /// had accepted.
     Forgets,
+    /// Checks the fence of a read, but does not store it.
+    ReadOnlyChecks,
+    /// Stores the fence of a read only beside a value.
+    NeedsAValue,
 }
 
 /// A number, and the fence of its latest writer.
@@ -344,7 +357,7 @@ impl Resource {
             Flaw::OnlyNewer => newest < fence || newest == 0,
             Flaw::Texts => newest.to_string() <= fence.to_string(),
             Flaw::Floats => newest as f64 <= fence as f64,
-            Flaw::None | Flaw::TwoSteps | Flaw::Forgets => newest <= fence,
+            _ => newest <= fence,
         }
     }
 }
@@ -352,7 +365,7 @@ impl Resource {
 #[derive(Default)]
 struct State {
     newest: u64,
-    value: u64,
+    value: Option<u64>,
 }
 
 impl FencedSubject for Resource {
@@ -372,12 +385,44 @@ impl FencedSubject for Resource {
             let brief = Duration::from_millis(20);
             state = self.changed.wait_timeout_while(state, brief, is_first).unwrap().0;
         }
-        (state.newest, state.value) = (fence, value);
+        (state.newest, state.value) = (fence, Some(value));
         self.changed.notify_all();
         Ok(())
     }
 
-    fn read(&self) -> u64 {
-        self.state.lock().unwrap().value
+    fn read(&self, fence: Fence) -> Result<Option<u64>, Error> {
+        let mut state = self.state.lock().unwrap();
+        if !self.admits(fence.value(), state.newest) {
+            return Err(StaleFence::new(fence, Fence::new(state.newest)).into());
+        }
+        match self.flaw {
+            Flaw::ReadOnlyChecks => {}
+            Flaw::NeedsAValue if state.value.is_none() => {}
+            _ => state.newest = fence.value(),
+        }
+        Ok(state.value)
+    }
+
+    fn read_unfenced(&self) -> u64 {
+        self.state.lock().unwrap().value.expect("a value")
     }
 }
+
+/// Lockset's own resource in memory.
+struct InMemory(lockset_api::Fenced<u64>);
+
+impl FencedSubject for InMemory {
+    fn write(&self, fence: Fence, value: u64) -> Result<(), Error> {
+        Ok(self.0.write(fence, |kept| *kept = value)?)
+    }
+
+    fn read(&self, fence: Fence) -> Result<Option<u64>, Error> {
+        Ok(Some(self.0.read(fence, |kept| *kept)?))
+    }
+
+    fn read_unfenced(&self) -> u64 {
+        self.0.read_unfenced(|kept| *kept)
+    }
+}
+
+lockset_conformance::suite!(value_in_memory: InMemory(lockset_api::Fenced::new(0)) => fenced);

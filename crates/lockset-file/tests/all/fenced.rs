@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use lockset_api::{Error, ErrorKind, Fence};
 use lockset_conformance::{FencedSubject, suite};
-use lockset_file::{FencedFile, FileLock};
+use lockset_file::{Content, FencedFile, FileLock};
 use tempfile::TempDir;
 
 use crate::{ANSWER, Peer, late, lock_file, soon, spin_at_random};
@@ -48,10 +48,17 @@ impl FencedSubject for Kept {
         self.open().write(fence, value.to_string())
     }
 
-    fn read(&self) -> u64 {
-        let content = self.open().read().expect("readable").expect("written");
-        String::from_utf8(content.bytes).expect("a text").parse().expect("a number")
+    fn read(&self, fence: Fence) -> Result<Option<u64>, Error> {
+        Ok(self.open().read(fence)?.map(number))
     }
+
+    fn read_unfenced(&self) -> u64 {
+        number(self.open().read_unfenced().expect("readable").expect("written"))
+    }
+}
+
+fn number(content: Content) -> u64 {
+    String::from_utf8(content.bytes).expect("a text").parse().expect("a number")
 }
 
 suite!(file: Kept::new() => fenced);
@@ -74,18 +81,40 @@ fn writers_exclude_each_other_after_the_lock_file_was_removed() {
 #[test]
 fn the_first_line_is_the_fence_and_the_rest_is_what_was_written() {
     let kept = Kept::new();
-    assert_eq!(kept.open().read().unwrap(), None);
+    assert_eq!(kept.open().read_unfenced().unwrap(), None);
     for (fence, bytes) in [(0, &b""[..]), (34, b"\0\xff\n"), (u64::MAX, b"last")] {
         kept.open().write(Fence::new(fence), bytes).unwrap();
         let whole = fs::read(kept.path()).unwrap();
         let line = format!("lockset-fence-1 {fence:020}\n");
         assert_eq!(whole, [line.as_bytes(), bytes].concat());
         assert_eq!(line.len(), 37);
-        let content = kept.open().read().unwrap().unwrap();
+        let content = kept.open().read_unfenced().unwrap().unwrap();
         assert_eq!(content.fence, Fence::new(fence));
         assert_eq!(content.bytes, bytes);
     }
     assert_eq!(kept.names(), ["kept", "kept.lock"]);
+}
+
+#[test]
+fn a_read_before_the_first_write_stores_the_fence_and_no_content() {
+    let kept = Kept::new();
+    for fence in [33, 34] {
+        assert_eq!(kept.open().read(Fence::new(fence)).unwrap(), None);
+        let line = format!("lockset-empty-1 {fence:020}\n");
+        assert_eq!(fs::read_to_string(kept.path()).unwrap(), line);
+    }
+    assert_eq!(kept.open().read_unfenced().unwrap(), None);
+    let stale = kept.open().update(Fence::new(33), |_| unreachable!("the fence is stale"));
+    assert_eq!(stale.unwrap_err().kind(), ErrorKind::Lost);
+    let first = kept.open().update(Fence::new(34), |old| {
+        assert_eq!(old, None);
+        Ok(Vec::new())
+    });
+    first.unwrap();
+
+    // Empty content is content, and a read keeps the format of a written file.
+    assert_eq!(kept.open().read(Fence::new(35)).unwrap().unwrap().bytes, b"");
+    assert_eq!(fs::read_to_string(kept.path()).unwrap(), format!("lockset-fence-1 {:020}\n", 35));
 }
 
 /// A file without a fence may belong to a program that does not use fences.
@@ -98,13 +127,15 @@ fn a_file_without_a_fence_is_not_overwritten() {
     let signed = whole.replace(" 0", " +");
     let next = whole.replace("-1", "-2");
     let marked = format!("\u{feff}{whole}");
-    others.extend([&too_high[..], &signed, &next, &marked]);
+    let appended = whole.replace("fence", "empty").replace('\n', "\r\nx");
+    others.extend([&too_high[..], &signed, &next, &marked, &appended]);
     for other in others {
         let kept = Kept::new();
         fs::write(kept.path(), other).unwrap();
         let refused = kept.open().write(Fence::new(5), "5").unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::Config, "{other:?}");
-        assert_eq!(kept.open().read().unwrap_err().kind(), ErrorKind::Config, "{other:?}");
+        assert_eq!(kept.read(Fence::new(5)).unwrap_err().kind(), ErrorKind::Config, "{other:?}");
+        assert_eq!(kept.open().read_unfenced().unwrap_err().kind(), ErrorKind::Config, "{other:?}");
         assert_eq!(fs::read_to_string(kept.path()).unwrap(), other);
     }
 }
@@ -114,7 +145,7 @@ fn a_file_with_the_line_ends_of_windows_keeps_its_fence() {
     let line = format!("lockset-fence-1 {:020}", 34);
     let kept = Kept::new();
     fs::write(kept.path(), format!("{line}\r\nedited\r\n")).unwrap();
-    let content = kept.open().read().unwrap().unwrap();
+    let content = kept.open().read_unfenced().unwrap().unwrap();
     assert_eq!(content.fence, Fence::new(34));
     assert_eq!(content.bytes, b"edited\r\n");
     let stale = kept.open().write(Fence::new(33), "too late").unwrap_err();
@@ -148,7 +179,7 @@ fn an_existing_new_file_is_replaced_and_not_written_to() {
     kept.write(Fence::new(1), 1).unwrap();
     fs::write(kept.0.path().join("kept.new"), "half of a wri").unwrap();
     kept.write(Fence::new(2), 2).unwrap();
-    assert_eq!(kept.read(), 2);
+    assert_eq!(kept.read_unfenced(), 2);
     assert_eq!(fs::read_to_string(&bystander).unwrap(), "unharmed");
     assert_eq!(kept.names(), ["bystander", "kept", "kept.lock"]);
 }
@@ -159,11 +190,11 @@ fn a_write_that_fails_changes_nothing() {
     kept.write(Fence::new(1), 1).unwrap();
     fs::create_dir(kept.0.path().join("kept.new")).unwrap();
     kept.write(Fence::new(2), 2).unwrap_err();
-    assert_eq!(kept.read(), 1);
+    assert_eq!(kept.read_unfenced(), 1);
     kept.write(Fence::new(1), 1).unwrap_err();
     fs::remove_dir(kept.0.path().join("kept.new")).unwrap();
     kept.write(Fence::new(1), 11).unwrap();
-    assert_eq!(kept.read(), 11);
+    assert_eq!(kept.read_unfenced(), 11);
     let nowhere = FencedFile::open(kept.0.path().join("no/such/dir/file")).unwrap_err();
     assert_eq!(nowhere.kind(), ErrorKind::Unavailable);
 }
@@ -175,7 +206,7 @@ fn a_wait_for_a_stopped_writer_times_out() {
     let other = FileLock::open(kept.0.path().join("kept.lock")).unwrap();
     let guard = other.lock().unwrap();
     assert_eq!(kept.open().write_until(soon(), Fence::new(2), "2").unwrap(), None);
-    assert_eq!(kept.open().read().unwrap(), None);
+    assert_eq!(kept.open().read_unfenced().unwrap(), None);
     drop(guard);
     assert_eq!(kept.open().write_until(late(), Fence::new(2), "2").unwrap(), Some(()));
     let stale = kept.open().write_until(late(), Fence::new(1), "1").unwrap_err();
@@ -210,7 +241,7 @@ fn a_killed_writer_leaves_one_complete_version_and_undoes_none() {
         newest = accepted.last().unwrap_or(newest);
 
         unfinished += usize::from(kept.0.path().join("kept.new").exists());
-        let found = kept.open().read().expect("a whole header").expect("a file");
+        let found = kept.open().read_unfenced().expect("a whole header").expect("a file");
         assert!(found.fence.value() >= newest, "the fence fell to {} from {newest}", found.fence);
         assert!(found.bytes == content(found.fence.value()), "not whole: {}", found.fence);
         let stale = kept.open().write(Fence::new(newest - 1), "stale").unwrap_err();
@@ -232,7 +263,7 @@ fn concurrent_updates_are_not_lost() {
             scope.spawn(|| (0..10).for_each(|_| kept.open().update(Fence::new(1), count).unwrap()));
         }
     });
-    assert_eq!(kept.open().read().unwrap().unwrap().bytes, b"40");
+    assert_eq!(kept.open().read_unfenced().unwrap().unwrap().bytes, b"40");
 }
 
 #[test]
@@ -243,7 +274,7 @@ fn an_update_that_fails_or_is_stale_changes_nothing() {
     assert_eq!(failed.unwrap_err().kind(), ErrorKind::Other);
     let stale = kept.open().update(Fence::new(1), |_| unreachable!("the fence is stale"));
     assert_eq!(stale.unwrap_err().kind(), ErrorKind::Lost);
-    let content = kept.open().read().unwrap().unwrap();
+    let content = kept.open().read_unfenced().unwrap().unwrap();
     assert_eq!(content.fence, Fence::new(2));
     assert_eq!(content.bytes, b"before");
 }
@@ -263,12 +294,13 @@ fn a_symbolic_link_is_refused_and_stays() {
             FencedFile::open(&link).map(drop),
             opened_before.write(Fence::new(5), "5"),
             opened_before.update(Fence::new(5), |_| Ok(Vec::new())),
-            opened_before.read().map(drop),
+            opened_before.read(Fence::new(5)).map(drop),
+            opened_before.read_unfenced().map(drop),
         ] {
             assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidName, "{target}");
         }
         assert!(link.is_symlink());
-        assert_eq!(kept.read(), 1);
+        assert_eq!(kept.read_unfenced(), 1);
     }
 }
 
@@ -294,7 +326,7 @@ fn a_file_with_a_hard_link_is_not_replaced() {
     for file in [kept.open(), FencedFile::open(&link).unwrap()] {
         assert_eq!(file.write(Fence::new(5), "5").unwrap_err().kind(), ErrorKind::InvalidName);
     }
-    assert_eq!(kept.read(), 1);
+    assert_eq!(kept.read_unfenced(), 1);
     fs::remove_file(link).unwrap();
     kept.write(Fence::new(5), 5).unwrap();
 }

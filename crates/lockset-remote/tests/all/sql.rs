@@ -62,6 +62,27 @@ fn statements_match_dialect() {
         "ALTER TABLE `account` ADD COLUMN `a``b` BIGINT NOT NULL DEFAULT 0"
     );
     assert_eq!(mysql.upsert(&["cents"]).unwrap_err().kind(), ErrorKind::Unsupported);
+    assert_eq!(mysql.read(&["cents"]).unwrap_err().kind(), ErrorKind::Unsupported);
+}
+
+#[test]
+fn read_of_missing_row_finds_and_stores_nothing() {
+    let row = Row::new(upsert);
+    let read = table().read(&["cents"]).unwrap();
+    let found = row.open().query_one(&read, params![7, 7, "North", 7], |_| Ok(()));
+    assert_eq!(found.optional().unwrap(), None);
+    row.write(Fence::new(6), 60).unwrap();
+}
+
+#[test]
+fn read_after_update_finds_only_its_own_fence() {
+    let row = Row::new(update);
+    row.write(Fence::new(6), 60).unwrap();
+    let read = table().read_after_update(&["cents"]).unwrap();
+    for (fence, expected) in [(5, None), (6, Some(60)), (7, None)] {
+        let found = row.open().query_one(&read, params![7, "North", fence], |row| row.get(0));
+        assert_eq!(found.optional().unwrap(), expected, "fence {fence}");
+    }
 }
 
 /// SQLite reads an unknown column name in double quotes as a string. So `"idd" = ?` would match
@@ -78,6 +99,8 @@ fn misspelt_column_is_an_error() {
         assert!(row.open().prepare(&upsert(&table)).is_err());
         assert!(row.open().prepare(&table.newest()).is_err());
     }
+    assert!(row.open().prepare(&table().read(&["cent"]).unwrap()).is_err());
+    assert!(row.open().prepare(&table().read_after_update(&["cent"]).unwrap()).is_err());
 }
 
 #[test]
@@ -98,6 +121,7 @@ fn invalid_tables_and_fences_are_refused() {
         assert_eq!(table.update(&columns).unwrap_err().kind(), ErrorKind::Config);
         assert_eq!(table.upsert(&columns).unwrap_err().kind(), ErrorKind::Config);
     }
+    assert_eq!(table.read(&[]).unwrap_err().kind(), ErrorKind::Config);
     let too_high = FencedTable::number(Fence::new(1 << 63)).unwrap_err();
     assert_eq!(too_high.kind(), ErrorKind::Unsupported);
 }
@@ -162,8 +186,8 @@ impl Row {
             let insert = r#"INSERT INTO "the ""account""" VALUES (7, 'North', 0, 0)"#;
             db.execute_batch(insert).expect("a row");
         }
-        // Another row, which must not change. Its value is -1. `read` returns the sum of both rows
-        // plus 1, so the result would reveal a change of this row.
+        // Another row, which must not change. Its value is -1. `read_unfenced` returns the sum of
+        // both rows plus 1, so the result would reveal a change of this row.
         let other = r#"INSERT INTO "the ""account""" VALUES (7, 'South', -1, 0)"#;
         db.execute_batch(other).expect("a row");
         row
@@ -209,7 +233,23 @@ impl FencedSubject for Row {
         Err(table.refusal(fence, newest.optional().expect("a query")))
     }
 
-    fn read(&self) -> u64 {
+    fn read(&self, fence: Fence) -> Result<Option<u64>, Error> {
+        let db = self.open();
+        let table = table();
+        let number = FencedTable::number(fence)?;
+        if !(self.statement)(&table).starts_with("UPDATE") {
+            db.execute(&table.upsert(&[])?, params![number, 7, "North"]).expect("a statement");
+        }
+        let values = params![number, 7, "North", number];
+        let found = db.query_one(&table.read(&["cents"])?, values, |row| row.get(0));
+        if let Some(cents) = found.optional().expect("a statement") {
+            return Ok(Option::map(cents, i64::cast_unsigned));
+        }
+        let newest = db.query_row(&table.newest(), params![7, "North"], |row| row.get(0));
+        Err(table.refusal(fence, newest.optional().expect("a query")))
+    }
+
+    fn read_unfenced(&self) -> u64 {
         let sum = r#"SELECT sum(cents) + 1 FROM "the ""account""""#;
         let value: i64 = self.open().query_row(sum, [], |row| row.get(0)).expect("a query");
         value.cast_unsigned()

@@ -3,6 +3,7 @@
 
 mod access;
 mod failover;
+mod fenced;
 mod growth;
 mod library;
 mod list;

@@ -7,6 +7,7 @@ mod access;
 #[cfg(feature = "postgres-tls")]
 mod environment;
 mod failover;
+mod fenced;
 mod growth;
 mod library;
 mod limit;

@@ -409,14 +409,14 @@ impl SlotFile {
     ///
     /// # Errors
     ///
-    /// Those of [`FencedFile::read`], and [`Config`](ErrorKind::Config) if the file is not a record
-    /// of slots.
+    /// Those of [`FencedFile::read_unfenced`], and [`Config`](ErrorKind::Config) if the file is not
+    /// a record of slots.
     pub fn recorded(&self) -> Result<Vec<Slot>, Error> {
         Ok(self.read()?.0.into_iter().map(Slot).collect())
     }
 
     fn read(&self) -> Result<Slots, Error> {
-        self.parse(&self.0.read()?.map(|content| content.bytes).unwrap_or_default())
+        self.parse(&self.0.read_unfenced()?.map(|content| content.bytes).unwrap_or_default())
     }
 
     fn parse(&self, bytes: &[u8]) -> Result<Slots, Error> {

@@ -285,7 +285,7 @@ fn each_kind_of_error_explains_itself_in_one_line() {
     let report = FencedFile::open(path("report")).unwrap();
     report.write(Fence::new(34), "by the newer holder").unwrap();
     let error = report.write(Fence::new(33), "too late").unwrap_err();
-    says(error, ErrorKind::Lost, "a holder with fence 34 has written since");
+    says(error, ErrorKind::Lost, "a holder with fence 34 has read or written since");
 
     // No user, not even root, may write to a program's file while the program runs.
     #[cfg(target_os = "linux")]

@@ -136,7 +136,7 @@ fn a_file_that_is_not_a_record_is_not_overwritten() {
     let error = record.record(Slot::new(1), Fence::new(2)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
     assert!(error.to_string().contains("slots"), "{error}");
-    assert_eq!(file.read().unwrap().unwrap().bytes, b"a shopping list");
+    assert_eq!(file.read_unfenced().unwrap().unwrap().bytes, b"a shopping list");
 }
 
 #[test]

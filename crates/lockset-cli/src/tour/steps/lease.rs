@@ -87,6 +87,8 @@ impl Task {
         actor.got_fenced(fence.value());
         let runs_out = Stamp::now() + lease.remaining();
 
+        // If this fence is stale already, the write below is refused too.
+        store.raise(fence)?;
         let balance = store.read()? + self.cents;
         thread::sleep(WORK);
         let lost = lease.lost();
@@ -237,6 +239,13 @@ impl Store {
         let connection = Connection::open(path).context(cannot())?;
         connection.busy_timeout(BUSY_TIMEOUT).context(cannot())?;
         Ok(Self(connection))
+    }
+
+    /// Stores a holder's fence before it reads, so that no earlier holder can write after the read.
+    fn raise(&self, fence: Fence) -> Result<()> {
+        let update = "UPDATE account SET fence = ?1 WHERE name = 'shared' AND fence <= ?1";
+        let fence = i64::try_from(fence.value()).context("a fence that SQLite cannot hold")?;
+        self.0.execute(update, [fence]).map(drop).context("cannot write the account")
     }
 
     fn read(&self) -> Result<i64> {

@@ -29,12 +29,25 @@ fn connect() -> redis::Connection {
     client.get_connection().expect("a connection")
 }
 
+async fn connect_async() -> redis::aio::MultiplexedConnection {
+    let client = redis::Client::open(Server::shared_url()).expect("a URL");
+    client.get_multiplexed_async_connection().await.expect("a connection")
+}
+
+fn number(value: Vec<u8>) -> u64 {
+    String::from_utf8(value).expect("a text").parse().expect("a number")
+}
+
 impl FencedSubject for Hash {
     fn write(&self, fence: Fence, value: u64) -> Result<(), Error> {
         self.0.set(&mut connect(), fence, value.to_string())
     }
 
-    fn read(&self) -> u64 {
+    fn read(&self, fence: Fence) -> Result<Option<u64>, Error> {
+        Ok(self.0.get(&mut connect(), fence)?.map(number))
+    }
+
+    fn read_unfenced(&self) -> u64 {
         self.ask("HGET", Some("value"))
     }
 }
@@ -47,15 +60,18 @@ impl FencedSubject for Task {
 
     fn write(&self, fence: Fence, value: u64) -> Result<(), Error> {
         runtime().block_on(async {
-            let client = redis::Client::open(Server::shared_url()).expect("a URL");
-            let connection = client.get_multiplexed_async_connection().await;
-            let mut connection = connection.expect("a connection");
-            self.0.0.set_async(&mut connection, fence, value.to_string()).await
+            self.0.0.set_async(&mut connect_async().await, fence, value.to_string()).await
         })
     }
 
-    fn read(&self) -> u64 {
-        self.0.read()
+    fn read(&self, fence: Fence) -> Result<Option<u64>, Error> {
+        runtime().block_on(async {
+            Ok(self.0.0.get_async(&mut connect_async().await, fence).await?.map(number))
+        })
+    }
+
+    fn read_unfenced(&self) -> u64 {
+        self.0.read_unfenced()
     }
 }
 
@@ -68,13 +84,13 @@ fn clearing_keeps_fence() {
     hash.write(Fence::new(5), 50).unwrap();
     let stale = hash.0.clear(&mut connect(), Fence::new(4)).unwrap_err();
     assert_eq!(stale.kind(), ErrorKind::Lost);
-    assert_eq!(hash.read(), 50);
+    assert_eq!(hash.read_unfenced(), 50);
 
     hash.0.clear(&mut connect(), Fence::new(6)).unwrap();
     assert_eq!(hash.ask::<Option<u64>>("HGET", Some("value")), None);
     assert_eq!(hash.write(Fence::new(5), 51).unwrap_err().kind(), ErrorKind::Lost);
     hash.write(Fence::new(6), 60).unwrap();
-    assert_eq!(hash.read(), 60);
+    assert_eq!(hash.read_unfenced(), 60);
 }
 
 #[test]
@@ -96,11 +112,24 @@ fn value_expires_only_on_request() {
 }
 
 #[test]
+fn fence_of_a_read_is_kept_as_long_as_that_of_a_write() {
+    let hash = Hash::new();
+    // The first read creates the key, and the second one extends its life.
+    for seconds in [60, 600] {
+        let brief = FencedHash::new(hash.0.key()).kept_for(Duration::from_secs(seconds));
+        assert_eq!(brief.get(&mut connect(), Fence::new(1)).unwrap(), None);
+        let left: u64 = hash.ask("TTL", None);
+        assert!((seconds - 10..=seconds).contains(&left), "{left}");
+    }
+}
+
+#[test]
 fn any_bytes_are_stored() {
     let hash = Hash::new();
     for value in [&b""[..], b"\0\xff\r\n", "fünf".as_bytes()] {
         hash.0.set(&mut connect(), Fence::new(1), value).unwrap();
         assert_eq!(hash.ask::<Option<Vec<u8>>>("HGET", Some("value")).as_deref(), Some(value));
+        assert_eq!(hash.0.get(&mut connect(), Fence::new(1)).unwrap().as_deref(), Some(value));
     }
 }
 
@@ -130,5 +159,5 @@ fn any_connection_works() {
     let mut boxed: Box<dyn redis::ConnectionLike> = Box::new(client);
     let hash = Hash::new();
     hash.0.set(&mut *boxed, Fence::new(1), "1").unwrap();
-    assert_eq!(hash.read(), 1);
+    assert_eq!(hash.read_unfenced(), 1);
 }
