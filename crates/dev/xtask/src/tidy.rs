@@ -165,7 +165,7 @@ fn check_file(file: &SourceFile) -> Vec<Finding> {
         if file.path.starts_with(STORE) && ABOVE_STORE.iter().any(is_above) {
             find(index, "the store's interface imports nothing from above it");
         }
-        let is_usual = ["fn get_or_", "get_mut("].iter().any(|it| code.contains(it));
+        let is_usual = ["fn get_or_", "get_mut(", "get_async("].iter().any(|it| code.contains(it));
         if code.contains("fn get_") && !is_usual {
             find(index, "name a getter after what it returns, without `get_`");
         }
