@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use lockset::mutex::ladder::{Polled, ThreeState};
 use lockset::remote::sqlite::Sqlite;
-use lockset::{FileLock, Lock, Locks, Mutex, Released, RemoteLock, Semaphore, lock_api};
+use lockset::{FileLock, Lock, Locks, Mutex, RemoteLock, Semaphore, lock_api};
 use lockset_compare::internal::{Bench, THREADS};
 use lockset_compare::{Entry, Origin, Place, Primitive, Rival, Server};
 
@@ -60,7 +60,7 @@ impl<L: Open> Rival for Generic<L> {
         let guard = L::lock(&self.0).expect("the lock works");
         let done = inside();
         // A dropped lease would be released in the background, and the release would not be timed.
-        assert_eq!(L::release(guard).expect("the lock works"), Released::InTime);
+        L::release(guard).expect("the lock works");
         done
     }
 }

@@ -39,7 +39,7 @@ impl Rival for Released {
     fn section<T>(&mut self, inside: impl FnOnce() -> T) -> T {
         let lease = self.0.lock.lock().expect(THERE);
         let done = inside();
-        assert_eq!(lease.release().expect(THERE), lockset::Released::InTime);
+        lease.release().expect(THERE);
         done
     }
 }

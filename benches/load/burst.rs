@@ -5,7 +5,6 @@
 
 use std::time::{Duration, Instant};
 
-use lockset_api::Released;
 use lockset_compare::internal::Result;
 use lockset_remote::postgres::Postgres;
 use lockset_remote::redis::Redis;
@@ -76,9 +75,5 @@ async fn burst(store: &str, locks: Locks, count: u32) -> Result<Vec<Figures>> {
 }
 
 async fn release(lease: RemoteLease) -> Result<()> {
-    let name = lease.name().clone();
-    match lease.release_async().await? {
-        Released::InTime => Ok(()),
-        lost => Err(format!("the lease on {name} was lost: {lost:?}").into()),
-    }
+    Ok(lease.release_async().await?)
 }

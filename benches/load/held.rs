@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use lockset_api::{Deadline, Released, block_on};
+use lockset_api::{Deadline, ErrorKind, block_on};
 use lockset_compare::internal::Result;
 use lockset_remote::{Locks, RemoteLease};
 
@@ -54,7 +54,10 @@ fn hold(store: &str, locks: &Locks, servers: &[u32], arguments: &[String]) -> Re
     let mut lost = 0;
     for lease in leases {
         // The server has the last word.
-        lost += u32::from(lease.release()? != Released::InTime);
+        match lease.release() {
+            Err(error) if error.kind() == ErrorKind::Lost => lost += 1,
+            released => released?,
+        }
     }
     let cells = vec![
         ("Leases lost", Value::Count(lost)),

@@ -6,7 +6,6 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use lockset_api::Released;
 use lockset_compare::internal::Result;
 use lockset_remote::redis::Redis;
 use lockset_remote::{Locks, RemoteLock};
@@ -128,7 +127,7 @@ async fn ours(lock: RemoteLock) -> Result<()> {
         if latest.replace(lease.fence()) >= Some(lease.fence()) {
             return Err("a fence has not risen".into());
         }
-        in_time(lease.release_async().await?)?;
+        lease.release_async().await?;
     }
     Ok(())
 }
@@ -139,8 +138,4 @@ async fn theirs(manager: LockManager, name: String) -> Result<()> {
         manager.unlock(&lock).await;
     }
     Ok(())
-}
-
-fn in_time(released: Released) -> Result<()> {
-    if released == Released::InTime { Ok(()) } else { Err("a lease was lost".into()) }
 }

@@ -48,7 +48,7 @@ fn compete(grants: u32) {
                 assert!(Some(lease.fence()) > last, "{} after {last:?}", lease.fence());
                 last = Some(lease.fence());
                 section();
-                assert_eq!(lease.release().unwrap(), lockset::Released::InTime);
+                lease.release().unwrap();
             });
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -1,8 +1,9 @@
 //! The lock traits for tasks.
 
 use core::error::Error;
+use core::time::Duration;
 
-use crate::{Admission, Deadline, until};
+use crate::{Admission, Deadline, Fence, TryError, until};
 
 /// [`Lock`](crate::Lock) for tasks: a waiting task does not block its thread.
 ///
@@ -11,18 +12,21 @@ use crate::{Admission, Deadline, until};
 /// granted meanwhile.
 ///
 /// ```
-/// use lockset::{AsyncLock, AsyncMutex, Deadline, block_on};
-/// use std::time::Duration;
+/// use lockset::{AsyncLock, AsyncMutex, Error, Fence, Fenced, Locks, block_on};
 ///
-/// async fn three_ways<L: AsyncLock>(lock: &L) -> Result<(), L::Error> {
-///     let _guard = lock.lock_async().await?;
-///     assert!(lock.try_lock_async().await?.is_none());
-///     let soon = Deadline::after(Duration::from_millis(10));
-///     assert!(lock.lock_until_async(soon).await?.is_none());
-///     Ok(())
+/// async fn deposit<L: AsyncLock>(lock: &L, account: &Fenced<i64>, cents: i64) -> Result<(), Error>
+/// where
+///     Error: From<L::Error>,
+/// {
+///     let guard = lock.lock_async().await?;
+///     // The holders of a lock that cannot be lost never overlap, so they can share one fence.
+///     let fence = L::fence(&guard).unwrap_or(Fence::new(0));
+///     account.write(fence, |balance| *balance += cents)?;
+///     Ok(L::release_async(guard).await?)
 /// }
 ///
-/// block_on(three_ways(&AsyncMutex::new(())))?;
+/// block_on(deposit(&AsyncMutex::new(()), &Fenced::new(0), 100))?;
+/// block_on(deposit(&Locks::in_memory().mutex("account")?, &Fenced::new(0), 100))?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
 ///
@@ -44,9 +48,9 @@ use crate::{Admission, Deadline, until};
 /// {
 ///     // Such as `tokio::spawn`.
 ///     spawn(async move {
-///         let _guard = lock.lock_async().await?;
+///         let guard = lock.lock_async().await?;
 ///         job.await;
-///         Ok::<(), L::Error>(())
+///         L::release_async(guard).await
 ///     });
 /// }
 ///
@@ -55,23 +59,28 @@ use crate::{Admission, Deadline, until};
 ///
 /// Spawn inside the generic function, as here. If a caller spawns a generic `async fn`, and the
 /// lock's type contains a reference or a `dyn`, the compiler may refuse it as "not general enough".
+#[diagnostic::on_unimplemented(
+    note = "an `Arc` of a lock is not an `AsyncLock`: pass the lock as `&*arc`, or wrap the `Arc` in \
+            `ByRef`"
+)]
 pub trait AsyncLock: Sync {
     /// Holds the lock, and releases it when dropped.
     type Guard<'a>
     where
         Self: 'a;
-    /// Why the lock could not be taken.
+    /// Why the lock itself has failed.
     type Error: Error + Send + Sync + 'static;
 
     /// Waits until the lock is granted. Cancel-safe.
     fn lock_async(&self) -> impl Future<Output = Result<Self::Guard<'_>, Self::Error>> + Send;
 
-    /// Takes the lock if it is free. Cancel-safe.
+    /// Takes the lock if it is free, and fails with [`Busy`](TryError::Busy) otherwise. Cancel-safe.
     fn try_lock_async(
         &self,
-    ) -> impl Future<Output = Result<Option<Self::Guard<'_>>, Self::Error>> + Send;
+    ) -> impl Future<Output = Result<Self::Guard<'_>, TryError<Self::Error>>> + Send;
 
-    /// Waits until the lock is granted. Returns `Ok(None)` once `deadline` has passed. Cancel-safe.
+    /// Waits until the lock is granted. Fails with [`Busy`](TryError::Busy) once
+    /// `deadline` has passed. Cancel-safe.
     ///
     /// # Panics
     ///
@@ -80,9 +89,31 @@ pub trait AsyncLock: Sync {
     fn lock_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<Self::Guard<'_>>, Self::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::Guard<'_>, TryError<Self::Error>>> + Send {
         until(deadline, self.lock_async())
     }
+
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    #[track_caller]
+    fn try_lock_for_async(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Self::Guard<'_>, TryError<Self::Error>>> + Send {
+        self.lock_until_async(Deadline::after(timeout))
+    }
+
+    /// Returns the fence of a guard that is a lease, or `None` if the lock cannot be lost.
+    fn fence<'a>(guard: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a;
+
+    /// Releases the lock, and fails if it was lost: see [`Lock::release`](crate::Lock::release).
+    /// Cancel-safe: the lock is released even if the future is dropped.
+    fn release_async<'a>(
+        guard: Self::Guard<'a>,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send
+    where
+        Self: 'a;
 
     #[doc(hidden)]
     fn admission_rules(&self) -> Admission {
@@ -93,15 +124,14 @@ pub trait AsyncLock: Sync {
 /// [`SharedLock`](crate::SharedLock) for tasks.
 ///
 /// ```
-/// use lockset::{AsyncRwLock, AsyncSharedLock, Deadline, block_on};
+/// use lockset::{AsyncRwLock, AsyncSharedLock, TryError, block_on};
 /// use std::time::Duration;
 ///
-/// async fn share<L: AsyncSharedLock>(lock: &L) -> Result<(), L::Error> {
-///     let _first = lock.read_async().await?;
-///     assert!(lock.try_read_async().await?.is_some());
-///     let soon = Deadline::after(Duration::from_secs(1));
-///     assert!(lock.read_until_async(soon).await?.is_some());
-///     Ok(())
+/// async fn share<L: AsyncSharedLock>(lock: &L) -> Result<(), TryError<L::Error>> {
+///     let first = lock.read_async().await?;
+///     let _second = lock.try_read_async().await?;
+///     let _third = lock.try_read_for_async(Duration::from_secs(1)).await?;
+///     Ok(L::release_shared_async(first).await?)
 /// }
 ///
 /// block_on(share(&AsyncRwLock::new(())))?;
@@ -117,13 +147,14 @@ pub trait AsyncSharedLock: AsyncLock {
     fn read_async(&self)
     -> impl Future<Output = Result<Self::SharedGuard<'_>, Self::Error>> + Send;
 
-    /// Shares the lock if no writer holds it. Cancel-safe.
+    /// Shares the lock if no writer holds it, and fails with [`Busy`](TryError::Busy) otherwise.
+    /// Cancel-safe.
     fn try_read_async(
         &self,
-    ) -> impl Future<Output = Result<Option<Self::SharedGuard<'_>>, Self::Error>> + Send;
+    ) -> impl Future<Output = Result<Self::SharedGuard<'_>, TryError<Self::Error>>> + Send;
 
-    /// Waits until no writer holds the lock. Returns `Ok(None)` once `deadline` has passed.
-    /// Cancel-safe.
+    /// Waits until no writer holds the lock. Fails with [`Busy`](TryError::Busy) once
+    /// `deadline` has passed. Cancel-safe.
     ///
     /// # Panics
     ///
@@ -132,34 +163,52 @@ pub trait AsyncSharedLock: AsyncLock {
     fn read_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<Self::SharedGuard<'_>>, Self::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::SharedGuard<'_>, TryError<Self::Error>>> + Send {
         until(deadline, self.read_async())
     }
+
+    /// Like [`read_until_async`](Self::read_until_async), but waits for at most `timeout`.
+    #[track_caller]
+    fn try_read_for_async(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Self::SharedGuard<'_>, TryError<Self::Error>>> + Send {
+        self.read_until_async(Deadline::after(timeout))
+    }
+
+    /// Like [`AsyncLock::release_async`], for a reader.
+    fn release_shared_async<'a>(
+        guard: Self::SharedGuard<'a>,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send
+    where
+        Self: 'a;
 }
 
-/// [`Permits`](crate::Permits) for tasks. It has no `try_` method: for a single attempt, pass a
-/// deadline that has passed.
+/// [`Permits`](crate::Permits) for tasks. For a single attempt, pass a timeout of zero.
 ///
 /// ```
-/// use lockset::{AsyncPermits, Deadline, Semaphore, block_on};
+/// use lockset::{AsyncPermits, Semaphore, block_on};
 /// use std::time::Duration;
 ///
 /// async fn use_up<P: AsyncPermits>(three: &P) -> Result<(), P::Error> {
-///     let _all = three.acquire_async(3).await?;
-///     let soon = Deadline::after(Duration::from_millis(10));
-///     assert!(three.acquire_until_async(1, soon).await?.is_none());
-///     Ok(())
+///     let all = three.acquire_async(3).await?;
+///     assert!(three.try_acquire_for_async(1, Duration::from_millis(10)).await.is_err());
+///     P::release_permits_async(all).await
 /// }
 ///
 /// block_on(use_up(&Semaphore::new(3)))?;
 /// # Ok::<(), lockset::AcquireError>(())
 /// ```
+#[diagnostic::on_unimplemented(
+    note = "an `Arc` of a lock is not an `AsyncPermits`: pass the lock as `&*arc`, or wrap the `Arc` in \
+            `ByRef`"
+)]
 pub trait AsyncPermits: Sync {
     /// Holds the permits, and releases them when dropped.
     type Permit<'a>
     where
         Self: 'a;
-    /// Why permits could not be taken.
+    /// Why permits cannot be granted.
     type Error: Error + Send + Sync + 'static;
 
     /// Waits until `n` permits are granted. Cancel-safe.
@@ -168,8 +217,8 @@ pub trait AsyncPermits: Sync {
         n: usize,
     ) -> impl Future<Output = Result<Self::Permit<'_>, Self::Error>> + Send;
 
-    /// Waits until `n` permits are granted. Returns `Ok(None)` once `deadline` has passed.
-    /// Cancel-safe.
+    /// Waits until `n` permits are granted. Fails with [`Busy`](TryError::Busy) once
+    /// `deadline` has passed. Cancel-safe.
     ///
     /// # Panics
     ///
@@ -179,9 +228,26 @@ pub trait AsyncPermits: Sync {
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<Self::Permit<'_>>, Self::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::Permit<'_>, TryError<Self::Error>>> + Send {
         until(deadline, self.acquire_async(n))
     }
+
+    /// Like [`acquire_until_async`](Self::acquire_until_async), but waits for at most `timeout`.
+    #[track_caller]
+    fn try_acquire_for_async(
+        &self,
+        n: usize,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Self::Permit<'_>, TryError<Self::Error>>> + Send {
+        self.acquire_until_async(n, Deadline::after(timeout))
+    }
+
+    /// Like [`AsyncLock::release_async`], for permits.
+    fn release_permits_async<'a>(
+        permits: Self::Permit<'a>,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send
+    where
+        Self: 'a;
 
     #[doc(hidden)]
     fn admission_rules(&self) -> Admission {

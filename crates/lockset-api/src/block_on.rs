@@ -1,5 +1,6 @@
 //! Runs a future on the calling thread.
 
+use core::cell::Cell;
 use core::mem;
 use core::task::{Context, Poll, Waker};
 use std::pin::pin;
@@ -30,6 +31,32 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
             Poll::Pending => signal.wait(),
         }
     }
+}
+
+/// Like [`block_on`], for a future that waits for a lock. While it runs, [`is_blocking_on_lock`]
+/// returns true, so that the lock can refuse a wait that would hang an async runtime.
+pub fn block_on_lock<F: Future>(wait: F) -> F::Output {
+    /// Restores the mark of an outer call, even during a panic.
+    struct Restore(bool);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_BLOCKING_ON_LOCK.set(self.0);
+        }
+    }
+
+    let _restore = Restore(IS_BLOCKING_ON_LOCK.replace(true));
+    block_on(wait)
+}
+
+/// Returns whether this thread is inside [`block_on_lock`].
+#[must_use]
+pub fn is_blocking_on_lock() -> bool {
+    IS_BLOCKING_ON_LOCK.get()
+}
+
+thread_local! {
+    static IS_BLOCKING_ON_LOCK: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Lets one thread wait for a wake-up, which may also come before the wait.

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use crate::TryError;
 use crate::timer::Sleep;
 
 /// The instant at which a waiter gives up, or [`Deadline::NEVER`].
@@ -101,23 +102,23 @@ impl From<Instant> for Deadline {
     }
 }
 
-/// Returns the result of `wait`, or `None` if `deadline` passes first.
+/// Returns the result of `wait`, unless `deadline` passes first.
 ///
 /// # Errors
 ///
-/// Those of `wait`.
+/// A timeout, or those of `wait`.
 pub async fn until<G, E>(
     deadline: Deadline,
     wait: impl Future<Output = Result<G, E>>,
-) -> Result<Option<G>, E> {
+) -> Result<G, TryError<E>> {
     let mut wait = pin!(wait);
     let mut sleep = pin!(deadline.instant().map(Sleep::until));
     poll_fn(|context| {
         if let Poll::Ready(granted) = wait.as_mut().poll(context) {
-            return Poll::Ready(granted.map(Some));
+            return Poll::Ready(granted.map_err(TryError::Failed));
         }
         match sleep.as_mut().as_pin_mut().map(|sleep| sleep.poll(context)) {
-            Some(Poll::Ready(())) => Poll::Ready(Ok(None)),
+            Some(Poll::Ready(())) => Poll::Ready(Err(TryError::timed_out())),
             _ => Poll::Pending,
         }
     })

@@ -6,10 +6,10 @@
 use core::fmt;
 use std::time::Duration;
 
-use crate::{Deadline, Error, Fence, Lease, LeaseLock, Lock, Lost, Released};
+use crate::{Deadline, Error, Fence, Lease, LeaseLock, Lock, Lost, TryError};
 
 /// Any [`Lock`], as `&dyn DynLock` or in a `Box` or an `Arc`; implemented for every `Lock` that
-/// threads can share.
+/// threads can share. The object, its `Box` and a reference to it are `Lock`s themselves.
 ///
 /// The trait implies `Send` and `Sync`. Do not add them: `dyn DynLock + Send` is another type,
 /// which has only the `dyn_` methods.
@@ -19,7 +19,7 @@ use crate::{Deadline, Error, Fence, Lease, LeaseLock, Lock, Lost, Released};
 ///
 /// fn job(lock: &dyn DynLock) -> Result<(), Error> {
 ///     let _guard = lock.lock()?;
-///     assert!(lock.try_lock()?.is_none());
+///     assert!(lock.try_lock().is_err());
 ///     Ok(())
 /// }
 ///
@@ -42,7 +42,7 @@ pub trait DynLock: Send + Sync {
     ///
     /// Those of the lock.
     #[track_caller]
-    fn dyn_lock_until(&self, deadline: Deadline) -> Result<Option<DynGuard<'_>>, Error>;
+    fn dyn_lock_until(&self, deadline: Deadline) -> Result<DynGuard<'_>, TryError>;
 
     /// Like [`Lock::try_lock`].
     ///
@@ -50,17 +50,18 @@ pub trait DynLock: Send + Sync {
     ///
     /// Those of the lock.
     #[track_caller]
-    fn dyn_try_lock(&self) -> Result<Option<DynGuard<'_>>, Error>;
+    fn dyn_try_lock(&self) -> Result<DynGuard<'_>, TryError>;
 }
 
 /// The guard of a [`DynLock`], which releases the lock when dropped.
 ///
 /// ```
-/// use lockset::{DynGuard, DynLock, Mutex, Released};
+/// use lockset::{DynGuard, DynLock, Mutex};
 ///
 /// let chosen: Box<dyn DynLock> = Box::new(Mutex::new(()));
 /// let guard: DynGuard<'_> = chosen.lock()?;
-/// assert_eq!(guard.release()?, Released::InTime);
+/// assert_eq!(guard.fence(), None, "only a lease has a fence");
+/// guard.release()?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[must_use = "dropping the guard releases the lock"]
@@ -73,22 +74,18 @@ impl<'a> DynGuard<'a> {
         Self { held: Box::new(Of::<'a, L>(guard)) }
     }
 
-    /// Releases the lock, and says whether it was still held. If the lock is on a server, waits for
-    /// the server's answer. See [`Lock::release`].
-    ///
-    /// ```
-    /// use lockset::{DynLock, Mutex, Released};
-    ///
-    /// let chosen: Box<dyn DynLock> = Box::new(Mutex::new(()));
-    /// assert_eq!(chosen.lock()?.release()?, Released::InTime);
-    /// # Ok::<(), lockset::Error>(())
-    /// ```
+    /// Returns the fence of a lease, or `None` if the lock cannot be lost.
+    #[must_use]
+    pub fn fence(&self) -> Option<Fence> {
+        self.held.fence()
+    }
+
+    /// Releases the lock. If the lock is on a server, waits for the server's answer.
     ///
     /// # Errors
     ///
-    /// Fails if the release may not have reached the server. In that case, the lock becomes free no
-    /// later than when its lease expires.
-    pub fn release(self) -> Result<Released, Error> {
+    /// As [`Lock::release`].
+    pub fn release(self) -> Result<(), Error> {
         self.held.release()
     }
 }
@@ -101,14 +98,19 @@ impl fmt::Debug for DynGuard<'_> {
 
 /// The guard of some lock.
 trait Held {
-    fn release(self: Box<Self>) -> Result<Released, Error>;
+    fn fence(&self) -> Option<Fence>;
+    fn release(self: Box<Self>) -> Result<(), Error>;
 }
 
 /// The guard of a lock of type `L`.
 struct Of<'a, L: Lock + 'a>(L::Guard<'a>);
 
 impl<L: Lock> Held for Of<'_, L> {
-    fn release(self: Box<Self>) -> Result<Released, Error> {
+    fn fence(&self) -> Option<Fence> {
+        L::fence(&self.0)
+    }
+
+    fn release(self: Box<Self>) -> Result<(), Error> {
         L::release(self.0).map_err(Error::erase)
     }
 }
@@ -118,13 +120,14 @@ impl<L: Lock + Send + Sync> DynLock for L {
         self.lock().map(DynGuard::new::<Self>).map_err(Error::erase)
     }
 
-    fn dyn_lock_until(&self, deadline: Deadline) -> Result<Option<DynGuard<'_>>, Error> {
-        let granted = self.lock_until(deadline).map_err(Error::erase)?;
-        Ok(granted.map(DynGuard::new::<Self>))
+    fn dyn_lock_until(&self, deadline: Deadline) -> Result<DynGuard<'_>, TryError> {
+        self.lock_until(deadline)
+            .map(DynGuard::new::<Self>)
+            .map_err(|error| error.map(Error::erase))
     }
 
-    fn dyn_try_lock(&self) -> Result<Option<DynGuard<'_>>, Error> {
-        Ok(self.try_lock().map_err(Error::erase)?.map(DynGuard::new::<Self>))
+    fn dyn_try_lock(&self) -> Result<DynGuard<'_>, TryError> {
+        self.try_lock().map(DynGuard::new::<Self>).map_err(|error| error.map(Error::erase))
     }
 }
 
@@ -139,25 +142,34 @@ impl dyn DynLock + '_ {
         self.dyn_lock()
     }
 
-    /// Takes the lock if it is free; returns `Ok(None)` otherwise.
+    /// Takes the lock if it is free.
     ///
     /// # Errors
     ///
-    /// As `lock`.
+    /// As [`Lock::try_lock`].
     #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<DynGuard<'_>>, Error> {
+    pub fn try_lock(&self) -> Result<DynGuard<'_>, TryError> {
         self.dyn_try_lock()
     }
 
-    /// Like `lock`, but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like `lock`, but gives up at `deadline`. If it has passed already, makes one attempt.
     ///
     /// # Errors
     ///
-    /// As `lock`.
+    /// As [`Lock::lock_until`].
     #[track_caller]
-    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<DynGuard<'_>>, Error> {
+    pub fn lock_until(&self, deadline: Deadline) -> Result<DynGuard<'_>, TryError> {
         self.dyn_lock_until(deadline)
+    }
+
+    /// Like `lock`, but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::lock_until`].
+    #[track_caller]
+    pub fn try_lock_for(&self, timeout: Duration) -> Result<DynGuard<'_>, TryError> {
+        self.dyn_lock_until(Deadline::after(timeout))
     }
 }
 
@@ -174,16 +186,23 @@ impl Lock for dyn DynLock + '_ {
     }
 
     #[track_caller]
-    fn try_lock(&self) -> Result<Option<DynGuard<'_>>, Error> {
+    fn try_lock(&self) -> Result<DynGuard<'_>, TryError> {
         self.dyn_try_lock()
     }
 
     #[track_caller]
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<DynGuard<'_>>, Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<DynGuard<'_>, TryError> {
         self.dyn_lock_until(deadline)
     }
 
-    fn release<'a>(guard: DynGuard<'a>) -> Result<Released, Error>
+    fn fence<'a>(guard: &DynGuard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        guard.fence()
+    }
+
+    fn release<'a>(guard: DynGuard<'a>) -> Result<(), Error>
     where
         Self: 'a,
     {
@@ -202,7 +221,7 @@ impl Lock for dyn DynLock + '_ {
 /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
 /// let chosen: Box<dyn DynLeaseLock> = Box::new(lock);
 /// let lease = chosen.lock()?;
-/// assert!(chosen.try_lock()?.is_none());
+/// assert!(chosen.try_lock().is_err());
 /// lease.release()?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
@@ -219,14 +238,14 @@ pub trait DynLeaseLock: Send + Sync {
     /// # Errors
     ///
     /// Those of the lock.
-    fn dyn_lease_until(&self, deadline: Deadline) -> Result<Option<DynLease<'_>>, Error>;
+    fn dyn_lease_until(&self, deadline: Deadline) -> Result<DynLease<'_>, TryError>;
 
     /// Like [`LeaseLock::try_lease`].
     ///
     /// # Errors
     ///
     /// Those of the lock.
-    fn dyn_try_lease(&self) -> Result<Option<DynLease<'_>>, Error>;
+    fn dyn_try_lease(&self) -> Result<DynLease<'_>, TryError>;
 }
 
 /// The lease of a [`DynLeaseLock`].
@@ -263,13 +282,12 @@ impl<'a> DynLease<'a> {
         self.0.lost()
     }
 
-    /// Releases the lock, waits for the server's answer, and says whether the lock was still held.
+    /// Releases the lock, and waits for the server's answer.
     ///
     /// # Errors
     ///
-    /// If the release may not have reached the server. The lease then ends when it expires, at the
-    /// latest.
-    pub fn release(self) -> Result<Released, Error> {
+    /// As [`Lease::release`].
+    pub fn release(self) -> Result<(), Error> {
         self.0.release_boxed()
     }
 
@@ -293,7 +311,7 @@ impl Lease for DynLease<'_> {
         Self::lost(self)
     }
 
-    fn release(self) -> Result<Released, Error> {
+    fn release(self) -> Result<(), Error> {
         Self::release(self)
     }
 }
@@ -308,11 +326,11 @@ impl fmt::Debug for DynLease<'_> {
 
 /// A [`Lease`] that can be released as a trait object.
 trait ErasedLease: Lease<Error = Error> {
-    fn release_boxed(self: Box<Self>) -> Result<Released, Error>;
+    fn release_boxed(self: Box<Self>) -> Result<(), Error>;
 }
 
 impl<T: Lease<Error = Error>> ErasedLease for T {
-    fn release_boxed(self: Box<Self>) -> Result<Released, Error> {
+    fn release_boxed(self: Box<Self>) -> Result<(), Error> {
         Lease::release(*self)
     }
 }
@@ -322,12 +340,12 @@ impl<L: LeaseLock + Send + Sync> DynLeaseLock for L {
         self.lease().map(DynLease::new)
     }
 
-    fn dyn_lease_until(&self, deadline: Deadline) -> Result<Option<DynLease<'_>>, Error> {
-        Ok(self.lease_until(deadline)?.map(DynLease::new))
+    fn dyn_lease_until(&self, deadline: Deadline) -> Result<DynLease<'_>, TryError> {
+        self.lease_until(deadline).map(DynLease::new)
     }
 
-    fn dyn_try_lease(&self) -> Result<Option<DynLease<'_>>, Error> {
-        Ok(self.try_lease()?.map(DynLease::new))
+    fn dyn_try_lease(&self) -> Result<DynLease<'_>, TryError> {
+        self.try_lease().map(DynLease::new)
     }
 }
 
@@ -341,23 +359,31 @@ impl dyn DynLeaseLock + '_ {
         self.dyn_lease()
     }
 
-    /// Takes the lock if it is free; returns `Ok(None)` otherwise.
+    /// Takes the lock if it is free.
     ///
     /// # Errors
     ///
-    /// As `lock`.
-    pub fn try_lock(&self) -> Result<Option<DynLease<'_>>, Error> {
+    /// As [`Lock::try_lock`].
+    pub fn try_lock(&self) -> Result<DynLease<'_>, TryError> {
         self.dyn_try_lease()
     }
 
-    /// Like `lock`, but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like `lock`, but gives up at `deadline`. If it has passed already, makes one attempt.
     ///
     /// # Errors
     ///
-    /// As `lock`.
-    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<DynLease<'_>>, Error> {
+    /// As [`Lock::lock_until`].
+    pub fn lock_until(&self, deadline: Deadline) -> Result<DynLease<'_>, TryError> {
         self.dyn_lease_until(deadline)
+    }
+
+    /// Like `lock`, but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::lock_until`].
+    pub fn try_lock_for(&self, timeout: Duration) -> Result<DynLease<'_>, TryError> {
+        self.dyn_lease_until(Deadline::after(timeout))
     }
 }
 
@@ -372,15 +398,22 @@ impl Lock for dyn DynLeaseLock + '_ {
         self.dyn_lease()
     }
 
-    fn try_lock(&self) -> Result<Option<DynLease<'_>>, Error> {
+    fn try_lock(&self) -> Result<DynLease<'_>, TryError> {
         self.dyn_try_lease()
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<DynLease<'_>>, Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<DynLease<'_>, TryError> {
         self.dyn_lease_until(deadline)
     }
 
-    fn release<'a>(lease: DynLease<'a>) -> Result<Released, Error>
+    fn fence<'a>(lease: &DynLease<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        Some(lease.fence())
+    }
+
+    fn release<'a>(lease: DynLease<'a>) -> Result<(), Error>
     where
         Self: 'a,
     {
@@ -398,11 +431,11 @@ impl LeaseLock for dyn DynLeaseLock + '_ {
         self.dyn_lease()
     }
 
-    fn try_lease(&self) -> Result<Option<DynLease<'_>>, Error> {
+    fn try_lease(&self) -> Result<DynLease<'_>, TryError> {
         self.dyn_try_lease()
     }
 
-    fn lease_until(&self, deadline: Deadline) -> Result<Option<DynLease<'_>>, Error> {
+    fn lease_until(&self, deadline: Deadline) -> Result<DynLease<'_>, TryError> {
         self.dyn_lease_until(deadline)
     }
 }

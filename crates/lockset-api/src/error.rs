@@ -13,8 +13,8 @@ type Source = Box<dyn StdError + Send + Sync>;
 /// Match on [`Error::kind`]. The error's text is a single line, suitable for a log: it names the
 /// lock, says how long the caller waited, and ends with the causes, such as the error of the file
 /// system or the server. The underlying error is also the [`source`](StdError::source), for
-/// programs that check for a certain cause. An expired deadline is not an error: `lock_until`
-/// returns `Ok(None)` then.
+/// programs that check for a certain cause. So print the error with `{}`: a reporter that adds the
+/// sources, such as anyhow's `{:#}`, repeats the causes.
 ///
 /// ```
 /// use lockset::{Error, ErrorKind};
@@ -170,8 +170,8 @@ impl From<core::convert::Infallible> for Error {
 /// Lets `?` pass the error on in a function that returns [`io::Result`].
 ///
 /// The result has the same text, and [`io::Error::downcast`] returns the original. If an I/O error
-/// is among the causes, the result has its kind. But the kind is never `WouldBlock`, which means a
-/// held lock to callers of std's `File::try_lock`, nor `Interrupted`, which makes callers retry.
+/// is among the causes, the result has its kind. But only a busy lock has the kind `WouldBlock`, as
+/// with std's `File::try_lock`. The kind is never `Interrupted`, which makes callers retry.
 ///
 /// ```
 /// use std::io;
@@ -189,6 +189,8 @@ impl From<Error> for io::Error {
             .find_map(|cause| cause.downcast_ref().map(Self::kind))
             .filter(|kind| !matches!(kind, io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted));
         let kind = of_cause.unwrap_or(match error.kind() {
+            ErrorKind::Busy => io::ErrorKind::WouldBlock,
+            ErrorKind::TimedOut => io::ErrorKind::TimedOut,
             ErrorKind::Denied => io::ErrorKind::PermissionDenied,
             ErrorKind::InvalidName | ErrorKind::Config => io::ErrorKind::InvalidInput,
             ErrorKind::Unsupported => io::ErrorKind::Unsupported,
@@ -260,6 +262,8 @@ pub enum ErrorKind {
     Closed,
     /// *bad configuration*: A setting is wrong, such as a URL, a duration or a number of permits.
     /// The text names the setting, and says what is valid.
+    ///
+    /// A blocking call also has this kind if it could hang an async runtime: await the async method.
     Config,
     /// *failed*: None of the above. The cause is in the text, and is the error's
     /// [`source`](StdError::source).
@@ -267,6 +271,16 @@ pub enum ErrorKind {
     /// A [`DynLock`](crate::DynLock) returns this kind if the lock inside has an error type of its
     /// own.
     Other,
+    /// *busy*: A try has found that the lock is held, or that others wait for it.
+    ///
+    /// Try again later, or wait for the lock. To go on without the lock, call
+    /// [`optional`](crate::Optional::optional) on the result of the try.
+    Busy,
+    /// *timed out*: The lock was not granted before the deadline.
+    ///
+    /// Usually, another holder has the lock. But the deadline may also pass before a slow server has
+    /// answered.
+    TimedOut,
 }
 
 impl fmt::Display for ErrorKind {
@@ -281,6 +295,8 @@ impl fmt::Display for ErrorKind {
             Self::Closed => "closed",
             Self::Config => "bad configuration",
             Self::Other => "failed",
+            Self::Busy => "busy",
+            Self::TimedOut => "timed out",
         })
     }
 }

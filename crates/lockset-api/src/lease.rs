@@ -3,12 +3,12 @@
 use core::fmt;
 use std::time::Duration;
 
-use crate::{Deadline, Error, ErrorKind, Fence, Lock, Lost};
+use crate::{Deadline, Error, ErrorKind, Fence, Lock, Lost, TryError};
 
 /// A guard that can lose its lock before the guard is dropped, for example by expiring.
 ///
-/// Dropping a lease releases it without waiting for the server. [`Lease::release`] waits, and says
-/// whether the lock was still held.
+/// Dropping a lease releases it without waiting for the server. [`Lease::release`] waits, and fails
+/// if the lock was lost.
 ///
 /// ```
 /// use lockset::{Lease, Locks};
@@ -51,43 +51,21 @@ pub trait Lease {
     /// it, or await it.
     fn lost(&self) -> Lost;
 
-    /// Releases the lock and says whether it was still held.
+    /// Releases the lock, and waits for the server's answer. `Ok` means that the lock was held until
+    /// now.
     ///
     /// # Errors
     ///
-    /// If the release may not have reached the server. The lease then ends when it expires, at the
-    /// latest.
-    fn release(self) -> Result<Released, Self::Error>
+    /// - [`Lost`](ErrorKind::Lost) if the lease was lost before, so that another holder may have had
+    ///   the lock. The error's source is the [`Loss`].
+    /// - Another kind if the release may not have reached the server. The lease then ends when it
+    ///   expires, at the latest.
+    fn release(self) -> Result<(), Self::Error>
     where
         Self: Sized;
 }
 
-/// How a release went.
-///
-/// A caller may ignore this value if a loss needs no action, for example because the resource
-/// checks fences. Otherwise, compare it with [`InTime`](Self::InTime).
-///
-/// ```
-/// use lockset::{Locks, Released};
-///
-/// let lease = Locks::in_memory().mutex("report")?.lock()?;
-/// if let Released::AlreadyLost(why) = lease.release()? {
-///     eprintln!("another holder may have written the report, too: {why}");
-/// }
-/// # Ok::<(), lockset::Error>(())
-/// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
-#[non_exhaustive]
-pub enum Released {
-    /// The lock was held until now.
-    InTime,
-    /// The lock had been lost before, and another holder may have had it since.
-    AlreadyLost(Loss),
-}
-
-/// A [`Lock`] whose guard is a [`Lease`], for code that must know about a loss.
+/// A [`Lock`] whose guard is a [`Lease`], for code that refuses a lock without a fence.
 ///
 /// It is implemented for every such lock whose error type is [`Error`].
 ///
@@ -124,14 +102,23 @@ pub trait LeaseLock: Lock {
     /// # Errors
     ///
     /// As [`Lock::try_lock`].
-    fn try_lease(&self) -> Result<Option<Self::Lease<'_>>, Error>;
+    fn try_lease(&self) -> Result<Self::Lease<'_>, TryError>;
 
     /// Like [`Lock::lock_until`], but returns a lease.
     ///
     /// # Errors
     ///
     /// As [`Lock::lock_until`].
-    fn lease_until(&self, deadline: Deadline) -> Result<Option<Self::Lease<'_>>, Error>;
+    fn lease_until(&self, deadline: Deadline) -> Result<Self::Lease<'_>, TryError>;
+
+    /// Like [`Lock::try_lock_for`], but returns a lease.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::lock_until`].
+    fn try_lease_for(&self, timeout: Duration) -> Result<Self::Lease<'_>, TryError> {
+        self.lease_until(Deadline::after(timeout))
+    }
 }
 
 impl<L> LeaseLock for L
@@ -145,11 +132,11 @@ where
         self.lock()
     }
 
-    fn try_lease(&self) -> Result<Option<Self::Lease<'_>>, Error> {
+    fn try_lease(&self) -> Result<Self::Lease<'_>, TryError> {
         self.try_lock()
     }
 
-    fn lease_until(&self, deadline: Deadline) -> Result<Option<Self::Lease<'_>>, Error> {
+    fn lease_until(&self, deadline: Deadline) -> Result<Self::Lease<'_>, TryError> {
         self.lock_until(deadline)
     }
 }

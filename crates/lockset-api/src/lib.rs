@@ -24,30 +24,29 @@
 //! get them from their adapter `Polled`. `ReentrantMutex` and the locks of `std_sync` lack them, as
 //! do those of std, tokio and parking_lot 0.12.
 //!
-//! A guard that can be lost is a **lease**. A lease also implements [`Lease`], which adds
-//! [`Lease::fence`], [`Lease::remaining`], [`Lease::lost`], and a [`Lease::release`] that says
-//! whether the lock was still held. Code that has to know about a loss asks for a [`LeaseLock`]. A
-//! mutex does not implement that trait. Code that accepts any [`Lock`] drops a lease like any other
-//! guard.
+//! `Ok` always means that the caller holds the lock. A try, or a wait with a limit, fails with a
+//! [`TryError`] if the lock is busy. [`Optional::optional`] turns that into `None`.
+//!
+//! A guard that can be lost is a **lease**. Generic code gets a lease's fence from [`Lock::fence`],
+//! and learns of a loss from [`Lock::release`]. A lease also implements [`Lease`], which adds
+//! [`Lease::remaining`] and [`Lease::lost`]. Code that needs these asks for a [`LeaseLock`]. A mutex
+//! does not implement that trait.
 //!
 //! ```
-//! use lockset::{Error, Fenced, Lease, LeaseLock, Released};
+//! use lockset::{Error, Fenced, Lease, LeaseLock};
 //!
 //! fn deposit<L: LeaseLock>(lock: &L, account: &Fenced<i64>, cents: i64) -> Result<(), Error> {
 //!     let lease = lock.lease()?;
 //!     // The account refuses the write if a later holder has already written.
 //!     account.write(lease.fence(), |balance| *balance += cents)?;
-//!     match lease.release()? {
-//!         Released::InTime => {}
-//!         Released::AlreadyLost(why) => eprintln!("written, but the lease was lost: {why}"),
-//!         _ => {}
-//!     }
-//!     Ok(())
+//!     // This fails if the lease was lost.
+//!     lease.release()
 //! }
 //! ```
 //!
 //! For a lock that is chosen at run time, box a [`DynLock`] or a [`DynLeaseLock`]. [`OnThread`]
 //! lets tasks wait for a blocking lock, and [`Blocking`] lets threads wait for an async lock.
+//! [`ByRef`] makes a lock of a pointer to a lock, such as an `Arc`.
 //!
 //! # Limits
 //!
@@ -74,10 +73,12 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
 
-mod adapters;
 mod admission;
 mod async_lock;
 mod block_on;
+mod blocking;
+mod busy;
+mod by_ref;
 mod deadline;
 mod dynamic;
 mod error;
@@ -86,25 +87,31 @@ mod foreign;
 mod lease;
 mod lock;
 mod name;
+mod on_thread;
 mod poison;
 mod polling;
 mod term;
 mod timer;
 
-pub use adapters::{Blocking, OnThread, OnThreadGuard};
 #[doc(hidden)]
 pub use admission::Admission;
 pub use async_lock::{AsyncLock, AsyncPermits, AsyncSharedLock};
 pub use block_on::block_on;
+#[doc(hidden)]
+pub use block_on::{block_on_lock, is_blocking_on_lock};
+pub use blocking::Blocking;
+pub use busy::{Busy, Optional, TryError};
+pub use by_ref::ByRef;
 pub use deadline::Deadline;
 #[doc(hidden)]
 pub use deadline::until;
 pub use dynamic::{DynGuard, DynLease, DynLeaseLock, DynLock};
 pub use error::{Error, ErrorKind, ErrorReason};
 pub use fence::{Fence, Fenced, StaleFence};
-pub use lease::{End, Lease, LeaseLock, Loss, Released};
+pub use lease::{End, Lease, LeaseLock, Loss};
 pub use lock::{Lock, Permits, SharedLock};
 pub use name::Name;
+pub use on_thread::{OnThread, OnThreadGuard};
 pub use poison::{Poison, PoisonGuard, Poisoned};
 #[doc(hidden)]
 pub use polling::poll_until;

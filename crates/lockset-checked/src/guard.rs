@@ -6,7 +6,7 @@ use core::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Fence, Lease, Lost, Released};
+use lockset_api::{Fence, Lease, Lost};
 
 use crate::holder::{Hold, Holder, Waiter};
 use crate::identity::{Claim, Identity, Site};
@@ -106,7 +106,7 @@ impl<G: Lease> Lease for CheckedGuard<G> {
         self.guard.lost()
     }
 
-    fn release(self) -> Result<Released, G::Error> {
+    fn release(self) -> Result<(), G::Error> {
         Self::into_inner(self).release()
     }
 }

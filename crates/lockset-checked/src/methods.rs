@@ -4,11 +4,12 @@
 //! request could deadlock. The guard belongs to the task that polls the future.
 
 use core::convert::Infallible;
+use core::time::Duration;
 use std::panic::Location;
 
 use lockset_api::{
-    Admission, AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, Released,
-    SharedLock,
+    Admission, AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Fence, Lock, Permits,
+    SharedLock, TryError,
 };
 
 use crate::holder::Waiter;
@@ -31,16 +32,21 @@ impl<L: Lock<Error = Infallible>> Checked<L> {
     #[track_caller]
     #[must_use = "dropping the guard releases the lock"]
     pub fn try_lock(&self) -> Option<CheckedGuard<L::Guard<'_>>> {
-        let Ok(guard) = Lock::try_lock(self);
-        guard
+        Lock::try_lock(self).ok()
     }
 
     /// Like [`Lock::lock_until`], for a lock that cannot fail.
     #[track_caller]
     #[must_use = "dropping the guard releases the lock"]
     pub fn lock_until(&self, deadline: Deadline) -> Option<CheckedGuard<L::Guard<'_>>> {
-        let Ok(guard) = Lock::lock_until(self, deadline);
-        guard
+        Lock::lock_until(self, deadline).ok()
+    }
+
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    #[track_caller]
+    #[must_use = "dropping the guard releases the lock"]
+    pub fn try_lock_for(&self, timeout: Duration) -> Option<CheckedGuard<L::Guard<'_>>> {
+        self.lock_until(Deadline::after(timeout))
     }
 }
 
@@ -56,16 +62,21 @@ impl<L: SharedLock<Error = Infallible>> Checked<L> {
     #[track_caller]
     #[must_use = "dropping the guard releases the lock"]
     pub fn try_read(&self) -> Option<CheckedGuard<L::SharedGuard<'_>>> {
-        let Ok(guard) = SharedLock::try_read(self);
-        guard
+        SharedLock::try_read(self).ok()
     }
 
     /// Like [`SharedLock::read_until`], for a lock that cannot fail.
     #[track_caller]
     #[must_use = "dropping the guard releases the lock"]
     pub fn read_until(&self, deadline: Deadline) -> Option<CheckedGuard<L::SharedGuard<'_>>> {
-        let Ok(guard) = SharedLock::read_until(self, deadline);
-        guard
+        SharedLock::read_until(self, deadline).ok()
+    }
+
+    /// Like [`read_until`](Self::read_until), but waits for at most `timeout`.
+    #[track_caller]
+    #[must_use = "dropping the guard releases the lock"]
+    pub fn try_read_for(&self, timeout: Duration) -> Option<CheckedGuard<L::SharedGuard<'_>>> {
+        self.read_until(Deadline::after(timeout))
     }
 }
 
@@ -83,19 +94,26 @@ impl<L: Lock> Lock for Checked<L> {
     }
 
     #[track_caller]
-    fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, L::Error> {
+    fn try_lock(&self) -> Result<Self::Guard<'_>, TryError<L::Error>> {
         let request = self.informed_by(Lock::admission_rules).request(Claim::Exclusive);
-        Ok(self.inner().try_lock()?.map(|guard| request.granted(guard)))
+        self.inner().try_lock().map(|guard| request.granted(guard))
     }
 
     #[track_caller]
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, L::Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<Self::Guard<'_>, TryError<L::Error>> {
         let request =
             self.informed_by(Lock::admission_rules).request(Claim::Exclusive).until(deadline);
-        Ok(self.inner().lock_until(deadline)?.map(|guard| request.granted(guard)))
+        self.inner().lock_until(deadline).map(|guard| request.granted(guard))
     }
 
-    fn release<'a>(guard: Self::Guard<'a>) -> Result<Released, L::Error>
+    fn fence<'a>(guard: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        L::fence(CheckedGuard::inner(guard))
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), L::Error>
     where
         Self: 'a,
     {
@@ -120,16 +138,23 @@ impl<L: SharedLock> SharedLock for Checked<L> {
     }
 
     #[track_caller]
-    fn try_read(&self) -> Result<Option<Self::SharedGuard<'_>>, L::Error> {
+    fn try_read(&self) -> Result<Self::SharedGuard<'_>, TryError<L::Error>> {
         let request = self.informed_by(Lock::admission_rules).request(Claim::Shared);
-        Ok(self.inner().try_read()?.map(|guard| request.granted(guard)))
+        self.inner().try_read().map(|guard| request.granted(guard))
     }
 
     #[track_caller]
-    fn read_until(&self, deadline: Deadline) -> Result<Option<Self::SharedGuard<'_>>, L::Error> {
+    fn read_until(&self, deadline: Deadline) -> Result<Self::SharedGuard<'_>, TryError<L::Error>> {
         let request =
             self.informed_by(Lock::admission_rules).request(Claim::Shared).until(deadline);
-        Ok(self.inner().read_until(deadline)?.map(|guard| request.granted(guard)))
+        self.inner().read_until(deadline).map(|guard| request.granted(guard))
+    }
+
+    fn release_shared<'a>(guard: Self::SharedGuard<'a>) -> Result<(), L::Error>
+    where
+        Self: 'a,
+    {
+        L::release_shared(CheckedGuard::into_inner(guard))
     }
 }
 
@@ -148,9 +173,9 @@ impl<L: Permits> Permits for Checked<L> {
     }
 
     #[track_caller]
-    fn try_acquire(&self, n: usize) -> Result<Option<Self::Permit<'_>>, L::Error> {
+    fn try_acquire(&self, n: usize) -> Result<Self::Permit<'_>, TryError<L::Error>> {
         let request = self.informed_by(Permits::admission_rules).request(Claim::Permits(n));
-        Ok(self.inner().try_acquire(n)?.map(|guard| request.granted(guard)))
+        self.inner().try_acquire(n).map(|guard| request.granted(guard))
     }
 
     #[track_caller]
@@ -158,10 +183,17 @@ impl<L: Permits> Permits for Checked<L> {
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> Result<Option<Self::Permit<'_>>, L::Error> {
+    ) -> Result<Self::Permit<'_>, TryError<L::Error>> {
         let request =
             self.informed_by(Permits::admission_rules).request(Claim::Permits(n)).until(deadline);
-        Ok(self.inner().acquire_until(n, deadline)?.map(|guard| request.granted(guard)))
+        self.inner().acquire_until(n, deadline).map(|guard| request.granted(guard))
+    }
+
+    fn release_permits<'a>(permits: Self::Permit<'a>) -> Result<(), L::Error>
+    where
+        Self: 'a,
+    {
+        L::release_permits(CheckedGuard::into_inner(permits))
     }
 
     fn admission_rules(&self) -> Admission {
@@ -188,7 +220,7 @@ impl<L: AsyncLock> AsyncLock for Checked<L> {
     #[track_caller]
     fn try_lock_async(
         &self,
-    ) -> impl Future<Output = Result<Option<Self::Guard<'_>>, L::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::Guard<'_>, TryError<L::Error>>> + Send {
         let at = (Location::caller(), None);
         self.informed_by(AsyncLock::admission_rules).until_async(
             Claim::Exclusive,
@@ -201,13 +233,29 @@ impl<L: AsyncLock> AsyncLock for Checked<L> {
     fn lock_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<Self::Guard<'_>>, L::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::Guard<'_>, TryError<L::Error>>> + Send {
         let at = (Location::caller(), Some(deadline));
         self.informed_by(AsyncLock::admission_rules).until_async(
             Claim::Exclusive,
             at,
             self.inner().lock_until_async(deadline),
         )
+    }
+
+    fn fence<'a>(guard: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        L::fence(CheckedGuard::inner(guard))
+    }
+
+    fn release_async<'a>(
+        guard: Self::Guard<'a>,
+    ) -> impl Future<Output = Result<(), L::Error>> + Send
+    where
+        Self: 'a,
+    {
+        L::release_async(CheckedGuard::into_inner(guard))
     }
 
     fn admission_rules(&self) -> Admission {
@@ -233,7 +281,7 @@ impl<L: AsyncSharedLock> AsyncSharedLock for Checked<L> {
     #[track_caller]
     fn try_read_async(
         &self,
-    ) -> impl Future<Output = Result<Option<Self::SharedGuard<'_>>, L::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::SharedGuard<'_>, TryError<L::Error>>> + Send {
         let at = (Location::caller(), None);
         self.informed_by(AsyncLock::admission_rules).until_async(
             Claim::Shared,
@@ -246,13 +294,22 @@ impl<L: AsyncSharedLock> AsyncSharedLock for Checked<L> {
     fn read_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<Self::SharedGuard<'_>>, L::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::SharedGuard<'_>, TryError<L::Error>>> + Send {
         let at = (Location::caller(), Some(deadline));
         self.informed_by(AsyncLock::admission_rules).until_async(
             Claim::Shared,
             at,
             self.inner().read_until_async(deadline),
         )
+    }
+
+    fn release_shared_async<'a>(
+        guard: Self::SharedGuard<'a>,
+    ) -> impl Future<Output = Result<(), L::Error>> + Send
+    where
+        Self: 'a,
+    {
+        L::release_shared_async(CheckedGuard::into_inner(guard))
     }
 }
 
@@ -280,10 +337,19 @@ impl<L: AsyncPermits> AsyncPermits for Checked<L> {
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<Self::Permit<'_>>, L::Error>> + Send {
+    ) -> impl Future<Output = Result<Self::Permit<'_>, TryError<L::Error>>> + Send {
         let at = (Location::caller(), Some(deadline));
         let wait = self.inner().acquire_until_async(n, deadline);
         self.informed_by(AsyncPermits::admission_rules).until_async(Claim::Permits(n), at, wait)
+    }
+
+    fn release_permits_async<'a>(
+        permits: Self::Permit<'a>,
+    ) -> impl Future<Output = Result<(), L::Error>> + Send
+    where
+        Self: 'a,
+    {
+        L::release_permits_async(CheckedGuard::into_inner(permits))
     }
 
     fn admission_rules(&self) -> Admission {
@@ -345,12 +411,12 @@ impl<L: Sync> Checked<L> {
         &self,
         claim: Claim,
         (site, deadline): (Site, Option<Deadline>),
-        wait: impl Future<Output = Result<Option<G>, E>> + Send,
-    ) -> Result<Option<CheckedGuard<G>>, E> {
+        wait: impl Future<Output = Result<G, TryError<E>>> + Send,
+    ) -> Result<CheckedGuard<G>, TryError<E>> {
         if deadline == Some(Deadline::NEVER) {
             self.check(claim, site, Waiter::Task);
         }
-        let granted = wait.await?;
-        Ok(granted.map(|guard| self.granted(guard, (claim, site, Waiter::Task))))
+        let guard = wait.await?;
+        Ok(self.granted(guard, (claim, site, Waiter::Task)))
     }
 }

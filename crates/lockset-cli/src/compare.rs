@@ -5,6 +5,7 @@ use std::io::{self, stdout};
 use std::process;
 use std::time::Duration;
 
+use lockset::Optional;
 use lockset_compare::{Server, everything};
 
 use crate::arguments::setting;
@@ -57,7 +58,7 @@ fn server(url: &str) -> Result<Server> {
     let url = &server.url;
     let whole = if server.is_quorum() { format!("redlock:{url}") } else { url.to_owned() };
     let locks = lockset::open_server(&whole)?;
-    drop(lockset::Lock::try_lock(&locks.mutex("lockset-compare")?)?);
+    drop(locks.mutex("lockset-compare")?.try_lock().optional()?);
     let label = locks.label();
     server.name = if server.is_quorum() {
         let last = label.rsplit("://").next().unwrap_or(label);

@@ -26,7 +26,7 @@ use book::Book;
 use encoding_rs::Encoding;
 use ledger::Ledger;
 use lockset::remote::url::encode;
-use lockset::{Deadline, FileGuard, FileLock, Released, RemoteLease, RemoteLock};
+use lockset::{Deadline, FileGuard, FileLock, Optional, RemoteLock};
 use report::{Record, Report, count};
 use steps::{PARTS, Part, Side, Step};
 
@@ -182,7 +182,7 @@ fn alone_in(out: &Path) -> Result<FileGuard> {
     let lock = FileLock::open(out.join("tour.lock")).context(cannot_write(out))?;
     let taken =
         || format!("another tour is writing to {}; give --out another folder", out.display());
-    Ok(lock.try_lock().context(cannot_write(out))?.ok_or_else(taken)?)
+    Ok(lock.try_lock().optional().context(cannot_write(out))?.ok_or_else(taken)?)
 }
 
 /// Returns the folder's name as text. The name has to be valid UTF-8, because worker processes
@@ -244,18 +244,9 @@ pub(crate) fn open_lock(url: &str) -> Result<RemoteLock> {
 /// Acquires and releases the lock, to detect errors before the long steps.
 fn try_out(url: &str) -> Result<()> {
     let lock = open_lock(url)?;
-    let granted = lock.lock_until(Deadline::after(FIRST_LEASE))?;
+    let granted = lock.lock_until(Deadline::after(FIRST_LEASE)).optional()?;
     let taken = || format!("the lock {:?} is held by another program", lock.name().as_str());
-    give_back(granted.ok_or_else(taken)?).context("the first lease did not last")
-}
-
-/// Releases a lease, and fails if it was lost.
-pub(crate) fn give_back(lease: RemoteLease) -> Result<()> {
-    match lease.release()? {
-        Released::InTime => Ok(()),
-        Released::AlreadyLost(why) => Err(format!("a lease was lost: {why}").into()),
-        _ => Ok(()),
-    }
+    granted.ok_or_else(taken)?.release().context("the first lease did not last")
 }
 
 /// The progress on stderr, shared by all workers.

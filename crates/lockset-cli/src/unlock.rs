@@ -8,7 +8,7 @@ mod lease;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use lockset::{Error, ErrorKind, FileLock};
+use lockset::{Error, ErrorKind, FileLock, Optional};
 use serde::Serialize;
 use serde_json::json;
 
@@ -168,7 +168,7 @@ struct Row<'a> {
 /// Finds out whether a file is held, if the system hides that. The only way is to lock the file for
 /// a moment.
 fn settled(lock: &FileLock, state: State) -> Result<State, Error> {
-    if state.unknown && lock.try_lock()?.is_none() {
+    if state.unknown && lock.try_lock().optional()?.is_none() {
         // The holder may be new, and visible.
         return Ok(State::of_file(&lock.status()?).of_busy_lock().unwrap_or_default());
     }

@@ -11,7 +11,7 @@ use std::task::{Context, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset::{Deadline, FileLock};
+use lockset::{Deadline, FileLock, Optional};
 
 use crate::entry::{Entry, Origin, Primitive};
 use crate::rival::{Cancelled, Place, Rival, Timed};
@@ -70,7 +70,11 @@ impl Rival for Ours {
 
 impl Timed for Ours {
     fn section_within<T>(&mut self, limit: Duration, inside: impl FnOnce() -> T) -> Option<T> {
-        let _guard = self.0.lock_until(Deadline::after(limit)).expect("the kernel locks files")?;
+        let _guard = self
+            .0
+            .lock_until(Deadline::after(limit))
+            .optional()
+            .expect("the kernel locks files")?;
         Some(inside())
     }
 }

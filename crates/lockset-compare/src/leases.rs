@@ -12,7 +12,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use lockset::remote::url::encode;
-use lockset::{Deadline, Locks, Released, RemoteLock};
+use lockset::{Deadline, Locks, Optional, RemoteLock};
 use rusqlite::Connection;
 use tokio::runtime::Runtime;
 
@@ -110,16 +110,16 @@ impl Rival for Ours {
         let lease = self.lock.lock().unwrap_or_else(|error| panic!("{error}"));
         let done = inside();
         // A dropped lease would be released in the background, and the release would not be timed.
-        assert_eq!(lease.release().expect(THERE), Released::InTime);
+        lease.release().expect(THERE);
         done
     }
 }
 
 impl Timed for Ours {
     fn section_within<T>(&mut self, limit: Duration, inside: impl FnOnce() -> T) -> Option<T> {
-        let lease = self.lock.lock_until(Deadline::after(limit)).expect(THERE)?;
+        let lease = self.lock.lock_until(Deadline::after(limit)).optional().expect(THERE)?;
         let done = inside();
-        assert_eq!(lease.release().expect(THERE), Released::InTime);
+        lease.release().expect(THERE);
         Some(done)
     }
 }
@@ -140,7 +140,7 @@ impl Tasks for Ours {
     async fn section_async(&self, inside: impl Future<Output = ()> + Send) {
         let lease = self.lock.lock_async().await.unwrap_or_else(|error| panic!("{error}"));
         inside.await;
-        assert_eq!(lease.release_async().await.expect(THERE), Released::InTime);
+        lease.release_async().await.expect(THERE);
     }
 }
 
@@ -158,7 +158,7 @@ impl Rival for Awaited {
         self.1.block_on(async {
             let lease = self.0.lock.lock_async().await.unwrap_or_else(|error| panic!("{error}"));
             let done = inside();
-            assert_eq!(lease.release_async().await.expect(THERE), Released::InTime);
+            lease.release_async().await.expect(THERE);
             done
         })
     }

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-use lockset::{Lock, Released};
+use lockset::Lock;
 
 use crate::entry::{Entry, Origin, Primitive};
 use crate::mutexes::Raw;
@@ -122,8 +122,7 @@ impl fmt::Debug for Section<'_> {
 fn run_under<L: Lock>(lock: &L, section: Section<'_>) {
     let guard = lock.lock().unwrap_or_else(|error| panic!("{error}"));
     section.run();
-    let released = L::release(guard).unwrap_or_else(|error| panic!("{error}"));
-    assert!(released == Released::InTime, "the lease was lost before its release");
+    L::release(guard).unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// A user's lock and its closure, without their types. [`Rival::open`] gets only a [`Place`], so

@@ -10,7 +10,7 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender};
-use lockset::Deadline;
+use lockset::{Deadline, Optional};
 use lockset_semaphore::ladder::{self, RawSemaphore};
 use lockset_semaphore::{Barging, Fifo, Policy, SemaphoreWith};
 use tokio::runtime::Runtime;
@@ -124,7 +124,7 @@ impl<S: ForTasks> Spawned for Shared<S> {
 
 impl<P: Policy> Timed for Shared<SemaphoreWith<P>> {
     fn section_within<T>(&mut self, limit: Duration, inside: impl FnOnce() -> T) -> Option<T> {
-        let _permit = self.0.acquire_until(1, Deadline::after(limit)).expect(OPEN)?;
+        let _permit = self.0.acquire_until(1, Deadline::after(limit)).optional().expect(OPEN)?;
         Some(inside())
     }
 }

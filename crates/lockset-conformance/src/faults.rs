@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lockset_api::{
-    Deadline, End, Error, ErrorKind, Fence, Fenced, Lease, LeaseLock, Loss, Released,
+    Deadline, End, Error, ErrorKind, Fence, Fenced, Lease, LeaseLock, Loss, Optional,
 };
 use lockset_trace::{Actor, Recorder, Stamp};
 
@@ -108,7 +108,7 @@ pub fn a_long_outage_costs_the_lease_and_is_told_in_time<S: FaultSubject>(
         thread::sleep(BRIEF);
         drop(outage);
         let next_lock = subject.open();
-        let Some(next) = next_lock.lease_until(by(BRIEF + SOON)).map_err(text)? else {
+        let Some(next) = next_lock.lease_until(by(BRIEF + SOON)).optional().map_err(text)? else {
             return Err("the lock is not granted after its holder has lost it".into());
         };
         already_lost(lease)?;
@@ -132,7 +132,6 @@ pub fn a_release_without_an_answer_is_not_called_one<S: FaultSubject>(
         let answer = lease.release();
         ensure(asked.elapsed() < TTL + SOON, "a release waits for longer than its lease lasts")?;
         match answer {
-            Ok(Released::AlreadyLost(_)) => {}
             Err(error) if is_honest(&error) => {}
             other => return Err(format!("a release without an answer returned {other:?}")),
         }
@@ -150,7 +149,7 @@ pub fn a_waiter_waits_through_a_fault<S: FaultSubject>(subject: &S) -> Result<()
     thread::scope(|scope| {
         let waiter = scope.spawn(|| {
             let lock = subject.open();
-            let answer = lock.lease_until(by(WAIT)).map(|lease| lease.map(released));
+            let answer = lock.lease_until(by(WAIT)).optional().map(|lease| lease.map(released));
             match answer {
                 Ok(Some(released)) => released,
                 Ok(None) => Err(format!("a waiter with {WAIT:?} was not granted a free lock")),
@@ -187,7 +186,7 @@ pub fn waiters_that_give_up_in_a_fault_leave_no_trace<S: FaultSubject>(
             let outage = Outage::begin(subject, start, end);
             let lock = subject.open_renewed(BRIEF);
             let asked = Instant::now();
-            let answer = lock.lease_until(by(timeout));
+            let answer = lock.lease_until(by(timeout)).optional();
             ensure(asked.elapsed() < timeout + SOON, "a waiter still waits after its deadline")?;
             match answer {
                 Ok(None) => {}
@@ -213,7 +212,8 @@ pub fn a_restart_takes_no_fence_back<S: FaultSubject>(subject: &S) -> Result<(),
         // Fences must rise from grant to grant, and also across a restart.
         for _ in 0..3 {
             let lock = subject.open();
-            let lease = lock.lease_until(by(TTL + SOON)).map_err(text)?.ok_or("never free")?;
+            let lease =
+                lock.lease_until(by(TTL + SOON)).optional().map_err(text)?.ok_or("never free")?;
             let (before, fence) = (latest.replace(lease.fence()), lease.fence());
             if before.is_some_and(|before| fence <= before) {
                 return Err(format!("fence {fence} came after {before:?}"));
@@ -350,7 +350,7 @@ fn round<S: FaultSubject>(
     meanwhile: impl FnOnce() -> Result<(), String>,
 ) -> Result<(), String> {
     actor.want();
-    let lease = match lock.lease_until(by(BRIEF)) {
+    let lease = match lock.lease_until(by(BRIEF)).optional() {
         Ok(Some(lease)) => lease,
         Ok(None) => {
             actor.gave_up();
@@ -440,7 +440,7 @@ fn broken<S: FaultSubject>(lease: &impl Lease, time: Duration, what: &str) -> Re
 /// again.
 fn free_in_time<S: FaultSubject>(subject: &S, time: Duration) -> Result<(), String> {
     let lock = subject.open();
-    match lock.lease_until(by(time)).map_err(text)? {
+    match lock.lease_until(by(time)).optional().map_err(text)? {
         Some(lease) => released(lease),
         None => Err(format!("the lock is still taken after {time:?}, without a holder")),
     }

@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, Lock};
+use lockset_api::{Deadline, Lock, Optional};
 
 use crate::lock::{SOON, ensure, join};
 use crate::{Check, QueueSubject};
@@ -70,7 +70,8 @@ fn served<S: QueueSubject>(subject: &S, deadlines: &[Deadline]) -> Result<(), St
                 let order = &order;
                 waiters.push(scope.spawn(move || {
                     let lock = subject.open();
-                    let granted = lock.lock_until(*deadline).map_err(|error| error.to_string())?;
+                    let granted =
+                        lock.lock_until(*deadline).optional().map_err(|error| error.to_string())?;
                     if granted.is_some() {
                         order.lock().unwrap_or_else(PoisonError::into_inner).push(n);
                     }

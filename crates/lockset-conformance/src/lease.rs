@@ -2,12 +2,11 @@
 //! time. Each grant comes with a fence, a number that is greater than the fences of all earlier
 //! grants.
 
+use std::error::Error as StdError;
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{
-    Deadline, End, Error, ErrorKind, Fence, Lease, LeaseLock, Loss, Released, block_on,
-};
+use lockset_api::{Deadline, End, Error, ErrorKind, Fence, Lease, LeaseLock, Lock, Loss, block_on};
 
 use crate::lock::{SOON, contend, ensure, no_violation, try_elsewhere};
 use crate::{Check, LeaseSubject};
@@ -24,13 +23,15 @@ macro_rules! lease {
             a_loss_is_told
             a_loss_is_told_before_the_next_holder
             a_stale_release_is_harmless
+            generic_code_gets_the_fence
+            generic_code_learns_of_a_loss
         ] $($args)* }
     };
 }
 
 /// The checks of this group, as values.
 #[must_use]
-pub fn checks<S: LeaseSubject>() -> [Check<S>; 6] {
+pub fn checks<S: LeaseSubject>() -> [Check<S>; 8] {
     crate::lease!(__values, S)
 }
 
@@ -145,6 +146,24 @@ pub fn a_stale_release_is_harmless<S: LeaseSubject>(subject: &S) -> Result<(), S
     released(next)
 }
 
+/// [`Lock::fence`] returns the lease's fence, which lies between those of its neighbours.
+pub fn generic_code_gets_the_fence<S: LeaseSubject>(subject: &S) -> Result<(), String> {
+    let lock = subject.open();
+    let before = granted(&lock)?.fence();
+    let fence = S::Lock::fence(&in_time(|| lock.lock())?).ok_or("`Lock::fence` returned `None`")?;
+    let after = granted(&lock)?.fence();
+    ensure(before < fence, "`Lock::fence` is not above the previous holder's fence")?;
+    ensure(fence < after, "`Lock::fence` is not below the next holder's fence")
+}
+
+/// [`Lock::release`] fails with the kind `Lost` if another holder has had the lock.
+pub fn generic_code_learns_of_a_loss<S: LeaseSubject>(subject: &S) -> Result<(), String> {
+    let lock = subject.open_brief(BRIEF);
+    let stale = in_time(|| lock.lock())?;
+    released(granted(&subject.open())?)?;
+    tells_of_a_loss(S::Lock::release(stale))
+}
+
 /// Acquires a lease. Waits while the lock is held, and asks again if the answer came too late.
 pub(crate) fn granted<L: LeaseLock>(lock: &L) -> Result<L::Lease<'_>, String> {
     in_time(|| lock.lease())
@@ -152,7 +171,9 @@ pub(crate) fn granted<L: LeaseLock>(lock: &L) -> Result<L::Lease<'_>, String> {
 
 /// Makes a request, and repeats it if the answer came too late. On a busy machine, a short lease
 /// may expire before the answer arrives. The lock then returns an error.
-pub(crate) fn in_time<T>(request: impl Fn() -> Result<T, Error>) -> Result<T, String> {
+pub(crate) fn in_time<T, E: StdError + 'static>(
+    request: impl Fn() -> Result<T, E>,
+) -> Result<T, String> {
     let deadline = Deadline::after(SOON * 4);
     loop {
         match request() {
@@ -162,20 +183,28 @@ pub(crate) fn in_time<T>(request: impl Fn() -> Result<T, Error>) -> Result<T, St
     }
 }
 
-fn is_late(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::Unknown | ErrorKind::Unavailable)
+fn is_late(error: &(dyn StdError + 'static)) -> bool {
+    matches!(kind_of(error), Some(ErrorKind::Unknown | ErrorKind::Unavailable))
+}
+
+/// Returns the kind of a lock's error, whose type the traits leave open.
+fn kind_of(error: &(dyn StdError + 'static)) -> Option<ErrorKind> {
+    error.downcast_ref().map(Error::kind)
 }
 
 pub(crate) fn released(lease: impl Lease<Error = Error>) -> Result<(), String> {
-    match lease.release().map_err(|error| format!("{error:?}"))? {
-        Released::InTime => Ok(()),
-        other => Err(format!("releasing a held lease returned {other:?}")),
-    }
+    lease.release().map_err(|error| format!("releasing a held lease failed: {error}"))
 }
 
 pub(crate) fn already_lost(lease: impl Lease<Error = Error>) -> Result<(), String> {
-    match lease.release().map_err(|error| format!("{error:?}"))? {
-        Released::AlreadyLost(_) => Ok(()),
-        other => Err(format!("releasing a lost lease returned {other:?}")),
+    tells_of_a_loss(lease.release())
+}
+
+/// Checks the result of releasing a lost lease.
+pub(crate) fn tells_of_a_loss(released: Result<(), impl StdError + 'static>) -> Result<(), String> {
+    let Err(error) = released else { return Err("releasing a lost lease succeeded".into()) };
+    match kind_of(&error) {
+        Some(ErrorKind::Lost) => Ok(()),
+        _ => Err(format!("releasing a lost lease failed, but not with the kind `Lost`: {error}")),
     }
 }

@@ -4,15 +4,16 @@
 //! defines a test for each check:
 //!
 //! ```
+//! use lockset_api::ByRef;
 //! use std::sync::Arc;
 //!
 //! #[derive(Default)]
 //! struct Parking(Arc<parking_lot::Mutex<()>>);
 //!
 //! impl lockset_conformance::Subject for Parking {
-//!     type Lock = Arc<parking_lot::Mutex<()>>;
+//!     type Lock = ByRef<Arc<parking_lot::Mutex<()>>>;
 //!     fn open(&self) -> Self::Lock {
-//!         Arc::clone(&self.0)
+//!         ByRef::new(Arc::clone(&self.0))
 //!     }
 //! }
 //!
@@ -39,7 +40,8 @@
 //! - [`process_shared`], for shared locks between processes: readers in several processes, and a
 //!   reader that is killed;
 //! - [`lease`], for [`LeaseLock`](lockset_api::LeaseLock)s: fences (fencing tokens) rise from
-//!   holder to holder, losses are reported in time, and releasing a lost lease does no harm;
+//!   holder to holder, losses are reported in time, and releasing a lost lease fails and does no
+//!   harm;
 //! - [`shared_lease`] and [`permits_lease`], for shared locks and permits that can be lost: each
 //!   lease expires at its own time, and does not end the others;
 //! - [`faults`], for leases on servers that the suite can disturb: how leases must behave after a

@@ -6,7 +6,7 @@ use std::sync::{Barrier, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, Lock};
+use lockset_api::{Deadline, Lock, Optional};
 use lockset_trace::Recorder;
 
 use crate::{Check, Subject};
@@ -25,6 +25,7 @@ macro_rules! lock {
             abandoned_waiters_leave_no_trace
             a_waiter_that_gives_up_takes_no_wake_up_with_it
             dropping_the_guard_releases
+            a_release_succeeds_and_frees_the_lock
             a_panic_releases
         ] $($args)* }
     };
@@ -32,7 +33,7 @@ macro_rules! lock {
 
 /// The checks of this group, as values.
 #[must_use]
-pub fn checks<S: Subject>() -> [Check<S>; 9] {
+pub fn checks<S: Subject>() -> [Check<S>; 10] {
     crate::lock!(__values, S)
 }
 
@@ -78,7 +79,7 @@ pub fn excludes_under_contention<S: Subject>(subject: &S) -> Result<(), String> 
 /// `try_lock` acquires a free lock, and fails while the lock is held through any handle.
 pub fn try_lock_tells_held_from_free<S: Subject>(subject: &S) -> Result<(), String> {
     let lock = subject.open();
-    let Some(guard) = lock.try_lock().map_err(|error| error.to_string())? else {
+    let Some(guard) = lock.try_lock().optional().map_err(|error| error.to_string())? else {
         return Err("a free lock was not granted".into());
     };
     ensure(try_elsewhere(subject)?.is_none(), "try_lock let a second holder in")?;
@@ -107,7 +108,7 @@ pub fn lock_until_gives_up_at_its_deadline_and_not_before<S: Subject>(
 pub fn a_deadline_in_the_past_is_a_try<S: Subject>(subject: &S) -> Result<(), String> {
     let past = Deadline::at(Instant::now());
     let lock = subject.open();
-    let Some(guard) = lock.lock_until(past).map_err(|error| error.to_string())? else {
+    let Some(guard) = lock.lock_until(past).optional().map_err(|error| error.to_string())? else {
         return Err("a free lock was not granted".into());
     };
     gives_up(subject, past, guard)?;
@@ -125,6 +126,7 @@ pub fn a_waiter_is_granted_what_is_released<S: Subject>(subject: &S) -> Result<(
                 let lock = subject.open();
                 let _ = asks.send(());
                 lock.lock_until(deadline)
+                    .optional()
                     .map(|guard| guard.map(drop))
                     .map_err(|error| error.to_string())
             });
@@ -190,6 +192,14 @@ pub fn dropping_the_guard_releases<S: Subject>(subject: &S) -> Result<(), String
     Ok(())
 }
 
+/// [`Lock::release`] succeeds for a lock that is still held, and the lock is free afterwards.
+pub fn a_release_succeeds_and_frees_the_lock<S: Subject>(subject: &S) -> Result<(), String> {
+    let lock = subject.open();
+    let guard = lock.lock().map_err(|error| error.to_string())?;
+    S::Lock::release(guard).map_err(|error| format!("releasing a held lock failed: {error}"))?;
+    free_soon(&subject.open())
+}
+
 /// A panic drops the guard, and so releases the lock.
 pub fn a_panic_releases<S: Subject>(subject: &S) -> Result<(), String> {
     let lock = subject.open();
@@ -232,7 +242,7 @@ pub(crate) fn no_violation(recorder: Recorder) -> Result<(), String> {
 pub(crate) fn try_elsewhere<S: Subject>(subject: &S) -> Result<Option<()>, String> {
     elsewhere(|| {
         let lock = subject.open();
-        lock.try_lock().map(|guard| guard.map(drop)).map_err(|error| error.to_string())
+        lock.try_lock().optional().map(|guard| guard.map(drop)).map_err(|error| error.to_string())
     })
 }
 
@@ -267,7 +277,10 @@ fn gives_up<S: Subject>(
 /// Waits for the lock until `deadline`, with a new handle.
 fn until_elsewhere<S: Subject>(subject: &S, deadline: Deadline) -> Result<Option<()>, String> {
     let lock = subject.open();
-    lock.lock_until(deadline).map(|guard| guard.map(drop)).map_err(|error| error.to_string())
+    lock.lock_until(deadline)
+        .optional()
+        .map(|guard| guard.map(drop))
+        .map_err(|error| error.to_string())
 }
 
 /// Runs `work` on another thread, because some locks behave differently when the calling thread
@@ -284,7 +297,8 @@ pub(crate) fn join<T>(
 
 /// Fails unless the lock is granted soon.
 pub(crate) fn free_soon<L: Lock>(lock: &L) -> Result<(), String> {
-    let granted = lock.lock_until(Deadline::after(SOON)).map_err(|error| error.to_string())?;
+    let granted =
+        lock.lock_until(Deadline::after(SOON)).optional().map_err(|error| error.to_string())?;
     ensure(granted.is_some(), "the lock is still taken after its release")
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, Permits};
+use lockset_api::{Deadline, Optional, Permits};
 
 use crate::lock::{SOON, contend, ensure, join, same};
 use crate::{Check, PermitsSubject};
@@ -67,9 +67,9 @@ pub fn no_more_than_there_are<S: PermitsSubject>(subject: &S) -> Result<(), Stri
 pub fn all_or_none<S: PermitsSubject>(subject: &S) -> Result<(), String> {
     let permits = subject.with_permits(3);
     let one = permits.acquire(1).map_err(|error| error.to_string())?;
-    let three = permits.try_acquire(3).map_err(|error| error.to_string())?;
+    let three = permits.try_acquire(3).optional().map_err(|error| error.to_string())?;
     ensure(three.is_none(), "three permits were granted while two were free")?;
-    let two = permits.try_acquire(2).map_err(|error| error.to_string())?;
+    let two = permits.try_acquire(2).optional().map_err(|error| error.to_string())?;
     ensure(two.is_some(), "a refused request kept permits")?;
     drop((one, two));
     free(&permits, 3)
@@ -82,7 +82,7 @@ pub fn a_wait_gives_up_at_its_deadline_and_not_before<S: PermitsSubject>(
     let permits = subject.with_permits(2);
     let held = permits.acquire(1).map_err(|error| error.to_string())?;
     let deadline = Instant::now() + Duration::from_millis(30);
-    let granted = permits.acquire_until(2, Deadline::at(deadline));
+    let granted = permits.acquire_until(2, Deadline::at(deadline)).optional();
     let granted = granted.map_err(|error| error.to_string())?;
     ensure(granted.is_none(), "two permits were granted while one was free")?;
     ensure(Instant::now() >= deadline, "a waiter gave up before its deadline")?;
@@ -101,7 +101,7 @@ pub fn abandoned_waiters_lose_no_permit<S: PermitsSubject>(subject: &S) -> Resul
         let deadline = Instant::now() + round * Duration::from_micros(20);
         thread::scope(|scope| {
             let hasty = scope.spawn(|| {
-                let granted = permits.acquire_until(2, Deadline::at(deadline));
+                let granted = permits.acquire_until(2, Deadline::at(deadline)).optional();
                 granted.map(|granted| granted.is_some()).map_err(|error| error.to_string())
             });
             let patient =
@@ -141,9 +141,9 @@ pub fn a_panic_gives_permits_back<S: PermitsSubject>(subject: &S) -> Result<(), 
 
 /// Checks that `all` permits can be acquired soon, and that no further permit is available.
 fn free<P: Permits>(permits: &P, all: usize) -> Result<(), String> {
-    let granted = permits.acquire_until(all, Deadline::after(SOON));
+    let granted = permits.acquire_until(all, Deadline::after(SOON)).optional();
     let granted = granted.map_err(|error| error.to_string())?;
     ensure(granted.is_some(), "a permit was lost: not all can be acquired")?;
-    let more = permits.try_acquire(1).map_err(|error| error.to_string())?;
+    let more = permits.try_acquire(1).optional().map_err(|error| error.to_string())?;
     same("permits beyond the limit", 0, usize::from(more.is_some()))
 }

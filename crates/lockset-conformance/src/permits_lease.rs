@@ -1,8 +1,8 @@
 //! Checks for semaphores whose permits are leases, which the holder can lose.
 
-use lockset_api::{Deadline, Error, Lease, Permits};
+use lockset_api::{Deadline, Error, Lease, Optional, Permits, TryError};
 
-use crate::lease::{BRIEF, already_lost, in_time, released};
+use crate::lease::{BRIEF, already_lost, in_time, released, tells_of_a_loss};
 use crate::lock::{SOON, ensure};
 use crate::shared_lease::expires;
 use crate::{Check, PermitsLeaseSubject};
@@ -16,13 +16,14 @@ macro_rules! permits_lease {
             lost_permits_come_back_and_their_holder_is_told_first
             permits_have_a_time_each
             a_stale_release_makes_no_permit
+            generic_code_learns_of_lost_permits
         ] $($args)* }
     };
 }
 
 /// The checks of this group, as values.
 #[must_use]
-pub fn checks<S: PermitsLeaseSubject<Permits: LeasePermits>>() -> [Check<S>; 3] {
+pub fn checks<S: PermitsLeaseSubject<Permits: LeasePermits>>() -> [Check<S>; 4] {
     crate::permits_lease!(__values, S)
 }
 
@@ -38,7 +39,7 @@ pub trait LeasePermits: Permits {
     /// # Errors
     ///
     /// As [`Permits::acquire_until`].
-    fn lease_until(&self, n: usize, deadline: Deadline) -> Result<Option<Self::Lease<'_>>, Error>;
+    fn lease_until(&self, n: usize, deadline: Deadline) -> Result<Self::Lease<'_>, TryError>;
 }
 
 impl<P> LeasePermits for P
@@ -48,7 +49,7 @@ where
 {
     type Lease<'a> = P::Permit<'a>;
 
-    fn lease_until(&self, n: usize, deadline: Deadline) -> Result<Option<Self::Lease<'_>>, Error> {
+    fn lease_until(&self, n: usize, deadline: Deadline) -> Result<Self::Lease<'_>, TryError> {
         self.acquire_until(n, deadline)
     }
 }
@@ -106,9 +107,20 @@ where
     )
 }
 
+/// [`Permits::release_permits`] fails with the kind `Lost` if another holder has had the permits.
+pub fn generic_code_learns_of_lost_permits<S>(subject: &S) -> Result<(), String>
+where
+    S: PermitsLeaseSubject<Permits: LeasePermits>,
+{
+    let (long, brief) = subject.long_and_brief(PERMITS, BRIEF);
+    let stale = in_time(|| brief.acquire(1))?;
+    released(granted(&long, PERMITS)?)?;
+    tells_of_a_loss(S::Permits::release_permits(stale))
+}
+
 fn granted<P: LeasePermits>(permits: &P, n: usize) -> Result<P::Lease<'_>, String> {
     let end = Deadline::after(BRIEF + SOON);
-    let lease = in_time(|| permits.lease_until(n, end))?;
+    let lease = in_time(|| permits.lease_until(n, end).optional())?;
     lease.ok_or_else(|| format!("{n} free permits were not granted"))
 }
 
@@ -116,5 +128,5 @@ fn granted<P: LeasePermits>(permits: &P, n: usize) -> Result<P::Lease<'_>, Strin
 /// the server's queue.
 fn at_once<P: LeasePermits>(permits: &P, n: usize) -> Result<Option<P::Lease<'_>>, String> {
     let end = Deadline::after(BRIEF / 4);
-    permits.lease_until(n, end).map_err(|error| format!("{error:?}"))
+    permits.lease_until(n, end).optional().map_err(|error| format!("{error:?}"))
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::thread;
 
-use lockset_api::Lock;
+use lockset_api::{Lock, Optional};
 
 use crate::lock::{ensure, free_soon, same};
 use crate::{Check, ProcessSubject};
@@ -49,7 +49,7 @@ pub fn a_process_excludes_another<S: ProcessSubject>(subject: &S) -> Result<(), 
     same_answer(&peer.ask("try")?, "busy")?;
     drop(guard);
     same_answer(&peer.ask("lock")?, "held")?;
-    let granted = lock.try_lock().map_err(|error| error.to_string())?;
+    let granted = lock.try_lock().optional().map_err(|error| error.to_string())?;
     ensure(granted.is_none(), "granted a lock that another process holds")?;
     drop(granted);
     same_answer(&peer.ask("release")?, "released")?;
@@ -84,7 +84,7 @@ pub fn a_killed_holder_does_not_keep_the_lock<S: ProcessSubject>(
     for _ in 0..2 {
         let mut peer = Peer::start(subject)?;
         same_answer(&peer.ask("lock")?, "held")?;
-        let granted = lock.try_lock().map_err(|error| error.to_string())?;
+        let granted = lock.try_lock().optional().map_err(|error| error.to_string())?;
         ensure(granted.is_none(), "granted a lock that another process holds")?;
         drop(granted);
         peer.kill();
@@ -120,7 +120,7 @@ pub(crate) fn serve_or<S: ProcessSubject>(other: fn(&S::Lock, &str, &mut Orders)
         let mut words = order.splitn(3, ' ');
         match (words.next(), words.next(), words.next()) {
             (Some("try"), ..) => {
-                let granted = lock.try_lock().expect("the lock works");
+                let granted = lock.try_lock().optional().expect("the lock works");
                 say(if granted.is_some() { "held" } else { "busy" });
             }
             (Some("lock"), ..) => {

@@ -4,7 +4,7 @@
 //! module, that test must call [`serve`], which also does everything that
 //! [`process::serve`](crate::process::serve) does.
 
-use lockset_api::{Lock, SharedLock};
+use lockset_api::{Lock, Optional, SharedLock};
 
 use crate::lock::{ensure, free_soon};
 use crate::process::{Peer, same_answer, say, serve_or};
@@ -84,7 +84,7 @@ pub fn a_killed_reader_does_not_keep_writers_out<S: ProcessSubject<Lock: SharedL
 pub fn serve<S: ProcessSubject<Lock: SharedLock>>() {
     serve_or::<S>(|lock, order, orders| match order {
         "peek" => {
-            let reader = lock.try_read().expect("the lock works");
+            let reader = lock.try_read().optional().expect("the lock works");
             say(if reader.is_some() { "reads" } else { "busy" });
         }
         "read" => {
@@ -100,6 +100,6 @@ pub fn serve<S: ProcessSubject<Lock: SharedLock>>() {
 }
 
 fn kept_out<L: Lock>(lock: &L) -> Result<(), String> {
-    let granted = lock.try_lock().map_err(|error| error.to_string())?;
+    let granted = lock.try_lock().optional().map_err(|error| error.to_string())?;
     ensure(granted.is_none(), "a writer was admitted beside another process's reader")
 }

@@ -1,8 +1,8 @@
 //! Checks for shared locks whose guards are leases. A holder can lose its lease.
 
-use lockset_api::{Deadline, End, Error, Fence, Lease, LeaseLock, Loss, SharedLock};
+use lockset_api::{Deadline, End, Error, Fence, Lease, LeaseLock, Loss, Optional, SharedLock};
 
-use crate::lease::{BRIEF, already_lost, granted, in_time, released};
+use crate::lease::{BRIEF, already_lost, granted, in_time, released, tells_of_a_loss};
 use crate::lock::{SOON, ensure, free_soon, try_elsewhere};
 use crate::{Check, LeaseSubject};
 
@@ -16,13 +16,14 @@ macro_rules! shared_lease {
             a_reader_whose_time_is_over_does_not_end_another
             a_lost_reader_is_told_before_the_next_writer
             a_stale_release_of_a_reader_is_harmless
+            a_generic_reader_learns_of_a_loss
         ] $($args)* }
     };
 }
 
 /// The checks of this group, as values.
 #[must_use]
-pub fn checks<S: LeaseSubject<Lock: SharedLeaseLock>>() -> [Check<S>; 4] {
+pub fn checks<S: LeaseSubject<Lock: SharedLeaseLock>>() -> [Check<S>; 5] {
     crate::shared_lease!(__values, S)
 }
 
@@ -58,7 +59,7 @@ where
 /// its deadline.
 fn lets_nobody_in<S: LeaseSubject>(subject: &S) -> Result<(), String> {
     let writer = subject.open();
-    let granted = writer.lease_until(Deadline::after(BRIEF / 2));
+    let granted = writer.lease_until(Deadline::after(BRIEF / 2)).optional();
     let granted = granted.map_err(|error| error.to_string())?;
     ensure(granted.is_none(), "a writer was admitted beside a reader")
 }
@@ -146,6 +147,16 @@ pub fn a_stale_release_of_a_reader_is_harmless<S: LeaseSubject<Lock: SharedLease
     already_lost(stale)?;
     ensure(try_elsewhere(subject)?.is_none(), "a stale release released another reader's lock")?;
     released(reader)
+}
+
+/// [`SharedLock::release_shared`] fails with the kind `Lost` if a writer has had the lock.
+pub fn a_generic_reader_learns_of_a_loss<S: LeaseSubject<Lock: SharedLeaseLock>>(
+    subject: &S,
+) -> Result<(), String> {
+    let lock = subject.open_brief(BRIEF);
+    let stale = in_time(|| lock.read())?;
+    released(granted(&subject.open())?)?;
+    tells_of_a_loss(S::Lock::release_shared(stale))
 }
 
 fn share<L: SharedLeaseLock>(lock: &L) -> Result<L::Share<'_>, String> {

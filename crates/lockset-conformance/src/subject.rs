@@ -144,12 +144,13 @@ pub trait FencedSubject: Send + Sync + 'static {
 /// one lock. The detector reports a problem by panicking, which makes the check fail.
 ///
 /// ```
+/// # use lockset_api::ByRef;
 /// # use std::sync::Arc;
 /// # struct Parking(Arc<parking_lot::Mutex<()>>);
 /// # impl lockset_conformance::Subject for Parking {
-/// #     type Lock = Arc<parking_lot::Mutex<()>>;
+/// #     type Lock = ByRef<Arc<parking_lot::Mutex<()>>>;
 /// #     fn open(&self) -> Self::Lock {
-/// #         Arc::clone(&self.0)
+/// #         ByRef::new(Arc::clone(&self.0))
 /// #     }
 /// # }
 /// # let parking = || Parking(Arc::default());

@@ -6,7 +6,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{self, Path, PathBuf};
 
-use lockset_api::{Deadline, Error, ErrorKind, Fence, StaleFence};
+use lockset_api::{Deadline, Error, ErrorKind, Fence, StaleFence, TryError};
 
 use crate::FileLock;
 
@@ -177,21 +177,19 @@ impl FencedFile {
     }
 
     /// Like [`write`](Self::write), but gives up at `deadline` if another writer still has the file
-    /// locked. Then it returns `None`, and the file is unchanged.
+    /// locked. The file is then unchanged.
     ///
     /// # Errors
     ///
-    /// As for [`write`](Self::write).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as for [`write`](Self::write).
     pub fn write_until(
         &self,
         deadline: Deadline,
         fence: Fence,
         bytes: impl AsRef<[u8]>,
-    ) -> Result<Option<()>, Error> {
-        match self.lock.lock_until(deadline)? {
-            Some(_guard) => self.write_locked(fence, bytes.as_ref()).map(Some),
-            None => Ok(None),
-        }
+    ) -> Result<(), TryError> {
+        let _guard = self.lock.lock_until(deadline)?;
+        Ok(self.write_locked(fence, bytes.as_ref())?)
     }
 
     /// Checks the fence, and writes. The caller has locked `PATH.lock`.

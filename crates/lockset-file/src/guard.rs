@@ -1,11 +1,13 @@
 //! The guard of a file lock.
 
 use core::fmt;
+use std::error::Error as StdError;
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use lockset_api::Error;
+use lockset_api::{Error, ErrorKind, TryError};
 
 use crate::handle::{Handle, Place};
 use crate::inode::Inode;
@@ -120,9 +122,7 @@ impl FileGuard {
         let grant = if inode.is_foreign() { None } else { inode.lock().kernel };
         let Some(grant) = grant else {
             let why = "the lock belongs to the parent of this forked process";
-            return Err(
-                Error::new(lockset_api::ErrorKind::Unsupported, why).with_lock(path.display())
-            );
+            return Err(Error::new(ErrorKind::Unsupported, why).with_lock(path.display()));
         };
         let copy = inode.files.of(grant.by).try_clone();
         copy.map(Into::into).map_err(|error| explain(path, "copy the descriptor of", error))
@@ -131,12 +131,12 @@ impl FileGuard {
     /// Makes a shared lock exclusive, if that is possible at once. An exclusive guard is returned
     /// unchanged.
     ///
-    /// The kernel releases the shared lock before it grants the exclusive lock, so another process
-    /// may write in between. If what you write depends on what you read, take the lock exclusively
+    /// The kernel releases the shared lock before it grants the exclusive lock, so **another
+    /// process may write in between**. Read again what you read before, or take the lock exclusively
     /// from the start.
     ///
     /// ```
-    /// use lockset::file::{Mode, Upgrade};
+    /// use lockset::file::{Mode, UpgradeError};
     /// use lockset::FileLock;
     ///
     /// # let dir = tempfile::tempdir().unwrap();
@@ -144,24 +144,23 @@ impl FileGuard {
     /// let lock = FileLock::open("ledger.lock")?;
     /// let one = lock.read()?;
     /// let other = lock.read()?;
-    /// let Upgrade::Shared(one) = one.try_upgrade()? else { panic!("there is another reader") };
+    /// let Err(UpgradeError::Shared(one)) = one.try_upgrade() else { panic!("there are two") };
     /// drop(other);
-    /// let Upgrade::Upgraded(writer) = one.try_upgrade()? else { panic!("the lock is free") };
+    /// let writer = one.try_upgrade()?;
     /// assert_eq!(writer.mode(), Mode::Exclusive);
     /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// If a system call fails, or if a [record](crate::Options::record) would overwrite other data.
-    /// The lock is lost then.
-    pub fn try_upgrade(mut self) -> Result<Upgrade, Error> {
+    /// If the lock is not exclusive afterwards. The [`UpgradeError`] says whether it is still shared.
+    pub fn try_upgrade(mut self) -> Result<Self, UpgradeError> {
         let inode = Arc::clone(self.inode());
         if inode.is_foreign() {
-            return Ok(Upgrade::Lost);
+            return Err(UpgradeError::Lost(self.lost()));
         }
         if self.mode == Mode::Exclusive {
-            return Ok(Upgrade::Upgraded(self));
+            return Ok(self);
         }
         let converted = inode.change(|state| {
             if state.held != Held::Readers(1) {
@@ -180,33 +179,34 @@ impl FileGuard {
             Some(converted)
         });
         match converted {
-            None => Ok(Upgrade::Shared(self)),
+            None => Err(UpgradeError::Shared(self)),
             // Another process may have held the lock during the conversion, and removed the file.
-            Some(Ok(Answer::Granted)) if self.place()? == Place::Lost => Ok(Upgrade::Lost),
-            Some(Ok(Answer::Granted)) => self.prepare().map(|()| Upgrade::Upgraded(self)),
-            Some(failed) => {
-                let failed = failed.map_err(|error| explain(&inode.files.path, "lock", error));
-                failed.map(|_| Upgrade::Lost)
+            Some(Ok(Answer::Granted)) if self.place()? != Place::Lost => {
+                self.prepare()?;
+                Ok(self)
             }
+            Some(Ok(_)) => Err(UpgradeError::Lost(self.lost())),
+            Some(Err(error)) => Err(explain(&inode.files.path, "lock", error).into()),
         }
     }
 
-    /// Makes an exclusive lock shared; returns `None` if the lock was lost. A shared guard is
-    /// returned unchanged.
+    /// Makes an exclusive lock shared. A shared guard is returned unchanged.
     ///
     /// Linux first releases the exclusive lock. A waiting process may acquire the lock at that
     /// moment, and then the caller has lost it.
     ///
     /// # Errors
     ///
-    /// If a system call fails. The lock is lost then.
-    pub fn downgrade(mut self) -> Result<Option<Self>, Error> {
+    /// [`Busy`](TryError::Busy) if the lock was lost in that way, or for another of the
+    /// [reasons of an upgrade](UpgradeError::Lost). After a failed system call, the lock is lost too.
+    pub fn downgrade(mut self) -> Result<Self, TryError> {
         let inode = Arc::clone(self.inode());
+        let busy = || TryError::busy().with_lock(inode.files.path.display());
         if inode.is_foreign() {
-            return Ok(None);
+            return Err(busy());
         }
         if self.mode == Mode::Shared {
-            return Ok(Some(self));
+            return Ok(self);
         }
         if self.handle.options.note().is_some() {
             // Only exclusive holders have a record.
@@ -232,15 +232,20 @@ impl FileGuard {
             converted
         });
         match converted {
-            Ok(Answer::Granted) if place? != Place::Lost => Ok(Some(self)),
-            Ok(_) => Ok(None),
-            Err(error) => Err(explain(&inode.files.path, "lock", error)),
+            Ok(Answer::Granted) if place? != Place::Lost => Ok(self),
+            Ok(_) => Err(busy()),
+            Err(error) => Err(explain(&inode.files.path, "lock", error).into()),
         }
     }
 
     #[inline]
     pub(crate) fn inode(&self) -> &Arc<Inode> {
         self.later.as_ref().unwrap_or(&self.handle.first)
+    }
+
+    fn lost(&self) -> Error {
+        let why = "the shared lock was released for the upgrade, and the exclusive one not granted";
+        Error::new(ErrorKind::Busy, why).with_lock(self.handle.path.display())
     }
 
     /// Returns whether the path still leads to this file.
@@ -293,14 +298,12 @@ impl fmt::Debug for FileGuard {
     }
 }
 
-/// The result of making a shared lock exclusive.
-#[derive(Debug)]
+/// Why [`FileGuard::try_upgrade`] has not made a shared lock exclusive.
+///
+/// `?` converts it into an [`Error`] or an [`io::Error`], and releases the shared lock. Except for
+/// [`Failed`](Self::Failed), that error has the kind [`Busy`](ErrorKind::Busy).
 #[non_exhaustive]
-#[must_use = "the lock may be lost"]
-pub enum Upgrade {
-    /// The lock is exclusive. **Another process may have written during the upgrade**, so read
-    /// again what you read before.
-    Upgraded(FileGuard),
+pub enum UpgradeError {
     /// Other guards in this process share the lock. The caller's guard has kept its shared lock
     /// throughout.
     Shared(FileGuard),
@@ -310,7 +313,61 @@ pub enum Upgrade {
     ///   lock before it changes the mode.
     /// - The path leads to another file, or to none.
     /// - This is a forked child, and the lock belongs to its parent.
-    Lost,
+    Lost(Error),
+    /// A system call has failed, or a [record](crate::Options::record) would overwrite other data. The
+    /// lock is lost.
+    Failed(Error),
+}
+
+impl fmt::Display for UpgradeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Shared(guard) => shared(guard).fmt(f),
+            Self::Lost(error) | Self::Failed(error) => error.fmt(f),
+        }
+    }
+}
+
+/// Shows the message, because `main` and `unwrap` print an error in this way.
+impl fmt::Debug for UpgradeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl StdError for UpgradeError {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        match self {
+            Self::Shared(_) => None,
+            Self::Lost(error) | Self::Failed(error) => error.source(),
+        }
+    }
+}
+
+impl From<Error> for UpgradeError {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<UpgradeError> for Error {
+    fn from(error: UpgradeError) -> Self {
+        match error {
+            UpgradeError::Shared(guard) => shared(&guard),
+            UpgradeError::Lost(error) | UpgradeError::Failed(error) => error,
+        }
+    }
+}
+
+impl From<UpgradeError> for io::Error {
+    fn from(error: UpgradeError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+fn shared(guard: &FileGuard) -> Error {
+    let why = "other guards of this process share the lock";
+    Error::new(ErrorKind::Busy, why).with_lock(guard.handle.path.display())
 }
 
 /// What dropping a guard does.

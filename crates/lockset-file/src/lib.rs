@@ -82,10 +82,12 @@ mod sys;
 mod waiter;
 
 pub use fenced::{Content, FencedFile};
-pub use guard::{FileGuard, Upgrade};
+pub use guard::{FileGuard, UpgradeError};
 pub use lock::{FileLock, TimedOut, WaitError};
 #[doc(no_inline)]
-pub use lockset_api::{self, Deadline, Error, ErrorKind, Fence, StaleFence};
+pub use lockset_api::{
+    self, Busy, Deadline, Error, ErrorKind, Fence, Optional, StaleFence, TryError,
+};
 pub use network::NetworkFs;
 pub use options::Options;
 pub use range::{RangeGuard, RangeLock, Region};

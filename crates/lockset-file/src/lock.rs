@@ -1,6 +1,7 @@
 //! The lock, and the error of a wait with a timeout.
 
 use core::fmt;
+use core::future::ready;
 use std::error::Error as StdError;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,13 +9,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lockset_api::{
-    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock,
+    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Fence, Lock, Optional,
+    SharedLock, TryError,
 };
 
 use crate::guard::FileGuard;
 use crate::handle::Handle;
 use crate::options::Options;
-use crate::request::{Request, try_now, wait};
+use crate::request::{Request, lock_until, lock_until_async, try_lock, wait};
 use crate::status::{self, Status};
 use crate::sys::{Extent, Mode};
 use crate::waiter::WaitKind;
@@ -131,59 +133,34 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// If the system refuses the lock, or if the file has to be opened again and that fails. It is
-    /// not an error if the lock is held. `Config` if a [record](Options::record) would overwrite
-    /// other data.
+    /// If the system refuses the lock, or if the file has to be opened again and that fails. `Config`
+    /// if a [record](Options::record) would overwrite other data.
     #[inline]
     pub fn lock(&self) -> Result<FileGuard, Error> {
         self.forever(Mode::Exclusive)
     }
 
-    /// Takes the lock exclusively if it is free; returns `Ok(None)` otherwise.
+    /// Takes the lock exclusively if it is free.
     ///
     /// ```
     /// # let dir = tempfile::tempdir().unwrap();
     /// # std::env::set_current_dir(&dir).unwrap();
     /// let lock = lockset::FileLock::open("backup.lock")?;
-    /// match lock.try_lock()? {
-    ///     Some(_guard) => println!("backing up"),
-    ///     None => println!("a backup is running already"),
-    /// }
+    /// let _guard = lock.try_lock()?;
+    /// assert!(lock.try_lock().is_err(), "a second backup stops here");
     /// # Ok::<(), lockset::Error>(())
-    /// ```
-    ///
-    /// # Coming from std or fs4
-    ///
-    /// Their `File::try_lock` returns an error if the lock is held. This method does not, so
-    /// **`let _guard = lock.try_lock()?;` goes on without the lock**. To fail by `?`, call
-    /// [`lock_within`](Self::lock_within) with a timeout of zero:
-    ///
-    /// ```
-    /// use lockset::{FileGuard, FileLock};
-    /// use std::io;
-    /// use std::time::Duration;
-    ///
-    /// fn only_instance() -> io::Result<FileGuard> {
-    ///     Ok(FileLock::open("app.lock")?.lock_within(Duration::ZERO)?)
-    /// }
-    ///
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// # std::env::set_current_dir(&dir).unwrap();
-    /// let _guard = only_instance()?;
-    /// assert_eq!(only_instance().unwrap_err().kind(), io::ErrorKind::TimedOut);
-    /// # Ok::<(), io::Error>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
     #[inline]
-    pub fn try_lock(&self) -> Result<Option<FileGuard>, Error> {
-        try_now(&self.handle, Mode::Exclusive)
+    pub fn try_lock(&self) -> Result<FileGuard, TryError> {
+        try_lock(&self.handle, Mode::Exclusive)
     }
 
-    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`lock`](Self::lock), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// ```
     /// use lockset::{Deadline, FileLock};
@@ -193,16 +170,26 @@ impl FileLock {
     /// # std::env::set_current_dir(&dir).unwrap();
     /// let lock = FileLock::open("backup.lock")?;
     /// let _held = lock.lock()?;
-    /// assert!(lock.lock_until(Deadline::after(Duration::from_millis(10)))?.is_none());
+    /// assert!(lock.lock_until(Deadline::after(Duration::from_millis(10))).is_err());
     /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`lock`](Self::lock).
     #[inline]
-    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
-        wait(&self.handle, Mode::Exclusive, deadline)
+    pub fn lock_until(&self, deadline: Deadline) -> Result<FileGuard, TryError> {
+        lock_until(&self.handle, Mode::Exclusive, deadline)
+    }
+
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until`](Self::lock_until).
+    #[inline]
+    pub fn try_lock_for(&self, timeout: Duration) -> Result<FileGuard, TryError> {
+        self.lock_until(Deadline::after(timeout))
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
@@ -216,9 +203,9 @@ impl FileLock {
     /// let lock = FileLock::open("backup.lock")?;
     /// block_on(async {
     ///     let _held = lock.lock_async().await?;
-    ///     assert!(lock.try_lock_async().await?.is_none());
+    ///     assert!(lock.try_lock_async().await.is_err());
     ///     let soon = Deadline::after(Duration::from_millis(10));
-    ///     assert!(lock.lock_until_async(soon).await?.is_none());
+    ///     assert!(lock.lock_until_async(soon).await.is_err());
     ///     Ok::<(), lockset::Error>(())
     /// })?;
     /// # Ok::<(), lockset::Error>(())
@@ -235,16 +222,16 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_lock_async(&self) -> Result<Option<FileGuard>, Error> {
-        try_now(&self.handle, Mode::Exclusive)
+    /// As [`try_lock`](Self::try_lock).
+    pub async fn try_lock_async(&self) -> Result<FileGuard, TryError> {
+        try_lock(&self.handle, Mode::Exclusive)
     }
 
     /// Like [`lock_until`](Self::lock_until), for async code. Cancel-safe.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
+    /// As [`lock_until`](Self::lock_until).
     ///
     /// # Panics
     ///
@@ -252,8 +239,20 @@ impl FileLock {
     pub fn lock_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<FileGuard>, Error>> + Send {
-        AsyncLock::lock_until_async(self, deadline)
+    ) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
+        lock_until_async(&self.handle, Mode::Exclusive, deadline)
+    }
+
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub fn try_lock_for_async(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
+        self.lock_until_async(Deadline::after(timeout))
     }
 
     /// Blocks until the lock can be shared with other readers.
@@ -263,8 +262,8 @@ impl FileLock {
     /// # std::env::set_current_dir(&dir).unwrap();
     /// let lock = lockset::FileLock::open("ledger.lock")?;
     /// let _reader = lock.read()?;
-    /// assert!(lock.try_read()?.is_some(), "readers share the lock");
-    /// assert!(lock.try_lock()?.is_none(), "a writer has to wait");
+    /// assert!(lock.try_read().is_ok(), "readers share the lock");
+    /// assert!(lock.try_lock().is_err(), "a writer has to wait");
     /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
@@ -276,28 +275,35 @@ impl FileLock {
         self.forever(Mode::Shared)
     }
 
-    /// Shares the lock if that is possible at once; returns `Ok(None)` otherwise.
-    ///
-    /// To fail by `?`, as with `try_lock_shared` of std or fs4, call
-    /// [`read_within`](Self::read_within) with a timeout of zero.
+    /// Shares the lock if that is possible at once.
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`read`](Self::read).
     #[inline]
-    pub fn try_read(&self) -> Result<Option<FileGuard>, Error> {
-        try_now(&self.handle, Mode::Shared)
+    pub fn try_read(&self) -> Result<FileGuard, TryError> {
+        try_lock(&self.handle, Mode::Shared)
     }
 
-    /// Like [`read`](Self::read), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`read`](Self::read), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`read`](Self::read).
     #[inline]
-    pub fn read_until(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
-        wait(&self.handle, Mode::Shared, deadline)
+    pub fn read_until(&self, deadline: Deadline) -> Result<FileGuard, TryError> {
+        lock_until(&self.handle, Mode::Shared, deadline)
+    }
+
+    /// Like [`read_until`](Self::read_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_until`](Self::read_until).
+    #[inline]
+    pub fn try_read_for(&self, timeout: Duration) -> Result<FileGuard, TryError> {
+        self.read_until(Deadline::after(timeout))
     }
 
     /// Like [`read`](Self::read), for async code. Cancel-safe.
@@ -313,16 +319,16 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub async fn try_read_async(&self) -> Result<Option<FileGuard>, Error> {
-        try_now(&self.handle, Mode::Shared)
+    /// As [`try_read`](Self::try_read).
+    pub async fn try_read_async(&self) -> Result<FileGuard, TryError> {
+        try_lock(&self.handle, Mode::Shared)
     }
 
     /// Like [`read_until`](Self::read_until), for async code. Cancel-safe.
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
+    /// As [`read_until`](Self::read_until).
     ///
     /// # Panics
     ///
@@ -330,12 +336,24 @@ impl FileLock {
     pub fn read_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<FileGuard>, Error>> + Send {
-        AsyncSharedLock::read_until_async(self, deadline)
+    ) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
+        lock_until_async(&self.handle, Mode::Shared, deadline)
+    }
+
+    /// Like [`read_until_async`](Self::read_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_until_async`](Self::read_until_async).
+    pub fn try_read_for_async(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
+        self.read_until_async(Deadline::after(timeout))
     }
 
     /// Locks exclusively, and waits for at most `timeout`. On a timeout, returns an error that says
-    /// who holds the lock. [`lock_until`](Self::lock_until) returns `None` instead.
+    /// who holds the lock. Finding that out makes it slower than [`try_lock_for`](Self::try_lock_for).
     ///
     /// ```
     /// use lockset::file::WaitError;
@@ -428,8 +446,8 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn try_write(&self) -> Result<Option<FileGuard>, Error> {
+    /// As [`try_lock`](Self::try_lock).
+    pub fn try_write(&self) -> Result<FileGuard, TryError> {
         self.try_lock()
     }
 
@@ -437,8 +455,8 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_write_async(&self) -> Result<Option<FileGuard>, Error> {
+    /// As [`try_lock_async`](Self::try_lock_async).
+    pub async fn try_write_async(&self) -> Result<FileGuard, TryError> {
         self.try_lock_async().await
     }
 
@@ -446,18 +464,36 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn write_until(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
+    /// As [`lock_until`](Self::lock_until).
+    pub fn write_until(&self, deadline: Deadline) -> Result<FileGuard, TryError> {
         self.lock_until(deadline)
+    }
+
+    /// Like [`write_until`](Self::write_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_until`](Self::write_until).
+    pub fn try_write_for(&self, timeout: Duration) -> Result<FileGuard, TryError> {
+        self.write_until(Deadline::after(timeout))
     }
 
     /// The same as [`lock_until_async`](Self::lock_until_async).
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn write_until_async(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub async fn write_until_async(&self, deadline: Deadline) -> Result<FileGuard, TryError> {
         self.lock_until_async(deadline).await
+    }
+
+    /// Like [`write_until_async`](Self::write_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_until_async`](Self::write_until_async).
+    pub async fn try_write_for_async(&self, timeout: Duration) -> Result<FileGuard, TryError> {
+        self.write_until_async(Deadline::after(timeout)).await
     }
 
     /// The same as [`lock_within`](Self::lock_within).
@@ -480,13 +516,28 @@ impl Lock for FileLock {
     }
 
     #[inline]
-    fn try_lock(&self) -> Result<Option<FileGuard>, Error> {
+    fn try_lock(&self) -> Result<FileGuard, TryError> {
         Self::try_lock(self)
     }
 
     #[inline]
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<FileGuard, TryError> {
         Self::lock_until(self, deadline)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), Error>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 
     fn admission_rules(&self) -> Admission {
@@ -503,13 +554,21 @@ impl SharedLock for FileLock {
     }
 
     #[inline]
-    fn try_read(&self) -> Result<Option<FileGuard>, Error> {
+    fn try_read(&self) -> Result<FileGuard, TryError> {
         Self::try_read(self)
     }
 
     #[inline]
-    fn read_until(&self, deadline: Deadline) -> Result<Option<FileGuard>, Error> {
+    fn read_until(&self, deadline: Deadline) -> Result<FileGuard, TryError> {
         Self::read_until(self, deadline)
+    }
+
+    fn release_shared<'a>(guard: Self::SharedGuard<'a>) -> Result<(), Error>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 }
 
@@ -521,8 +580,30 @@ impl AsyncLock for FileLock {
         Self::lock_async(self)
     }
 
-    fn try_lock_async(&self) -> impl Future<Output = Result<Option<FileGuard>, Error>> + Send {
+    fn try_lock_async(&self) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
         Self::try_lock_async(self)
+    }
+
+    fn lock_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
+        Self::lock_until_async(self, deadline)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release_async<'a>(guard: Self::Guard<'a>) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        ready(Ok(()))
     }
 
     fn admission_rules(&self) -> Admission {
@@ -537,8 +618,25 @@ impl AsyncSharedLock for FileLock {
         Self::read_async(self)
     }
 
-    fn try_read_async(&self) -> impl Future<Output = Result<Option<FileGuard>, Error>> + Send {
+    fn try_read_async(&self) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
         Self::try_read_async(self)
+    }
+
+    fn read_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<FileGuard, TryError>> + Send {
+        Self::read_until_async(self, deadline)
+    }
+
+    fn release_shared_async<'a>(
+        guard: Self::SharedGuard<'a>,
+    ) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        ready(Ok(()))
     }
 }
 
@@ -595,16 +693,12 @@ impl From<Error> for WaitError {
     }
 }
 
-/// This conversion is for callers that treat a timeout like any other failure.
+/// A timeout has the kind [`TimedOut`](ErrorKind::TimedOut).
 impl From<WaitError> for Error {
     fn from(error: WaitError) -> Self {
         match error {
             WaitError::TimedOut(timed_out) => {
-                // With this cause, a later conversion into `io::Error` still shows the timeout.
-                let cause = io::Error::new(io::ErrorKind::TimedOut, timed_out.to_string());
-                Self::new(ErrorKind::Unavailable, timed_out.to_string())
-                    .with_waited(timed_out.waited)
-                    .with_source(cause)
+                Self::new(ErrorKind::TimedOut, timed_out.to_string()).with_waited(timed_out.waited)
             }
             WaitError::Failed(error) => error,
         }
@@ -617,6 +711,16 @@ impl From<WaitError> for io::Error {
         match error {
             WaitError::TimedOut(_) => Self::new(io::ErrorKind::TimedOut, error),
             WaitError::Failed(error) => error.into(),
+        }
+    }
+}
+
+impl Optional<FileGuard, Error> for Result<FileGuard, WaitError> {
+    fn optional(self) -> Result<Option<FileGuard>, Error> {
+        match self {
+            Ok(guard) => Ok(Some(guard)),
+            Err(WaitError::TimedOut(_)) => Ok(None),
+            Err(WaitError::Failed(error)) => Err(error),
         }
     }
 }

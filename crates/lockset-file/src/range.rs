@@ -1,19 +1,22 @@
 //! Locks on ranges of a file's bytes.
 
 use core::fmt;
+use core::future::ready;
+use core::time::Duration;
 use std::ops::RangeBounds;
 use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 
 use lockset_api::{
-    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Lock, SharedLock,
+    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, ErrorKind, Fence, Lock, SharedLock,
+    TryError,
 };
 
 use crate::guard::FileGuard;
 use crate::handle::Handle;
 use crate::network::NetworkFs;
 use crate::options::Options;
-use crate::request::{Request, try_now, wait};
+use crate::request::{Request, lock_until, lock_until_async, try_lock, wait};
 use crate::sys::{self, Bytes, Extent, Mode, explain};
 use crate::waiter::WaitKind;
 
@@ -43,14 +46,14 @@ use crate::waiter::WaitKind;
 /// # if !cfg!(target_os = "linux") { return Ok(()); }
 /// let file = RangeLock::open(dir.path().join("pages"))?;
 /// let page = file.lock(0..4096, Mode::Exclusive)?;
-/// assert!(file.try_lock(4000..5000, Mode::Shared)?.is_none());
-/// assert!(file.try_lock(4096.., Mode::Exclusive)?.is_some());
+/// assert!(file.try_lock(4000..5000, Mode::Shared).is_err());
+/// assert!(file.try_lock(4096.., Mode::Exclusive).is_ok());
 /// let soon = Deadline::after(Duration::from_millis(20));
-/// assert!(file.lock_until(0..1, Mode::Shared, soon)?.is_none());
+/// assert!(file.lock_until(0..1, Mode::Shared, soon).is_err());
 ///
 /// let next = file.range(4096..8192)?;
 /// let guard = block_on(next.lock_async())?;
-/// assert!(next.try_lock()?.is_none());
+/// assert!(next.try_lock().is_err());
 /// # drop((page, guard));
 /// # Ok::<(), lockset::Error>(())
 /// ```
@@ -143,27 +146,41 @@ impl RangeLock {
     ///
     /// # Errors
     ///
-    /// As for [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as for [`lock`](Self::lock).
     pub fn try_lock(
         &self,
         range: impl RangeBounds<u64>,
         mode: Mode,
-    ) -> Result<Option<RangeGuard>, Error> {
+    ) -> Result<RangeGuard, TryError> {
         self.open_range(range)?.try_mode(mode)
     }
 
-    /// Like [`lock`](Self::lock), but returns `Ok(None)` when `deadline` has passed.
+    /// Like [`lock`](Self::lock), but gives up at `deadline`.
     ///
     /// # Errors
     ///
-    /// As for [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as for [`lock`](Self::lock).
     pub fn lock_until(
         &self,
         range: impl RangeBounds<u64>,
         mode: Mode,
         deadline: Deadline,
-    ) -> Result<Option<RangeGuard>, Error> {
+    ) -> Result<RangeGuard, TryError> {
         self.open_range(range)?.wait(mode, deadline)
+    }
+
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until`](Self::lock_until).
+    pub fn try_lock_for(
+        &self,
+        range: impl RangeBounds<u64>,
+        mode: Mode,
+        timeout: Duration,
+    ) -> Result<RangeGuard, TryError> {
+        self.lock_until(range, mode, Deadline::after(timeout))
     }
 
     /// Like [`lock`](Self::lock), for tasks. Cancel-safe: a dropped future leaves nothing locked.
@@ -185,21 +202,29 @@ impl RangeLock {
     ///
     /// # Errors
     ///
-    /// As for [`lock`](Self::lock).
+    /// As [`lock_until`](Self::lock_until).
     pub fn lock_until_async<R: RangeBounds<u64>>(
         &self,
         range: R,
         mode: Mode,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<RangeGuard>, Error>> + Send + use<R> {
+    ) -> impl Future<Output = Result<RangeGuard, TryError>> + Send + use<R> {
         let region = self.open_range(range);
-        async move {
-            let region = region?;
-            match mode {
-                Mode::Exclusive => region.lock_until_async(deadline).await,
-                Mode::Shared => region.read_until_async(deadline).await,
-            }
-        }
+        async move { region?.wait_until_async(mode, deadline).await }
+    }
+
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub fn try_lock_for_async<R: RangeBounds<u64>>(
+        &self,
+        range: R,
+        mode: Mode,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<RangeGuard, TryError>> + Send + use<R> {
+        self.lock_until_async(range, mode, Deadline::after(timeout))
     }
 }
 
@@ -216,7 +241,7 @@ impl RangeLock {
 /// # if !cfg!(target_os = "linux") { return Ok(()); }
 /// let header = RangeLock::open(dir.path().join("pages"))?.range(..64)?;
 /// let reader = block_on(header.read_async())?;
-/// assert!(header.try_lock()?.is_none());
+/// assert!(header.try_lock().is_err());
 /// # drop(reader);
 /// # Ok::<(), lockset::Error>(())
 /// ```
@@ -238,29 +263,37 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// If the system refuses the lock, or if the file has to be opened again and that fails. It is
-    /// not an error if the lock is held.
+    /// If the system refuses the lock, or if the file has to be opened again and that fails.
     pub fn lock(&self) -> Result<RangeGuard, Error> {
         self.forever(Mode::Exclusive)
     }
 
-    /// Takes the lock exclusively if it is free; returns `Ok(None)` otherwise.
+    /// Takes the lock exclusively if it is free.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn try_lock(&self) -> Result<Option<RangeGuard>, Error> {
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    pub fn try_lock(&self) -> Result<RangeGuard, TryError> {
         self.try_mode(Mode::Exclusive)
     }
 
-    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`lock`](Self::lock), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`lock`](Self::lock).
+    pub fn lock_until(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
         self.wait(Mode::Exclusive, deadline)
+    }
+
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until`](Self::lock_until).
+    pub fn try_lock_for(&self, timeout: Duration) -> Result<RangeGuard, TryError> {
+        self.lock_until(Deadline::after(timeout))
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
@@ -276,8 +309,8 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_lock_async(&self) -> Result<Option<RangeGuard>, Error> {
+    /// As [`try_lock`](Self::try_lock).
+    pub async fn try_lock_async(&self) -> Result<RangeGuard, TryError> {
         self.try_mode(Mode::Exclusive)
     }
 
@@ -285,13 +318,22 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
+    /// As [`lock_until`](Self::lock_until).
     ///
     /// # Panics
     ///
     /// As [`AsyncLock::lock_until_async`].
-    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
-        AsyncLock::lock_until_async(self, deadline).await
+    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
+        self.wait_until_async(Mode::Exclusive, deadline).await
+    }
+
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub async fn try_lock_for_async(&self, timeout: Duration) -> Result<RangeGuard, TryError> {
+        self.lock_until_async(Deadline::after(timeout)).await
     }
 
     /// Blocks until the lock can be shared with other readers.
@@ -303,23 +345,32 @@ impl Region {
         self.forever(Mode::Shared)
     }
 
-    /// Shares the lock if that is possible at once; returns `Ok(None)` otherwise.
+    /// Shares the lock if that is possible at once.
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub fn try_read(&self) -> Result<Option<RangeGuard>, Error> {
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`read`](Self::read).
+    pub fn try_read(&self) -> Result<RangeGuard, TryError> {
         self.try_mode(Mode::Shared)
     }
 
-    /// Like [`read`](Self::read), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`read`](Self::read), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub fn read_until(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`read`](Self::read).
+    pub fn read_until(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
         self.wait(Mode::Shared, deadline)
+    }
+
+    /// Like [`read_until`](Self::read_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_until`](Self::read_until).
+    pub fn try_read_for(&self, timeout: Duration) -> Result<RangeGuard, TryError> {
+        self.read_until(Deadline::after(timeout))
     }
 
     /// Like [`read`](Self::read), for async code. Cancel-safe.
@@ -335,8 +386,8 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub async fn try_read_async(&self) -> Result<Option<RangeGuard>, Error> {
+    /// As [`try_read`](Self::try_read).
+    pub async fn try_read_async(&self) -> Result<RangeGuard, TryError> {
         self.try_mode(Mode::Shared)
     }
 
@@ -344,13 +395,22 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
+    /// As [`read_until`](Self::read_until).
     ///
     /// # Panics
     ///
     /// As [`AsyncLock::lock_until_async`].
-    pub async fn read_until_async(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
-        AsyncSharedLock::read_until_async(self, deadline).await
+    pub async fn read_until_async(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
+        self.wait_until_async(Mode::Shared, deadline).await
+    }
+
+    /// Like [`read_until_async`](Self::read_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_until_async`](Self::read_until_async).
+    pub async fn try_read_for_async(&self, timeout: Duration) -> Result<RangeGuard, TryError> {
+        self.read_until_async(Deadline::after(timeout)).await
     }
 
     fn guard(&self, guard: FileGuard) -> RangeGuard {
@@ -358,15 +418,24 @@ impl Region {
     }
 
     fn forever(&self, mode: Mode) -> Result<RangeGuard, Error> {
-        self.wait(mode, Deadline::NEVER).map(|granted| granted.expect("there is no deadline"))
+        let granted = wait(&self.handle, mode, Deadline::NEVER)?;
+        Ok(self.guard(granted.expect("there is no deadline")))
     }
 
-    fn try_mode(&self, mode: Mode) -> Result<Option<RangeGuard>, Error> {
-        Ok(try_now(&self.handle, mode)?.map(|guard| self.guard(guard)))
+    fn try_mode(&self, mode: Mode) -> Result<RangeGuard, TryError> {
+        try_lock(&self.handle, mode).map(|guard| self.guard(guard))
     }
 
-    fn wait(&self, mode: Mode, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
-        Ok(wait(&self.handle, mode, deadline)?.map(|guard| self.guard(guard)))
+    fn wait(&self, mode: Mode, deadline: Deadline) -> Result<RangeGuard, TryError> {
+        lock_until(&self.handle, mode, deadline).map(|guard| self.guard(guard))
+    }
+
+    async fn wait_until_async(
+        &self,
+        mode: Mode,
+        deadline: Deadline,
+    ) -> Result<RangeGuard, TryError> {
+        lock_until_async(&self.handle, mode, deadline).await.map(|guard| self.guard(guard))
     }
 
     async fn wait_async(&self, mode: Mode) -> Result<RangeGuard, Error> {
@@ -399,8 +468,8 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn try_write(&self) -> Result<Option<RangeGuard>, Error> {
+    /// As [`try_lock`](Self::try_lock).
+    pub fn try_write(&self) -> Result<RangeGuard, TryError> {
         self.try_lock()
     }
 
@@ -408,8 +477,8 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_write_async(&self) -> Result<Option<RangeGuard>, Error> {
+    /// As [`try_lock_async`](Self::try_lock_async).
+    pub async fn try_write_async(&self) -> Result<RangeGuard, TryError> {
         self.try_lock_async().await
     }
 
@@ -417,18 +486,36 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn write_until(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+    /// As [`lock_until`](Self::lock_until).
+    pub fn write_until(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
         self.lock_until(deadline)
+    }
+
+    /// Like [`write_until`](Self::write_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_until`](Self::write_until).
+    pub fn try_write_for(&self, timeout: Duration) -> Result<RangeGuard, TryError> {
+        self.write_until(Deadline::after(timeout))
     }
 
     /// The same as [`lock_until_async`](Self::lock_until_async).
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn write_until_async(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub async fn write_until_async(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
         self.lock_until_async(deadline).await
+    }
+
+    /// Like [`write_until_async`](Self::write_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_until_async`](Self::write_until_async).
+    pub async fn try_write_for_async(&self, timeout: Duration) -> Result<RangeGuard, TryError> {
+        self.write_until_async(Deadline::after(timeout)).await
     }
 }
 
@@ -440,12 +527,27 @@ impl Lock for Region {
         Self::lock(self)
     }
 
-    fn try_lock(&self) -> Result<Option<RangeGuard>, Error> {
+    fn try_lock(&self) -> Result<RangeGuard, TryError> {
         Self::try_lock(self)
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
         Self::lock_until(self, deadline)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), Error>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 
     fn admission_rules(&self) -> Admission {
@@ -460,12 +562,20 @@ impl SharedLock for Region {
         Self::read(self)
     }
 
-    fn try_read(&self) -> Result<Option<RangeGuard>, Error> {
+    fn try_read(&self) -> Result<RangeGuard, TryError> {
         Self::try_read(self)
     }
 
-    fn read_until(&self, deadline: Deadline) -> Result<Option<RangeGuard>, Error> {
+    fn read_until(&self, deadline: Deadline) -> Result<RangeGuard, TryError> {
         Self::read_until(self, deadline)
+    }
+
+    fn release_shared<'a>(guard: Self::SharedGuard<'a>) -> Result<(), Error>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 }
 
@@ -477,8 +587,30 @@ impl AsyncLock for Region {
         Self::lock_async(self)
     }
 
-    fn try_lock_async(&self) -> impl Future<Output = Result<Option<RangeGuard>, Error>> + Send {
+    fn try_lock_async(&self) -> impl Future<Output = Result<RangeGuard, TryError>> + Send {
         Self::try_lock_async(self)
+    }
+
+    fn lock_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<RangeGuard, TryError>> + Send {
+        Self::lock_until_async(self, deadline)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release_async<'a>(guard: Self::Guard<'a>) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        ready(Ok(()))
     }
 
     fn admission_rules(&self) -> Admission {
@@ -493,8 +625,25 @@ impl AsyncSharedLock for Region {
         Self::read_async(self)
     }
 
-    fn try_read_async(&self) -> impl Future<Output = Result<Option<RangeGuard>, Error>> + Send {
+    fn try_read_async(&self) -> impl Future<Output = Result<RangeGuard, TryError>> + Send {
         Self::try_read_async(self)
+    }
+
+    fn read_until_async(
+        &self,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<RangeGuard, TryError>> + Send {
+        Self::read_until_async(self, deadline)
+    }
+
+    fn release_shared_async<'a>(
+        guard: Self::SharedGuard<'a>,
+    ) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        ready(Ok(()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error};
+use lockset_api::{Deadline, Error, TryError, until};
 
 use crate::guard::FileGuard;
 use crate::handle::{Handle, Place};
@@ -14,6 +14,33 @@ use crate::state::Deferred;
 use crate::sync::{has_passed, park, spin};
 use crate::sys::{Answer, Mode, explain};
 use crate::waiter::{Fate, WaitKind, Waiter, Wake};
+
+/// Like [`try_now`], but a busy lock is an error.
+#[inline]
+pub(crate) fn try_lock(handle: &Arc<Handle>, mode: Mode) -> Result<FileGuard, TryError> {
+    try_now(handle, mode)?.ok_or_else(|| TryError::busy().with_lock(handle.path.display()))
+}
+
+/// Like [`wait`], but a timeout is an error.
+#[inline]
+pub(crate) fn lock_until(
+    handle: &Arc<Handle>,
+    mode: Mode,
+    deadline: Deadline,
+) -> Result<FileGuard, TryError> {
+    wait(handle, mode, deadline)?
+        .ok_or_else(|| TryError::timed_out().with_lock(handle.path.display()))
+}
+
+/// Like [`lock_until`], for a task.
+pub(crate) async fn lock_until_async(
+    handle: &Arc<Handle>,
+    mode: Mode,
+    deadline: Deadline,
+) -> Result<FileGuard, TryError> {
+    let request = Request::new(Arc::clone(handle), mode, WaitKind::Async);
+    until(deadline, request).await.map_err(|error| error.with_lock(handle.path.display()))
+}
 
 /// Blocks this thread until the lock is granted, or returns `None` when `deadline` has passed.
 pub(crate) fn wait(
@@ -51,7 +78,7 @@ pub(crate) fn wait(
 
 /// Takes the lock if that is possible at once.
 #[inline]
-pub(crate) fn try_now(handle: &Arc<Handle>, mode: Mode) -> Result<Option<FileGuard>, Error> {
+fn try_now(handle: &Arc<Handle>, mode: Mode) -> Result<Option<FileGuard>, Error> {
     loop {
         let later = handle.inode()?;
         let inode = later.as_ref().unwrap_or(&handle.first);

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{End, Error, ErrorKind, Fence, Loss, Lost, Name, Released};
+use lockset_api::{End, Error, ErrorKind, Fence, Loss, Lost, Name};
 
 use crate::engine::driver::{Caller, Outcome, Work, answer};
 use crate::engine::release;
@@ -168,13 +168,13 @@ impl RemoteLease {
     ///
     /// # Errors
     ///
-    /// The [`Loss`], if the lease was lost before the work ended. `?` converts it into an
-    /// [`Error`]. [`renewal_error`](Self::renewal_error) says why a lease has expired.
-    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Loss> {
+    /// [`Lost`](ErrorKind::Lost) if the lease was lost before the work ended. The error names the
+    /// lock, and its source is the [`Loss`].
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
         let mut work = pin!(work);
         let mut lost = pin!(self.held.term.lost());
         poll_fn(|context| match lost.as_mut().poll(context) {
-            Poll::Ready(End::Lost(loss)) => Poll::Ready(Err(loss)),
+            Poll::Ready(End::Lost(loss)) => Poll::Ready(Err(self.held.lost_error(loss))),
             // The lease is borrowed here, so it cannot be released.
             _ => work.as_mut().poll(context).map(Ok),
         })
@@ -218,13 +218,16 @@ impl RemoteLease {
         Ticket { id, names, mode, ttl, fence: self.held.fence }
     }
 
-    /// Releases the lock, waits for the server's answer, and says whether the lock was still held.
+    /// Releases the lock, and waits for the server's answer. `Ok` means that the lock was held until
+    /// now.
     ///
     /// # Errors
     ///
-    /// If the release may not have reached the server. The lease then ends when it expires, at the
-    /// latest.
-    pub fn release(mut self) -> Result<Released, Error> {
+    /// - [`Lost`](ErrorKind::Lost) if the lease was lost before, so that another holder may have had
+    ///   the lock. The error names the lock, and its source is the [`Loss`].
+    /// - Another kind if the server has not confirmed the release. The release is then repeated in
+    ///   the background, and the lease ends when it expires, at the latest.
+    pub fn release(mut self) -> Result<(), Error> {
         let release = self.release_for(Caller::Blocking);
         let released = self.held.engine.driver.block_on(release);
         self.held.engine.wind_down_if_last();
@@ -238,18 +241,12 @@ impl RemoteLease {
     ///
     /// # Errors
     ///
-    /// If the server has not confirmed the release. The release is then repeated in the background,
-    /// but only until the lease has certainly expired.
-    pub fn release_async(
-        mut self,
-    ) -> impl Future<Output = Result<Released, Error>> + Send + 'static {
+    /// As [`release`](Self::release).
+    pub fn release_async(mut self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
         self.release_for(Caller::Async)
     }
 
-    fn release_for(
-        &mut self,
-        caller: Caller,
-    ) -> impl Future<Output = Result<Released, Error>> + use<> {
+    fn release_for(&mut self, caller: Caller) -> impl Future<Output = Result<(), Error>> + use<> {
         let outcome = self.held.engine.own().map(drop).map(|()| {
             let (reply, answer) = answer();
             let work = self.start_release(caller, move |outcome| drop(reply.send(outcome)));
@@ -262,7 +259,7 @@ impl RemoteLease {
     pub(crate) fn start_release(
         &mut self,
         caller: Caller,
-        report: impl FnOnce(Result<Released, Error>) + Send + 'static,
+        report: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Work {
         self.is_given_up = true;
         release::start(&self.held, caller, report)
@@ -298,7 +295,7 @@ impl lockset_api::Lease for RemoteLease {
         Self::lost(self)
     }
 
-    fn release(self) -> Result<Released, Error> {
+    fn release(self) -> Result<(), Error> {
         Self::release(self)
     }
 }

@@ -30,15 +30,15 @@ pub mod transaction;
 #[allow(dead_code, reason = "no server needs all of it")]
 pub mod url;
 
-pub use engine::acquire::Acquire;
 pub use engine::renewal::Renewal;
 pub use lease::{RemoteLease, Ticket};
 pub use list::Listing;
-pub use lock::{RemoteLock, RemoteRwLock, RemoteSemaphore};
+pub use lock::{Acquire, RemoteLock, RemoteRwLock, RemoteSemaphore};
 pub use locks::{Locks, Observer};
 #[doc(no_inline)]
 pub use lockset_api::{
-    self, Deadline, End, Error, ErrorKind, Fence, Loss, Lost, Name, Released, StaleFence,
+    self, Busy, Deadline, End, Error, ErrorKind, Fence, Loss, Lost, Name, Optional, StaleFence,
+    TryError,
 };
 pub use request::RequestId;
 #[cfg(feature = "etcd")]

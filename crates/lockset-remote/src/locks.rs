@@ -113,6 +113,8 @@ pub struct Locks {
     pub(crate) holder: Option<Arc<str>>,
     /// If set, [`url`](Self::url) returns this text instead of the label.
     url: Option<Arc<str>>,
+    /// The settings with which each lock starts.
+    pub(crate) config: LeaseConfig,
 }
 
 impl Locks {
@@ -144,14 +146,13 @@ impl Locks {
     /// let lease = lock.lock_async().await?;
     /// // The lease is renewed for an hour, which takes no real time.
     /// lease.run(tokio::time::sleep(Duration::from_secs(3600))).await?;
-    /// assert!(lock.lock_until_async(Duration::from_secs(60).into()).await?.is_none());
+    /// assert!(lock.lock_until_async(Duration::from_secs(60).into()).await.is_err());
     /// # Ok(())
     /// # }
     /// ```
     #[must_use]
     pub fn in_memory() -> Self {
-        let engine = Engine::new(Arc::new(InMemory::new()), Driver::for_callers_clock());
-        Self { engine, holder: None, url: None }
+        Self::with_driver(Arc::new(InMemory::new()), Driver::for_callers_clock())
     }
 
     /// Like [`in_memory`](Self::in_memory), but refuses the locks that `production` refuses: readers,
@@ -163,7 +164,7 @@ impl Locks {
     /// use lockset::{ErrorKind, Locks};
     ///
     /// let locks = Locks::in_memory_like(&lockset::open_server("postgres://db.example/app")?);
-    /// assert!(locks.rw_lock("catalog")?.try_read()?.is_some());
+    /// assert!(locks.rw_lock("catalog")?.try_read().is_ok());
     /// assert_eq!(locks.semaphore("exports", 4).unwrap_err().kind(), ErrorKind::Unsupported);
     /// # }
     /// # Ok::<(), lockset::Error>(())
@@ -171,11 +172,7 @@ impl Locks {
     #[must_use]
     pub fn in_memory_like(production: &Self) -> Self {
         let store = InMemory::new().like(Arc::clone(&production.engine.store));
-        Self {
-            engine: Engine::new(Arc::new(store), Driver::for_callers_clock()),
-            holder: None,
-            url: None,
-        }
+        Self::with_driver(Arc::new(store), Driver::for_callers_clock())
     }
 
     /// Like [`new`](Self::new), but uses the caller's tokio runtime, which needs time and I/O
@@ -194,11 +191,30 @@ impl Locks {
     /// deadline that was created from a duration counts from the start of each wait.
     #[must_use]
     pub fn on(runtime: &Handle, store: impl LeaseStore) -> Self {
-        Self {
-            engine: Engine::new(Arc::new(store), Driver::Given(runtime.clone())),
-            holder: None,
-            url: None,
-        }
+        Self::with_driver(Arc::new(store), Driver::Given(runtime.clone()))
+    }
+
+    fn with_driver(store: Arc<dyn LeaseStore>, driver: Driver) -> Self {
+        let engine = Engine::new(store, driver);
+        Self { engine, holder: None, url: None, config: LeaseConfig::default() }
+    }
+
+    /// Sets the TTL of the locks that this value returns; 10 s by default. A lock can still get a
+    /// TTL of its own, from [`RemoteLock::with_ttl`].
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// let locks = lockset::Locks::in_memory().with_ttl(Duration::from_secs(600))?;
+    /// assert!(locks.mutex("report")?.lock()?.remaining() > Duration::from_secs(10));
+    /// # Ok::<(), lockset::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Config`](ErrorKind::Config) if `ttl` is below 20 ms or above a day.
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        Ok(Self { config: self.config.with_ttl(ttl)?, ..self })
     }
 
     /// Sets the text that [`inspect`](Self::inspect) shows as the [holder](crate::Party::holder) of
@@ -304,12 +320,12 @@ impl Locks {
     /// [`Unsupported`](ErrorKind::Unsupported) if the server has no semaphores,
     /// [`Config`](ErrorKind::Config) if `permits` is zero or more than [`Mode::MOST`], and
     /// otherwise as [`mutex`](Self::mutex).
-    pub fn semaphore(&self, name: &str, permits: u32) -> Result<RemoteSemaphore, Error> {
+    pub fn semaphore(&self, name: &str, permits: usize) -> Result<RemoteSemaphore, Error> {
         let names = Arc::new([Name::new(name)?]);
-        if !(1..=Mode::MOST).contains(&permits) {
+        let Ok(permits @ 1..=Mode::MOST) = u32::try_from(permits) else {
             let why = format!("a semaphore has from 1 to {} permits, not {permits}", Mode::MOST);
             return Err(Error::new(ErrorKind::Config, why).with_lock(&names[0]));
-        }
+        };
         let mode = Mode::Permits { n: 1, of: permits };
         Ok(RemoteSemaphore { claim: Claim::new(self, names, &[mode])?, permits })
     }
@@ -614,7 +630,7 @@ fn ended(request: &Request) -> Error {
 /// Like [`Locks::new`], for a store that was chosen at run time.
 impl From<Arc<dyn LeaseStore>> for Locks {
     fn from(store: Arc<dyn LeaseStore>) -> Self {
-        Self { engine: Engine::new(store, Driver::Process), holder: None, url: None }
+        Self::with_driver(store, Driver::Process)
     }
 }
 

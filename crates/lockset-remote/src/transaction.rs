@@ -51,7 +51,7 @@ pub(crate) mod postgres;
 use core::fmt;
 use std::error::Error as StdError;
 
-use lockset_api::Name;
+use lockset_api::{Name, TryError};
 
 use crate::store::with_causes;
 
@@ -91,16 +91,16 @@ pub trait TransactionLocks: Send {
         strength: Strength,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Takes the lock of a name if it is free; returns `None` if not.
+    /// Takes the lock of a name if it is free.
     ///
     /// # Errors
     ///
-    /// As [`lock_name`](Self::lock_name).
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock_name`](Self::lock_name).
     fn try_lock_name(
         &mut self,
         name: &Name,
         strength: Strength,
-    ) -> impl Future<Output = Result<Option<()>, Error>> + Send;
+    ) -> impl Future<Output = Result<(), TryError<Error>>> + Send;
 
     /// Locks some rows, and returns the values that they have at the time of locking. `values` has
     /// one value for each column of [`Rows::matching`], in the same order.
@@ -147,16 +147,16 @@ pub trait TransactionLocks: Send {
         strength: Strength,
     ) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Takes the lock of a table if it is free; returns `None` if not.
+    /// Takes the lock of a table if it is free.
     ///
     /// # Errors
     ///
-    /// As [`lock_table`](Self::lock_table).
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock_table`](Self::lock_table).
     fn try_lock_table(
         &mut self,
         table: &Table,
         strength: Strength,
-    ) -> impl Future<Output = Result<Option<()>, Error>> + Send;
+    ) -> impl Future<Output = Result<(), TryError<Error>>> + Send;
 }
 
 /// What to do about a row that another transaction has locked.
@@ -450,6 +450,16 @@ impl fmt::Display for Error {
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         self.source.as_ref().map(|source| &**source as _)
+    }
+}
+
+/// A busy lock gives the kind [`NotAvailable`](ErrorKind::NotAvailable).
+impl From<TryError<Self>> for Error {
+    fn from(error: TryError<Self>) -> Self {
+        match error {
+            TryError::Busy(busy) => Self::new(ErrorKind::NotAvailable, busy.to_string()),
+            TryError::Failed(error) => error,
+        }
     }
 }
 

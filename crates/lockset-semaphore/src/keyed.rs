@@ -4,11 +4,13 @@ mod table;
 
 use core::convert::Infallible;
 use core::fmt;
+use core::future::ready;
 use core::hash::{BuildHasher, Hash};
+use core::time::Duration;
 use std::hash::RandomState;
 use std::sync::Arc;
 
-use lockset_api::{AsyncLock, Deadline, Lock};
+use lockset_api::{AsyncLock, Deadline, Fence, Lock, TryError};
 
 use self::table::{Slot, Table};
 use crate::permit::sealed::{Seal, Sealed};
@@ -93,6 +95,13 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
         Some(KeyedGuard { _permit: take_until(lock, 1, deadline, caller())?, user })
     }
 
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    #[must_use = "a dropped guard unlocks at once"]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn try_lock_for(&self, key: K, timeout: Duration) -> Option<KeyedGuard<K>> {
+        self.lock_until(key, Deadline::after(timeout))
+    }
+
     /// Waits as a task until the lock of `key` is granted. Cancel-safe.
     #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn lock_async(&self, key: K) -> impl Future<Output = KeyedGuard<K>> {
@@ -111,6 +120,19 @@ impl<K: Hash + Eq + Clone> Keyed<K> {
     {
         let caller = caller();
         async move { until(deadline, || self.lock_as(key, caller)).await }
+    }
+
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn try_lock_for_async(
+        &self,
+        key: K,
+        timeout: Duration,
+    ) -> impl Future<Output = Option<KeyedGuard<K>>>
+    where
+        K: Send + Sync,
+    {
+        self.lock_until_async(key, Deadline::after(timeout))
     }
 
     /// Returns the lock of one key, for code that takes any [`Lock`] or [`AsyncLock`].
@@ -237,13 +259,28 @@ impl<K: Hash + Eq + Clone> Lock for KeyLock<K> {
     }
 
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    fn try_lock(&self) -> Result<Option<KeyedGuard<K>>, Infallible> {
-        Ok(self.locks.try_lock(self.key.clone()))
+    fn try_lock(&self) -> Result<KeyedGuard<K>, TryError<Infallible>> {
+        self.locks.try_lock(self.key.clone()).ok_or_else(TryError::busy)
     }
 
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<KeyedGuard<K>>, Infallible> {
-        Ok(self.locks.lock_until(self.key.clone(), deadline))
+    fn lock_until(&self, deadline: Deadline) -> Result<KeyedGuard<K>, TryError<Infallible>> {
+        self.locks.lock_until(self.key.clone(), deadline).ok_or_else(TryError::timed_out)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), Infallible>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 }
 
@@ -263,9 +300,26 @@ impl<K: Hash + Eq + Clone + Send + Sync> AsyncLock for KeyLock<K> {
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_async(
         &self,
-    ) -> impl Future<Output = Result<Option<KeyedGuard<K>>, Infallible>> + Send {
+    ) -> impl Future<Output = Result<KeyedGuard<K>, TryError<Infallible>>> + Send {
         let caller = caller();
-        async move { Ok(self.locks.try_lock_as(self.key.clone(), caller)) }
+        async move { self.locks.try_lock_as(self.key.clone(), caller).ok_or_else(TryError::busy) }
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release_async<'a>(
+        guard: Self::Guard<'a>,
+    ) -> impl Future<Output = Result<(), Infallible>> + Send
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        ready(Ok(()))
     }
 }
 

@@ -100,7 +100,7 @@ pub use keyed::{KeyLock, Keyed, KeyedGuard};
 pub use limit::{LimitError, MAX_PERMITS};
 #[doc(no_inline)]
 pub use lockset_api;
-pub use lockset_api::Deadline;
+pub use lockset_api::{Busy, Deadline, Optional, TryError};
 #[cfg(feature = "diagnostics")]
 #[doc(no_inline)]
 pub use lockset_diagnostics as diagnostics;

@@ -26,12 +26,16 @@
 //! waiter, which then competes for the permits.
 
 use core::fmt;
+use core::future::ready;
 use core::marker::PhantomData;
 use core::mem;
 use core::sync::atomic::Ordering::Release;
+use core::time::Duration;
 use std::sync::Arc;
 
-use lockset_api::{Admission, AsyncLock, AsyncPermits, Deadline, Lock, Permits};
+use lockset_api::{
+    Admission, AsyncLock, AsyncPermits, Deadline, Fence, Lock, Permits, TryError, until,
+};
 
 use crate::acquire::{self, Acquire, AcquireError};
 use crate::limit::{self, CLOSED, MAX_PERMITS, Try, WAITERS};
@@ -173,7 +177,7 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// let semaphore = Semaphore::new(2);
     /// let both = semaphore.acquire(2).unwrap();
-    /// assert!(semaphore.try_acquire(1).unwrap().is_none());
+    /// assert!(semaphore.try_acquire(1).is_err());
     /// drop(both);
     /// let error = semaphore.acquire(3).unwrap_err();
     /// assert!(matches!(error, AcquireError::TooMany { asked: 3, limit: 2, .. }));
@@ -196,8 +200,7 @@ impl<P: Policy> SemaphoreWith<P> {
         acquire::acquire_until(Arc::clone(self), n, Deadline::NEVER, caller()).map(granted)
     }
 
-    /// Blocks the thread until `n` permits are granted. Returns `Ok(None)` if `deadline` passes
-    /// first.
+    /// Blocks the thread until `n` permits are granted, or `deadline` has passed.
     ///
     /// ```
     /// use lockset::{Deadline, Semaphore};
@@ -205,55 +208,86 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// let gateway = Semaphore::new(1);
     /// let _held = gateway.acquire(1)?;
-    /// assert!(gateway.acquire_until(1, Deadline::after(Duration::from_millis(10)))?.is_none());
+    /// assert!(gateway.acquire_until(1, Deadline::after(Duration::from_millis(10))).is_err());
     /// # Ok::<(), lockset::AcquireError>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// Like [`acquire`](Self::acquire).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`acquire`](Self::acquire).
     #[inline]
     #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_until(
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> Result<Option<Permit<&Self>>, AcquireError> {
-        acquire::acquire_until(self, n, deadline, caller())
+    ) -> Result<Permit<&Self>, TryError<AcquireError>> {
+        acquire::acquire_until(self, n, deadline, caller())?.ok_or_else(TryError::timed_out)
+    }
+
+    /// Like [`acquire_until`](Self::acquire_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_until`](Self::acquire_until).
+    #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn try_acquire_for(
+        &self,
+        n: usize,
+        timeout: Duration,
+    ) -> Result<Permit<&Self>, TryError<AcquireError>> {
+        self.acquire_until(n, Deadline::after(timeout))
     }
 
     /// Like [`acquire_until`](Self::acquire_until), with permits that own a share of the semaphore.
     ///
     /// # Errors
     ///
-    /// Like [`acquire`](Self::acquire).
+    /// As [`acquire_until`](Self::acquire_until).
     #[inline]
     #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_owned_until(
         self: &Arc<Self>,
         n: usize,
         deadline: Deadline,
-    ) -> Result<Option<Permit<Arc<Self>>>, AcquireError> {
-        acquire::acquire_until(Arc::clone(self), n, deadline, caller())
+    ) -> Result<Permit<Arc<Self>>, TryError<AcquireError>> {
+        acquire::acquire_until(Arc::clone(self), n, deadline, caller())?
+            .ok_or_else(TryError::timed_out)
     }
 
-    /// Takes `n` permits if they are free and no request has to wait, and returns `Ok(None)`
-    /// otherwise. With the policy [`Barging`](crate::Barging), takes free permits even if requests
-    /// wait.
+    /// Like [`acquire_owned_until`](Self::acquire_owned_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_owned_until`](Self::acquire_owned_until).
+    #[inline]
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn try_acquire_owned_for(
+        self: &Arc<Self>,
+        n: usize,
+        timeout: Duration,
+    ) -> Result<Permit<Arc<Self>>, TryError<AcquireError>> {
+        self.acquire_owned_until(n, Deadline::after(timeout))
+    }
+
+    /// Takes `n` permits if they are free and no request has to wait. With the policy
+    /// [`Barging`](crate::Barging), takes free permits even if requests wait.
     ///
     /// ```
     /// let gateway = lockset::Semaphore::new(1);
-    /// let _held = gateway.try_acquire(1)?.expect("the permit is free");
-    /// assert!(gateway.try_acquire(1)?.is_none());
-    /// # Ok::<(), lockset::AcquireError>(())
+    /// let _held = gateway.try_acquire(1)?;
+    /// assert!(gateway.try_acquire(1).is_err());
+    /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// Like [`acquire`](Self::acquire).
+    /// [`Busy`](TryError::Busy) if the request would have to wait. Otherwise as
+    /// [`acquire`](Self::acquire).
     #[inline]
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    pub fn try_acquire(&self, n: usize) -> Result<Option<Permit<&Self>>, AcquireError> {
+    pub fn try_acquire(&self, n: usize) -> Result<Permit<&Self>, TryError<AcquireError>> {
         self.try_acquire_as(n, caller())
     }
 
@@ -261,15 +295,15 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// # Errors
     ///
-    /// Like [`acquire`](Self::acquire).
+    /// As [`try_acquire`](Self::try_acquire).
     #[inline]
     #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn try_acquire_owned(
         self: &Arc<Self>,
         n: usize,
-    ) -> Result<Option<Permit<Arc<Self>>>, AcquireError> {
+    ) -> Result<Permit<Arc<Self>>, TryError<AcquireError>> {
         let caller = caller();
-        Ok(self.try_take(n)?.map(|()| Permit::new(Arc::clone(self), n, caller)))
+        self.try_take(n).map(|()| Permit::new(Arc::clone(self), n, caller))
     }
 
     /// Waits as a task until `n` permits are granted, with any async runtime or without a runtime.
@@ -294,6 +328,38 @@ impl<P: Policy> SemaphoreWith<P> {
     #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_async(&self, n: usize) -> Acquire<&Self> {
         Acquire::new(self, n, caller())
+    }
+
+    /// Like [`acquire_until`](Self::acquire_until), for a task. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_until`](Self::acquire_until).
+    ///
+    /// # Panics
+    ///
+    /// As [`AsyncLock::lock_until_async`].
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn acquire_until_async(
+        &self,
+        n: usize,
+        deadline: Deadline,
+    ) -> impl Future<Output = Result<Permit<&Self>, TryError<AcquireError>>> + Send {
+        until(deadline, self.acquire_async(n))
+    }
+
+    /// Like [`acquire_until_async`](Self::acquire_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_until_async`](Self::acquire_until_async).
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn try_acquire_for_async(
+        &self,
+        n: usize,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Permit<&Self>, TryError<AcquireError>>> + Send {
+        self.acquire_until_async(n, Deadline::after(timeout))
     }
 
     /// Like [`acquire_async`](Self::acquire_async), with permits that own a share of the semaphore.
@@ -369,19 +435,19 @@ impl<P: Policy> SemaphoreWith<P> {
         &self,
         n: usize,
         caller: Caller,
-    ) -> Result<Option<Permit<&Self>>, AcquireError> {
-        Ok(self.try_take(n)?.map(|()| Permit::new(self, n, caller)))
+    ) -> Result<Permit<&Self>, TryError<AcquireError>> {
+        self.try_take(n).map(|()| Permit::new(self, n, caller))
     }
 
     #[inline]
-    fn try_take(&self, n: usize) -> Result<Option<()>, AcquireError> {
+    fn try_take(&self, n: usize) -> Result<(), TryError<AcquireError>> {
         match self.take_now(n) {
-            Try::Taken => Ok(Some(())),
-            Try::Closed => Err(AcquireError::Closed),
+            Try::Taken => Ok(()),
+            Try::Closed => Err(AcquireError::Closed.into()),
             Try::Busy if n > self.most() => {
-                Err(AcquireError::TooMany { asked: n, limit: self.limit() })
+                Err(AcquireError::TooMany { asked: n, limit: self.limit() }.into())
             }
-            Try::Busy => Ok(None),
+            Try::Busy => Err(TryError::busy()),
         }
     }
 
@@ -457,7 +523,7 @@ impl<P: Policy> Permits for SemaphoreWith<P> {
     }
 
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    fn try_acquire(&self, n: usize) -> Result<Option<Permit<&Self>>, AcquireError> {
+    fn try_acquire(&self, n: usize) -> Result<Permit<&Self>, TryError<AcquireError>> {
         self.try_acquire(n)
     }
 
@@ -466,8 +532,16 @@ impl<P: Policy> Permits for SemaphoreWith<P> {
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> Result<Option<Permit<&Self>>, AcquireError> {
+    ) -> Result<Permit<&Self>, TryError<AcquireError>> {
         self.acquire_until(n, deadline)
+    }
+
+    fn release_permits<'a>(permits: Self::Permit<'a>) -> Result<(), AcquireError>
+    where
+        Self: 'a,
+    {
+        drop(permits);
+        Ok(())
     }
 
     fn admission_rules(&self) -> Admission {
@@ -487,12 +561,23 @@ impl<P: Policy> AsyncPermits for SemaphoreWith<P> {
         self.acquire_async(n)
     }
 
+    fn release_permits_async<'a>(
+        permits: Self::Permit<'a>,
+    ) -> impl Future<Output = Result<(), AcquireError>> + Send
+    where
+        Self: 'a,
+    {
+        drop(permits);
+        ready(Ok(()))
+    }
+
     fn admission_rules(&self) -> Admission {
         Admission::Permits(self.most())
     }
 }
 
-/// Locking takes one permit, so the lock is exclusive if the semaphore has only one permit.
+/// Locking takes one permit, so the lock has as many holders as the semaphore has permits. It is
+/// exclusive only with a single permit.
 impl<P: Policy> Lock for SemaphoreWith<P> {
     type Guard<'a> = Permit<&'a Self>;
     type Error = AcquireError;
@@ -503,13 +588,28 @@ impl<P: Policy> Lock for SemaphoreWith<P> {
     }
 
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    fn try_lock(&self) -> Result<Option<Permit<&Self>>, AcquireError> {
+    fn try_lock(&self) -> Result<Permit<&Self>, TryError<AcquireError>> {
         self.try_acquire(1)
     }
 
     #[cfg_attr(feature = "diagnostics", track_caller)]
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<Permit<&Self>>, AcquireError> {
+    fn lock_until(&self, deadline: Deadline) -> Result<Permit<&Self>, TryError<AcquireError>> {
         self.acquire_until(1, deadline)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), AcquireError>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 
     fn admission_rules(&self) -> Admission {
@@ -530,9 +630,26 @@ impl<P: Policy> AsyncLock for SemaphoreWith<P> {
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_async(
         &self,
-    ) -> impl Future<Output = Result<Option<Permit<&Self>>, AcquireError>> + Send {
+    ) -> impl Future<Output = Result<Permit<&Self>, TryError<AcquireError>>> + Send {
         let caller = caller();
         async move { self.try_acquire_as(1, caller) }
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release_async<'a>(
+        guard: Self::Guard<'a>,
+    ) -> impl Future<Output = Result<(), AcquireError>> + Send
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        ready(Ok(()))
     }
 
     fn admission_rules(&self) -> Admission {

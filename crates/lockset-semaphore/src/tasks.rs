@@ -133,9 +133,7 @@ pub(crate) async fn until<F: Future>(
     deadline: Deadline,
     begin: impl FnOnce() -> F,
 ) -> Option<F::Output> {
-    let Ok(guard) =
-        lockset_api::until(deadline, async { Ok::<_, Infallible>(begin().await) }).await;
-    guard
+    lockset_api::until(deadline, async { Ok::<_, Infallible>(begin().await) }).await.ok()
 }
 
 /// Like [`take`], but blocks the thread, and gives up at the deadline.

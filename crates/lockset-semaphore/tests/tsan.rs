@@ -26,7 +26,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
 
 /// How many threads share the semaphore: two, so that each usually has a processor of its own.
@@ -145,7 +145,7 @@ fn threads<P: Policy>() {
         drop(permit);
         // A `try_acquire` that succeeds orders the threads as `acquire` does. A `try_acquire` that
         // fails orders nothing, so the thread then calls `acquire`.
-        let tried = guarded.semaphore.try_acquire(1).expect("open");
+        let tried = guarded.semaphore.try_acquire(1).optional().expect("open");
         let _permit = tried.unwrap_or_else(|| guarded.semaphore.acquire(1).expect("open"));
         guarded.add_one();
     });
@@ -164,7 +164,7 @@ fn timed<P: Policy>() {
     counts::<P>(1, |guarded| {
         for timeout in [Duration::ZERO, Duration::MAX] {
             let deadline = Deadline::after(timeout);
-            let timed = guarded.semaphore.acquire_until(1, deadline).expect("open");
+            let timed = guarded.semaphore.acquire_until(1, deadline).optional().expect("open");
             let _permit = timed.unwrap_or_else(|| guarded.semaphore.acquire(1).expect("open"));
             guarded.add_one();
         }

@@ -36,12 +36,14 @@
 //! # Generic code
 //!
 //! Generic code asks for a [`Lock`], a [`SharedLock`] or [`Permits`], or for their async
-//! counterparts. Code that relies on a fence asks for a [`LeaseLock`].
+//! counterparts. It gets the fence of a lease from [`Lock::fence`], and learns of a loss from
+//! [`Lock::release`].
 //!
 //! ```
 //! fn once<L: lockset::Lock>(lock: &L) -> Result<&'static str, L::Error> {
-//!     let _guard = lock.lock()?;
-//!     Ok("alone in here")
+//!     let guard = lock.lock()?;
+//!     L::release(guard)?;
+//!     Ok("alone until the release")
 //! }
 //!
 //! # let dir = tempfile::tempdir().unwrap();
@@ -58,26 +60,33 @@
 //!
 //! # Ways to wait with a limit
 //!
-//! Make a deadline with [`Deadline::after`] or [`Deadline::at`]. Unless the table says otherwise, a
-//! wait that reaches its limit returns `None`, or `Ok(None)` if the lock can fail.
+//! **`Ok` means that the caller holds the lock.** If a lock that can fail is busy, a try or a wait
+//! with a limit returns a [`TryError`]. To go on without the lock, call
+//! [`optional`](Optional::optional):
 //!
-//! | lock | not at all | in a thread | in a task |
-//! |---|---|---|---|
-//! | [`Mutex`] | `try_lock` | `try_lock_for(duration)`, `try_lock_until(instant)` | |
-//! | [`RwLock`], [`ReadMostlyLock`] | `try_read`, `try_write` | `try_read_for`, `try_write_for`, `try_read_until`, `try_write_until` | |
-//! | [`Semaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async` of [`AsyncPermits`] |
-//! | [`AsyncMutex`] | `try_lock`, which returns an error | | `lock_until(deadline)` |
-//! | [`AsyncRwLock`] | `try_read`, `try_write`, which return an error | | `read_until`, `write_until` |
-//! | [`tasks::Semaphore`] | `try_acquire`, which returns an error | | your runtime's `timeout` |
-//! | [`Keyed`] | `try_lock(key)` | `lock_until(key, deadline)` | `lock_until_async` |
-//! | [`FileLock`] | `try_lock`, `try_read` | `lock_until`, `read_until`; [`lock_within(duration)`](FileLock::lock_within) returns an error that names the holder | `lock_until_async`, `read_until_async` |
-//! | [`RemoteLock`], [`RemoteRwLock`] | `try_lock`, `try_read` | `lock_until`, `read_until` | `lock_until_async`, `read_until_async`; [`request(deadline)`](RemoteLock::request) returns a future that borrows nothing |
-//! | [`RemoteSemaphore`] | `try_acquire(n)` | `acquire_until(n, deadline)` | `acquire_until_async`; `request(n, deadline)` returns a future that borrows nothing |
-//! | any [`Lock`], any [`AsyncLock`] | `try_lock`, `try_lock_async` | `lock_until(deadline)` | `lock_until_async` |
+//! ```
+//! use lockset::{Locks, Optional};
+//! use std::time::Duration;
 //!
-//! A lock that has `read` also has `write`, in the same forms. In the traits, `write` is `lock`.
-//! `Ok` does not mean that the lock was granted: a lock that can fail is busy if it returns
-//! `Ok(None)`.
+//! let lock = Locks::in_memory().mutex("report")?;
+//! drop(lock.try_lock()?); // Fails if the lock is busy.
+//! drop(lock.try_lock_for(Duration::from_secs(5))?); // Fails after five seconds.
+//! if let Some(lease) = lock.try_lock().optional()? { // Skips if the lock is busy.
+//!     lease.release()?; // Fails if the lease was lost.
+//! }
+//! # Ok::<(), lockset::Error>(())
+//! ```
+//!
+//! | lock | not at all | for a `Duration` | until a [`Deadline`] | if busy |
+//! |---|---|---|---|---|
+//! | [`FileLock`], [`RemoteLock`], [`Opened`], any [`Lock`] | `try_lock` | `try_lock_for` | `lock_until` | [`TryError`] |
+//! | [`Semaphore`], [`RemoteSemaphore`], any [`Permits`] | `try_acquire` | `try_acquire_for` | `acquire_until` | [`TryError`] |
+//! | [`Keyed`] | `try_lock` | `try_lock_for` | `lock_until` | `None` |
+//! | [`Mutex`] | `try_lock` | `try_lock_for` | `try_lock_until`, with an `Instant` | `None`, as in parking_lot |
+//! | [`AsyncMutex`] | `try_lock` | `try_lock_for` | `lock_until` | `None`; a try returns an error, as in tokio |
+//!
+//! In the first three rows, the waits of a task end in `_async`. A reader-writer lock has the same
+//! forms of `read` and `write`. In the traits, `write` is `lock`.
 //!
 //! Every async wait is cancel-safe, so your runtime's `timeout` and `select!` work as well.
 //!
@@ -106,7 +115,7 @@
 //! | `Fence`, `Slot` | a number |
 //! | `Name`, `Ticket`, `RequestId` | a string, which is checked when it is read |
 //! | the `Status` of a lease or a file and its parts, `Listed`, `Leader`, `StaleFence` | a struct with the same fields |
-//! | `Loss`, `End`, `Released`, `ErrorKind`, `Renewal`, `Mode` and other enums | variants in `snake_case` |
+//! | `Loss`, `End`, `ErrorKind`, `Renewal`, `Mode` and other enums | variants in `snake_case` |
 //!
 //! # Limits
 //!
@@ -134,10 +143,10 @@ mod raw;
 
 #[doc(inline)]
 pub use lockset_api::{
-    AsyncLock, AsyncPermits, AsyncSharedLock, Blocking, Deadline, DynGuard, DynLease, DynLeaseLock,
-    DynLock, End, Error, ErrorKind, ErrorReason, Fence, Fenced, Lease, LeaseLock, Lock, Loss, Lost,
-    Name, OnThread, OnThreadGuard, Permits, Poison, PoisonGuard, Poisoned, Released, SharedLock,
-    StaleFence, block_on,
+    AsyncLock, AsyncPermits, AsyncSharedLock, Blocking, Busy, ByRef, Deadline, DynGuard, DynLease,
+    DynLeaseLock, DynLock, End, Error, ErrorKind, ErrorReason, Fence, Fenced, Lease, LeaseLock,
+    Lock, Loss, Lost, Name, OnThread, OnThreadGuard, Optional, Permits, Poison, PoisonGuard,
+    Poisoned, SharedLock, StaleFence, TryError, block_on,
 };
 #[doc(inline)]
 pub use lockset_checked::{self as checked, Checked};
@@ -203,7 +212,7 @@ pub mod recipes {
     //! But a process can be paused, and go on after its lease has expired. Then there are two
     //! holders for a moment. If that would do harm, send the lease's fence with each write. A fence
     //! is a number that rises with each grant, so the resource can refuse a write with an old
-    //! fence. Each pattern provides the fence.
+    //! fence. Each pattern provides the fence, and its release fails after a loss.
 
     mod claims;
     mod election;

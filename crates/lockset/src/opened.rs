@@ -1,24 +1,25 @@
 //! A lock that was opened by its URL, and its guard.
 
-use lockset_api::{AsyncLock, Deadline, DynLock, Error, ErrorKind, Fence, Lock, Released};
+use core::time::Duration;
+use lockset_api::{AsyncLock, Deadline, DynLock, Error, ErrorKind, Fence, Lock, Lost, TryError};
 use lockset_file::{FileGuard, FileLock};
 use lockset_remote::{RemoteLease, RemoteLock};
 
 /// A lock that was opened by its URL.
 ///
-/// Threads and tasks can lock it as it is. Call [`into_lease_lock`](Self::into_lease_lock) if your
-/// code needs a [`Fence`], a number that rises with each grant.
+/// Threads and tasks can lock it as it is, and its clones name the same lock. If the lock can be
+/// lost, its [guard](OpenedGuard) has a [`Fence`] and tells of a loss.
 ///
 /// ```
 /// # let dir = tempfile::tempdir().unwrap();
 /// # std::env::set_current_dir(&dir).unwrap();
 /// let lock = lockset::open("file:nightly.lock")?;
 /// let guard = lock.lock()?;
-/// assert!(lock.try_lock()?.is_none());
+/// assert!(lock.try_lock().is_err());
 /// guard.release()?;
 /// # Ok::<(), lockset::Error>(())
 /// ```
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 #[must_use = "this only names the lock; call `lock` on it"]
 pub enum Opened {
@@ -29,6 +30,19 @@ pub enum Opened {
 }
 
 impl Opened {
+    /// Sets the TTL of a lease, as [`RemoteLock::with_ttl`] does. A file lock needs none, because it
+    /// ends with its holder's process. So it stays unchanged.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`RemoteLock::with_ttl`].
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
+        match self {
+            Self::File(_) => Ok(self),
+            Self::Lease(lock) => lock.with_ttl(ttl).map(Self::Lease),
+        }
+    }
+
     /// Blocks until the lock is granted.
     ///
     /// # Errors
@@ -41,29 +55,38 @@ impl Opened {
         }
     }
 
-    /// Takes the lock if it is free; returns `Ok(None)` otherwise.
+    /// Takes the lock if it is free.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn try_lock(&self) -> Result<Option<OpenedGuard>, Error> {
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    pub fn try_lock(&self) -> Result<OpenedGuard, TryError> {
         match self {
-            Self::File(lock) => Ok(lock.try_lock()?.map(OpenedGuard::File)),
-            Self::Lease(lock) => Ok(lock.try_lock()?.map(OpenedGuard::Lease)),
+            Self::File(lock) => lock.try_lock().map(OpenedGuard::File),
+            Self::Lease(lock) => lock.try_lock().map(OpenedGuard::Lease),
         }
     }
 
-    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`lock`](Self::lock), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<OpenedGuard>, Error> {
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`lock`](Self::lock).
+    pub fn lock_until(&self, deadline: Deadline) -> Result<OpenedGuard, TryError> {
         match self {
-            Self::File(lock) => Ok(lock.lock_until(deadline)?.map(OpenedGuard::File)),
-            Self::Lease(lock) => Ok(lock.lock_until(deadline)?.map(OpenedGuard::Lease)),
+            Self::File(lock) => lock.lock_until(deadline).map(OpenedGuard::File),
+            Self::Lease(lock) => lock.lock_until(deadline).map(OpenedGuard::Lease),
         }
+    }
+
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until`](Self::lock_until).
+    pub fn try_lock_for(&self, timeout: Duration) -> Result<OpenedGuard, TryError> {
+        self.lock_until(Deadline::after(timeout))
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
@@ -82,11 +105,11 @@ impl Opened {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_lock_async(&self) -> Result<Option<OpenedGuard>, Error> {
+    /// As [`try_lock`](Self::try_lock).
+    pub async fn try_lock_async(&self) -> Result<OpenedGuard, TryError> {
         match self {
-            Self::File(lock) => Ok(lock.try_lock_async().await?.map(OpenedGuard::File)),
-            Self::Lease(lock) => Ok(lock.try_lock_async().await?.map(OpenedGuard::Lease)),
+            Self::File(lock) => lock.try_lock_async().await.map(OpenedGuard::File),
+            Self::Lease(lock) => lock.try_lock_async().await.map(OpenedGuard::Lease),
         }
     }
 
@@ -94,17 +117,25 @@ impl Opened {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<Option<OpenedGuard>, Error> {
+    /// As [`lock_until`](Self::lock_until).
+    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<OpenedGuard, TryError> {
         match self {
-            Self::File(lock) => Ok(lock.lock_until_async(deadline).await?.map(OpenedGuard::File)),
-            Self::Lease(lock) => Ok(lock.lock_until_async(deadline).await?.map(OpenedGuard::Lease)),
+            Self::File(lock) => lock.lock_until_async(deadline).await.map(OpenedGuard::File),
+            Self::Lease(lock) => lock.lock_until_async(deadline).await.map(OpenedGuard::Lease),
         }
     }
 
-    /// Returns the lock as a trait object. Its guards have no fence. Dropping a guard releases the
-    /// lock. To wait until the lock is released, call
-    /// [`DynGuard::release`](lockset_api::DynGuard::release).
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub async fn try_lock_for_async(&self, timeout: Duration) -> Result<OpenedGuard, TryError> {
+        self.lock_until_async(Deadline::after(timeout)).await
+    }
+
+    /// Returns the lock as a trait object. Only threads can lock that, and its guards cannot be
+    /// sent to another thread.
     #[must_use]
     pub fn into_lock(self) -> Box<dyn DynLock> {
         match self {
@@ -134,15 +165,22 @@ impl Lock for Opened {
         Self::lock(self)
     }
 
-    fn try_lock(&self) -> Result<Option<OpenedGuard>, Error> {
+    fn try_lock(&self) -> Result<OpenedGuard, TryError> {
         Self::try_lock(self)
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<OpenedGuard>, Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<OpenedGuard, TryError> {
         Self::lock_until(self, deadline)
     }
 
-    fn release<'a>(guard: OpenedGuard) -> Result<Released, Error>
+    fn fence<'a>(guard: &OpenedGuard) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        guard.fence()
+    }
+
+    fn release<'a>(guard: OpenedGuard) -> Result<(), Error>
     where
         Self: 'a,
     {
@@ -158,15 +196,29 @@ impl AsyncLock for Opened {
         Self::lock_async(self)
     }
 
-    fn try_lock_async(&self) -> impl Future<Output = Result<Option<OpenedGuard>, Error>> + Send {
+    fn try_lock_async(&self) -> impl Future<Output = Result<OpenedGuard, TryError>> + Send {
         Self::try_lock_async(self)
     }
 
     fn lock_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<OpenedGuard>, Error>> + Send {
+    ) -> impl Future<Output = Result<OpenedGuard, TryError>> + Send {
         Self::lock_until_async(self, deadline)
+    }
+
+    fn fence<'a>(guard: &OpenedGuard) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        guard.fence()
+    }
+
+    fn release_async<'a>(guard: OpenedGuard) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        guard.release_async()
     }
 }
 
@@ -201,13 +253,33 @@ impl OpenedGuard {
         }
     }
 
-    /// Releases the lock, and says whether it was still held. If the lock is on a server, waits for
-    /// the server's answer.
+    /// Returns a notice that reports the loss of a lease, or `None` for a file lock.
+    #[must_use]
+    pub fn lost(&self) -> Option<Lost> {
+        match self {
+            Self::File(_) => None,
+            Self::Lease(lease) => Some(lease.lost()),
+        }
+    }
+
+    /// Runs `work` as long as the lock is held, as [`RemoteLease::run`] does.
     ///
     /// # Errors
     ///
-    /// Those of [`RemoteLease::release`].
-    pub fn release(self) -> Result<Released, Error> {
+    /// [`Lost`](ErrorKind::Lost) if a lease was lost before the work ended. The work is dropped then.
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        match self {
+            Self::File(_) => Ok(work.await),
+            Self::Lease(lease) => lease.run(work).await,
+        }
+    }
+
+    /// Releases the lock. If the lock is on a server, waits for the server's answer.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`RemoteLease::release`], such as [`Lost`](ErrorKind::Lost).
+    pub fn release(self) -> Result<(), Error> {
         match self {
             Self::File(guard) => <FileLock as Lock>::release(guard),
             Self::Lease(lease) => lease.release(),
@@ -220,7 +292,7 @@ impl OpenedGuard {
     /// # Errors
     ///
     /// As [`release`](Self::release).
-    pub async fn release_async(self) -> Result<Released, Error> {
+    pub async fn release_async(self) -> Result<(), Error> {
         match self {
             Self::File(guard) => <FileLock as Lock>::release(guard),
             Self::Lease(lease) => lease.release_async().await,

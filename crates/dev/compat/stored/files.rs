@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use lockset::file::{FencedFile, Options};
-use lockset::{ErrorKind, Fence, FileLock};
+use lockset::{ErrorKind, Fence, FileLock, Optional};
 use lockset_trace::{Event, History, Stamp, What};
 
 use crate::Result;
@@ -61,7 +61,7 @@ fn record(stored: &Path, file: &Path) -> Result {
     let lock = FileLock::open(file)?;
     let holder = Command::new("flock").arg("--no-fork").arg(file).args(["sleep", "60"]).spawn()?;
     let holder = Holder(holder);
-    while lock.try_lock()?.is_some() {
+    while lock.try_lock().optional()?.is_some() {
         sleep(Duration::from_millis(5));
     }
     // A record is ignored unless its process id and start time belong to a living process. So those

@@ -8,9 +8,7 @@ use lockset::file::{self, Options, Scope};
 use lockset::recipes::{Election, JobState, Leader, Recorded, Slot};
 use lockset::remote::backend::Mode;
 use lockset::remote::{SlotState, Status, Ticket, Withdrawn};
-use lockset::{
-    End, ErrorKind, ErrorReason, Fence, Locks, Loss, Name, Released, Renewal, StaleFence,
-};
+use lockset::{End, ErrorKind, ErrorReason, Fence, Locks, Loss, Name, Renewal, StaleFence};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -142,4 +140,12 @@ fn constants() -> Result<Constants> {
         slot_states: [SlotState::New, SlotState::Old],
         withdrawn: [Withdrawn::Freed, Withdrawn::NotHeld],
     })
+}
+
+/// A program that has stored the result of a release until 0.1.6 declares this type itself.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Released {
+    InTime,
+    AlreadyLost(Loss),
 }

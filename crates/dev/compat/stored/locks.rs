@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use lockset::remote::Acquire;
-use lockset::{Deadline, Locks, Released};
+use lockset::{Deadline, Locks, Optional};
 
 use crate::Result;
 
@@ -44,7 +44,7 @@ pub(crate) fn fill(locks: &Locks, can: Can, ttl: Duration) -> Result<(u64, Strin
     for _ in 0..GRANTS {
         let lease = locks.mutex(FREE)?.lock()?;
         last = lease.fence().value();
-        assert_eq!(lease.release()?, Released::InTime);
+        lease.release()?;
     }
     // A lease that became a ticket stays held when the ticket is dropped.
     if can != Can::Exclude {
@@ -69,26 +69,32 @@ pub(crate) fn wait_in_line(locks: &Locks) -> Result<Acquire> {
 
 /// Checks that the next fence of a free lock is greater than `last`.
 pub(crate) fn goes_on_from(locks: &Locks, name: &str, last: u64) -> Result {
-    let lease = locks.mutex(name)?.lock_until(Deadline::after(PATIENCE))?;
+    let lease = locks.mutex(name)?.lock_until(Deadline::after(PATIENCE)).optional()?;
     let lease = lease.unwrap_or_else(|| panic!("{name} is free, but was not granted"));
     let fence = lease.fence().value();
     assert!(fence > last, "the fence of {name} is {fence}, and {last} was given out before");
-    assert_eq!(lease.release()?, Released::InTime);
+    lease.release()?;
     Ok(())
 }
 
 /// Checks that the held locks are still held.
 pub(crate) fn are_held(locks: &Locks, can: Can) -> Result {
-    assert!(locks.mutex(HELD)?.try_lock()?.is_none(), "{HELD} is held twice");
+    assert!(locks.mutex(HELD)?.try_lock().optional()?.is_none(), "{HELD} is held twice");
     if can != Can::Exclude {
         let lock = locks.rw_lock(READ)?;
-        assert!(lock.try_lock()?.is_none(), "a writer ignored a reader of the earlier version");
-        assert!(lock.try_read()?.is_some(), "readers of two versions exclude each other");
+        assert!(
+            lock.try_lock().optional()?.is_none(),
+            "a writer ignored a reader of the earlier version"
+        );
+        assert!(
+            lock.try_read().optional()?.is_some(),
+            "readers of two versions exclude each other"
+        );
     }
     if can == Can::AndCount {
         let gateway = locks.semaphore(GATEWAY, 3)?;
-        assert!(gateway.try_acquire(2)?.is_none(), "4 of 3 permits are out");
-        assert!(gateway.try_acquire(1)?.is_some(), "the third permit was not granted");
+        assert!(gateway.try_acquire(2).optional()?.is_none(), "4 of 3 permits are out");
+        assert!(gateway.try_acquire(1).optional()?.is_some(), "the third permit was not granted");
     }
     Ok(())
 }
@@ -106,6 +112,6 @@ pub(crate) fn is_told(locks: &Locks, waiters: usize) -> Result {
 pub(crate) fn is_resumed(locks: &Locks, ticket: &str) -> Result {
     let lease = locks.resume(ticket.parse()?)?;
     let fence = lease.fence().value();
-    assert_eq!(lease.release()?, Released::InTime);
+    lease.release()?;
     goes_on_from(locks, HELD, fence)
 }

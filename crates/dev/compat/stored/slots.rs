@@ -4,7 +4,7 @@ use std::path::Path;
 
 use lockset::recipes::{OncePerSlot, Slot, Turn};
 use lockset::remote::{SlotNotes, SlotState};
-use lockset::{Deadline, Locks, Released};
+use lockset::{Deadline, Locks};
 
 use crate::{Result, is_before_third_release, is_first_release};
 
@@ -21,7 +21,7 @@ pub(crate) fn make(locks: &Locks) -> Result {
     for slot in BEGUN {
         let turn = job.begin(Slot::new(slot), Deadline::NEVER)?;
         let Turn::Ours(lease) = turn else { panic!("{turn:?}") };
-        assert_eq!(lease.release()?, Released::InTime);
+        lease.release()?;
     }
     Ok(locks.note_slots(JOB, &SlotNotes::new(NOTE, &[])?)?)
 }

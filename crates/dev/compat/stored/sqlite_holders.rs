@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use lockset::Locks;
 use lockset::remote::sqlite::Sqlite;
+use lockset::{Locks, Optional};
 use rusqlite::Connection;
 
 use crate::Result;
@@ -43,13 +43,16 @@ pub(crate) fn check(dir: &Path) -> Result {
     // not before a restart, so that the holders may be alive.
     let locks = open(dir, &temp.path().join("elsewhere.db"), ELSEWHERE)?;
     for name in [ATTACHED, DETACHED] {
-        assert!(locks.mutex(name)?.try_lock()?.is_none(), "{name} is held twice");
+        assert!(locks.mutex(name)?.try_lock().optional()?.is_none(), "{name} is held twice");
     }
 
     // In this namespace, the store can see that the holder's process has ended.
     let locks = open(dir, &temp.path().join("here.db"), &namespace()?)?;
     locks::goes_on_from(&locks, ATTACHED, 1)?;
-    assert!(locks.mutex(DETACHED)?.try_lock()?.is_none(), "a ticket ended with its process");
+    assert!(
+        locks.mutex(DETACHED)?.try_lock().optional()?.is_none(),
+        "a ticket ended with its process"
+    );
     Ok(())
 }
 

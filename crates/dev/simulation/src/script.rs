@@ -6,7 +6,7 @@ pub(crate) mod fleet;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use lockset_api::{Deadline, Error, Released};
+use lockset_api::{Deadline, Error, Optional};
 use lockset_remote::backend::LossNotice;
 use lockset_remote::{Locks, RemoteLease, RemoteLock, Renewal};
 use tokio::time::timeout;
@@ -100,7 +100,7 @@ impl Script {
         let lock = self.locks.mutex(&self.name).and_then(|lock| lock.with_ttl(self.shared.ttl));
         let lock = lock.expect("a good name and a good TTL");
         for _ in 0..2 {
-            if matches!(lock.try_lock_async().await, Ok(None)) {
+            if matches!(lock.try_lock_async().await.optional(), Ok(None)) {
                 self.violate("the only user of a lock has found it taken".into());
             }
         }
@@ -222,12 +222,14 @@ impl Script {
             0..=2 => return self.acquire(lock).await,
             3..=13 => {
                 let time_limit = self.within(STEP * 12);
-                timeout(time_limit, lock.request(Deadline::NEVER)).await.unwrap_or(Ok(None))
+                timeout(time_limit, lock.request(Deadline::NEVER))
+                    .await
+                    .map_or(Ok(None), Optional::optional)
             }
             14..=17 => {
                 let asked = now();
                 let time_limit = self.within(STEP * 40);
-                let answer = lock.request(Deadline::at(asked + time_limit)).await;
+                let answer = lock.request(Deadline::at(asked + time_limit)).await.optional();
                 self.check_duration("a wait", asked, missed, time_limit);
                 answer
             }
@@ -235,10 +237,10 @@ impl Script {
                 // The task comes late for its lease.
                 let request = lock.request(Deadline::NEVER);
                 pass(self.within(self.shared.ttl * 3 / 2)).await;
-                request.await
+                request.await.optional()
             }
             _ => {
-                let answer = lock.request(Deadline::NEVER).await;
+                let answer = lock.request(Deadline::NEVER).await.optional();
                 if let Ok(Some(lease)) = &answer
                     && missed == self.shared.missed.count()
                     && lease.remaining() < ttl.mul_f64(FRESH)
@@ -261,18 +263,18 @@ impl Script {
         // A try first waits for the earlier calls of its process about the lock.
         let behind_release = self.shared.ttl.min(Duration::from_millis(500));
         let (limit, answer) = match self.rng.u8(..10) {
-            0..=1 => (behind_release + one_try, lock.try_lock_async().await),
+            0..=1 => (behind_release + one_try, lock.try_lock_async().await.optional()),
             2..=5 => {
                 let deadline = Deadline::at(asked + time_limit);
-                (time_limit.max(one_try), lock.lock_until_async(deadline).await)
+                (time_limit.max(one_try), lock.lock_until_async(deadline).await.optional())
             }
             6 => {
                 // The future is dropped if the lock is not granted in time.
                 let answer = timeout(time_limit, lock.request(Deadline::NEVER)).await;
-                (time_limit, answer.unwrap_or(Ok(None)))
+                (time_limit, answer.map_or(Ok(None), Optional::optional))
             }
             // This wait has no time limit, but it cannot last long once the faults have ended.
-            _ => (Duration::MAX, lock.request(Deadline::NEVER).await),
+            _ => (Duration::MAX, lock.request(Deadline::NEVER).await.optional()),
         };
         self.check_duration("an acquisition", asked, missed, limit);
         self.note_result(answer).map(|lease| (lease, began))
@@ -368,20 +370,20 @@ impl Script {
         }
     }
 
-    async fn release(&self, lease: RemoteLease) -> Option<Released> {
+    async fn release(&self, lease: RemoteLease) -> Result<(), Error> {
         let (asked, missed) = (now(), self.shared.missed.count());
         let was_lost = lease.lost().is_lost();
         let released = lease.release_async().await;
-        if was_lost && matches!(released, Ok(Released::InTime)) {
+        if was_lost && released.is_ok() {
             self.violate("the release of a lost lease was in time".into());
         }
         self.check_duration("a release", asked, missed, self.shared.ttl);
         let said = match &released {
-            Ok(released) => format!("released: {released:?}"),
+            Ok(()) => "released".into(),
             Err(error) => format!("not released: {error}"),
         };
         self.note(What::Note(said));
-        released.ok()
+        released
     }
 
     /// After the faults have ended, every task must get the lock, and nothing may stay locked.
@@ -390,12 +392,12 @@ impl Script {
         let lock = lock.expect("a good name and a good TTL");
         // The first request may time out. In that case it must leave nothing behind.
         let time_limit = self.within(Duration::from_millis(50));
-        if let Ok(Ok(Some(lease))) = timeout(time_limit, lock.request(Deadline::NEVER)).await {
+        if let Ok(Ok(lease)) = timeout(time_limit, lock.request(Deadline::NEVER)).await {
             drop(lease);
         }
         loop {
             let began = self.step();
-            let answer = lock.request(Deadline::NEVER).await;
+            let answer = lock.request(Deadline::NEVER).await.optional();
             if let Some(lease) = self.note_result(answer) {
                 self.take(lease, began);
                 break;
@@ -406,10 +408,10 @@ impl Script {
         self.write().await;
         let held = self.held.lock().take();
         let released = match held {
-            Some(holding) => self.release(holding.lease).await,
+            Some(holding) => Some(self.release(holding.lease).await),
             None => None,
         };
-        if released != Some(Released::InTime) {
+        if !matches!(released, Some(Ok(()))) {
             self.violate(format!("the last release, after the faults: {released:?}"));
         }
     }

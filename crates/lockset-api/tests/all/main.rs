@@ -13,29 +13,29 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use lockset_api::{
-    AsyncLock, AsyncSharedLock, Blocking, Deadline, DynLock, Error, ErrorKind, Lock, OnThread,
-    SharedLock, block_on,
+    AsyncLock, AsyncSharedLock, Blocking, ByRef, Deadline, DynLock, Error, ErrorKind, Fence, Lock,
+    OnThread, Optional, SharedLock, TryError, block_on,
 };
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 #[test]
 fn a_lock_still_works_through_both_adapters() {
     let mutex = Arc::new(Mutex::new(()));
-    let lock = Blocking::new(OnThread::new(Arc::clone(&mutex)));
+    let lock = Blocking::new(OnThread::new(ByRef::new(Arc::clone(&mutex))));
     let guard = lock.lock().unwrap();
     assert!(mutex.is_locked());
     let deadline = Instant::now() + Duration::from_millis(20);
-    assert!(lock.lock_until(Deadline::at(deadline)).unwrap().is_none());
+    assert!(lock.lock_until(Deadline::at(deadline)).optional().unwrap().is_none());
     assert!(Instant::now() >= deadline);
     drop(guard);
     assert!(!mutex.is_locked(), "the drop returned before the lock was free");
-    assert!(lock.try_lock().unwrap().is_some());
+    assert!(lock.try_lock().optional().unwrap().is_some());
 }
 
 #[test]
 fn a_future_that_is_dropped_while_it_waits_does_not_keep_the_lock() {
     let lock = Arc::new(Counted::default());
-    let on_thread = OnThread::new(Arc::clone(&lock));
+    let on_thread = OnThread::new(ByRef::new(Arc::clone(&lock)));
     let held = lock.lock().unwrap();
     {
         let mut waiting = pin!(on_thread.lock_async());
@@ -86,13 +86,27 @@ impl Lock for Counted {
         Ok(self.count(self.mutex.lock()))
     }
 
-    fn try_lock(&self) -> Result<Option<CountedGuard<'_>>, Infallible> {
-        Ok(self.mutex.try_lock().map(|guard| self.count(guard)))
+    fn try_lock(&self) -> Result<CountedGuard<'_>, TryError<Infallible>> {
+        self.mutex.try_lock().map(|guard| self.count(guard)).ok_or_else(TryError::busy)
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<CountedGuard<'_>>, Infallible> {
-        let guard = Lock::lock_until(&self.mutex, deadline)?;
-        Ok(guard.map(|guard| self.count(guard)))
+    fn lock_until(&self, deadline: Deadline) -> Result<CountedGuard<'_>, TryError<Infallible>> {
+        Lock::lock_until(&self.mutex, deadline).map(|guard| self.count(guard))
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), Infallible>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 }
 
@@ -101,22 +115,22 @@ fn readers_share_through_the_adapters() {
     let lock = OnThread::new(RwLock::new(()));
     block_on(async {
         let one = lock.read_async().await.unwrap();
-        let two = lock.try_read_async().await.unwrap().expect("readers should share");
-        assert!(lock.try_lock_async().await.unwrap().is_none());
+        let two = lock.try_read_async().await.expect("readers should share");
+        assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         drop((one, two));
-        assert!(lock.try_lock_async().await.unwrap().is_some());
+        assert!(lock.try_lock_async().await.optional().unwrap().is_some());
     });
     let back = Blocking::new(lock);
     let one = back.read().unwrap();
-    assert!(back.try_lock().unwrap().is_none());
+    assert!(back.try_lock().optional().unwrap().is_none());
     drop(one);
 }
 
 #[test]
 fn a_boxed_lock_is_a_lock() {
     fn try_twice<L: Lock>(lock: &L) -> (bool, bool) {
-        let first = lock.try_lock().unwrap_or(None);
-        let second = lock.try_lock().unwrap_or(None);
+        let first = lock.try_lock().optional().unwrap_or(None);
+        let second = lock.try_lock().optional().unwrap_or(None);
         (first.is_some(), second.is_some())
     }
     let boxed: Box<dyn DynLock> = Box::new(Mutex::new(5));

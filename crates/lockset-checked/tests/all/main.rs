@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{AsyncLock, DynLock, Error, Fence, Lease, LeaseLock, Lock, Released, block_on};
+use lockset_api::{AsyncLock, DynLock, Error, Fence, Lease, LeaseLock, Lock, Optional, block_on};
 use lockset_checked::{Checked, CheckedGuard, task};
 use lockset_file::FileLock;
 use lockset_mutex::Mutex;
@@ -121,7 +121,7 @@ fn the_lease_of_a_checked_lock_is_a_lease() {
         assert!(!lease.lost().is_lost());
         assert!(!lease.remaining().is_zero());
         let fence = lease.fence();
-        assert_eq!(lease.release()?, Released::InTime);
+        lease.release()?;
         Ok(fence)
     }
     let dir = Dir::new();
@@ -136,7 +136,7 @@ fn errors_of_the_wrapped_lock_are_returned() {
     let slots = Checked::new(Semaphore::new(1));
     slots.inner().close();
     slots.lock().expect_err("a closed semaphore was acquired");
-    slots.try_lock().expect_err("a closed semaphore was acquired");
+    slots.try_lock().optional().expect_err("a closed semaphore was acquired");
     block_on(slots.lock_async()).expect_err("a closed semaphore was acquired");
 }
 
@@ -145,8 +145,8 @@ fn a_lock_that_is_chosen_at_run_time_can_be_checked() {
     let chosen: Box<dyn DynLock> = Box::new(mutex());
     let lock = Checked::new(chosen);
     let guard = lock.lock().unwrap();
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     drop(guard);
     let bare = lock.into_inner();
-    assert!(bare.try_lock().unwrap().is_some());
+    assert!(bare.try_lock().optional().unwrap().is_some());
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lockset_api::{
-    AsyncPermits, AsyncSharedLock, Blocking, Deadline, Lock, OnThread, Permits, SharedLock,
-    block_on,
+    AsyncPermits, AsyncSharedLock, Blocking, ByRef, Deadline, Lock, OnThread, Optional, Permits,
+    SharedLock, block_on,
 };
 use lockset_checked::{Checked, CheckedGuard, task};
 use lockset_mutex::ladder::{InTurn, Polled, ReadersFirst, WritersFirst};
@@ -28,12 +28,12 @@ fn writers_go_first_in_every_reader_writer_lock() {
     let dir = Dir::new();
     let remote = Locks::in_memory().rw_lock("ledger").unwrap();
     a_second_read_is_reported(RwLock::new(()));
-    a_second_read_is_reported(Arc::new(RwLock::new(())));
+    a_second_read_is_reported(ByRef::new(Arc::new(RwLock::new(()))));
     a_second_read_is_reported(Blocking::new(OnThread::new(RwLock::new(()))));
     a_second_read_is_reported(Blocking::new(tasks::RwLock::new(())));
     a_second_read_is_reported(dir.file("lock"));
     a_second_read_is_reported(Blocking::new(dir.file("lock")));
-    a_second_read_is_reported(&remote);
+    a_second_read_is_reported(ByRef::new(&remote));
     a_second_read_is_reported(Blocking::new(&remote));
 
     let lock = Checked::new(tasks::RwLock::new(()));
@@ -64,9 +64,9 @@ fn three_permits_are_known(semaphore: impl Permits) {
 fn every_semaphore_reports_its_permits() {
     let remote = Locks::in_memory().semaphore("exports", 3).unwrap();
     three_permits_are_known(Semaphore::new(3));
-    three_permits_are_known(Blocking::new(Arc::new(Semaphore::new(3))));
+    three_permits_are_known(Blocking::new(ByRef::new(Arc::new(Semaphore::new(3)))));
     three_permits_are_known(ladder::Polled::<ladder::FifoQueue>::new(3));
-    three_permits_are_known(&remote);
+    three_permits_are_known(ByRef::new(&remote));
     three_permits_are_known(Blocking::new(&remote));
 }
 
@@ -107,14 +107,14 @@ fn write_is_checked() {
     let dir = Dir::new();
     let file = Checked::new(dir.file("lock"));
     let _writer = file.write().unwrap();
-    assert!(file.try_write().unwrap().is_none());
+    assert!(file.try_write().optional().unwrap().is_none());
     report(|| drop(file.write())).expect("the thread is the writer already");
 
     let lock = Checked::<tasks::RwLock<u8>>::default();
     let twice = async {
-        let writer = lock.write_until_async(Deadline::NEVER).await.unwrap().unwrap();
+        let writer = lock.write_until_async(Deadline::NEVER).await.unwrap();
         assert_eq!(writer.to_string(), "0");
-        assert!(lock.try_write_async().await.unwrap().is_none());
+        assert!(lock.try_write_async().await.optional().unwrap().is_none());
         drop(lock.write_async().await);
     };
     report(|| block_on(task(twice))).expect("the task is the writer already");

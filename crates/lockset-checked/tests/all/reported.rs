@@ -6,7 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Barrier, PoisonError};
 use std::thread;
 
-use lockset_api::{AsyncLock, AsyncPermits, Blocking, Deadline, Lock, OnThread, Permits, block_on};
+use lockset_api::{
+    AsyncLock, AsyncPermits, Blocking, ByRef, Deadline, Lock, OnThread, Optional, Permits, block_on,
+};
 use lockset_checked::{Checked, CheckedGuard, Cycle, on_cycle, panic_with, task};
 use lockset_conformance::alone;
 use lockset_mutex::Mutex;
@@ -72,7 +74,7 @@ fn a_lock_requested_by_its_own_holder() {
     report(|| in_order(&file, &file)).expect("a lock held twice");
     // After the reports, neither lock is still held.
     assert!(mutex.try_lock().is_some());
-    assert!(file.try_lock().unwrap().is_some());
+    assert!(file.try_lock().optional().unwrap().is_some());
 }
 
 #[test]
@@ -273,12 +275,12 @@ fn an_order_that_was_forgotten_and_learnt_again() {
 /// The report names the location of the call, even if the lock is behind a pointer.
 #[test]
 fn behind_pointers() {
-    let a = Arc::new(mutex());
-    let b = Arc::new(mutex());
+    let a = ByRef::new(Arc::new(mutex()));
+    let b = ByRef::new(Arc::new(mutex()));
     drop((Lock::lock(&a).unwrap(), Lock::lock(&b).unwrap()));
     let found = report(|| drop((Lock::lock(&b).unwrap(), Lock::lock(&a).unwrap())));
     let found = found.expect("a cycle");
-    assert!(!found.contains("foreign.rs"), "no location should be inside lockset-api: {found}");
+    assert!(!found.contains("by_ref.rs"), "no location should be inside lockset-api: {found}");
 }
 
 static RECEIVED: std::sync::Mutex<Vec<Cycle>> = std::sync::Mutex::new(Vec::new());
@@ -323,11 +325,11 @@ fn a_hook_receives_the_cycle_instead_of_a_panic() {
         assert_eq!(received().len(), 0);
 
         // The locations are those of the calls, even if the locks are behind pointers.
-        let a = Arc::new(mutex());
-        let b = Box::new(mutex());
+        let a = ByRef::new(Arc::new(mutex()));
+        let b = ByRef::new(Box::new(mutex()));
         drop((Lock::lock(&a), Lock::lock(&b)));
         let line = line!() + 1;
-        drop((Lock::lock(&&b), Lock::lock(&a)));
+        drop((Lock::lock(&b), Lock::lock(&a)));
         let cycles = received();
         let steps = cycles[0].steps();
         assert!(steps.iter().all(|step| step.wanted_at.file() == file!()), "{steps:?}");

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use lockset::{
-    Deadline, Error, ErrorKind, ErrorReason, FileGuard, FileLock, RemoteLease, RemoteLock,
+    Deadline, Error, ErrorKind, ErrorReason, FileGuard, FileLock, Optional, RemoteLease, RemoteLock,
 };
 use serde_json::{Value, json};
 
@@ -200,12 +200,12 @@ impl Wrapper<'_> {
         deadline: Deadline,
     ) -> Result<Option<FileGuard>, Error> {
         match (share, &self.job.note) {
-            (Share::Whole, None) => lock.lock_until_async(deadline).await,
+            (Share::Whole, None) => lock.lock_until_async(deadline).await.optional(),
             (Share::Whole, Some(_)) => {
                 has_room_for_a_note(lock.path())?;
-                lock.lock_until_async(deadline).await
+                lock.lock_until_async(deadline).await.optional()
             }
-            (Share::Shared, _) => lock.read_until_async(deadline).await,
+            (Share::Shared, _) => lock.read_until_async(deadline).await.optional(),
             (Share::OnePermitOf(_), _) => {
                 Err(refuse("a lock file has no permits; on one machine, use sqlite:PATH#NAME"))
             }
@@ -235,10 +235,10 @@ impl Wrapper<'_> {
             Share::Whole => with_settings!(locks.mutex(name)).request(deadline),
             Share::Shared => with_settings!(locks.rw_lock(name)).request_shared(deadline),
             Share::OnePermitOf(all) => {
-                with_settings!(locks.semaphore(name, all)).request(1, deadline)?
+                with_settings!(locks.semaphore(name, all as usize)).request(1, deadline)?
             }
         };
-        request.await
+        request.await.optional()
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) fn mark_lease(lock: &RemoteLock, ttl: Duration) -> Option<RemoteLease
     let is_own = |holder: &&User| holder.pid == Some(std::process::id());
     // A holder on another machine may have the same pid. It is not known to be alive.
     let own = state.holders.iter().filter(is_own).max_by_key(|holder| holder.alive)?;
-    lock.locks().mutex(&mark_of(own)?).ok()?.with_ttl(ttl).ok()?.try_lock().ok()?
+    lock.locks().mutex(&mark_of(own)?).ok()?.with_ttl(ttl).ok()?.try_lock().ok()
 }
 
 /// Marks the descriptor of a lock file, and so all its copies.

@@ -1,14 +1,15 @@
 //! Runs the command while the wrapper holds the lock, and then releases the lock.
 
 use std::cell::Cell;
+use std::error::Error as _;
 use std::pin::pin;
 use std::process::{Command, ExitStatus};
 use std::time::Instant;
 use std::{io, thread};
 
-use lockset::{End, Error, Loss, Released, RemoteLease};
 #[cfg(unix)]
-use lockset::{ErrorKind, FileGuard};
+use lockset::FileGuard;
+use lockset::{End, Error, ErrorKind, Loss, RemoteLease};
 use serde_json::json;
 
 use super::acquire::Held;
@@ -216,8 +217,10 @@ impl Wrapper<'_> {
             Held::File(guard) if cfg!(unix) => std::mem::forget(guard),
             Held::File(guard) => drop(guard),
             Held::Lease(lease) => match lease.release() {
-                Ok(Released::AlreadyLost(loss)) => return Some(loss),
-                Ok(_) => {}
+                Ok(()) => {}
+                Err(error) if error.kind() == ErrorKind::Lost => {
+                    return error.source().and_then(|loss| loss.downcast_ref().copied());
+                }
                 Err(error) => {
                     self.warn(
                         "error",

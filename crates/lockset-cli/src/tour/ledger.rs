@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{io, mem, thread};
 
-use lockset::{Deadline, Lock};
+use lockset::{Deadline, Fence, Lock, TryError};
 use lockset_trace::Actor;
 use serde::{Deserialize, Serialize};
 
@@ -164,12 +164,26 @@ impl Lock for NoLock {
         Ok(())
     }
 
-    fn try_lock(&self) -> std::result::Result<Option<()>, Infallible> {
-        Ok(Some(()))
+    fn try_lock(&self) -> std::result::Result<(), TryError<Infallible>> {
+        Ok(())
     }
 
-    fn lock_until(&self, _: Deadline) -> std::result::Result<Option<()>, Infallible> {
-        Ok(Some(()))
+    fn lock_until(&self, _: Deadline) -> std::result::Result<(), TryError<Infallible>> {
+        Ok(())
+    }
+
+    fn fence<'a>(_: &()) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(_: ()) -> std::result::Result<(), Infallible>
+    where
+        Self: 'a,
+    {
+        Ok(())
     }
 }
 

@@ -66,7 +66,9 @@ fn obey(lock: &impl Lock<Error = lockset::Error>, file: &str) {
     for order in io::stdin().lines() {
         match &*order.unwrap() {
             "hold" => held.push(lock.lock().unwrap()),
-            "fail to lock" => assert!(lock.try_lock().unwrap().is_none(), "two holders"),
+            "fail to lock" => {
+                assert!(lock.try_lock().is_err_and(|error| error.is_busy()), "two holders")
+            }
             _ => (0..TIMES).for_each(|_| {
                 let _guard = lock.lock().unwrap();
                 let count: u32 = fs::read_to_string(file).unwrap().parse().unwrap();

@@ -18,7 +18,7 @@ use std::thread;
 use std::time::Duration;
 
 use files::{AtPath, ExistsIsLocked, OneDescriptor, Unlinks};
-use lockset_api::{Deadline, Lock, Permits};
+use lockset_api::{Deadline, Lock, Optional, Permits};
 use lockset_compare::internal::{CROWD, Fault, Group, Outcome, TABLE};
 use lockset_compare::{Entry, Origin, Place, Primitive, Rival, Spawned, Tasks, Timed, mutexes};
 use threads::Spin;
@@ -41,7 +41,7 @@ impl<L: Lock + Default + Send + Sync + 'static> Rival for Shared<L> {
 
 impl<L: Lock + Default + Send + Sync + 'static> Timed for Shared<L> {
     fn section_within<T>(&mut self, limit: Duration, inside: impl FnOnce() -> T) -> Option<T> {
-        let _guard = self.0.lock_until(Deadline::after(limit)).unwrap()?;
+        let _guard = self.0.lock_until(Deadline::after(limit)).optional().unwrap()?;
         Some(inside())
     }
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use fixtures::threads::{Next, Queued, Spin};
 use fixtures::{files, threads};
-use lockset_api::{Deadline, Error, Fence, Lock, StaleFence};
+use lockset_api::{Deadline, Error, Fence, Lock, StaleFence, TryError};
 use lockset_checked::{Checked, CheckedGuard};
 use lockset_conformance::{
     Check, FencedSubject, QueueSubject, Subject, failures, fenced, fifo, lock, permits, process,
@@ -303,14 +303,29 @@ impl Lock for EitherOrder {
         Ok(self.parts().map(Checked::lock))
     }
 
-    fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, Infallible> {
+    fn try_lock(&self) -> Result<Self::Guard<'_>, TryError<Infallible>> {
         let [first, second] = self.parts().map(Checked::try_lock);
-        Ok(first.zip(second).map(Into::into))
+        first.zip(second).map(Into::into).ok_or_else(TryError::busy)
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, Infallible> {
+    fn lock_until(&self, deadline: Deadline) -> Result<Self::Guard<'_>, TryError<Infallible>> {
         let [first, second] = self.parts().map(|part| part.lock_until(deadline));
-        Ok(first.zip(second).map(Into::into))
+        first.zip(second).map(Into::into).ok_or_else(TryError::timed_out)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), Infallible>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 }
 

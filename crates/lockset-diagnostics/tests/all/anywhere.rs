@@ -9,7 +9,7 @@ use std::{mem, thread};
 
 use lockset::diagnostics::snapshot;
 use lockset::mutex::{Bounded, MutexWith, Sendable};
-use lockset::{Condvar, Mutex, MutexGuard, Semaphore};
+use lockset::{Condvar, Mutex, MutexGuard, Optional, Semaphore};
 
 use crate::child::{alone, running, stderr_of};
 use crate::stacks::{assert_calls, reports, with_stacks};
@@ -100,7 +100,12 @@ fn a_stack_of_16_kib_suffices() {
             let pool = Semaphore::new(1);
             let mut held = (mutex.lock(), pool.acquire(1));
             assert!(mutex.try_lock_for(Duration::from_millis(1)).is_none());
-            assert!(pool.acquire_until(1, Duration::from_millis(1).into()).unwrap().is_none());
+            assert!(
+                pool.acquire_until(1, Duration::from_millis(1).into())
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
             Condvar::new().wait_for(&mut held.0, Duration::from_millis(1));
             assert!(snapshot().to_string().contains("1 waiter"));
         };

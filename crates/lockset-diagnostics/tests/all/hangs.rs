@@ -10,7 +10,7 @@ use std::{mem, thread};
 use lockset::diagnostics::snapshot;
 use lockset::mutex::{Bounded, Cancel, LockUnless, MutexWith, Sendable};
 use lockset::{
-    AsyncMutex, AsyncRwLock, Condvar, FairMutex, Keyed, Mutex, MutexGuard, RwLock,
+    AsyncMutex, AsyncRwLock, Condvar, FairMutex, Keyed, Mutex, MutexGuard, Optional, RwLock,
     RwLockUpgradableReadGuard, Semaphore, block_on,
 };
 use tokio::runtime::Builder;
@@ -218,7 +218,7 @@ fn a_pool_without_a_free_permit() {
         let returned = pool.acquire(1);
         let _two = pool.acquire(2); // holds
         drop(returned);
-        let _one = pool.try_acquire(1); // holds
+        let _one = pool.try_acquire(1).optional(); // holds
         let _more = pool.acquire(1); // waits
     });
 }

@@ -10,8 +10,8 @@ use lockset::diagnostics::{Holder, LockState, Mode, Request, snapshot};
 use lockset::mutex::{Asymmetric, Bounded, Cancel, Fifo, LockUnless, MutexWith, Policy, Sendable};
 use lockset::semaphore::{self, SemaphoreWith};
 use lockset::{
-    AsyncMutex, AsyncRwLock, Blocking, Checked, Condvar, Deadline, DynLock, Keyed, Mutex,
-    MutexGuard, ReadMostlyLock, ReentrantMutex, RwLock, RwLockUpgradableReadGuard,
+    AsyncMutex, AsyncRwLock, Blocking, ByRef, Checked, Condvar, Deadline, DynLock, Keyed, Mutex,
+    MutexGuard, Optional, ReadMostlyLock, ReentrantMutex, RwLock, RwLockUpgradableReadGuard,
     RwLockWriteGuard, Semaphore, block_on, std_sync, tasks,
 };
 
@@ -62,26 +62,26 @@ fn waits<B, G>(block: impl Fn() -> B + Sync, take: impl Fn() -> G) {
 fn through_lock<L: lockset::Lock + Send + Sync>(lock: &L) {
     let block = || lock.lock();
     let erased: &dyn DynLock = lock;
-    holds(lock.try_lock());
-    holds(erased.try_lock());
+    holds(lock.try_lock().optional());
+    holds(erased.try_lock().optional());
     waits(block, || lock.lock());
-    waits(block, || lock.lock_until(NEVER));
-    waits(block, || lock.lock_until(LONG.into()));
+    waits(block, || lock.lock_until(NEVER).optional());
+    waits(block, || lock.lock_until(LONG.into()).optional());
     waits(block, || erased.lock());
-    waits(block, || erased.lock_until(NEVER));
+    waits(block, || erased.lock_until(NEVER).optional());
 }
 
 fn through_shared_lock<L: lockset::SharedLock + Send + Sync>(lock: &L) {
     through_lock(lock);
-    holds(lock.try_read());
+    holds(lock.try_read().optional());
     waits(|| lock.lock(), || lock.read());
-    waits(|| lock.lock(), || lock.read_until(LONG.into()));
+    waits(|| lock.lock(), || lock.read_until(LONG.into()).optional());
 }
 
 fn through_permits<P: lockset::Permits + Sync>(one: &P) {
-    holds(one.try_acquire(1));
+    holds(one.try_acquire(1).optional());
     waits(|| one.acquire(1), || one.acquire(1));
-    waits(|| one.acquire(1), || one.acquire_until(1, LONG.into()));
+    waits(|| one.acquire(1), || one.acquire_until(1, LONG.into()).optional());
 }
 
 #[test]
@@ -92,8 +92,8 @@ fn mutexes() {
     {
         let mutex = Arc::new(MutexWith::<P, ()>::new(()));
         let block = || mutex.lock();
-        through_lock(&mutex);
-        through_lock(&Checked::new(&*mutex));
+        through_lock(&*mutex);
+        through_lock(&Checked::new(ByRef::new(&*mutex)));
         waits(block, || mutex.lock_arc());
         waits(block, || mutex.try_lock_for(LONG));
         waits(block, || mutex.try_lock_for(Duration::MAX));
@@ -112,7 +112,7 @@ fn the_rwlock() {
         let lock = Arc::new(RwLock::new(()));
         let checked = Checked::new(RwLock::new(()));
         let block = || lock.write();
-        through_shared_lock(&lock);
+        through_shared_lock(&*lock);
         through_shared_lock(&checked);
         holds(lock.try_upgradable_read());
         holds(checked.try_upgradable_read());
@@ -138,9 +138,9 @@ fn the_read_mostly_lock() {
             join(&lock);
             lock.read()
         };
-        through_shared_lock(&lock);
+        through_shared_lock(&*lock);
         join(&lock);
-        through_shared_lock(&lock);
+        through_shared_lock(&*lock);
         join(&lock);
         holds(lock.read());
         holds(lock.try_read());
@@ -176,13 +176,13 @@ fn semaphores() {
     fn check<P: semaphore::Policy>() {
         let one = Arc::new(SemaphoreWith::<P>::new(1));
         let block = || one.acquire(1);
-        through_lock(&one);
+        through_lock(&*one);
         through_lock(&Blocking::new(&*one));
-        through_permits(&Checked::new(&*one));
+        through_permits(&Checked::new(ByRef::new(&*one)));
         through_permits(&Blocking::new(&*one));
-        holds(one.try_acquire_owned(1));
+        holds(one.try_acquire_owned(1).optional());
         waits(block, || one.acquire_owned(1));
-        waits(block, || one.acquire_owned_until(1, NEVER));
+        waits(block, || one.acquire_owned_until(1, NEVER).optional());
         waits(block, || block_on(one.acquire_owned_async(1)));
     }
     alone(|| {
@@ -211,7 +211,7 @@ fn the_mutex_of_tasks() {
     alone(|| {
         let mutex = Arc::new(AsyncMutex::new(()));
         let block = || mutex.try_lock();
-        through_lock(&Blocking::new(Checked::new(&*mutex)));
+        through_lock(&Blocking::new(Checked::new(ByRef::new(&*mutex))));
         holds(mutex.clone().try_lock_owned());
         holds(tasks::MutexGuard::map(mutex.try_lock().unwrap(), |all| all));
         waits(block, || block_on(mutex.lock()));

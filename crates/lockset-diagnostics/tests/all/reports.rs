@@ -13,7 +13,9 @@ use std::{mem, thread};
 
 use lockset::diagnostics::{Finding, Kind, Report, Snapshot, on_report, snapshot};
 use lockset::mutex::{Bounded, MutexWith, Sendable};
-use lockset::{AsyncMutex, AsyncRwLock, Condvar, FairMutex, Keyed, Mutex, RwLock, Semaphore};
+use lockset::{
+    AsyncMutex, AsyncRwLock, Condvar, FairMutex, Keyed, Mutex, Optional, RwLock, Semaphore,
+};
 
 use crate::child::alone;
 use crate::{LONG, forever, nap, until, until_waiters};
@@ -123,7 +125,7 @@ fn each_stuck_lock_has_one_report_although_its_waiters_give_up_at_once() {
         reports.stuck_at(line!() - 2);
 
         let _held = POOL.acquire(1);
-        requests(|| drop(POOL.acquire_until(1, BRIEF.into())));
+        requests(|| drop(POOL.acquire_until(1, BRIEF.into()).optional()));
         reports.stuck_at(line!() - 2);
 
         let _held = LOG.try_lock();
@@ -178,7 +180,7 @@ fn a_pool_whose_forgotten_permits_never_return_is_stuck() {
     alone(|| {
         let reports = Reports::after(LIMIT);
         POOL.acquire(1).unwrap().forget();
-        requests(|| drop(POOL.acquire_until(1, BRIEF.into())));
+        requests(|| drop(POOL.acquire_until(1, BRIEF.into()).optional()));
         let report = reports.next();
         assert!(matches!(report.finding, Finding::Stuck { .. }), "{report}");
         assert!(report.to_string().contains("permits were forgotten"), "{report}");
@@ -203,11 +205,11 @@ fn locks_that_change_hands_are_not_stuck_although_waiters_give_up() {
         });
         // Snapshots find only the permit that stays, or only leaked ones.
         let _stays = POOL.acquire(1);
-        requests(|| drop((POOL.acquire(1), POOL.acquire_until(1, BRIEF.into()))));
+        requests(|| drop((POOL.acquire(1), POOL.acquire_until(1, BRIEF.into()).optional())));
         requests(|| {
             TOKENS.add_permits(1).unwrap();
             mem::forget(TOKENS.acquire(1));
-            assert!(TOKENS.acquire_until(1, BRIEF.into()).unwrap().is_none());
+            assert!(TOKENS.acquire_until(1, BRIEF.into()).optional().unwrap().is_none());
         });
         // A reader that stays keeps no upgradable reader out.
         let _stays = BOOK.read();

@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use std::thread;
 
 use lockset::diagnostics::Finding;
-use lockset::{AsyncMutex, AsyncRwLock, Keyed, Mutex, RwLock, Semaphore};
+use lockset::{AsyncMutex, AsyncRwLock, Keyed, Mutex, Optional, RwLock, Semaphore};
 
 use crate::child::alone;
 use crate::reports::{BRIEF, GENEROUS, LIMIT, Reports, keep, poll_once};
@@ -17,7 +17,7 @@ fn short_lived_semaphores_whose_waiters_give_up_are_not_stuck() {
         let reports = Reports::after(GENEROUS);
         forever(|| {
             let reply = Semaphore::growing(0);
-            assert!(reply.acquire_until(1, (GENEROUS / 50).into()).unwrap().is_none());
+            assert!(reply.acquire_until(1, (GENEROUS / 50).into()).optional().unwrap().is_none());
         });
         reports.has_no_more();
     });

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use lockset_api::ErrorKind;
+use lockset_api::{ErrorKind, Optional};
 use lockset_file::{Mode, RangeLock, Scope};
 
 use crate::{Peer, lock_file, new_lock, queued};
@@ -73,8 +73,8 @@ fn std_and_a_hard_link_are_excluded() {
     let other = fs::File::open(&path).expect("opens");
     let guard = lock.lock().expect("locks");
     assert!(crate::is_busy(other.try_lock_shared()));
-    assert!(linked.try_read().expect("no error").is_none());
+    assert!(linked.try_read().optional().expect("no error").is_none());
     drop(guard);
-    other.try_lock().expect("it should be free");
-    assert!(lock.try_read().expect("no error").is_none());
+    other.try_lock().optional().expect("it should be free");
+    assert!(lock.try_read().optional().expect("no error").is_none());
 }

@@ -8,7 +8,7 @@ use std::io::{BufRead, Read};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 
-use lockset_api::{Error, ErrorKind, Fence};
+use lockset_api::{Error, ErrorKind, Fence, Optional};
 use lockset_conformance::{FencedSubject, suite};
 use lockset_file::{Content, FencedFile, FileLock};
 use tempfile::TempDir;
@@ -75,7 +75,7 @@ fn writers_exclude_each_other_after_the_lock_file_was_removed() {
     let lock = kept.0.path().join("kept.lock");
     fs::remove_file(&lock).expect("it is there");
     let _other = FileLock::open(&lock).expect("opens").lock().expect("locks");
-    assert!(file.write_until(soon(), Fence::new(1), "").expect("no error").is_none());
+    assert!(file.write_until(soon(), Fence::new(1), "").optional().expect("no error").is_none());
 }
 
 #[test]
@@ -205,11 +205,11 @@ fn a_wait_for_a_stopped_writer_times_out() {
     // The test holds the lock that a stopped writer would keep.
     let other = FileLock::open(kept.0.path().join("kept.lock")).unwrap();
     let guard = other.lock().unwrap();
-    assert_eq!(kept.open().write_until(soon(), Fence::new(2), "2").unwrap(), None);
+    assert_eq!(kept.open().write_until(soon(), Fence::new(2), "2").optional().unwrap(), None);
     assert_eq!(kept.open().read_unfenced().unwrap(), None);
     drop(guard);
-    assert_eq!(kept.open().write_until(late(), Fence::new(2), "2").unwrap(), Some(()));
-    let stale = kept.open().write_until(late(), Fence::new(1), "1").unwrap_err();
+    assert_eq!(kept.open().write_until(late(), Fence::new(2), "2").optional().unwrap(), Some(()));
+    let stale = kept.open().write_until(late(), Fence::new(1), "1").optional().unwrap_err();
     assert_eq!(stale.kind(), ErrorKind::Lost);
 }
 

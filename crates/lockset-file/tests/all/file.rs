@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::{fs, thread};
 
-use lockset_api::{ErrorKind, block_on};
-use lockset_file::{FileGuard, FileLock, Mode, Options, Upgrade};
+use lockset_api::{ErrorKind, Optional, block_on};
+use lockset_file::{FileGuard, FileLock, Mode, Options, UpgradeError};
 
 #[cfg(target_os = "linux")]
 use crate::asks_the_kernel;
@@ -43,8 +43,7 @@ fn any_file_locks_directories_and_the_targets_of_links() {
     std::os::unix::fs::symlink(&target, &link).unwrap();
     for (path, locked) in [(&*link, &*target), (dir.path(), dir.path())] {
         let guard = Options::new().any_file().open(path).unwrap().read().unwrap();
-        let upgraded = guard.try_upgrade().unwrap();
-        assert!(matches!(upgraded, Upgrade::Upgraded(_)), "{path:?}");
+        let _upgraded = guard.try_upgrade().unwrap();
         assert!(crate::is_busy(fs::File::open(locked).unwrap().try_lock_shared()), "{path:?}");
     }
     let both = Options::new().any_file().remove_on_release().open(&target);
@@ -119,7 +118,7 @@ fn a_process_opens_a_file_once_and_closes_it() {
     let others = [FileLock::open(&path).unwrap(), FileLock::open(&link).unwrap(), lock.clone()];
     assert_eq!(openings(), 2);
     let guard = others[1].lock().unwrap();
-    assert!(others.iter().all(|other| other.try_lock().unwrap().is_none()));
+    assert!(others.iter().all(|other| other.try_lock().optional().unwrap().is_none()));
     drop((lock, others));
     assert_eq!(openings(), 2, "the guard should keep the file open");
     drop(guard);
@@ -177,10 +176,10 @@ fn a_lock_follows_its_path_after_the_file_was_removed() {
     type Locks = fn(&FileLock) -> Option<FileGuard>;
     let methods: [Locks; 7] = [
         |lock| Some(lock.lock().expect("locks")),
-        |lock| lock.try_lock().expect("locks"),
-        |lock| lock.lock_until(late()).expect("locks"),
+        |lock| lock.try_lock().optional().expect("locks"),
+        |lock| lock.lock_until(late()).optional().expect("locks"),
         |lock| Some(lock.read().expect("locks")),
-        |lock| lock.try_read().expect("locks"),
+        |lock| lock.try_read().optional().expect("locks"),
         |lock| Some(block_on(lock.lock_async()).expect("locks")),
         |lock| Some(block_on(lock.read_async()).expect("locks")),
     ];
@@ -197,7 +196,7 @@ fn a_lock_follows_its_path_after_the_file_was_removed() {
             assert_eq!(peer.ask("try"), "busy", "method {number} locked a removed file");
             drop(guard);
             assert_eq!(peer.ask("try"), "held");
-            assert!(lock.try_lock().expect("no error").is_none());
+            assert!(lock.try_lock().optional().expect("no error").is_none());
         }
     }
 }
@@ -254,7 +253,7 @@ fn a_reader_does_not_rely_on_the_check_of_another_path() {
     let _reader = FileLock::open(&other).expect("opens").read().expect("locks");
     fs::remove_file(&path).expect("removes");
     let _writer = Peer::holding(&path, "lock");
-    assert!(lock.try_read().expect("no error").is_none(), "a reader ignored a writer");
+    assert!(lock.try_read().optional().expect("no error").is_none(), "a reader ignored a writer");
 }
 
 // Not on Windows: an open lock file cannot be removed.
@@ -270,7 +269,10 @@ fn a_reader_through_another_path_does_not_make_readers_change_files() {
     // Starting a process takes longer than a check of the path lasts.
     drop(Peer::holding(&other, "read"));
     drop(lock.read().expect("locks"));
-    assert!(lock.try_lock().expect("no error").is_none(), "a writer is beside the reader");
+    assert!(
+        lock.try_lock().optional().expect("no error").is_none(),
+        "a writer is beside the reader"
+    );
 }
 
 /// Otherwise a writer of this process could lock the new file while the first reader still reads.
@@ -281,7 +283,7 @@ fn a_reader_joins_the_holders_of_a_removed_file() {
     type Reads = fn(&FileLock) -> FileGuard;
     let methods: [Reads; 2] = [
         |lock| lock.read().expect("locks"),
-        |lock| lock.lock().expect("locks").downgrade().expect("no error").expect("it is kept"),
+        |lock| lock.lock().expect("locks").downgrade().expect("it is kept"),
     ];
     for method in methods {
         let (_dir, path, lock) = new_lock();
@@ -289,7 +291,7 @@ fn a_reader_joins_the_holders_of_a_removed_file() {
         fs::remove_file(&path).expect("removes");
         let _peer = Peer::start(&path, "");
         drop(lock.read().expect("locks"));
-        assert!(lock.try_lock().expect("no error").is_none());
+        assert!(lock.try_lock().optional().expect("no error").is_none());
     }
 }
 
@@ -307,7 +309,10 @@ fn a_waiter_for_a_removed_file_waits_for_both_files() {
         let waiter = scope.spawn(|| lock.lock().expect("locks"));
         until("the thread waits in the kernel", || asks_the_kernel(&path));
         fs::remove_file(&path).expect("removes");
-        assert!(lock.try_lock().expect("no error").is_none(), "the old holder was ignored");
+        assert!(
+            lock.try_lock().optional().expect("no error").is_none(),
+            "the old holder was ignored"
+        );
         let mut new = Peer::holding(&path, "lock");
         assert_eq!(old.ask("release"), "released");
         until("the thread waits for the new file", || asks_the_kernel(&path));
@@ -344,8 +349,8 @@ fn a_change_of_mode_loses_the_lock_of_a_replaced_file() {
         fs::write(dir.path().join("new"), "new").expect("writes");
         fs::rename(dir.path().join("new"), &path).expect("renames");
         let is_lost = match mode {
-            Mode::Shared => matches!(guard.try_upgrade().expect("no error"), Upgrade::Lost),
-            Mode::Exclusive => guard.downgrade().expect("no error").is_none(),
+            Mode::Shared => matches!(guard.try_upgrade(), Err(UpgradeError::Lost(_))),
+            Mode::Exclusive => guard.downgrade().optional().expect("no error").is_none(),
         };
         assert!(is_lost, "{mode:?}: the guard kept the lock of a replaced file");
         assert_eq!(fs::read(&path).expect("the file should exist"), b"new");
@@ -377,7 +382,7 @@ fn readers_do_not_remove_the_file() {
     let one = lock.read().expect("locks");
     let other = lock.read().expect("locks");
     drop(one);
-    assert!(lock.try_lock().expect("no error").is_none());
+    assert!(lock.try_lock().optional().expect("no error").is_none());
     drop(other);
     assert!(path.exists());
 }
@@ -390,6 +395,8 @@ mod other_programs {
     use std::io::{BufRead, BufReader, Write};
     use std::path::Path;
     use std::process::{Child, Command, Stdio};
+
+    use lockset_api::Optional;
 
     use crate::new_lock;
 
@@ -407,14 +414,14 @@ mod other_programs {
 
         let (mut other, line) = start(program(&path));
         assert_eq!(line, "held\n");
-        assert!(lock.try_lock().expect("no error").is_none(), "both hold the lock");
-        assert!(lock.try_read().expect("no error").is_none(), "both hold the lock");
+        assert!(lock.try_lock().optional().expect("no error").is_none(), "both hold the lock");
+        assert!(lock.try_read().optional().expect("no error").is_none(), "both hold the lock");
         let holders = lock.status().expect("a readable status").holders;
         assert!(!holders.is_empty(), "{holders:?}");
         assert_ne!(holders[0].pid, std::process::id(), "{holders:?}");
         writeln!(other.stdin.take().expect("a pipe"), "done").expect("the write should succeed");
         assert!(other.wait().expect("the program should end").success());
-        assert!(lock.try_lock().expect("no error").is_some());
+        assert!(lock.try_lock().optional().expect("no error").is_some());
     }
 
     fn start(mut program: Command) -> (Child, String) {
@@ -503,12 +510,12 @@ lock.release()
         assert!(crate::is_busy(other.try_lock()));
         other.try_lock_shared().expect("readers share");
         drop(guard);
-        assert!(lock.try_lock().expect("no error").is_none());
-        assert!(lock.try_read().expect("no error").is_some());
+        assert!(lock.try_lock().optional().expect("no error").is_none());
+        assert!(lock.try_read().optional().expect("no error").is_some());
         other.unlock().expect("unlocks");
         other.try_lock().expect("the lock should be free");
-        assert!(lock.try_read().expect("no error").is_none());
+        assert!(lock.try_read().optional().expect("no error").is_none());
         other.unlock().expect("unlocks");
-        assert!(lock.try_lock().expect("no error").is_some());
+        assert!(lock.try_lock().optional().expect("no error").is_some());
     }
 }

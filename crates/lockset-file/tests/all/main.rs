@@ -25,7 +25,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{env, hint, thread};
 
-use lockset_api::{Deadline, Fence};
+use lockset_api::{Deadline, Fence, Optional};
 use lockset_file::{FencedFile, FileGuard, FileLock, Options};
 #[cfg(target_os = "linux")]
 use lockset_file::{Mode, RangeLock};
@@ -148,14 +148,14 @@ fn peer_entry_point() {
         match order.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["lock"] => hold(&mut guard, Some(lock.lock().expect("locks"))),
             ["read"] => hold(&mut guard, Some(lock.read().expect("locks"))),
-            ["try"] => hold(&mut guard, lock.try_lock().expect("locks")),
-            ["try_read"] => hold(&mut guard, lock.try_read().expect("locks")),
+            ["try"] => hold(&mut guard, lock.try_lock().optional().expect("locks")),
+            ["try_read"] => hold(&mut guard, lock.try_read().optional().expect("locks")),
             #[cfg(target_os = "linux")]
             ["lock_range" | "try_range", start, end] => {
                 let bound = |word: &str| word.parse::<u64>().expect("a number");
                 let bytes = bound(start)..bound(end);
                 range = if order.starts_with("try") {
-                    ranges.try_lock(bytes, Mode::Exclusive).expect("no error")
+                    ranges.try_lock(bytes, Mode::Exclusive).optional().expect("no error")
                 } else {
                     Some(ranges.lock(bytes, Mode::Exclusive).expect("locks"))
                 };

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{hint, thread};
 
-use lockset_api::{Deadline, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_conformance::alone;
-use lockset_file::{FileGuard, FileLock, Mode, Options, Upgrade};
+use lockset_file::{FileGuard, FileLock, Mode, Options, UpgradeError};
 
 use crate::{
     Peer, helpers, late, lock_file, meanwhile, new_lock, poll_once, queued, sections, until,
@@ -28,7 +28,7 @@ fn threads_and_tasks_are_served_in_the_order_of_their_arrival() {
             scope.spawn(move || {
                 let _guard = match nth % 3 {
                     0 => lock.lock().expect("locks"),
-                    1 => lock.lock_until(late()).expect("locks").expect("in an hour"),
+                    1 => lock.lock_until(late()).expect("in an hour"),
                     _ => block_on(lock.lock_async()).expect("locks"),
                 };
                 order.lock().expect("no panic").push(nth);
@@ -49,7 +49,7 @@ fn a_shared_lock_granted_to_a_dropped_future_is_released() {
     // Both readers have the lock, although they have not been polled again.
     assert!(format!("{lock:?}").contains("Readers(2)"), "{lock:?}");
     drop(readers);
-    assert!(lock.try_lock().expect("no error").is_some());
+    assert!(lock.try_lock().optional().expect("no error").is_some());
 }
 
 #[test]
@@ -57,7 +57,10 @@ fn readers_wait_behind_a_writer_and_are_admitted_together() {
     let (_dir, _, lock) = new_lock();
     let reader = lock.read().expect("locks");
     let writer = queued(lock.lock_async());
-    assert!(lock.try_read().expect("no error").is_none(), "a reader overtook a waiting writer");
+    assert!(
+        lock.try_read().optional().expect("no error").is_none(),
+        "a reader overtook a waiting writer"
+    );
     let mut readers: Vec<_> = (0..3).map(|_| queued(lock.read_async())).collect();
     drop(reader);
     // The kernel has granted a shared lock, but the writer needs an exclusive one. A helper thread
@@ -67,8 +70,8 @@ fn readers_wait_behind_a_writer_and_are_admitted_together() {
     drop(granted);
     let granted: Vec<_> = readers.into_iter().map(block_on).collect();
     assert!(granted.iter().all(Result::is_ok), "a waiting reader got an error");
-    assert!(lock.try_read().expect("no error").is_some());
-    assert!(lock.try_lock().expect("no error").is_none());
+    assert!(lock.try_read().optional().expect("no error").is_some());
+    assert!(lock.try_lock().optional().expect("no error").is_none());
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn a_turn_ends_in_time_while_the_first_waiter_sleeps() {
         let sleeper = queued(lock.lock_async());
         drop(guard);
         let turn = Instant::now();
-        let awake = lock.try_lock().expect("no error").expect("a running thread should get it");
+        let awake = lock.try_lock().expect("a running thread should get it");
         while turn.elapsed() < SPAN {
             hint::spin_loop();
         }
@@ -141,8 +144,8 @@ fn an_upgrade_reports_whether_the_lock_is_still_held() {
 
     assert_eq!(peer.ask("read"), "held");
     let reader = lock.read().expect("locks");
-    let outcome = reader.try_upgrade().expect("no error");
-    assert!(matches!(outcome, Upgrade::Lost), "{outcome:?}");
+    let outcome = reader.try_upgrade();
+    assert!(matches!(outcome, Err(UpgradeError::Lost(_))), "{outcome:?}");
     // The shared lock is really lost. Otherwise that lock would block the exclusive lock that the
     // peer takes below.
     assert_eq!(peer.ask("release"), "released");
@@ -150,14 +153,14 @@ fn an_upgrade_reports_whether_the_lock_is_still_held() {
     assert_eq!(peer.ask("release"), "released");
 
     let reader = lock.read().expect("locks");
-    let Upgrade::Upgraded(writer) = reader.try_upgrade().expect("no error") else { panic!("free") };
+    let writer = reader.try_upgrade().expect("the lock is free");
     assert_eq!(peer.ask("try_read"), "busy");
-    let reader = writer.downgrade().expect("no error").expect("it should still be held");
+    let reader = writer.downgrade().expect("it should still be held");
     assert_eq!(reader.mode(), Mode::Shared);
     assert_eq!(peer.ask("try_read"), "held");
     drop(reader);
     assert_eq!(peer.ask("release"), "released");
-    assert!(lock.try_lock().expect("no error").is_some());
+    assert!(lock.try_lock().optional().expect("no error").is_some());
 }
 
 #[test]
@@ -165,7 +168,7 @@ fn a_downgrade_admits_waiting_readers() {
     let (_dir, _, lock) = new_lock();
     let writer = lock.lock().expect("locks");
     let mut reader = queued(lock.read_async());
-    let _shared = writer.downgrade().expect("no error").expect("it should still be held");
+    let _shared = writer.downgrade().expect("it should still be held");
     assert!(poll_once(reader.as_mut()).is_ready());
 }
 
@@ -221,7 +224,7 @@ fn a_crowd_of_all_kinds_of_waiters_is_served() {
             #[cfg(target_os = "linux")]
             until("the helper ends", || helpers() == 0);
             assert_eq!(waiting(&lock), 0);
-            assert!(lock.try_lock().expect("no error").is_some());
+            assert!(lock.try_lock().optional().expect("no error").is_some());
         }
     });
 }
@@ -237,14 +240,14 @@ fn crowd(lock: &FileLock, marker: &Path) {
         scope.spawn(|| {
             many(&|nth| {
                 let soon = Deadline::after(Duration::from_micros(nth as u64 % 200));
-                let granted = lock.lock_until(soon).expect("no error");
+                let granted = lock.lock_until(soon).optional().expect("no error");
                 granted.iter().for_each(|guard| inside.write(guard));
             });
         });
         scope.spawn(|| {
             many(&|nth| {
                 let soon = Deadline::after(Duration::from_micros(nth as u64 % 300));
-                let granted = block_on(lock.read_until_async(soon)).expect("no error");
+                let granted = block_on(lock.read_until_async(soon)).optional().expect("no error");
                 granted.iter().for_each(|guard| inside.read(guard));
             });
         });
@@ -264,12 +267,17 @@ fn crowd(lock: &FileLock, marker: &Path) {
 /// downgrades it again.
 fn change(lock: &FileLock, inside: &Inside) {
     let reader = lock.read().expect("locks");
-    match reader.try_upgrade().expect("no error") {
-        Upgrade::Upgraded(writer) => {
+    match reader.try_upgrade() {
+        Ok(writer) => {
             inside.write(&writer);
-            writer.downgrade().expect("no error").iter().for_each(|reader| inside.read(reader));
+            writer
+                .downgrade()
+                .optional()
+                .expect("no error")
+                .iter()
+                .for_each(|reader| inside.read(reader));
         }
-        Upgrade::Shared(reader) => inside.read(&reader),
-        _ => {}
+        Err(UpgradeError::Shared(reader)) => inside.read(&reader),
+        Err(error) => assert!(matches!(error, UpgradeError::Lost(_)), "{error}"),
     }
 }

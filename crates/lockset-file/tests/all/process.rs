@@ -21,7 +21,7 @@ use std::task::Poll;
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{AsyncLock, Deadline, ErrorKind, OnThread, block_on};
+use lockset_api::{AsyncLock, Deadline, ErrorKind, OnThread, Optional, block_on};
 use lockset_conformance::alone;
 use lockset_file::{FileGuard, FileLock, Options, RangeLock};
 use nix::libc;
@@ -67,8 +67,9 @@ fn a_forked_child_neither_holds_nor_releases_its_parents_lock() {
     let is_kept_out = in_a_child(|| {
         drop(guard.take());
         // Neither the inherited handle nor a new one gets the lock.
-        lock.try_lock().is_ok_and(|granted| granted.is_none())
-            && FileLock::open(&path).is_ok_and(|own| own.try_read().is_ok_and(|g| g.is_none()))
+        lock.try_lock().optional().is_ok_and(|granted| granted.is_none())
+            && FileLock::open(&path)
+                .is_ok_and(|own| own.try_read().optional().is_ok_and(|g| g.is_none()))
     });
     assert!(is_kept_out, "a child took its parent's lock for its own");
     assert!(!is_free(&path), "a child unlocked its parent's file");
@@ -84,12 +85,14 @@ fn a_forked_child_neither_holds_nor_releases_its_parents_range() {
     let is_kept_out = in_a_child(|| {
         drop(guard.take());
         let other = RangeLock::open(&path).and_then(|file| file.range(5..15));
-        region.try_lock().is_ok_and(|granted| granted.is_none())
-            && other.and_then(|other| other.try_read()).is_ok_and(|granted| granted.is_none())
+        region.try_lock().optional().is_ok_and(|granted| granted.is_none())
+            && other
+                .and_then(|other| other.try_read().optional())
+                .is_ok_and(|granted| granted.is_none())
     });
     assert!(is_kept_out, "a child took its parent's range for its own, or unlocked it");
     drop(guard);
-    assert!(in_a_child(|| region.try_lock().is_ok_and(|granted| granted.is_some())));
+    assert!(in_a_child(|| region.try_lock().optional().is_ok_and(|granted| granted.is_some())));
 }
 
 #[test]
@@ -147,15 +150,17 @@ fn every_way_to_wait_works_without_the_right_to_open_the_file() {
             drop_privileges();
 
             // The helper goes on asking for this writer, so the reader needs a second helper.
-            assert!(lock.lock_until(soon()).expect("no error").is_none());
-            assert!(lock.read_until(soon()).expect("no error").is_none());
+            assert!(lock.lock_until(soon()).optional().expect("no error").is_none());
+            assert!(lock.read_until(soon()).optional().expect("no error").is_none());
             let reader = queued(lock.read_async());
             other.lock_shared().expect("locks");
             drop(block_on(reader).expect("locks"));
             waiting_works(&lock, &other);
-            assert!(lock.lock().expect("locks").downgrade().expect("no error").is_some());
+            assert!(
+                lock.lock().expect("locks").downgrade().optional().expect("no error").is_some()
+            );
 
-            assert!(range.lock_until(soon()).expect("no error").is_none());
+            assert!(range.lock_until(soon()).optional().expect("no error").is_none());
             drop(overlapping);
             block_on(range.lock_async()).is_ok()
         });
@@ -220,9 +225,9 @@ fn a_missing_file_is_no_error_without_proc() {
 /// removed the file. Returns whether the reader gets the lock of a new file.
 fn reader_follows_a_removed_file(path: &Path) -> bool {
     let (lock, other) = held(path);
-    assert!(lock.lock_until(soon()).expect("no error").is_none());
+    assert!(lock.lock_until(soon()).optional().expect("no error").is_none());
     fs::remove_file(path).expect("removes");
-    assert!(lock.read_until(soon()).expect("no error").is_none());
+    assert!(lock.read_until(soon()).optional().expect("no error").is_none());
     let reader = queued(lock.read_async());
     other.lock_shared().expect("locks");
     let _guard = block_on(reader).expect("locks");
@@ -256,9 +261,9 @@ fn a_file_that_may_only_be_read_can_be_locked() {
     let waits = || {
         assert!(File::options().write(true).open(&path).is_err(), "the file can be written");
         let lock = FileLock::open(&path).expect("opens");
-        assert!(lock.try_lock().expect("no error").is_none());
+        assert!(lock.try_lock().optional().expect("no error").is_none());
         // A wait with a deadline needs the helper thread, which must also be able to open the file.
-        lock.lock_until(soon()).expect("no error").is_none()
+        lock.lock_until(soon()).optional().expect("no error").is_none()
     };
     assert!(without_privileges(waits), "the child did not time out on the parent's lock");
     drop(guard);
@@ -317,7 +322,10 @@ fn a_forked_child_does_not_wait_in_its_parents_queue() {
     thread::scope(|scope| {
         let waiter = scope.spawn(|| drop(lock.lock().expect("locks")));
         until("a waiter", || format!("{lock:?}").contains("waiting: 1"));
-        assert!(in_a_child(|| lock.lock_until(soon()).is_ok_and(|granted| granted.is_none())));
+        assert!(in_a_child(|| lock
+            .lock_until(soon())
+            .optional()
+            .is_ok_and(|granted| granted.is_none())));
         drop(guard);
         waiter.join().expect("the waiter is served");
     });
@@ -332,8 +340,8 @@ fn a_child_forked_from_busy_threads_can_lock() {
     let lock = Options::new().remove_on_release().open(&path).expect("opens");
     let hung = meanwhile(
         2,
-        || lock.try_read().expect("no error"),
-        || (0..CHILDREN).find(|_| !in_a_child(|| lock.try_read().is_ok())),
+        || lock.try_read().optional().expect("no error"),
+        || (0..CHILDREN).find(|_| !in_a_child(|| lock.try_read().optional().is_ok())),
     );
     assert_eq!(hung, None, "of {CHILDREN} children");
 }
@@ -383,7 +391,7 @@ fn a_child_forked_during_the_first_use_can_lock() {
     const ROUNDS: usize = 200;
     alone("process::a_child_forked_during_the_first_use_can_lock", || {
         let (_dir, path) = lock_file();
-        let uses = || Options::new().record("a test").open(&path)?.try_lock().map(drop);
+        let uses = || Options::new().record("a test").open(&path)?.try_lock().optional().map(drop);
         let round = || {
             let start = std::sync::Barrier::new(2);
             thread::scope(|scope| {
@@ -422,8 +430,9 @@ fn a_child_that_polls_its_parents_future_makes_its_own_request() {
 fn a_task_in_a_forked_child_times_out() {
     let (_dir, _, lock) = new_lock();
     let _guard = lock.lock().expect("locks");
-    let gives_up =
-        || block_on(lock.lock_until_async(soon())).is_ok_and(|granted| granted.is_none());
+    let gives_up = || {
+        block_on(lock.lock_until_async(soon())).optional().is_ok_and(|granted| granted.is_none())
+    };
     assert!(gives_up());
     assert!(in_a_child(gives_up), "a child's task waited beyond its deadline");
 }
@@ -457,8 +466,9 @@ fn as_pid_one(inside: impl FnOnce() -> bool) -> bool {
 #[cfg_attr(not(feature = "_namespace-tests"), ignore = "needs namespaces")]
 fn a_child_with_its_ancestors_pid_does_not_wait_for_that_ancestors_threads() {
     let (_dir, _, lock) = new_lock();
-    let gives_up =
-        || block_on(lock.lock_until_async(soon())).is_ok_and(|granted| granted.is_none());
+    let gives_up = || {
+        block_on(lock.lock_until_async(soon())).optional().is_ok_and(|granted| granted.is_none())
+    };
     assert!(as_pid_one(|| {
         let on_thread = OnThread::new(lock.clone());
         let mut guard = Some(block_on(on_thread.lock_async()).expect("locks"));
@@ -593,9 +603,9 @@ fn a_naive_fcntl_lock_is_lost_when_another_descriptor_is_closed() {
     request.l_type = libc::F_WRLCK.try_into().expect("a small number");
     // SAFETY: the descriptor is open, and the request outlives the call.
     assert_eq!(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETLK, &raw const request) }, 0);
-    assert!(range.try_lock().expect("no error").is_none());
+    assert!(range.try_lock().optional().expect("no error").is_none());
     drop(File::open(&path).expect("opens"));
-    assert!(range.try_lock().expect("no error").is_some());
+    assert!(range.try_lock().optional().expect("no error").is_some());
 }
 
 static SEEN: AtomicUsize = AtomicUsize::new(0);
@@ -640,7 +650,7 @@ fn waits_continue_after_signals() {
             thread::scope(|scope| {
                 let plain = scope.spawn(|| sections(&lock, TIMES, &marker));
                 scope.spawn(|| {
-                    let timed = || lock.lock_until(late()).expect("locks");
+                    let timed = || lock.lock_until(late()).optional().expect("locks");
                     (0..TIMES).for_each(|_| drop(timed().expect("it is granted within an hour")));
                 });
                 scope.spawn(|| (0..TIMES).for_each(|_| drop(lock.read().expect("locks"))));
@@ -697,14 +707,14 @@ fn refused<T>(tried: Result<T, lockset_api::Error>) {
 /// either. A thread without a deadline could still wait, because it needs no helper thread.
 fn every_wait_fails(lock: &FileLock) {
     for _ in 0..2 {
-        refused(lock.lock_until(late()));
+        refused(lock.lock_until(late()).optional());
         refused(block_on(lock.lock_async()));
-        assert!(lock.try_lock().expect("no error").is_none());
+        assert!(lock.try_lock().optional().expect("no error").is_none());
     }
 }
 
 fn waiting_works(lock: &FileLock, held: &File) {
-    assert!(lock.lock_until(soon()).expect("no error").is_none());
+    assert!(lock.lock_until(soon()).optional().expect("no error").is_none());
     held.unlock().expect("unlocks");
     drop(block_on(lock.lock_async()).expect("locks"));
 }
@@ -747,7 +757,8 @@ fn a_reader_fails_if_its_own_helper_cannot_wait() {
         let writer = queued(lock.lock_async());
         until("the helper waits in the kernel", || asks_the_kernel(&path));
         drop(writer);
-        let reads = || refused(lock.read_until(Deadline::after(Duration::from_secs(10))));
+        let reads =
+            || refused(lock.read_until(Deadline::after(Duration::from_secs(10))).optional());
         limited(Resource::RLIMIT_AS, mapped() + (1 << 20), reads);
         waiting_works(&lock, &other);
     });

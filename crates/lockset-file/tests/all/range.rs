@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, thread};
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use lockset_conformance::alone;
 use lockset_file::{FileLock, Mode, RangeGuard, RangeLock};
 
@@ -22,7 +22,7 @@ fn only_overlapping_ranges_exclude_each_other() {
     let file = RangeLock::open(&path).expect("opens");
     let held = file.lock(10..20, Mode::Exclusive).expect("locks");
     let is_free = |range: std::ops::Range<u64>| {
-        file.try_lock(range, Mode::Exclusive).expect("no error").is_some()
+        file.try_lock(range, Mode::Exclusive).optional().expect("no error").is_some()
     };
     assert!(is_free(0..10));
     assert!(is_free(20..30));
@@ -30,12 +30,12 @@ fn only_overlapping_ranges_exclude_each_other() {
     assert!(!is_free(19..20));
     assert!(!is_free(12..13));
     assert!(!is_free(0..100));
-    assert!(file.try_lock(.., Mode::Shared).expect("no error").is_none());
-    assert!(file.try_lock(..=9, Mode::Shared).expect("no error").is_some());
+    assert!(file.try_lock(.., Mode::Shared).optional().expect("no error").is_none());
+    assert!(file.try_lock(..=9, Mode::Shared).optional().expect("no error").is_some());
     drop(held);
     assert!(is_free(0..100));
     let shared = file.lock(.., Mode::Shared).expect("locks");
-    assert!(file.try_lock(5.., Mode::Shared).expect("no error").is_some());
+    assert!(file.try_lock(5.., Mode::Shared).optional().expect("no error").is_some());
     assert!(!is_free(1_000_000..1_000_001));
     drop(shared);
 }
@@ -47,7 +47,7 @@ fn readers_share_bytes_until_the_last_one_unlocks_them() {
     let file = RangeLock::open(&path).expect("opens");
     let readers = [0..10, 0..10, 5..15].map(|range| file.lock(range, Mode::Shared).expect("locks"));
     let is_free = |range: std::ops::Range<u64>| {
-        file.try_lock(range, Mode::Exclusive).expect("no error").is_some()
+        file.try_lock(range, Mode::Exclusive).optional().expect("no error").is_some()
     };
     let [first, second, overlapping] = readers;
     drop(first);
@@ -93,7 +93,10 @@ fn an_impossible_range_is_refused() {
     let (_dir, path) = lock_file();
     let file = RangeLock::open(&path).expect("opens");
     let kind = |range: (Bound<u64>, Bound<u64>)| {
-        file.try_lock(range, Mode::Exclusive).expect_err("the range is impossible").kind()
+        file.try_lock(range, Mode::Exclusive)
+            .optional()
+            .expect_err("the range is impossible")
+            .kind()
     };
     use Bound::{Excluded, Included, Unbounded};
     let ranges = [
@@ -114,7 +117,7 @@ fn file_locks_and_ranges_do_not_exclude_each_other() {
     let (_dir, path) = lock_file();
     let _whole = FileLock::open(&path).expect("opens").lock().expect("locks");
     let ranges = RangeLock::open(&path).expect("opens");
-    assert!(ranges.try_lock(.., Mode::Exclusive).expect("no error").is_some());
+    assert!(ranges.try_lock(.., Mode::Exclusive).optional().expect("no error").is_some());
 }
 
 /// Returns a very short deadline, so that a test has time for hundreds of waits that time out.
@@ -138,9 +141,12 @@ fn a_waiter_that_gives_up_leaves_no_lock(path: &Path) {
     let mut peer = Peer::holding(path, "lock_range 0 10");
     let file = RangeLock::open(path).expect("opens");
     for mode in [Mode::Exclusive, Mode::Shared] {
-        assert!(file.lock_until(5..15, mode, at_once()).expect("no error").is_none());
+        assert!(file.lock_until(5..15, mode, at_once()).optional().expect("no error").is_none());
         assert!(
-            block_on(file.lock_until_async(5..15, mode, at_once())).expect("no error").is_none()
+            block_on(file.lock_until_async(5..15, mode, at_once()))
+                .optional()
+                .expect("no error")
+                .is_none()
         );
     }
     drop(queued(file.lock_async(9..20, Mode::Exclusive)));
@@ -149,7 +155,7 @@ fn a_waiter_that_gives_up_leaves_no_lock(path: &Path) {
     assert_eq!(peer.ask("release"), "released");
     until("the helpers end", || helpers() == 0);
     assert_eq!(peer.ask("try_range 0 100"), "held");
-    assert!(file.try_lock(50.., Mode::Shared).expect("no error").is_none());
+    assert!(file.try_lock(50.., Mode::Shared).optional().expect("no error").is_none());
 }
 
 fn all_kinds_of_waiters_are_served(path: &Path) {
@@ -158,17 +164,23 @@ fn all_kinds_of_waiters_are_served(path: &Path) {
     let served = |guard: Option<RangeGuard>| drop(guard.expect("should be granted within an hour"));
     thread::scope(|scope| {
         scope.spawn(|| drop(file.lock(0..4, Mode::Exclusive).expect("locks")));
-        scope.spawn(|| served(file.lock_until(0..4, Mode::Exclusive, late()).expect("locks")));
+        scope.spawn(|| {
+            served(file.lock_until(0..4, Mode::Exclusive, late()).optional().expect("locks"))
+        });
         scope.spawn(|| drop(block_on(file.lock_async(0..4, Mode::Exclusive)).expect("locks")));
         scope.spawn(|| {
-            served(block_on(file.lock_until_async(0..4, Mode::Shared, late())).expect("locks"));
+            served(
+                block_on(file.lock_until_async(0..4, Mode::Shared, late()))
+                    .optional()
+                    .expect("locks"),
+            );
         });
         scope.spawn(|| drop(block_on(file.lock_async(2..8, Mode::Shared)).expect("locks")));
         until("there is a waiter", || helpers() > 0);
         assert_eq!(peer.ask("release"), "released");
     });
     until("the helpers end", || helpers() == 0);
-    assert!(file.try_lock(.., Mode::Exclusive).expect("no error").is_some());
+    assert!(file.try_lock(.., Mode::Exclusive).optional().expect("no error").is_some());
 }
 
 /// The helper of the first range still sleeps in the kernel, although its waiter gave up.
@@ -176,7 +188,9 @@ fn one_range_does_not_wait_for_another(path: &Path) {
     let mut one = Peer::holding(path, "lock_range 0 10");
     let mut other = Peer::holding(path, "lock_range 10 20");
     let file = RangeLock::open(path).expect("opens");
-    assert!(file.lock_until(0..10, Mode::Exclusive, at_once()).expect("no error").is_none());
+    assert!(
+        file.lock_until(0..10, Mode::Exclusive, at_once()).optional().expect("no error").is_none()
+    );
     let second = queued(file.lock_async(10..20, Mode::Exclusive));
     assert_eq!(other.ask("release"), "released");
     drop(block_on(second).expect("locks"));
@@ -189,14 +203,14 @@ fn ten_thousand_abandoned_ranges_leave_one_helper(path: &Path) {
     let page = RangeLock::open(path).expect("opens").range(..4096).expect("a range");
     (0..10_000).for_each(|_| drop(queued(page.lock_async())));
     for _ in 0..100 {
-        assert!(page.lock_until(at_once()).expect("no error").is_none());
+        assert!(page.lock_until(at_once()).optional().expect("no error").is_none());
     }
     assert!(helpers() <= 1, "{} helpers", helpers());
     assert_eq!(peer.ask("release"), "released");
     until("the helper ends", || helpers() == 0);
     assert_eq!(peer.ask("try_range 0 1"), "held");
     assert_eq!(peer.ask("release"), "released");
-    assert!(page.try_lock().expect("no error").is_some());
+    assert!(page.try_lock().optional().expect("no error").is_some());
 }
 
 fn the_killed_holders_range_is_free(path: &Path) {

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use lockset_file::{FileLock, Mode, Options, Scope, WaitError};
+use lockset_file::{FileLock, Mode, Optional, Options, Scope, WaitError};
 
 use crate::{Peer, late, lock_file, meanwhile, new_lock, spin_at_random, until, waiting};
 
@@ -43,7 +43,7 @@ fn the_status_lists_holders_and_waiters() {
         other.send("lock");
         until("the other process waits", || waiting(&lock) == 1);
         let waiter = scope.spawn(|| {
-            drop(lock.read_until(late()).expect("no error"));
+            drop(lock.read_until(late()).optional().expect("no error"));
         });
         until("a thread of this process waits", || waiting(&lock) == 2);
         let Err(WaitError::TimedOut(why)) = lock.lock_within(Duration::from_millis(10)) else {
@@ -131,7 +131,7 @@ fn a_child_that_inherited_the_lock_is_listed_as_its_holder() {
     let child: u32 = String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number");
     let holders = lock.status().expect("a readable status").holders;
     assert_eq!(holders.iter().map(|holder| holder.pid).collect::<Vec<_>>(), [child]);
-    assert!(lock.try_read().expect("no error").is_none());
+    assert!(lock.try_read().optional().expect("no error").is_none());
     drop(writer);
     drop(lock.lock().expect("the child ends"));
 }
@@ -175,7 +175,7 @@ fn killed_holders_leave_the_lock_free_and_their_records_are_ignored() {
         left_behind += usize::from(fs::metadata(&path).expect("it is there").len() > 0);
         let status = lock.status().expect("a readable status");
         assert_eq!(status.holders, [], "a dead process holds the lock");
-        let guard = lock.try_lock().expect("no error").expect("it is free");
+        let guard = lock.try_lock().expect("it is free");
         let holder = &lock.status().expect("a readable status").holders[0];
         assert_eq!(holder.pid, std::process::id());
         assert_eq!(holder.note, None, "the record of a dead holder was used");

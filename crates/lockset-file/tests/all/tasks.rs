@@ -14,7 +14,7 @@ use std::task::{Context, RawWaker, RawWakerVTable, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_conformance::{Check, PATIENCE, alone, run};
 use lockset_file::{FileGuard, FileLock, Options};
 
@@ -54,9 +54,9 @@ fn a_panic_releases_the_lock() {
     let (_dir, _, lock) = new_lock();
     let panics = |_guard: FileGuard| panic!("inside");
     for _ in 0..2 {
-        let writer = lock.try_lock().expect("no error").expect("it is free");
+        let writer = lock.try_lock().expect("it is free");
         assert!(catch_unwind(AssertUnwindSafe(|| panics(writer))).is_err());
-        let reader = lock.try_read().expect("no error").expect("it is free");
+        let reader = lock.try_read().expect("it is free");
         assert!(catch_unwind(AssertUnwindSafe(|| panics(reader))).is_err());
     }
     assert!(format!("{lock:?}").contains("held: Free, waiting: 0"), "{lock:?}");
@@ -78,7 +78,7 @@ fn a_panicking_waker_does_not_keep_other_tasks_asleep() {
     // Relaxed: everything happens on this thread.
     assert_eq!(counts.0.load(Ordering::Relaxed), 1, "the third task was not woken");
     drop(tasks);
-    assert!(lock.try_lock().expect("no error").is_some());
+    assert!(lock.try_lock().optional().expect("no error").is_some());
 }
 
 thread_local! {
@@ -106,7 +106,7 @@ fn poll_and_panic(request: impl Future) {
 fn a_waker_that_panics_when_dropped_does_not_keep_the_lock() {
     let (_dir, _, lock) = new_lock();
     poll_and_panic(lock.lock_async());
-    assert!(lock.try_lock().expect("no error").is_some());
+    assert!(lock.try_lock().optional().expect("no error").is_some());
 }
 
 /// The grant wakes the earlier waker, so the waiter still has the new one when it takes the lock.
@@ -115,7 +115,7 @@ fn a_waker_that_outlasts_the_grant_does_not_keep_the_lock() {
     let (_dir, _, lock) = new_lock();
     RELEASED_IN_POLL.set(Some(lock.lock().expect("locks")));
     poll_and_panic(queued(lock.lock_async()));
-    assert!(lock.try_lock().expect("no error").is_some());
+    assert!(lock.try_lock().optional().expect("no error").is_some());
 }
 
 /// The helper still asks the kernel for an exclusive lock, which it does not get.
@@ -155,7 +155,8 @@ fn a_panicking_waker_does_not_end_the_helper() {
         // The next waiter needs the helper again.
         assert_eq!(peer.ask("lock"), "held");
         thread::scope(|scope| {
-            let waiter = scope.spawn(|| lock.lock_until(late()).expect("no error").is_some());
+            let waiter =
+                scope.spawn(|| lock.lock_until(late()).optional().expect("no error").is_some());
             until("it waits", || waiting(&lock) == 1);
             assert_eq!(peer.ask("release"), "released");
             assert!(waiter.join().expect("no error"));
@@ -175,7 +176,7 @@ fn a_panicking_waker_does_not_end_the_timer() {
         let within = |time| lock.lock_until_async(Deadline::after(Duration::from_millis(time)));
         let mut first = Box::pin(within(500));
         poll(first.as_mut(), Arc::new(Panics));
-        assert!(block_on(within(600)).expect("no error").is_none());
+        assert!(block_on(within(600)).optional().expect("no error").is_none());
         drop(first);
         Ok(())
     });
@@ -209,7 +210,7 @@ struct Nosy(FileLock);
 impl Nosy {
     fn use_the_lock(&self) {
         // The lock may be held or free at that moment.
-        drop(self.0.try_lock().unwrap());
+        drop(self.0.try_lock().optional().unwrap());
         // Relaxed: only one thread counts.
         CALLED.fetch_add(1, Ordering::Relaxed);
     }
@@ -254,7 +255,7 @@ fn wakers_may_use_the_lock() {
         // Relaxed: everything happens on this thread. Three wakers were dropped, and two of them
         // had also been called.
         assert!(CALLED.load(Ordering::Relaxed) >= 5, "the wakers were not called");
-        assert!(lock.try_lock().unwrap().is_some());
+        assert!(lock.try_lock().optional().unwrap().is_some());
         Ok(())
     });
     run(check, (), PATIENCE).unwrap();
@@ -272,7 +273,7 @@ fn ten_thousand_abandoned_waits_leave_one_helper_and_then_none() {
         (0..TIMES).for_each(|_| drop(queued(lock.lock_async())));
         for _ in 0..TIMES / 10 {
             let soon = Deadline::after(Duration::from_micros(100));
-            assert!(lock.lock_until(soon).expect("no error").is_none());
+            assert!(lock.lock_until(soon).optional().expect("no error").is_none());
         }
         assert!(helpers() <= 1, "{} helpers", helpers());
         (0..TIMES).for_each(|_| drop(queued(lock.read_async())));
@@ -285,7 +286,7 @@ fn ten_thousand_abandoned_waits_leave_one_helper_and_then_none() {
         assert!(lock.status().expect("a readable status").holders.is_empty());
         assert_eq!(peer.ask("try"), "held");
         assert_eq!(peer.ask("release"), "released");
-        assert!(lock.try_lock().expect("no error").is_some());
+        assert!(lock.try_lock().optional().expect("no error").is_some());
 
         // Later waiters are served, although earlier waiters gave up.
         assert_eq!(peer.ask("read"), "held");
@@ -351,7 +352,7 @@ fn dropping_a_runtime_does_not_wait_for_the_lock() {
     }
     let timed = lock.clone();
     runtime.spawn(async move {
-        drop(timed.lock_until_async(late()).await);
+        drop(timed.lock_until_async(late()).await.optional());
     });
     until("four tasks wait", || waiting(&lock) == 4);
     // The peer holds the lock until it is told to release it, below. If this drop waited for the

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 
 use lockset_file::sync::{Outsider, is_awaited};
-use lockset_file::{Mode, Options, Upgrade};
+use lockset_file::{Mode, Optional, Options, UpgradeError};
 
 use crate::{Guarded, endless, model, start, task, visit};
 
@@ -139,7 +139,7 @@ fn try_lock_does_not_admit_a_second_holder() {
     model(None, Options::new(), |guarded| {
         let other = endless(&guarded, 1);
         let mut expected = 1;
-        if let Some(_guard) = guarded.lock.try_lock().expect("should not fail") {
+        if let Some(_guard) = guarded.lock.try_lock().optional().expect("should not fail") {
             guarded.add_one();
             expected += 1;
         }
@@ -201,7 +201,7 @@ fn a_sleeping_task_is_overtaken_only_once() {
         drop(held);
         let others = [0, 1].map(|_| {
             start(&guarded, |guarded| {
-                let guard = guarded.lock.try_lock().expect("should not fail");
+                let guard = guarded.lock.try_lock().optional().expect("should not fail");
                 guard.map(|_guard| guarded.add_one()).is_some()
             })
         });
@@ -219,10 +219,10 @@ fn a_change_of_mode_keeps_a_waiter_excluded() {
         let reader = guarded.lock.read().expect("should lock");
         let before = guarded.number();
         let mut expected = 1;
-        if let Upgrade::Upgraded(writer) = reader.try_upgrade().expect("should not fail") {
+        if let Ok(writer) = reader.try_upgrade() {
             guarded.add_one();
             expected += 1;
-            if let Some(reader) = writer.downgrade().expect("should not fail") {
+            if let Some(reader) = writer.downgrade().optional().expect("should not fail") {
                 assert!(guarded.number() > before);
                 drop(reader);
             }
@@ -238,13 +238,13 @@ fn a_change_of_mode_keeps_another_process_excluded() {
         let process = start(&guarded, |guarded| visit(guarded, Outsider::lock(Mode::Exclusive)));
         let reader = guarded.lock.read().expect("should lock");
         let before = guarded.number();
-        match reader.try_upgrade().expect("should not fail") {
-            Upgrade::Upgraded(writer) => {
+        match reader.try_upgrade() {
+            Ok(writer) => {
                 guarded.add_one();
-                drop(writer.downgrade().expect("should not fail"));
+                drop(writer.downgrade().optional().expect("should not fail"));
             }
-            Upgrade::Shared(reader) => assert_eq!(guarded.number(), before, "{reader:?}"),
-            _ => {}
+            Err(UpgradeError::Shared(reader)) => assert_eq!(guarded.number(), before, "{reader:?}"),
+            Err(error) => assert!(matches!(error, UpgradeError::Lost(_)), "{error}"),
         }
         process.join().unwrap();
     });

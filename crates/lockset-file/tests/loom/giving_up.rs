@@ -6,7 +6,7 @@
 use std::task::{Context, Poll, Waker};
 
 use lockset_file::sync::{Outsider, expire_deadlines, join_helpers, refuse_the_helper};
-use lockset_file::{Mode, Options};
+use lockset_file::{Mode, Optional, Options};
 
 use crate::{deadline, dropped, endless, model, start, task, timed, visit};
 
@@ -203,7 +203,10 @@ fn a_writer_is_served_after_a_writer_and_a_reader_gave_up() {
         assert!(Box::pin(guarded.lock.read_async()).as_mut().poll(&mut context).is_pending());
         visit(&guarded, process);
         let _guard = guarded.lock.lock().expect("locks");
-        assert!(Outsider::try_lock(Mode::Shared).is_none(), "the writer shares the file");
+        assert!(
+            Outsider::try_lock(Mode::Shared).optional().is_none(),
+            "the writer shares the file"
+        );
         assert_eq!(guarded.number(), 1);
     });
 }
@@ -215,7 +218,7 @@ fn a_reader_that_gives_up_does_not_block_a_writer() {
     model(Some(3), Options::new(), |guarded| {
         let held = guarded.lock.lock().expect("locks");
         let reader = start(&guarded, |guarded| {
-            let guard = guarded.lock.read_until(deadline()).expect("locks");
+            let guard = guarded.lock.read_until(deadline()).optional().expect("locks");
             guard.map(|_guard| guarded.number())
         });
         let writer = endless(&guarded, 1);

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_file::sync::{Outsider, join_helpers};
 use lockset_file::{FileLock, Mode, Options};
 use loom::cell::UnsafeCell;
@@ -74,13 +74,16 @@ fn model(
         let lock = options.clone().open(&path).expect("opens");
         // The first use of a lock creates static variables of the model. Loom requires these
         // variables to be created before threads share them.
-        drop(lock.try_lock().expect("asks").expect("it is new"));
+        drop(lock.try_lock().expect("it is new"));
         let guarded = Arc::new(Guarded { lock, number: UnsafeCell::new(0) });
         model(Arc::clone(&guarded));
         join_helpers();
         let shown = format!("{:?}", guarded.lock);
         assert!(shown.contains("held: Free, waiting: 0"), "{shown}");
-        assert!(Outsider::try_lock(Mode::Exclusive).is_some(), "the file is still locked");
+        assert!(
+            Outsider::try_lock(Mode::Exclusive).optional().is_some(),
+            "the file is still locked"
+        );
     });
 }
 
@@ -105,7 +108,7 @@ fn endless(guarded: &Arc<Guarded>, times: usize) -> JoinHandle<()> {
 /// Starts a thread that locks with a deadline. The thread returns whether it got the lock.
 fn timed(guarded: &Arc<Guarded>) -> JoinHandle<bool> {
     start(guarded, |guarded| {
-        let guard = guarded.lock.lock_until(deadline()).expect("locks");
+        let guard = guarded.lock.lock_until(deadline()).optional().expect("locks");
         guard.as_ref().map(|_| guarded.add_one()).is_some()
     })
 }

@@ -18,9 +18,9 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_file::sync::{Outsider, expire_deadlines, join_helpers};
-use lockset_file::{FileLock, Mode, Options, Upgrade};
+use lockset_file::{FileLock, Mode, Options, UpgradeError};
 use lockset_sync::explore;
 use shuttle::future::block_on;
 use shuttle::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -50,7 +50,7 @@ impl Room {
         let lock = Options::new().hand_overs(hand_overs).open(path).expect("opens");
         // The first use of a lock creates static variables of the model. The checker requires these
         // variables to be created before threads share them.
-        drop(lock.try_lock().expect("asks").expect("it is new"));
+        drop(lock.try_lock().expect("it is new"));
         Arc::new(Self { lock, readers: AtomicUsize::new(0), writers: AtomicUsize::new(0) })
     }
 
@@ -88,11 +88,11 @@ impl Room {
         let late = || Deadline::after(Duration::from_secs(1));
         [
             self.start(move |room| {
-                let granted = room.lock.lock_until(late()).expect("locks");
+                let granted = room.lock.lock_until(late()).optional().expect("locks");
                 granted.iter().for_each(|guard| room.write(guard));
             }),
             self.start(move |room| {
-                let granted = room.lock.read_until(late()).expect("locks");
+                let granted = room.lock.read_until(late()).optional().expect("locks");
                 granted.iter().for_each(|guard| room.read(guard));
             }),
             self.start(|room| {
@@ -124,7 +124,10 @@ impl Room {
         join_helpers();
         let shown = format!("{:?}", self.lock);
         assert!(shown.contains("held: Free, waiting: 0"), "{shown}");
-        assert!(Outsider::try_lock(Mode::Exclusive).is_some(), "the file is still locked");
+        assert!(
+            Outsider::try_lock(Mode::Exclusive).optional().is_some(),
+            "the file is still locked"
+        );
     }
 }
 
@@ -187,13 +190,18 @@ fn writers_stay_alone_while_modes_change() {
         let room = Room::new("modes", 1);
         let change = |room: &Room| {
             let reader = room.lock.read().expect("locks");
-            match reader.try_upgrade().expect("asks") {
-                Upgrade::Upgraded(writer) => {
+            match reader.try_upgrade() {
+                Ok(writer) => {
                     room.write(&writer);
-                    writer.downgrade().expect("asks").iter().for_each(|reader| room.read(reader));
+                    writer
+                        .downgrade()
+                        .optional()
+                        .expect("asks")
+                        .iter()
+                        .for_each(|reader| room.read(reader));
                 }
-                Upgrade::Shared(reader) => room.read(&reader),
-                _ => {}
+                Err(UpgradeError::Shared(reader)) => room.read(&reader),
+                Err(error) => assert!(matches!(error, UpgradeError::Lost(_)), "{error}"),
             }
         };
         let workers =

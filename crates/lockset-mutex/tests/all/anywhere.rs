@@ -168,7 +168,7 @@ mod fork {
         join(&lock);
         check(|| lock.try_write_for(Duration::from_millis(1)));
         let lock = lockset::Semaphore::new(1);
-        check(|| lock.acquire_until(1, Duration::from_millis(1).into()).unwrap());
+        check(|| lock.acquire_until(1, Duration::from_millis(1).into()).ok());
         let lock = lockset::AsyncMutex::new(());
         check(|| lock.try_lock().ok());
         let lock = lockset::AsyncRwLock::new(());

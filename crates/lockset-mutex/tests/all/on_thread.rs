@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use lockset_api::{AsyncLock, OnThread, block_on};
+use lockset_api::{AsyncLock, ByRef, OnThread, block_on};
 use lockset_mutex::Mutex;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -25,7 +25,7 @@ fn a_waker_may_drop_its_task() {
     static MUTEX: Mutex<()> = Mutex::new(());
     let held = MUTEX.lock();
     let (woken, is_woken) = mpsc::channel();
-    let task = Box::pin(async { drop(OnThread::new(&MUTEX).lock_async().await) });
+    let task = Box::pin(async { drop(OnThread::new(ByRef::new(&MUTEX)).lock_async().await) });
     let owner = Arc::new(Owns(Mutex::new(Some(task)), woken));
     let waker = Waker::from(Arc::clone(&owner));
     let mut context = Context::from_waker(&waker);
@@ -49,7 +49,7 @@ fn a_waker_that_panics_does_not_release_the_lock() {
     static MUTEX: Mutex<()> = Mutex::new(());
     let held = MUTEX.lock();
     let (woken, is_woken) = mpsc::channel();
-    let lock = OnThread::new(&MUTEX);
+    let lock = OnThread::new(ByRef::new(&MUTEX));
     let mut wait = Box::pin(lock.lock_async());
     let waker = Waker::from(Arc::new(Panics(woken)));
     assert!(wait.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());

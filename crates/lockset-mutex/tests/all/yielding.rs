@@ -68,7 +68,7 @@ fn check<G, H>(lock: impl Fn() -> G + Sync, try_lock: impl Fn() -> Option<H> + S
 
 #[track_caller]
 fn check_lock(lock: impl Lock + Sync) {
-    check(|| lock.lock().unwrap(), || lock.try_lock().unwrap());
+    check(|| lock.lock().unwrap(), || lock.try_lock().ok());
 }
 
 #[test]

@@ -4,18 +4,19 @@
 use core::hint::spin_loop;
 use core::mem;
 use core::pin::{Pin, pin};
-use core::task::{Context, Poll};
+use core::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use lockset_api::{Deadline, Error, ErrorKind, block_on};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::oneshot::{self, Receiver};
-use tokio::task::unconstrained;
+use tokio::task::{self, coop, unconstrained};
 
 use super::Engine;
 use super::acquire::Acquisition;
 use super::release::Release;
+use super::wait_mode::WaitMode;
 use crate::clock::now;
 use crate::process::{Process, ProcessState, Unfinished};
 use crate::store::Direct;
@@ -83,17 +84,32 @@ impl Driver {
     ///
     /// [`ErrorKind::Config`] if this is called inside a single-threaded runtime that has to do the
     /// work itself. Otherwise, any error that `work` returns.
-    pub(crate) fn block_on<T>(
+    pub(crate) fn block_on<T, E: From<Error>>(
         &self,
-        work: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        if self.is_only_this_thread() {
-            let why = "this call would block the only thread of the runtime that has to do the \
-                       work; await the async method instead";
-            return Err(Error::new(ErrorKind::Config, why));
-        }
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        self.check_blocking(WaitMode::Try)?;
         // The caller may be a task of tokio whose budget is used up. It cannot yield to get more.
         block_on(unconstrained(work))
+    }
+
+    /// Refuses to block this thread if that could hang a runtime. A call that only awaits the
+    /// server's answer counts as a try.
+    ///
+    /// A task that waits for a lock keeps its thread. If the holder is another task, the waiters
+    /// may take all threads, and the driver then renews the holder's lease forever. The check does
+    /// not ask whether the lock is free, so that a test without contention finds the mistake.
+    pub(crate) fn check_blocking(&self, wait_mode: WaitMode) -> Result<(), Error> {
+        let why = if self.is_only_this_thread() {
+            "this call would block the only thread of the runtime that has to do the work; await \
+             the async method instead"
+        } else if !wait_mode.is_try() && is_in_async_task() {
+            "a blocking wait in a task of tokio could keep the lock's holder from running; await \
+             the async method, such as `lock_async`, or wait in `spawn_blocking`"
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(ErrorKind::Config, why))
     }
 
     /// Whether the driver is a single-threaded runtime that runs on this thread.
@@ -176,6 +192,29 @@ fn is_paused() -> bool {
         spin_loop();
     }
     now() == before
+}
+
+/// Returns whether this thread polls a spawned task of tokio.
+///
+/// An async `main` has no task id. The code in `spawn_blocking` and `block_in_place` may have one,
+/// but tokio gives only async code a budget of work. tokio has no function that tells whether there
+/// is a budget, so this function tries to use it up.
+fn is_in_async_task() -> bool {
+    if task::try_id().is_none() {
+        return false;
+    }
+    // The budget is checked before each poll, because a poll without budget would schedule a wake-up.
+    let spend = || {
+        let context = &mut Context::from_waker(Waker::noop());
+        coop::has_budget_remaining().then(|| coop::poll_proceed(context))
+    };
+    // Dropping this step restores the budget that the task had before.
+    let Some(_first_step) = spend() else { return true };
+    for _ in 0..u8::MAX {
+        let Some(Poll::Ready(step)) = spend() else { return true };
+        step.made_progress();
+    }
+    false
 }
 
 /// The work of a [`Runner::Caller`]. If it is dropped unfinished, the driver finishes it.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lockset_api::{End, Error, Loss, Released};
+use lockset_api::{End, Error, Loss};
 use tokio::time::sleep;
 
 use super::admission::{Kind, Permit};
@@ -21,14 +21,14 @@ use crate::store::{StoreError, Withdrawn};
 pub(crate) fn start(
     held: &Arc<Held>,
     caller: Caller,
-    report: impl FnOnce(Result<Released, Error>) + Send + 'static,
+    report: impl FnOnce(Result<(), Error>) + Send + 'static,
 ) -> Work {
     let engine = &held.engine;
     let handoff = match held.depart() {
         Departure::Passed => {
             held.stop_renewal();
             telemetry::ended(&*engine.store, &held.request, held.since, held.term.ended());
-            report(Ok(Released::InTime));
+            report(Ok(()));
             return Work::DONE;
         }
         Departure::Ask(handoff) => Some(Box::new(handoff)),
@@ -103,7 +103,7 @@ impl Engine {
 /// The release of a lease.
 pub(super) struct Release {
     held: Scheduled,
-    report: Box<dyn FnOnce(Result<Released, Error>) + Send>,
+    report: Box<dyn FnOnce(Result<(), Error>) + Send>,
     runner: Runner,
     /// Set if other requests of this process want the lock.
     handoff: Option<Box<HandoffRequest>>,
@@ -149,9 +149,9 @@ impl Release {
             }
         };
         telemetry::ended(&*engine.store, request, *since, term.ended());
-        (self.report)(answer.map(|end| match end {
-            End::Lost(loss) => Released::AlreadyLost(loss),
-            _ => Released::InTime,
+        (self.report)(answer.and_then(|end| match end {
+            End::Lost(loss) => Err(held.lost_error(loss)),
+            _ => Ok(()),
         }));
         if let Some(entry) = retry {
             // Boxed, like the hand-off below, so that it does not enlarge every release.

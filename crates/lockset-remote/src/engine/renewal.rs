@@ -45,13 +45,13 @@ pub enum Renewal {
 pub(crate) struct LeaseConfig {
     pub(crate) ttl: Duration,
     pub(crate) renewal: Renewal,
-    /// A lease counts as lost this long before its end.
-    pub(crate) margin: Duration,
+    /// A lease counts as lost this long before its end. `None` if no margin was set.
+    margin: Option<Duration>,
 }
 
 impl Default for LeaseConfig {
     fn default() -> Self {
-        Self { ttl: DEFAULT_TTL, renewal: Renewal::default(), margin: Duration::ZERO }
+        Self { ttl: DEFAULT_TTL, renewal: Renewal::default(), margin: None }
     }
 }
 
@@ -63,7 +63,8 @@ impl LeaseConfig {
                 format!("a TTL must be between {SHORTEST_TTL:?} and {LONGEST_TTL:?}, not {ttl:?}"),
             ));
         }
-        Self { ttl, ..self }.with_margin(self.margin)
+        let config = Self { ttl, ..self };
+        self.margin.map_or(Ok(config), |margin| config.with_margin(margin))
     }
 
     pub(crate) fn with_margin(self, margin: Duration) -> Result<Self, Error> {
@@ -77,7 +78,13 @@ impl LeaseConfig {
             );
             return Err(Error::new(ErrorKind::Config, why));
         }
-        Ok(Self { margin, ..self })
+        Ok(Self { margin: Some(margin), ..self })
+    }
+
+    /// Sets a margin unless one is set. A fifth of the TTL leaves time for a renewal that times out,
+    /// and for most of a second one.
+    pub(crate) fn with_default_margin(self) -> Self {
+        Self { margin: self.margin.or(Some(self.ttl / 5)), ..self }
     }
 
     /// Returns the instant until which a lease is certain to last, minus the margin. `asked` is
@@ -88,7 +95,7 @@ impl LeaseConfig {
     /// resolution of that clock.
     pub(crate) fn deadline(&self, asked: Instant) -> Instant {
         let drift = self.ttl / 100 + Duration::from_millis(2);
-        asked + self.ttl.saturating_sub(drift + self.margin)
+        asked + self.ttl.saturating_sub(drift + self.margin.unwrap_or_default())
     }
 
     /// Returns how long after a grant or renewal the next renewal is due: early enough to leave
@@ -389,6 +396,17 @@ impl Held {
     pub(super) fn depart(&self) -> Departure {
         let fences = self.fences.lock().take();
         fences.map_or(Departure::Release, |fences| fences.depart(self))
+    }
+
+    /// Returns the error for the loss of this lease. If renewals have failed, the text says why.
+    pub(crate) fn lost_error(&self, loss: Loss) -> Error {
+        let detail = match self.renewal_error() {
+            Some(cause) => format!("{loss} ({cause})"),
+            None => loss.to_string(),
+        };
+        Error::new(ErrorKind::Lost, detail)
+            .with_lock(self.request.display_names())
+            .with_source(loss)
     }
 
     pub(super) fn explain(&self, error: StoreError, doing: &str) -> Error {

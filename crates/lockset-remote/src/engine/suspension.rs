@@ -111,7 +111,7 @@ mod tests {
     use std::cell::Cell;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use lockset_api::{End, Fence, Loss, Released};
+    use lockset_api::{End, ErrorKind, Fence, Loss};
     use tokio::runtime::{Builder, Handle};
     use tokio::time::sleep;
 
@@ -188,7 +188,7 @@ mod tests {
             suspend(TTL / 2);
             assert!(lease.lost().is_lost());
             assert_eq!(lease.lost().await, End::Lost(Loss::Expired));
-            assert_eq!(lease.release_async().await.unwrap(), Released::AlreadyLost(Loss::Expired));
+            assert_eq!(lease.release_async().await.unwrap_err().kind(), ErrorKind::Lost);
 
             // The next lease has its whole time, and is renewed as before.
             let lease = lock.lock_async().await.unwrap();
@@ -235,7 +235,7 @@ mod tests {
             let lease = lock.lock_async().await.unwrap();
             suspend(TTL * 2);
             assert!(!lease.lost().is_lost());
-            assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+            lease.release_async().await.unwrap();
         });
     }
 }

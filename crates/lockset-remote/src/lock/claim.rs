@@ -5,9 +5,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error, ErrorKind, Name};
+use lockset_api::{Deadline, Error, ErrorKind, Name, TryError, is_blocking_on_lock};
 
-use crate::engine::acquire::Acquire;
+use super::Acquire;
+use crate::engine::acquire::PendingLease;
 use crate::engine::driver::Caller;
 use crate::engine::renewal::{LeaseConfig, Renewal};
 use crate::engine::wait_mode::WaitMode;
@@ -40,7 +41,7 @@ impl Claim {
             let refused = locks.engine.store.check(&names, mode);
             refused.map_err(|error| error.with_lock(DisplayNames(&names)))?;
         }
-        Ok(Self { locks: locks.clone(), names, config: LeaseConfig::default(), note: None })
+        Ok(Self { locks: locks.clone(), names, config: locks.config, note: None })
     }
 
     pub(crate) fn with_ttl(self, ttl: Duration) -> Result<Self, Error> {
@@ -55,6 +56,10 @@ impl Claim {
         Ok(Self { config, ..self })
     }
 
+    pub(crate) fn with_default_margin(self) -> Self {
+        Self { config: self.config.with_default_margin(), ..self }
+    }
+
     pub(crate) fn with_renewal(mut self, renewal: Renewal) -> Self {
         self.config.renewal = renewal;
         self
@@ -67,47 +72,59 @@ impl Claim {
 
     /// Waits for the lock without a time limit.
     pub(crate) async fn acquire(&self, mode: Mode) -> Result<RemoteLease, Error> {
-        self.acquire_until(mode, Deadline::NEVER).await?.ok_or_else(timed_out)
+        Ok(self.acquire_until(mode, Deadline::NEVER).await?)
     }
 
     pub(crate) fn try_acquire(&self, mode: Mode) -> Acquire {
-        self.request(mode, WaitMode::Try, Caller::Async)
+        self.request(mode, None, Caller::Async)
     }
 
     /// Waits until `deadline`. If the deadline has passed, makes one attempt.
     pub(crate) fn acquire_until(&self, mode: Mode, deadline: Deadline) -> Acquire {
-        self.request(mode, self.wait_mode(deadline), Caller::Async)
-    }
-
-    pub(super) fn wait_mode(&self, deadline: Deadline) -> WaitMode {
-        self.locks.engine.driver.ahead(deadline).map_or(WaitMode::Try, WaitMode::Until)
-    }
-
-    fn request(&self, mode: Mode, wait_mode: WaitMode, caller: Caller) -> Acquire {
-        let request = Request::of(Arc::clone(&self.names), mode, self.config.ttl);
-        let request = request.map(|request| {
-            let mut holder = self.locks.holder.clone().unwrap_or(request.holder);
-            if let Mode::Permits { of, .. } = mode {
-                holder = crate::holder::with_permits(holder, of);
-            }
-            Request { holder, note: self.note.clone(), ..request }
-        });
-        Acquire::new(&self.locks.engine, request, self.config, wait_mode, caller)
+        self.request(mode, Some(deadline), Caller::Async)
     }
 
     /// Like [`acquire`](Self::acquire), but blocks the thread.
     pub(super) fn block(&self, mode: Mode) -> Result<RemoteLease, Error> {
-        self.block_for(mode, WaitMode::Until(Deadline::NEVER))?.ok_or_else(timed_out)
+        Ok(self.block_until(mode, Deadline::NEVER)?)
     }
 
-    pub(super) fn block_for(
+    pub(super) fn try_blocking(&self, mode: Mode) -> Result<RemoteLease, TryError> {
+        self.locks.engine.driver.block_on(self.request(mode, None, Caller::Blocking))
+    }
+
+    pub(super) fn block_until(
         &self,
         mode: Mode,
-        wait_mode: WaitMode,
-    ) -> Result<Option<RemoteLease>, Error> {
-        // Nothing is requested if `block_on` refuses to block.
-        let acquisition = async { self.request(mode, wait_mode, Caller::Blocking).await };
-        self.locks.engine.driver.block_on(acquisition)
+        deadline: Deadline,
+    ) -> Result<RemoteLease, TryError> {
+        self.locks.engine.driver.block_on(self.request(mode, Some(deadline), Caller::Blocking))
+    }
+
+    /// Starts a wait until `deadline`, or a try if there is none.
+    fn request(&self, mode: Mode, deadline: Option<Deadline>, caller: Caller) -> Acquire {
+        let engine = &self.locks.engine;
+        let ahead = deadline.and_then(|deadline| engine.driver.ahead(deadline));
+        let wait_mode = ahead.map_or(WaitMode::Try, WaitMode::Until);
+        let blocks = caller == Caller::Blocking || is_blocking_on_lock();
+        let allowed = if blocks { engine.driver.check_blocking(wait_mode) } else { Ok(()) };
+        let request = allowed
+            .map_err(|error| error.with_lock(DisplayNames(&self.names)))
+            .and_then(|()| self.new_request(mode));
+        Acquire {
+            lease: PendingLease::new(engine, request, self.config, wait_mode, caller),
+            names: Arc::clone(&self.names),
+            busy: if deadline.is_some() { TryError::timed_out } else { TryError::busy },
+        }
+    }
+
+    fn new_request(&self, mode: Mode) -> Result<Request, Error> {
+        let request = Request::of(Arc::clone(&self.names), mode, self.config.ttl)?;
+        let mut holder = self.locks.holder.clone().unwrap_or(request.holder);
+        if let Mode::Permits { of, .. } = mode {
+            holder = crate::holder::with_permits(holder, of);
+        }
+        Ok(Request { holder, note: self.note.clone(), ..request })
     }
 
     /// Formats the claim as the lock of type `what`.
@@ -125,8 +142,4 @@ fn listed_twice(names: &[Name]) -> Option<&Name> {
     }
     let mut seen = HashSet::with_capacity(names.len());
     names.iter().find(|name| !seen.insert(*name))
-}
-
-fn timed_out() -> Error {
-    Error::new(ErrorKind::Other, "a wait without a deadline has timed out")
 }

@@ -3,12 +3,10 @@
 use core::fmt;
 use std::time::Duration;
 
-use lockset_api::{AsyncLock, Deadline, Error, Lock, Name, Released};
+use lockset_api::{AsyncLock, Deadline, Error, Fence, Lock, Name, TryError};
 
-use super::Claim;
-use crate::engine::acquire::Acquire;
+use super::{Acquire, Claim};
 use crate::engine::renewal::Renewal;
-use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
 use crate::locks::{Locks, Observer};
 use crate::request::Mode;
@@ -26,7 +24,7 @@ use crate::request::Mode;
 /// let lock = lockset::Locks::in_memory().mutex("report")?;
 /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
 /// let lease = lock.lock()?;
-/// assert!(lock.try_lock()?.is_none());
+/// assert!(lock.try_lock().is_err());
 /// println!("working with fence {}", lease.fence());
 /// lease.release()?;
 /// # Ok::<(), lockset::Error>(())
@@ -38,8 +36,8 @@ pub struct RemoteLock {
 }
 
 impl RemoteLock {
-    /// Sets how long a grant lasts if it is not renewed; 10 s by default. If a holder dies, its
-    /// lock stays taken for up to this time.
+    /// Sets how long a grant lasts if it is not renewed. If a holder dies, its lock stays taken for
+    /// up to this time. The default is 10 s, unless [`Locks::with_ttl`] has changed it.
     ///
     /// # Errors
     ///
@@ -58,6 +56,12 @@ impl RemoteLock {
     /// [`Config`](lockset_api::ErrorKind::Config) if `margin` is more than a third of the TTL.
     pub fn with_margin(self, margin: Duration) -> Result<Self, Error> {
         Ok(Self { claim: self.claim.with_margin(margin)? })
+    }
+
+    /// Sets a margin of a fifth of the TTL, unless one is set. This is public only for `Election`.
+    #[doc(hidden)]
+    pub fn with_default_margin(self) -> Self {
+        Self { claim: self.claim.with_default_margin() }
     }
 
     /// Sets whether, and for how long, a lease is renewed; by default as long as it is held.
@@ -100,17 +104,21 @@ impl RemoteLock {
     ///
     /// # Errors
     ///
-    /// If the server fails or refuses: see [`request`](Self::request). It is not an error if the
-    /// lock is held.
+    /// - If the server fails or refuses: see [`request`](Self::request).
+    /// - [`Config`](lockset_api::ErrorKind::Config) in a spawned task of tokio, where the wait could
+    ///   keep the holder from running. Call [`lock_async`](Self::lock_async) there. An async `main`
+    ///   and `spawn_blocking` may block.
     pub fn lock(&self) -> Result<RemoteLease, Error> {
         self.claim.block(Mode::Exclusive)
     }
 
-    /// Takes the lock if it is free; returns `Ok(None)` otherwise.
+    /// Takes the lock if it is free.
     ///
     /// ```
-    /// let nightly = lockset::Locks::in_memory().mutex("report")?;
-    /// match nightly.try_lock()? {
+    /// use lockset::{Locks, Optional};
+    ///
+    /// let nightly = Locks::in_memory().mutex("report")?;
+    /// match nightly.try_lock().optional()? {
     ///     Some(lease) => println!("reporting, with fence {}", lease.fence()),
     ///     None => println!("another machine writes the report"),
     /// }
@@ -119,15 +127,15 @@ impl RemoteLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, WaitMode::Try)
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    pub fn try_lock(&self) -> Result<RemoteLease, TryError> {
+        self.claim.try_blocking(Mode::Exclusive)
     }
 
-    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`lock`](Self::lock), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
-    /// The time to connect counts. So with a short deadline or a silent server, `Ok(None)` does not
+    /// The time to connect counts. So with a short deadline or a silent server, a timeout does not
     /// prove that the lock is taken. [`try_lock`](Self::try_lock) waits for the server's answer.
     ///
     /// ```
@@ -137,15 +145,24 @@ impl RemoteLock {
     /// let nightly = Locks::in_memory().mutex("report")?;
     /// # let nightly = nightly.with_ttl(std::time::Duration::from_secs(600))?;
     /// let _held = nightly.lock()?;
-    /// assert!(nightly.lock_until(Deadline::after(Duration::from_millis(10)))?.is_none());
+    /// assert!(nightly.lock_until(Deadline::after(Duration::from_millis(10))).is_err());
     /// # Ok::<(), lockset::Error>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, self.claim.wait_mode(deadline))
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`lock`](Self::lock).
+    pub fn lock_until(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
+        self.claim.block_until(Mode::Exclusive, deadline)
+    }
+
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until`](Self::lock_until).
+    pub fn try_lock_for(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.lock_until(Deadline::after(timeout))
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
@@ -158,9 +175,9 @@ impl RemoteLock {
     /// # let nightly = nightly.with_ttl(std::time::Duration::from_secs(600))?;
     /// block_on(async {
     ///     let lease = nightly.lock_async().await?;
-    ///     assert!(nightly.try_lock_async().await?.is_none());
+    ///     assert!(nightly.try_lock_async().await.is_err());
     ///     let soon = Deadline::after(Duration::from_millis(10));
-    ///     assert!(nightly.lock_until_async(soon).await?.is_none());
+    ///     assert!(nightly.lock_until_async(soon).await.is_err());
     ///     lease.release_async().await
     /// })?;
     /// # Ok::<(), lockset::Error>(())
@@ -177,8 +194,8 @@ impl RemoteLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_lock_async(&self) -> Result<Option<RemoteLease>, Error> {
+    /// As [`try_lock`](Self::try_lock).
+    pub async fn try_lock_async(&self) -> Result<RemoteLease, TryError> {
         self.claim.try_acquire(Mode::Exclusive).await
     }
 
@@ -186,9 +203,18 @@ impl RemoteLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    /// As [`lock_until`](Self::lock_until).
+    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         self.claim.acquire_until(Mode::Exclusive, deadline).await
+    }
+
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub async fn try_lock_for_async(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.lock_until_async(Deadline::after(timeout)).await
     }
 
     /// Starts to wait for the lock until `deadline`. If the deadline has passed, makes one attempt.
@@ -196,12 +222,12 @@ impl RemoteLock {
     /// If the first attempt fails to get an answer, the wait ends with an error at once, because the
     /// address may be wrong. Once the server has answered, the wait outlasts failovers, outages and
     /// temporary refusals, such as "starting up" or "too many connections". If the latest attempt
-    /// before the deadline has failed, the wait ends with that error instead of `Ok(None)`. It also
+    /// before the deadline has failed, the wait ends with that error instead of a timeout. It also
     /// ends with an error if a limit of the store, such as `connection_limit`, has kept the request
     /// from a lock that may be free.
     ///
     /// An attempt on a silent server takes up to 5 s to fail. If the deadline comes first, the wait
-    /// ends with `Ok(None)`. So `Ok(None)` does not prove that the lock is taken; a try does.
+    /// times out. So a timeout does not prove that the lock is taken; a try does.
     ///
     /// Two kinds of refusal end a wait earlier. A refusal for good, such as a missing permission,
     /// ends it at once, or after 5 s at most if the request was already waiting. And a wait without
@@ -213,7 +239,7 @@ impl RemoteLock {
     ///
     /// let nightly = Locks::in_memory().mutex("report")?;
     /// let request = nightly.request(Deadline::after(Duration::from_secs(60)));
-    /// assert!(block_on(request)?.is_some());
+    /// assert!(block_on(request).is_ok());
     /// # Ok::<(), lockset::Error>(())
     /// ```
     pub fn request(&self, deadline: Deadline) -> Acquire {
@@ -229,15 +255,22 @@ impl Lock for RemoteLock {
         Self::lock(self)
     }
 
-    fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+    fn try_lock(&self) -> Result<RemoteLease, TryError> {
         Self::try_lock(self)
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         Self::lock_until(self, deadline)
     }
 
-    fn release<'a>(lease: RemoteLease) -> Result<Released, Error>
+    fn fence<'a>(lease: &RemoteLease) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        Some(lease.fence())
+    }
+
+    fn release<'a>(lease: RemoteLease) -> Result<(), Error>
     where
         Self: 'a,
     {
@@ -253,15 +286,29 @@ impl AsyncLock for RemoteLock {
         Self::lock_async(self)
     }
 
-    fn try_lock_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+    fn try_lock_async(&self) -> impl Future<Output = Result<RemoteLease, TryError>> + Send {
         Self::try_lock_async(self)
     }
 
     fn lock_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+    ) -> impl Future<Output = Result<RemoteLease, TryError>> + Send {
         Self::lock_until_async(self, deadline)
+    }
+
+    fn fence<'a>(lease: &RemoteLease) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        Some(lease.fence())
+    }
+
+    fn release_async<'a>(lease: RemoteLease) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        lease.release_async()
     }
 }
 

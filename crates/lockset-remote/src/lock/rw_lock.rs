@@ -4,15 +4,13 @@ use core::fmt;
 use std::time::Duration;
 
 use lockset_api::{
-    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, Lock, Name, Released, SharedLock,
+    Admission, AsyncLock, AsyncSharedLock, Deadline, Error, Fence, Lock, Name, SharedLock, TryError,
 };
 
-use super::Claim;
+use super::{Acquire, Claim};
 #[cfg(doc)]
 use crate::RemoteLock;
-use crate::engine::acquire::Acquire;
 use crate::engine::renewal::Renewal;
-use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
 use crate::request::Mode;
 
@@ -27,7 +25,7 @@ use crate::request::Mode;
 /// # let ledger = ledger.with_ttl(std::time::Duration::from_secs(600))?;
 /// let _reader = ledger.read()?;
 /// let _other = ledger.try_read()?.expect("readers share the lock");
-/// assert!(ledger.try_lock()?.is_none(), "a writer has to wait");
+/// assert!(ledger.try_lock().is_err(), "a writer has to wait");
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
@@ -80,23 +78,32 @@ impl RemoteRwLock {
         self.claim.block(Mode::Exclusive)
     }
 
-    /// Takes the lock exclusively if it is free; returns `Ok(None)` otherwise.
+    /// Takes the lock exclusively if it is free.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, WaitMode::Try)
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    pub fn try_lock(&self) -> Result<RemoteLease, TryError> {
+        self.claim.try_blocking(Mode::Exclusive)
     }
 
-    /// Like [`lock`](Self::lock), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`lock`](Self::lock), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Exclusive, self.claim.wait_mode(deadline))
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`lock`](Self::lock).
+    pub fn lock_until(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
+        self.claim.block_until(Mode::Exclusive, deadline)
+    }
+
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until`](Self::lock_until).
+    pub fn try_lock_for(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.lock_until(Deadline::after(timeout))
     }
 
     /// Like [`lock`](Self::lock), for async code. Cancel-safe.
@@ -112,8 +119,8 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_lock_async(&self) -> Result<Option<RemoteLease>, Error> {
+    /// As [`try_lock`](Self::try_lock).
+    pub async fn try_lock_async(&self) -> Result<RemoteLease, TryError> {
         self.claim.try_acquire(Mode::Exclusive).await
     }
 
@@ -121,9 +128,18 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    /// As [`lock_until`](Self::lock_until).
+    pub async fn lock_until_async(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         self.claim.acquire_until(Mode::Exclusive, deadline).await
+    }
+
+    /// Like [`lock_until_async`](Self::lock_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub async fn try_lock_for_async(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.lock_until_async(Deadline::after(timeout)).await
     }
 
     /// Blocks until the lock can be shared with other readers.
@@ -135,23 +151,32 @@ impl RemoteRwLock {
         self.claim.block(Mode::Shared)
     }
 
-    /// Shares the lock if that is possible at once; returns `Ok(None)` otherwise.
+    /// Shares the lock if that is possible at once.
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub fn try_read(&self) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Shared, WaitMode::Try)
+    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`read`](Self::read).
+    pub fn try_read(&self) -> Result<RemoteLease, TryError> {
+        self.claim.try_blocking(Mode::Shared)
     }
 
-    /// Like [`read`](Self::read), but returns `Ok(None)` once `deadline` has passed. If it has
-    /// passed already, makes one attempt.
+    /// Like [`read`](Self::read), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub fn read_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(Mode::Shared, self.claim.wait_mode(deadline))
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`read`](Self::read).
+    pub fn read_until(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
+        self.claim.block_until(Mode::Shared, deadline)
+    }
+
+    /// Like [`read_until`](Self::read_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_until`](Self::read_until).
+    pub fn try_read_for(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.read_until(Deadline::after(timeout))
     }
 
     /// Like [`read`](Self::read), for async code. Cancel-safe.
@@ -167,8 +192,8 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub async fn try_read_async(&self) -> Result<Option<RemoteLease>, Error> {
+    /// As [`try_read`](Self::try_read).
+    pub async fn try_read_async(&self) -> Result<RemoteLease, TryError> {
         self.claim.try_acquire(Mode::Shared).await
     }
 
@@ -176,9 +201,18 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// As [`read`](Self::read).
-    pub async fn read_until_async(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    /// As [`read_until`](Self::read_until).
+    pub async fn read_until_async(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         self.claim.acquire_until(Mode::Shared, deadline).await
+    }
+
+    /// Like [`read_until_async`](Self::read_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`read_until_async`](Self::read_until_async).
+    pub async fn try_read_for_async(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.read_until_async(Deadline::after(timeout)).await
     }
 
     /// Starts to wait as a writer until `deadline`. If the deadline has passed, makes one attempt.
@@ -216,8 +250,8 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn try_write(&self) -> Result<Option<RemoteLease>, Error> {
+    /// As [`try_lock`](Self::try_lock).
+    pub fn try_write(&self) -> Result<RemoteLease, TryError> {
         self.try_lock()
     }
 
@@ -225,8 +259,8 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn try_write_async(&self) -> Result<Option<RemoteLease>, Error> {
+    /// As [`try_lock_async`](Self::try_lock_async).
+    pub async fn try_write_async(&self) -> Result<RemoteLease, TryError> {
         self.try_lock_async().await
     }
 
@@ -234,21 +268,36 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub fn write_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    /// As [`lock_until`](Self::lock_until).
+    pub fn write_until(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         self.lock_until(deadline)
+    }
+
+    /// Like [`write_until`](Self::write_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_until`](Self::write_until).
+    pub fn try_write_for(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.write_until(Deadline::after(timeout))
     }
 
     /// The same as [`lock_until_async`](Self::lock_until_async).
     ///
     /// # Errors
     ///
-    /// As [`lock`](Self::lock).
-    pub async fn write_until_async(
-        &self,
-        deadline: Deadline,
-    ) -> Result<Option<RemoteLease>, Error> {
+    /// As [`lock_until_async`](Self::lock_until_async).
+    pub async fn write_until_async(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         self.lock_until_async(deadline).await
+    }
+
+    /// Like [`write_until_async`](Self::write_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_until_async`](Self::write_until_async).
+    pub async fn try_write_for_async(&self, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.write_until_async(Deadline::after(timeout)).await
     }
 }
 
@@ -260,15 +309,22 @@ impl Lock for RemoteRwLock {
         Self::lock(self)
     }
 
-    fn try_lock(&self) -> Result<Option<RemoteLease>, Error> {
+    fn try_lock(&self) -> Result<RemoteLease, TryError> {
         Self::try_lock(self)
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    fn lock_until(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         Self::lock_until(self, deadline)
     }
 
-    fn release<'a>(lease: RemoteLease) -> Result<Released, Error>
+    fn fence<'a>(lease: &RemoteLease) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        Some(lease.fence())
+    }
+
+    fn release<'a>(lease: RemoteLease) -> Result<(), Error>
     where
         Self: 'a,
     {
@@ -288,15 +344,29 @@ impl AsyncLock for RemoteRwLock {
         Self::lock_async(self)
     }
 
-    fn try_lock_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+    fn try_lock_async(&self) -> impl Future<Output = Result<RemoteLease, TryError>> + Send {
         Self::try_lock_async(self)
     }
 
     fn lock_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+    ) -> impl Future<Output = Result<RemoteLease, TryError>> + Send {
         Self::lock_until_async(self, deadline)
+    }
+
+    fn fence<'a>(lease: &RemoteLease) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        Some(lease.fence())
+    }
+
+    fn release_async<'a>(lease: RemoteLease) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        lease.release_async()
     }
 
     fn admission_rules(&self) -> Admission {
@@ -311,12 +381,19 @@ impl SharedLock for RemoteRwLock {
         Self::read(self)
     }
 
-    fn try_read(&self) -> Result<Option<RemoteLease>, Error> {
+    fn try_read(&self) -> Result<RemoteLease, TryError> {
         Self::try_read(self)
     }
 
-    fn read_until(&self, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    fn read_until(&self, deadline: Deadline) -> Result<RemoteLease, TryError> {
         Self::read_until(self, deadline)
+    }
+
+    fn release_shared<'a>(lease: RemoteLease) -> Result<(), Error>
+    where
+        Self: 'a,
+    {
+        lease.release()
     }
 }
 
@@ -327,15 +404,24 @@ impl AsyncSharedLock for RemoteRwLock {
         Self::read_async(self)
     }
 
-    fn try_read_async(&self) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+    fn try_read_async(&self) -> impl Future<Output = Result<RemoteLease, TryError>> + Send {
         Self::try_read_async(self)
     }
 
     fn read_until_async(
         &self,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+    ) -> impl Future<Output = Result<RemoteLease, TryError>> + Send {
         Self::read_until_async(self, deadline)
+    }
+
+    fn release_shared_async<'a>(
+        lease: RemoteLease,
+    ) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        lease.release_async()
     }
 }
 

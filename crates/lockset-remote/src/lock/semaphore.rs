@@ -3,14 +3,12 @@
 use core::fmt;
 use std::time::Duration;
 
-use lockset_api::{Admission, AsyncPermits, Deadline, Error, ErrorKind, Name, Permits};
+use lockset_api::{Admission, AsyncPermits, Deadline, Error, ErrorKind, Name, Permits, TryError};
 
-use super::Claim;
+use super::{Acquire, Claim};
 #[cfg(doc)]
 use crate::RemoteLock;
-use crate::engine::acquire::Acquire;
 use crate::engine::renewal::Renewal;
-use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
 use crate::request::Mode;
 
@@ -18,7 +16,8 @@ use crate::request::Mode;
 ///
 /// Requests are served in the order of their arrival, even if a later request asks for fewer
 /// permits. The permits of one request are one [`RemoteLease`]: they can be lost, and return to the
-/// semaphore if their holder dies.
+/// semaphore if their holder dies. The fence of a permit cannot protect a row: of two valid holders,
+/// the row would refuse the earlier one.
 ///
 /// ```
 /// use lockset::{Deadline, Locks, block_on};
@@ -27,10 +26,10 @@ use crate::request::Mode;
 /// let exports = Locks::in_memory().semaphore("exports", 3)?;
 /// # let exports = exports.with_ttl(std::time::Duration::from_secs(600))?;
 /// let _two = exports.acquire(2)?;
-/// let _third = exports.try_acquire(1)?.expect("one permit is left");
+/// let _third = exports.try_acquire(1)?;
 /// let soon = Deadline::after(Duration::from_millis(10));
-/// assert!(exports.acquire_until(1, soon)?.is_none());
-/// assert!(block_on(exports.request(1, soon)?)?.is_none());
+/// assert!(exports.acquire_until(1, soon).is_err());
+/// assert!(block_on(exports.request(1, soon)?).is_err());
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone)]
@@ -77,8 +76,8 @@ impl RemoteSemaphore {
 
     /// Returns how many permits the semaphore has.
     #[must_use]
-    pub fn permits(&self) -> u32 {
-        self.permits
+    pub fn permits(&self) -> usize {
+        self.permits as usize
     }
 
     /// Blocks until `n` permits are granted.
@@ -90,28 +89,32 @@ impl RemoteSemaphore {
         self.claim.block(self.mode(n)?)
     }
 
-    /// Takes `n` permits if they are free and no earlier request is waiting; returns `Ok(None)`
-    /// otherwise.
+    /// Takes `n` permits if they are free and no earlier request is waiting.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire).
-    pub fn try_acquire(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(self.mode(n)?, WaitMode::Try)
+    /// [`Busy`](TryError::Busy) if the request would have to wait. Otherwise as [`acquire`](Self::acquire).
+    pub fn try_acquire(&self, n: usize) -> Result<RemoteLease, TryError> {
+        self.claim.try_blocking(self.mode(n)?)
     }
 
-    /// Like [`acquire`](Self::acquire), but returns `Ok(None)` once `deadline` has passed. If it
-    /// has passed already, makes one attempt.
+    /// Like [`acquire`](Self::acquire), but gives up at `deadline`. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire).
-    pub fn acquire_until(
-        &self,
-        n: usize,
-        deadline: Deadline,
-    ) -> Result<Option<RemoteLease>, Error> {
-        self.claim.block_for(self.mode(n)?, self.claim.wait_mode(deadline))
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`acquire`](Self::acquire).
+    pub fn acquire_until(&self, n: usize, deadline: Deadline) -> Result<RemoteLease, TryError> {
+        self.claim.block_until(self.mode(n)?, deadline)
+    }
+
+    /// Like [`acquire_until`](Self::acquire_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_until`](Self::acquire_until).
+    pub fn try_acquire_for(&self, n: usize, timeout: Duration) -> Result<RemoteLease, TryError> {
+        self.acquire_until(n, Deadline::after(timeout))
     }
 
     /// Like [`acquire`](Self::acquire), for async code. Cancel-safe.
@@ -127,8 +130,8 @@ impl RemoteSemaphore {
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire).
-    pub async fn try_acquire_async(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+    /// As [`try_acquire`](Self::try_acquire).
+    pub async fn try_acquire_async(&self, n: usize) -> Result<RemoteLease, TryError> {
         self.claim.try_acquire(self.mode(n)?).await
     }
 
@@ -136,13 +139,26 @@ impl RemoteSemaphore {
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire).
+    /// As [`acquire_until`](Self::acquire_until).
     pub async fn acquire_until_async(
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> Result<Option<RemoteLease>, Error> {
+    ) -> Result<RemoteLease, TryError> {
         self.claim.acquire_until(self.mode(n)?, deadline).await
+    }
+
+    /// Like [`acquire_until_async`](Self::acquire_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_until_async`](Self::acquire_until_async).
+    pub async fn try_acquire_for_async(
+        &self,
+        n: usize,
+        timeout: Duration,
+    ) -> Result<RemoteLease, TryError> {
+        self.acquire_until_async(n, Deadline::after(timeout)).await
     }
 
     /// Starts to wait for `n` permits until `deadline`. If the deadline has passed, makes one
@@ -175,16 +191,23 @@ impl Permits for RemoteSemaphore {
         Self::acquire(self, n)
     }
 
-    fn try_acquire(&self, n: usize) -> Result<Option<RemoteLease>, Error> {
+    fn try_acquire(&self, n: usize) -> Result<RemoteLease, TryError> {
         Self::try_acquire(self, n)
     }
 
-    fn acquire_until(&self, n: usize, deadline: Deadline) -> Result<Option<RemoteLease>, Error> {
+    fn acquire_until(&self, n: usize, deadline: Deadline) -> Result<RemoteLease, TryError> {
         Self::acquire_until(self, n, deadline)
     }
 
+    fn release_permits<'a>(lease: RemoteLease) -> Result<(), Error>
+    where
+        Self: 'a,
+    {
+        lease.release()
+    }
+
     fn admission_rules(&self) -> Admission {
-        Admission::Permits(self.permits as usize)
+        Admission::Permits(self.permits())
     }
 }
 
@@ -200,12 +223,21 @@ impl AsyncPermits for RemoteSemaphore {
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> impl Future<Output = Result<Option<RemoteLease>, Error>> + Send {
+    ) -> impl Future<Output = Result<RemoteLease, TryError>> + Send {
         Self::acquire_until_async(self, n, deadline)
     }
 
+    fn release_permits_async<'a>(
+        lease: RemoteLease,
+    ) -> impl Future<Output = Result<(), Error>> + Send
+    where
+        Self: 'a,
+    {
+        lease.release_async()
+    }
+
     fn admission_rules(&self) -> Admission {
-        Admission::Permits(self.permits as usize)
+        Admission::Permits(self.permits())
     }
 }
 

@@ -250,12 +250,12 @@ impl Etcd {
     ///
     /// ```no_run
     /// use lockset::remote::etcd::Etcd;
-    /// use lockset::{Locks, Released};
+    /// use lockset::Locks;
     ///
     /// let locks = Locks::new(Etcd::new("etcd://127.0.0.1:2379")?);
     /// let lease = locks.mutex("billing/nightly")?.lock()?;
     /// assert!(lease.fence().value() > 0);
-    /// assert_eq!(lease.release()?, Released::InTime);
+    /// lease.release()?;
     /// # Ok::<(), lockset::Error>(())
     /// ```
     pub fn new(url: &str) -> Result<Self, Error> {

@@ -1,6 +1,6 @@
 //! Locks in a MySQL or MariaDB transaction of sqlx.
 
-use lockset_api::Name;
+use lockset_api::{Name, TryError};
 use sqlx::mysql::{MySqlDatabaseError, MySqlRow};
 use sqlx::{AssertSqlSafe, Executor as _, MySql, MySqlConnection, Row as _, Transaction};
 
@@ -27,8 +27,8 @@ impl TransactionLocks for Transaction<'_, MySql> {
         Err(no_names())
     }
 
-    async fn try_lock_name(&mut self, _: &Name, _: Strength) -> Result<Option<()>, Error> {
-        Err(no_names())
+    async fn try_lock_name(&mut self, _: &Name, _: Strength) -> Result<(), TryError<Error>> {
+        Err(no_names().into())
     }
 
     async fn lock_rows(
@@ -56,8 +56,8 @@ impl TransactionLocks for Transaction<'_, MySql> {
         Err(no_tables())
     }
 
-    async fn try_lock_table(&mut self, _: &Table, _: Strength) -> Result<Option<()>, Error> {
-        Err(no_tables())
+    async fn try_lock_table(&mut self, _: &Table, _: Strength) -> Result<(), TryError<Error>> {
+        Err(no_tables().into())
     }
 }
 

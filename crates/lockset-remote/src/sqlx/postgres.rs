@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use lockset_api::Name;
+use lockset_api::{Name, TryError};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Postgres, Row as _, Transaction};
 
@@ -45,11 +45,11 @@ impl TransactionLocks for Transaction<'_, Postgres> {
         &mut self,
         name: &Name,
         strength: Strength,
-    ) -> Result<Option<()>, Error> {
+    ) -> Result<(), TryError<Error>> {
         let explain = |error| explain(error, &format!("lock {:?}", name.as_str()));
         let row = self.fetch_one(AssertSqlSafe(sql::try_lock_name(sql::key(name), strength))).await;
         let got: bool = row.and_then(|row| row.try_get(0)).map_err(explain)?;
-        Ok(got.then_some(()))
+        if got { Ok(()) } else { Err(TryError::busy().with_lock(name)) }
     }
 
     async fn lock_rows(
@@ -82,12 +82,12 @@ impl TransactionLocks for Transaction<'_, Postgres> {
         &mut self,
         table: &Table,
         strength: Strength,
-    ) -> Result<Option<()>, Error> {
+    ) -> Result<(), TryError<Error>> {
         let lock = AssertSqlSafe(sql::try_lock_table(table, strength)?);
         let explain = |error| explain(error, "lock a table");
         let mut savepoint = self.begin().await.map_err(explain)?;
         let locked = savepoint.execute(lock).await.map(drop);
-        sql::unless_taken(end(savepoint, locked).await.map_err(explain))
+        end(savepoint, locked).await.map_err(|error| sql::busy_or_failed(explain(error), table))
     }
 }
 

@@ -3,7 +3,7 @@
 use core::fmt::Display;
 use std::time::Duration;
 
-use lockset_api::Name;
+use lockset_api::{Name, TryError};
 use sha2::{Digest, Sha256};
 
 use super::{Dialect, Error, ErrorKind, Strength, Table};
@@ -52,12 +52,12 @@ pub(crate) fn try_lock_table(table: &Table, strength: Strength) -> Result<String
     Ok(lock_table(table, strength)? + " NOWAIT")
 }
 
-/// Converts the outcome of a statement with `NOWAIT`: a lock that is taken is not an error.
-pub(crate) fn unless_taken(locked: Result<(), Error>) -> Result<Option<()>, Error> {
-    match locked {
-        Err(error) if error.kind() == ErrorKind::NotAvailable => Ok(None),
-        locked => locked.map(Some),
+/// Converts the error of a statement that locks `table` with `NOWAIT`.
+pub(crate) fn busy_or_failed(error: Error, table: &Table) -> TryError<Error> {
+    if error.kind() == ErrorKind::NotAvailable {
+        return TryError::busy().with_lock(&table.name);
     }
+    TryError::Failed(error)
 }
 
 /// Returns the statement that limits each later wait of the transaction.

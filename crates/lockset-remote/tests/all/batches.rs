@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lockset_api::{End, ErrorKind, Fence, Loss};
+use lockset_api::{End, ErrorKind, Fence, Loss, Optional};
 use lockset_remote::backend::{Attempt, Op, Renewed, Request, StoreError};
 use lockset_remote::{LeaseStore, Locks, RemoteLease, Withdrawn};
 use tokio::runtime::{Builder, Handle};
@@ -84,7 +84,7 @@ fn overload_refuses_new_leases_and_loses_none() {
         let mut leases = Vec::new();
         let mut refusals = 0;
         for number in 0..30_000 {
-            match locks.mutex(&format!("job-{number}")).unwrap().try_lock_async().await {
+            match locks.mutex(&format!("job-{number}")).unwrap().try_lock_async().await.optional() {
                 Ok(lease) => leases.push(lease.unwrap()),
                 Err(error) => {
                     assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -102,7 +102,7 @@ fn overload_refuses_new_leases_and_loses_none() {
         // A waiter gets its lease as soon as the load has gone.
         let waiter = locks.mutex("later").unwrap().request(lockset_api::Deadline::NEVER);
         drop(leases);
-        assert!(waiter.await.unwrap().is_some());
+        assert!(waiter.await.optional().unwrap().is_some());
     });
 }
 
@@ -110,7 +110,7 @@ fn overload_refuses_new_leases_and_loses_none() {
 fn overload_lasts_while_calls_get_no_answer() {
     simulate(Duration::from_millis(1), async |locks, server| {
         let try_job = async |number: usize| {
-            locks.mutex(&format!("job-{number}")).unwrap().try_lock_async().await
+            locks.mutex(&format!("job-{number}")).unwrap().try_lock_async().await.optional()
         };
         let mut leases = Vec::new();
         while let Ok(lease) = try_job(leases.len()).await {

@@ -4,7 +4,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_remote::backend::{Attempt, Op, Renewed, Request, Wake};
 use lockset_remote::{LeaseStore, Locks, Withdrawn};
 
@@ -17,7 +17,7 @@ fn last_attempt_of_a_waiter_is_no_try() {
     let (attempts, times_left) = channel();
     let locks = Locks::on(runtime.handle(), Late { attempts });
     let lock = locks.mutex("job").unwrap().with_ttl(LONG).unwrap();
-    assert!(runtime.block_on(lock.request(Deadline::after(WAIT))).unwrap().is_none());
+    assert!(runtime.block_on(lock.request(Deadline::after(WAIT))).optional().unwrap().is_none());
     let times_left: Vec<_> = times_left.try_iter().collect();
     assert_eq!(times_left.len(), 2);
     assert!(!times_left[1].is_zero());

@@ -10,13 +10,13 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::{
-    Deadline, DynLeaseLock, DynLock, End, ErrorKind, Fence, Lock, Loss, Released, block_on,
+    ByRef, Deadline, DynLeaseLock, DynLock, End, ErrorKind, Fence, Lock, Loss, Optional, block_on,
 };
 use lockset_checked::Checked;
 use lockset_remote::{Locks, RemoteLock, Renewal, sqlite::Sqlite};
 
 use crate::common::queue::release;
-use crate::common::{LONG, soon};
+use crate::common::{LONG, loss_of, soon};
 use crate::sqlite::{File, job, open};
 
 #[test]
@@ -38,7 +38,7 @@ fn renewal_ends_at_its_ceiling() {
     let ceiling = Renewal::UpTo(ttl * 3 / 2);
     let lease = lock.with_ttl(ttl).unwrap().with_renewal(ceiling).lock().unwrap();
     assert_eq!(lease.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Expired)));
-    assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Expired));
+    assert_eq!(loss_of(lease.release()), Loss::Expired);
 }
 
 /// A blocking caller makes its exchanges itself, but must not overtake the driver.
@@ -47,7 +47,7 @@ fn dropped_lease_is_released_before_next_try() {
     let (lock, _dir) = lock();
     let lock = lock.with_ttl(LONG).unwrap();
     for _ in 0..200 {
-        drop(lock.try_lock().unwrap().expect("the try overtook the release"));
+        drop(lock.try_lock().expect("the try overtook the release"));
     }
 }
 
@@ -93,7 +93,12 @@ fn blocking_wait_ends_in_task_without_budget() {
         while tokio::task::coop::has_budget_remaining() {
             tokio::task::consume_budget().await;
         }
-        assert!(lock.lock_until(Deadline::after(Duration::from_millis(20))).unwrap().is_none());
+        assert!(
+            lock.lock_until(Deadline::after(Duration::from_millis(20)))
+                .optional()
+                .unwrap()
+                .is_none()
+        );
     });
 }
 
@@ -109,7 +114,10 @@ fn dropped_wait_holds_nothing() {
     }
     release(held);
     // If one of the twenty waits had left a grant, the lock would be taken for its whole TTL.
-    assert!(lock.lock_until(soon()).unwrap().is_some(), "a dropped waiter holds the lock");
+    assert!(
+        lock.lock_until(soon()).optional().unwrap().is_some(),
+        "a dropped waiter holds the lock"
+    );
 }
 
 /// The lock is free, so an attempt may be granted at the moment when the attempt's future is
@@ -123,7 +131,10 @@ fn dropped_attempt_holds_nothing() {
         let mut context = Context::from_waker(Waker::noop());
         let _ = attempt.as_mut().poll(&mut context);
     }
-    assert!(lock.lock_until(soon()).unwrap().is_some(), "a dropped attempt holds the lock");
+    assert!(
+        lock.lock_until(soon()).optional().unwrap().is_some(),
+        "a dropped attempt holds the lock"
+    );
 }
 
 #[test]
@@ -132,7 +143,7 @@ fn lease_can_change_threads_and_runtimes() {
     let lease = block_on(lock.lock_async()).unwrap();
     // Acquired on one thread, released on another.
     let released = thread::spawn(move || block_on(lease.release_async())).join().unwrap();
-    assert_eq!(released.unwrap(), Released::InTime);
+    released.unwrap();
 
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let lease = runtime.block_on(lock.lock_async()).unwrap();
@@ -149,7 +160,7 @@ fn runtime_thread_may_block() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         let lease = lock.lock().unwrap();
-        assert!(lock.try_lock_async().await.unwrap().is_none());
+        assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         release(lease);
         // Tokio limits how often a task may continue without yielding, and a blocked thread cannot
         // yield. This loop exceeds the limit.
@@ -164,9 +175,9 @@ fn lock_can_be_a_trait_object() {
     let (lock, _dir) = lock();
     let any: Box<dyn DynLeaseLock> = Box::new(lock);
     let lease = any.dyn_lease().unwrap();
-    assert!(any.dyn_try_lease().unwrap().is_none());
+    assert!(any.dyn_try_lease().optional().unwrap().is_none());
     assert!(lease.fence() > Fence::new(0));
-    assert_eq!(lease.release().unwrap(), Released::InTime);
+    lease.release().unwrap();
 }
 
 /// A program that does not know the kind of its lock can still learn that the lock was lost.
@@ -175,15 +186,15 @@ fn guard_of_trait_object_reports_loss() {
     let (lock, _dir) = lock();
     let erased = |ttl| -> Box<dyn DynLock> {
         let lock = lock.clone().with_ttl(ttl).unwrap().with_renewal(Renewal::Never);
-        Box::new(Arc::new(Checked::new(lock)))
+        Box::new(ByRef::new(Arc::new(Checked::new(lock))))
     };
-    assert_eq!(erased(LONG).lock().unwrap().release().unwrap(), Released::InTime);
+    erased(LONG).lock().unwrap().release().unwrap();
     let any = erased(Duration::from_secs(2));
     // This guard's lease is not renewed, so the call of `lock.lock()` below gets the lock once that
     // lease has expired.
     let guard = any.lock().unwrap();
     let next = lock.lock().unwrap();
-    assert_eq!(guard.release().unwrap(), Released::AlreadyLost(Loss::Expired));
+    assert_eq!(loss_of(guard.release()), Loss::Expired);
     release(next);
 }
 
@@ -196,7 +207,7 @@ fn callers_runtime_can_replace_driver_thread() {
     let lock = Locks::on(runtime.handle(), store).mutex("job").unwrap();
     runtime.block_on(async {
         let lease = lock.lock_async().await.unwrap();
-        assert!(lock.try_lock_async().await.unwrap().is_none());
+        assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         // Each call is dropped after its first poll.
         for _ in 0..20 {
             let mut given_up = pin!(lock.lock_async());
@@ -206,9 +217,9 @@ fn callers_runtime_can_replace_driver_thread() {
         let lease = lock.lock_async().await.unwrap();
         // These calls would block the only thread that can do their work, so they are refused.
         assert_eq!(lock.lock().unwrap_err().kind(), ErrorKind::Config);
-        assert_eq!(lock.try_lock().unwrap_err().kind(), ErrorKind::Config);
+        assert_eq!(lock.try_lock().optional().unwrap_err().kind(), ErrorKind::Config);
         assert_eq!(lease.renew().unwrap_err().kind(), ErrorKind::Config);
-        assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+        lease.release_async().await.unwrap();
         // The blocking call `release` is refused too, but the lock is still released.
         let lease = lock.lock_async().await.unwrap();
         assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Config);
@@ -236,7 +247,7 @@ fn ticket_moves_lease() {
     let (fence, watcher) = (lease.fence(), lease.lost());
     let ticket = lease.into_ticket();
     assert_eq!(watcher.wait(Deadline::NEVER), Some(End::Released), "should not count as a loss");
-    let is_taken = one.mutex("job").unwrap().try_lock().unwrap().is_none();
+    let is_taken = one.mutex("job").unwrap().try_lock().optional().unwrap().is_none();
     assert!(is_taken, "the ticket should keep the lock taken");
     let text = ticket.to_string();
     let resumed = other.resume(text.parse().unwrap()).unwrap();
@@ -258,7 +269,7 @@ fn new_database_can_be_opened_concurrently() {
             for _ in 0..8 {
                 scope.spawn(|| {
                     start.wait();
-                    assert!(job(&file).try_lock().is_ok());
+                    assert!(job(&file).try_lock().optional().is_ok());
                 });
             }
         });

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, End, Error, ErrorKind, Loss, Released};
+use lockset_api::{Deadline, End, Error, ErrorKind, Loss, Optional};
 use lockset_conformance::{
     LeaseSubject, PermitsLeaseSubject, PermitsSubject, QueueSubject, Subject, suite,
 };
@@ -12,6 +12,8 @@ use lockset_remote::in_memory::InMemory;
 use lockset_remote::{Locks, RemoteRwLock, RemoteSemaphore, Renewal, Withdrawn};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+
+use crate::common::loss_of;
 
 use crate::common::{LONG, list, queue, store};
 use crate::simulated::{CERTAIN, TTL, now, pass};
@@ -99,7 +101,7 @@ fn refusals_of_production_are_copied() {
 #[tokio::test]
 async fn running_clock_allows_blocking_calls() {
     let lease = Locks::in_memory().mutex("job").unwrap().lock().unwrap();
-    assert_eq!(lease.release().unwrap(), Released::InTime);
+    lease.release().unwrap();
     tokio::time::pause();
     let refused = Locks::in_memory().mutex("job").unwrap().lock().unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Config);
@@ -110,8 +112,8 @@ async fn lease_is_renewed_for_a_simulated_day() -> Result<(), Error> {
     let lock = Locks::in_memory().mutex("job")?;
     let lease = lock.lock_async().await?;
     lease.run(pass(DAY)).await?;
-    assert!(lock.try_lock_async().await?.is_none());
-    assert_eq!(lease.release_async().await?, Released::InTime);
+    assert!(lock.try_lock_async().await.optional()?.is_none());
+    lease.release_async().await?;
     Ok(())
 }
 
@@ -121,9 +123,9 @@ async fn lease_without_renewal_expires_in_simulated_time() -> Result<(), Error> 
     pass(DAY).await;
     let (began, lease) = (now(), lock.lock_async().await?);
     let next = lock.request(Deadline::NEVER);
-    assert_eq!(lease.run(pass(DAY)).await, Err(Loss::Expired));
+    assert_eq!(loss_of(lease.run(pass(DAY)).await), Loss::Expired);
     assert_eq!(now() - began, CERTAIN);
-    let next = next.await?.unwrap();
+    let next = next.await.optional()?.unwrap();
     assert_eq!(now() - began, TTL);
     assert!(next.fence() > lease.fence());
     assert_eq!(next.lost().await, End::Lost(Loss::Expired));
@@ -138,10 +140,10 @@ async fn deadlines_pass_in_simulated_time() -> Result<(), Error> {
         pass(DAY).await;
         let _held = lock.lock_async().await?;
         let began = now();
-        assert!(lock.lock_until_async(Deadline::after(LONG)).await?.is_none());
+        assert!(lock.lock_until_async(Deadline::after(LONG)).await.optional()?.is_none());
         assert_eq!(now() - began, LONG);
-        assert!(lock.lock_until_async(Deadline::at(now() + LONG)).await?.is_none());
-        assert!(lock.lock_until_async(Deadline::after(Duration::ZERO)).await?.is_none());
+        assert!(lock.lock_until_async(Deadline::at(now() + LONG)).await.optional()?.is_none());
+        assert!(lock.lock_until_async(Deadline::after(Duration::ZERO)).await.optional()?.is_none());
         assert_eq!(now() - began, 2 * LONG);
     }
     Ok(())
@@ -151,7 +153,7 @@ async fn deadlines_pass_in_simulated_time() -> Result<(), Error> {
 async fn dropped_lease_is_released_before_the_next_attempt() -> Result<(), Error> {
     let lock = Locks::in_memory().mutex("job")?;
     drop(lock.lock_async().await?);
-    assert!(lock.try_lock_async().await?.is_some());
+    assert!(lock.try_lock_async().await.optional()?.is_some());
     Ok(())
 }
 
@@ -165,7 +167,7 @@ async fn revoked_holder_is_told_at_once() -> Result<(), Error> {
     assert_eq!(locks.revoke_async("c", holder).await?, Withdrawn::NotHeld);
     assert_eq!(locks.revoke_async("a", holder).await?, Withdrawn::Freed);
     assert_eq!(both.lost().await, End::Lost(Loss::Revoked));
-    assert!(next.await?.is_some());
+    assert!(next.await.optional()?.is_some());
     assert_eq!(now(), began);
     Ok(())
 }
@@ -179,7 +181,7 @@ async fn waiter_follows_the_expiry_of_a_new_holder() -> Result<(), Error> {
     let last = lock.request(Deadline::NEVER);
     let began = now();
     long.release_async().await?;
-    assert!(last.await?.is_some());
+    assert!(last.await.optional()?.is_some());
     assert_eq!(now() - began, TTL);
     Ok(())
 }
@@ -198,7 +200,7 @@ async fn several_names_do_not_starve() -> Result<(), Error> {
         pass(LONG / 4).await;
     }
     let both = locks.mutex_of_all(&["a", "b"])?;
-    assert!(both.lock_until_async(Deadline::after(LONG * 20)).await?.is_some());
+    assert!(both.lock_until_async(Deadline::after(LONG * 20)).await.optional()?.is_some());
     Ok(())
 }
 

@@ -8,6 +8,7 @@
 mod common;
 
 mod batches;
+mod blocking;
 mod deadline;
 #[cfg(feature = "sqlite")]
 mod engine;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Released};
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Optional};
 use lockset_remote::backend::{Attempt, Op, Raised, Renewed, Request, StoreError};
 use lockset_remote::holder::hash;
 use lockset_remote::{
@@ -184,11 +184,11 @@ fn minority_votes_are_released() {
     simulate(async |nodes| {
         [2, 3, 4].into_iter().for_each(|node| nodes[node].take(TTL * 100));
         let lock = lock(&nodes);
-        assert!(lock.try_lock_async().await.unwrap().is_none());
+        assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         pass(Duration::from_millis(1)).await;
         assert!([0, 1].iter().all(|&node| nodes[node].holder().is_none()), "a vote was kept");
         let patient = lock.request(Deadline::at(now() + TTL));
-        assert!(patient.await.unwrap().is_none());
+        assert!(patient.await.optional().unwrap().is_none());
         pass(Duration::from_millis(1)).await;
         assert!([0, 1].iter().all(|&node| nodes[node].holder().is_none()), "a vote was kept");
         nodes[3].state().holder = None;
@@ -204,7 +204,7 @@ fn try_does_not_wait_for_silent_servers() {
         [0, 1].into_iter().for_each(|node| nodes[node].take(Duration::from_millis(2)));
         // In the first bid, two nodes vote for this request, two refuse, and one does not answer.
         let began = now();
-        assert!(lock(&nodes).try_lock_async().await.unwrap().is_some());
+        assert!(lock(&nodes).try_lock_async().await.optional().unwrap().is_some());
         assert!(now() - began < Duration::from_millis(20), "{:?}", now() - began);
     });
 }
@@ -214,7 +214,7 @@ fn votes_that_stay_split_are_an_error() {
     simulate(async |nodes| {
         nodes.iter().zip([1, 1, 2, 2, 3]).for_each(|(node, rival)| node.vote_for(rival, TTL));
         let began = now();
-        let error = lock(&nodes).try_lock_async().await.unwrap_err();
+        let error = lock(&nodes).try_lock_async().await.optional().unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert!(error.to_string().contains("the votes stay split"), "{error}");
         assert!(now() - began < Duration::from_secs(1), "{:?}", now() - began);
@@ -227,7 +227,7 @@ fn try_gets_free_lock_from_distant_servers() {
     simulate(async |nodes| {
         nodes[0].take(TTL);
         [3, 4].into_iter().for_each(|node| nodes[node].state().delay = Duration::from_millis(80));
-        assert!(lock(&nodes).try_lock_async().await.unwrap().is_some());
+        assert!(lock(&nodes).try_lock_async().await.optional().unwrap().is_some());
     });
 }
 
@@ -285,7 +285,7 @@ fn vote_that_is_added_after_the_release_is_returned() {
 fn missing_majority_is_an_error() {
     simulate(async |nodes| {
         [1, 2, 3].into_iter().for_each(|node| nodes[node].state().health = Health::Silent);
-        let error = lock(&nodes).try_lock_async().await.unwrap_err();
+        let error = lock(&nodes).try_lock_async().await.optional().unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert!(error.to_string().contains("redlock:"), "{error}");
         assert!(error.to_string().contains("no majority"), "{error}");
@@ -331,9 +331,9 @@ fn unconfirmed_fence_is_not_granted() {
         // Two nodes refuse to raise their counters, as they do if their votes have expired.
         [1, 2].into_iter().for_each(|node| nodes[node].state().refusals = usize::MAX);
         nodes[0].state().step = 100;
-        let error = lock(&nodes).try_lock_async().await.unwrap_err();
+        let error = lock(&nodes).try_lock_async().await.optional().unwrap_err();
         assert!(error.to_string().contains("have not confirmed the fence"), "{error}");
-        let error = lock(&nodes).request(Deadline::at(now() + TTL)).await.unwrap_err();
+        let error = lock(&nodes).request(Deadline::at(now() + TTL)).await.optional().unwrap_err();
         assert!(error.to_string().contains("have not confirmed the fence"), "{error}");
         [1, 2].into_iter().for_each(|node| nodes[node].state().refusals = 1);
         pass(Duration::from_millis(1)).await;
@@ -384,7 +384,7 @@ fn locks(nodes: &[Node]) -> Locks {
 }
 
 async fn release(lease: RemoteLease) {
-    assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+    lease.release_async().await.unwrap();
 }
 
 /// One of the five servers.

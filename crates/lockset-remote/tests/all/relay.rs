@@ -8,7 +8,7 @@ use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error, Fence, Name, Released, block_on};
+use lockset_api::{Deadline, Error, Fence, Name, Optional, block_on};
 use lockset_remote::backend::{Attempt, Mode, Op, Relay, Relayed, Renewed, Request, StoreError};
 use lockset_remote::{Acquire, LeaseStore, Locks, RemoteLease, RemoteLock, RequestId, Withdrawn};
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -29,7 +29,7 @@ fn successors_need_one_exchange_and_get_rising_fences() {
         let asked = now();
         for waiter in waiters {
             let fence = lease.fence();
-            assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+            lease.release_async().await.unwrap();
             lease = granted(waiter).await;
             assert!(lease.fence() > fence);
             assert_eq!(now() + lease.remaining(), asked + CERTAIN, "it counts from the question");
@@ -120,7 +120,7 @@ fn try_succeeds_after_the_only_successor_has_given_up() {
         let waiter = wait(&lock);
         drop(lease);
         drop(waiter);
-        assert!(lock.request(Deadline::after(Duration::ZERO)).await.unwrap().is_some());
+        assert!(lock.request(Deadline::after(Duration::ZERO)).await.optional().unwrap().is_some());
     });
 }
 
@@ -202,7 +202,7 @@ fn deadline_holds_while_the_question_hangs() {
         let waiter = lock.request(Deadline::after(ROUND_TRIP * 5));
         server.state().answers = Answers::Never;
         drop(lease);
-        assert!(waiter.await.unwrap().is_none());
+        assert!(waiter.await.optional().unwrap().is_none());
         assert_eq!(now() - began, ROUND_TRIP * 5);
     });
 }
@@ -235,7 +235,7 @@ fn wait(lock: &RemoteLock) -> Acquire {
 }
 
 async fn granted(waiter: Acquire) -> RemoteLease {
-    waiter.await.unwrap().unwrap()
+    waiter.await.unwrap()
 }
 
 /// One exclusive lock with a queue, whose waiters poll. Its leases never expire.

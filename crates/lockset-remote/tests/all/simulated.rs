@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Released};
+use crate::common::loss_of;
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Optional};
 use lockset_remote::backend::{Attempt, Grant, Op, Renewed, Request, StoreError, Wake};
 use lockset_remote::{LeaseStore, Locks, RemoteLock, Renewal, RequestId, SlotState, Withdrawn};
 use tokio::runtime::{Builder, Handle};
@@ -118,7 +119,7 @@ fn lease_is_renewed_as_long_as_it_is_held() {
         let lease = lock.lock_async().await.unwrap();
         pass(TTL * 1000).await;
         assert!(!lease.lost().is_lost());
-        assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+        lease.release_async().await.unwrap();
     });
 }
 
@@ -131,7 +132,7 @@ fn lease_that_is_not_received_expires() {
         pass(TTL * 3).await;
         assert_eq!(what(&did), [Did::Grant], "must not renew before it is received");
         // The caller comes too late for the first lease, and gets another one.
-        let lease = acquire.await.unwrap().unwrap();
+        let lease = acquire.await.unwrap();
         assert_eq!(lease.remaining(), CERTAIN);
         assert_eq!(what(&did), [Did::Grant, Did::Release, Did::Grant]);
         pass(TTL * 3).await;
@@ -144,7 +145,7 @@ fn lease_that_is_received_late_is_renewed_first() {
     simulate(Scripted::default(), |lock, _| async move {
         let acquire = lock.request(Deadline::NEVER);
         pass(TTL * 9 / 10).await;
-        let lease = acquire.await.unwrap().unwrap();
+        let lease = acquire.await.unwrap();
         assert_eq!(lease.remaining(), CERTAIN);
     });
 }
@@ -152,7 +153,7 @@ fn lease_that_is_received_late_is_renewed_first() {
 #[test]
 fn slow_grant_is_renewed_before_it_arrives() {
     simulate(Scripted { delay: TTL * 2 / 5, ..Scripted::default() }, |lock, did| async move {
-        let lease = lock.try_lock_async().await.unwrap().unwrap();
+        let lease = lock.try_lock_async().await.unwrap();
         assert_eq!(lease.remaining(), CERTAIN);
         assert_eq!(what(&did), [Did::Grant, Did::Renew]);
     });
@@ -193,7 +194,7 @@ fn early_renewal_faults_cost_no_lease() {
         let failed = log.iter().filter(|(_, did)| *did == Did::RenewFailed).count();
         assert_eq!(failed, 3, "{log:?}");
         assert!(!log.iter().any(|(_, did)| *did == Did::Release), "a fault released the lock");
-        assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+        lease.release_async().await.unwrap();
     });
 }
 
@@ -217,7 +218,7 @@ fn renewals_are_tried_until_deadline() {
         assert!(lasted >= CERTAIN && lasted < TTL, "the loss was reported after {lasted:?}");
         let last = did.lock().unwrap().last().copied().unwrap();
         assert!(last.0 > TTL * 9 / 10, "given up early: {last:?}");
-        assert_eq!(lease.release_async().await.unwrap(), Released::AlreadyLost(Loss::Expired));
+        assert_eq!(loss_of(lease.release_async().await), Loss::Expired);
     });
 }
 
@@ -340,7 +341,9 @@ fn waiter_without_answers_starts_over() {
 fn newcomer_waits_while_server_refuses_for_now() {
     let faults = Mutex::new(vec![Fault::NotNow; 1000]);
     simulate(Scripted { faults, ..Scripted::default() }, |lock, _| async move {
-        assert!(lock.lock_until_async(Deadline::after(TTL * 100)).await.unwrap().is_some());
+        assert!(
+            lock.lock_until_async(Deadline::after(TTL * 100)).await.optional().unwrap().is_some()
+        );
     });
 }
 
@@ -354,7 +357,7 @@ fn newcomer_learns_that_server_refuses_for_now() {
         simulate(Scripted { faults, ..Scripted::default() }, |lock, did| async move {
             let began = now();
             let deadline = timeout.map_or(Deadline::NEVER, Deadline::after);
-            let error = lock.lock_until_async(deadline).await.unwrap_err();
+            let error = lock.lock_until_async(deadline).await.optional().unwrap_err();
             assert_eq!((now() - began).as_secs(), lasts.as_secs());
             assert_eq!(error.kind(), ErrorKind::Unavailable);
             assert!(error.to_string().contains("scripted refuses for now"), "{error}");
@@ -412,7 +415,7 @@ fn passed_deadline_allows_one_attempt() {
     simulate(Scripted { delay, ..Scripted::default() }, |lock, _| async move {
         // The runtime's clock is ahead of the system's from here on.
         pass(TTL).await;
-        let lease = lock.request(Deadline::at(now())).await.unwrap();
+        let lease = lock.request(Deadline::at(now())).await.optional().unwrap();
         assert!(lease.is_some(), "the call must wait for the server's answer");
     });
 }
@@ -423,7 +426,7 @@ fn timed_out_waiter_leaves_queue() {
     let attempts = Mutex::new([Attempt::Queued { held }].into());
     simulate(Scripted { attempts, ..Scripted::default() }, |lock, did| async move {
         let deadline = now() + Duration::from_secs(5);
-        assert!(lock.request(Deadline::at(deadline)).await.unwrap().is_none());
+        assert!(lock.request(Deadline::at(deadline)).await.optional().unwrap().is_none());
         assert!(now() >= deadline);
         pass(Duration::from_millis(10)).await;
         assert_eq!(did.lock().unwrap().last().unwrap().1, Did::Release);
@@ -439,7 +442,8 @@ fn lost_lease_drops_its_work() {
         lease.on_lost(move |loss| *tell.lock().unwrap() = Some(loss));
         let quick = lease.run(async { 1 }).await;
         let slow = lease.run(pass(TTL * 2)).await;
-        assert_eq!((quick, slow), (Ok(1), Err(Loss::Expired)));
+        assert_eq!(quick.unwrap(), 1);
+        assert_eq!(loss_of(slow.map(drop)), Loss::Expired);
         pass(Duration::from_millis(1)).await;
         assert_eq!(*told.lock().unwrap(), Some(Loss::Expired));
     });
@@ -469,7 +473,7 @@ fn grant_wakes_waiter_once() {
         let Poll::Ready(lease) = acquire.as_mut().poll(&mut context) else { panic!("not granted") };
         // Relaxed: as above.
         assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
-        assert_eq!(lease.unwrap().release_async().await.unwrap(), Released::InTime);
+        lease.unwrap().release_async().await.unwrap();
     });
 }
 

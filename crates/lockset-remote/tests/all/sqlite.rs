@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_remote::backend::{Op, Renewed};
 use lockset_remote::{LeaseStore as _, Locks, RemoteLock, Renewal, Withdrawn, sqlite::Sqlite};
 use rusqlite::Connection;
@@ -60,7 +60,7 @@ async fn callers_simulated_clock_is_ignored() {
     let next =
         crate::common::queue::in_line(&locks, "job", 0, || lock.request(Deadline::after(LONG)));
     crate::common::queue::release(lease);
-    crate::common::queue::release(next.await.unwrap().unwrap());
+    crate::common::queue::release(next.await.unwrap());
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn failed_renewal_keeps_lock() {
     assert!(lease.renew().is_err());
     admin.execute_batch("ROLLBACK").unwrap();
     // The lease may expire at any moment, so the test asks for the loss after the try.
-    if job(&file).try_lock().unwrap().is_some() {
+    if job(&file).try_lock().optional().unwrap().is_some() {
         assert!(lease.lost().is_lost(), "the failed renewal has freed the lock");
     }
 }
@@ -151,7 +151,7 @@ fn crashed_reader_expires_alone() {
     assert!(crashed.lost().is_lost());
     let writer = book.request(Deadline::NEVER);
     release(lives);
-    release(block_on(writer).unwrap().unwrap());
+    release(block_on(writer).unwrap());
 }
 
 /// Bug to avoid: a waiter that gives up during its transaction would be granted the lock
@@ -164,9 +164,14 @@ fn cancelled_waiter_holds_nothing() {
     for _ in 0..5 {
         admin.execute_batch("BEGIN IMMEDIATE").unwrap();
         drop(lock.request(Deadline::NEVER));
-        assert!(lock.lock_until(Deadline::after(Duration::from_millis(30))).unwrap().is_none());
+        assert!(
+            lock.lock_until(Deadline::after(Duration::from_millis(30)))
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         admin.execute_batch("ROLLBACK").unwrap();
-        release(lock.lock_until(soon()).unwrap().expect("a cancelled request holds the lock"));
+        release(lock.lock_until(soon()).expect("a cancelled request holds the lock"));
     }
 }
 
@@ -206,7 +211,7 @@ fn killed_processes_leave_nothing_locked() {
                 record(&mut seen, &grant);
             }
         }
-        let lease = block_on(both.request(soon())).unwrap();
+        let lease = block_on(both.request(soon())).optional().unwrap();
         let lease = lease.expect("a killed process still holds a lock");
         let fence = lease.fence().value();
         for seen in &mut seen {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, Released};
+use lockset_api::{Deadline, Optional};
 use lockset_remote::{Locks, Renewal, sqlite::Sqlite};
 
 use crate::common::notes::Notes;
@@ -25,14 +25,16 @@ fn check_every_step() {
     let locks = Locks::new(Sqlite::open(dir.path().join("locks.db")).unwrap());
     let lock = locks.mutex("job").unwrap();
     let lease = lock.lock().unwrap();
-    assert!(lock.lock_until(Deadline::after(Duration::from_millis(5))).unwrap().is_none());
+    assert!(
+        lock.lock_until(Deadline::after(Duration::from_millis(5))).optional().unwrap().is_none()
+    );
     lease.renew().unwrap();
     let admin = rusqlite::Connection::open(dir.path().join("locks.db")).unwrap();
     let refuse = "BEFORE UPDATE ON lockset_lease BEGIN SELECT RAISE(ABORT, 'not today'); END";
     admin.execute_batch(&format!("CREATE TRIGGER refuse {refuse}")).unwrap();
     lease.renew().unwrap_err();
     admin.execute_batch("DROP TRIGGER refuse").unwrap();
-    assert_eq!(lease.release().unwrap(), Released::InTime);
+    lease.release().unwrap();
     let brief = lock.with_renewal(Renewal::Never).with_ttl(Duration::from_secs(2)).unwrap();
     let lost = brief.lock().unwrap();
     let _ = lost.lost().wait(Deadline::NEVER);

@@ -7,7 +7,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error, Fence, Name, Released};
+use lockset_api::{Deadline, Error, Fence, Name, Optional};
 use lockset_remote::backend::{Attempt, Limits, Mode, Op, Renewed, Request, StoreError};
 use lockset_remote::{LeaseStore, Locks, Withdrawn};
 use tokio::runtime::{Builder, Handle};
@@ -28,7 +28,9 @@ fn impatient_callers_cost_no_held_lease() {
                 while now() < until {
                     match number % 2 {
                         0 => drop(timeout(COST * 20, lock.lock_async()).await),
-                        _ => drop(lock.lock_until_async(Deadline::after(COST * 20)).await),
+                        _ => {
+                            drop(lock.lock_until_async(Deadline::after(COST * 20)).await.optional())
+                        }
                     }
                 }
             });
@@ -49,7 +51,7 @@ fn request_that_is_abandoned_before_it_begins_is_not_sent() {
         let lock = locks.mutex("job").unwrap();
         (0..100).for_each(|_| drop(lock.request(Deadline::NEVER)));
         let began = now();
-        let _lease = lock.request(Deadline::NEVER).await.unwrap();
+        let _lease = lock.request(Deadline::NEVER).await.optional().unwrap();
         assert!(now() - began < COST * 5, "the server was busy");
     });
 }
@@ -59,7 +61,7 @@ fn request_goes_on_when_abandoned_requests_are_undone() {
     simulate(async |locks| {
         abandon(&locks, "slow").await;
         let began = now();
-        assert!(locks.mutex("later").unwrap().try_lock_async().await.unwrap().is_some());
+        assert!(locks.mutex("later").unwrap().try_lock_async().await.optional().unwrap().is_some());
         let waited = now() - began;
         assert!((SLOW / 2..SLOW * 2).contains(&waited), "{waited:?}");
     });
@@ -70,7 +72,9 @@ fn hanging_server_delays_no_lock_of_another() {
     simulate(async |locks| {
         abandon(&locks, "hung").await;
         let began = now();
-        assert!(locks.mutex("elsewhere").unwrap().try_lock_async().await.unwrap().is_some());
+        assert!(
+            locks.mutex("elsewhere").unwrap().try_lock_async().await.optional().unwrap().is_some()
+        );
         assert!(now() - began < COST * 5);
     });
 }
@@ -81,7 +85,7 @@ fn hanging_attempts_delay_no_release() {
         let lease = locks.mutex("held").unwrap().lock_async().await.unwrap();
         abandon(&locks, "hung").await;
         let began = now();
-        assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+        lease.release_async().await.unwrap();
         assert!(now() - began < COST * 5);
     });
 }
@@ -93,7 +97,7 @@ fn burst_of_tries_outlasts_the_time_limit_and_costs_no_lease() {
         let mut burst = JoinSet::new();
         for number in 0..10_000 {
             let lock = locks.mutex(&format!("job-{number}")).unwrap();
-            burst.spawn(async move { drop(lock.try_lock_async().await.unwrap().unwrap()) });
+            burst.spawn(async move { drop(lock.try_lock_async().await.unwrap()) });
         }
         burst.join_all().await;
         assert!(!leader.lost().is_lost());
@@ -125,7 +129,7 @@ fn lease_is_renewed_while_its_release_waits_and_new_requests_wait_behind_it() {
         let _later = locks.mutex("later").unwrap().lock_async().await.unwrap();
         assert!(now() - began > TTL);
         for release in releases {
-            assert_eq!(release.await.unwrap(), Released::InTime);
+            release.await.unwrap();
         }
     });
 }
@@ -136,10 +140,10 @@ fn try_waits_only_for_the_release_of_its_own_lock() {
         let lock = locks.mutex("lingers").unwrap();
         drop(lock.lock_async().await.unwrap());
         let began = now();
-        assert!(locks.mutex("other").unwrap().try_lock_async().await.unwrap().is_some());
+        assert!(locks.mutex("other").unwrap().try_lock_async().await.optional().unwrap().is_some());
         assert!(now() - began < COST * 5);
         let both = locks.mutex_of_all(&["other", "lingers"]).unwrap();
-        assert!(both.try_lock_async().await.unwrap().is_some());
+        assert!(both.try_lock_async().await.optional().unwrap().is_some());
         assert!(now() - began >= LINGERING);
     });
 }
@@ -150,7 +154,7 @@ fn try_waits_for_one_of_many_waiters() {
         let lock = locks.mutex("slow").unwrap();
         let _waiters = [(); 50].map(|()| lock.request(Deadline::NEVER));
         let began = now();
-        assert!(lock.try_lock_async().await.unwrap().is_none());
+        assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         assert_eq!(now() - began, SLOW * 2);
     });
 }
@@ -165,7 +169,7 @@ fn hanging_release_fails_a_try_and_only_delays_a_waiter() {
         let waiter = lock.request(Deadline::NEVER);
         let error = tried.await.unwrap_err();
         assert!(error.to_string().contains("earlier calls have had no answer"), "{error}");
-        assert!(waiter.await.unwrap().is_some());
+        assert!(waiter.await.optional().unwrap().is_some());
         assert_eq!((now() - began).as_secs(), 5);
     });
 }
@@ -192,7 +196,13 @@ fn requests_are_sent_together_only_if_the_lock_has_room_for_them() {
 fn request_that_is_held_back_until_its_deadline_fails() {
     simulate(async |locks| {
         abandon(&locks, "hung").await;
-        let error = locks.mutex("free").unwrap().lock_until_async(SLOW.into()).await.unwrap_err();
+        let error = locks
+            .mutex("free")
+            .unwrap()
+            .lock_until_async(SLOW.into())
+            .await
+            .optional()
+            .unwrap_err();
         assert!(error.to_string().contains("was not tried"), "{error}");
     });
 }
@@ -203,7 +213,7 @@ fn refusal_after_a_lost_answer_is_undone() {
         let server = Server::default();
         let released = Arc::clone(&server.released);
         let lock = Locks::on(&Handle::current(), server).mutex("doubtful").unwrap();
-        lock.lock_until_async(SLOW.into()).await.unwrap_err();
+        lock.lock_until_async(SLOW.into()).await.optional().unwrap_err();
         released.notified().await;
     });
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Fence, Name, Released};
+use lockset_api::{Fence, Name, Optional};
 use lockset_remote::backend::{Attempt, Mode, Relayed, Renewed, Request};
 use lockset_remote::{LeaseStore, Locks, Withdrawn};
 
@@ -82,7 +82,7 @@ pub(crate) fn threads_take_turns(open: impl Fn() -> Locks) {
     let work = |locks: Locks, sections: u32| {
         let lock = locks.mutex("hot").unwrap().with_ttl(LONG).unwrap();
         for section in 0..sections {
-            let lease = lock.lock_until(super::soon()).unwrap().expect("a waiter is forgotten");
+            let lease = lock.lock_until(super::soon()).expect("a waiter is forgotten");
             // SeqCst: the checks must not rely on the lock for their order.
             assert!(!is_held.swap(true, Ordering::SeqCst), "there are two holders");
             let fence = lease.fence().value();
@@ -90,7 +90,7 @@ pub(crate) fn threads_take_turns(open: impl Fn() -> Locks) {
             // SeqCst: as above.
             is_held.store(false, Ordering::SeqCst);
             if section % 3 != 0 {
-                assert_eq!(lease.release().unwrap(), Released::InTime);
+                lease.release().unwrap();
             }
         }
     };

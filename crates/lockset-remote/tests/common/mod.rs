@@ -10,9 +10,10 @@ pub(crate) mod process;
 pub(crate) mod queue;
 pub(crate) mod store;
 
+use std::error::Error as _;
 use std::time::Duration;
 
-use lockset_api::{Blocking, Deadline};
+use lockset_api::{Blocking, Deadline, Error, ErrorKind, Loss};
 use lockset_checked::Checked;
 use lockset_conformance::{LeaseSubject, ProcessSubject, Subject};
 use lockset_remote::{Locks, RemoteLock, Renewal};
@@ -118,4 +119,12 @@ impl<S: Store> Subject for WatchedTasks<S> {
     fn open(&self) -> Self::Lock {
         Blocking::new(Checked::new(self.0.open()))
     }
+}
+
+/// Returns why a lease was lost, from the result of `release` or `run`.
+#[track_caller]
+pub(crate) fn loss_of(released: Result<(), Error>) -> Loss {
+    let error = released.expect_err("the lease should be lost");
+    assert_eq!(error.kind(), ErrorKind::Lost, "{error}");
+    *error.source().and_then(|loss| loss.downcast_ref()).expect("the source is the loss")
 }

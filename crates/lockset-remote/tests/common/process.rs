@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{env, thread};
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_remote::{Locks, RemoteLock};
 
 use super::LONG;
@@ -42,7 +42,9 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
         "drop" => drop(several(&open(address), name).map(|lock| lock.lock().unwrap())),
         "give-up" => {
             let soon = Deadline::after(Duration::from_millis(200));
-            assert!(open(address).mutex(name).unwrap().lock_until(soon).unwrap().is_none());
+            assert!(
+                open(address).mutex(name).unwrap().lock_until(soon).optional().unwrap().is_none()
+            );
         }
         "join-at-exit" => {
             // SAFETY: `atexit` only stores the function. It is registered before the library's own
@@ -51,7 +53,7 @@ pub(crate) fn program(open: fn(&str) -> Locks, other: fn(&str, &str, &str)) {
             let locks = open(address);
             let lock = locks.mutex(name).unwrap();
             let waiter = thread::spawn(move || {
-                assert!(lock.lock_until(Deadline::after(TIME_LIMIT)).unwrap().is_none());
+                assert!(lock.lock_until(Deadline::after(TIME_LIMIT)).optional().unwrap().is_none());
             });
             testbed::eventually("the thread waits", || {
                 waiter.is_finished()
@@ -100,7 +102,7 @@ fn several(locks: &Locks, name: &str) -> [RemoteLock; 8] {
 pub(crate) fn ended_program_leaves_nothing(test: &str, address: &str, name: &str, locks: &Locks) {
     run(test, "drop", address, name);
     for lock in several(locks, name) {
-        let next = lock.try_lock().unwrap();
+        let next = lock.try_lock().optional().unwrap();
         release(next.expect("a dropped lease still holds the lock"));
     }
     let held = locks.mutex(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, Released, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use lockset_remote::{Acquire, Locks, RemoteLease};
 
 use super::{LONG, soon};
@@ -39,7 +39,7 @@ pub(crate) fn waiting_writer_blocks_later_readers(open: Open<'_>) {
     let book = locks.rw_lock("book").unwrap();
     let (one, other) = (book.read().unwrap(), book.read().unwrap());
     let writer = in_line(&locks, "book", 0, || book.request(Deadline::NEVER));
-    assert!(book.try_read().unwrap().is_none(), "a reader overtook a waiting writer");
+    assert!(book.try_read().optional().unwrap().is_none(), "a reader overtook a waiting writer");
     let reader = in_line(&locks, "book", 1, || book.request_shared(Deadline::NEVER));
     let another = in_line(&locks, "book", 2, || book.request_shared(Deadline::NEVER));
     release(one);
@@ -59,7 +59,10 @@ pub(crate) fn permits_are_granted_in_order(open: Open<'_>) {
     let pool = locks.semaphore("pool", 3).unwrap();
     let held = pool.acquire(2).unwrap();
     let large = in_line(&locks, "pool", 0, || pool.request(3, Deadline::NEVER).unwrap());
-    assert!(pool.try_acquire(1).unwrap().is_none(), "a small request overtook a large one");
+    assert!(
+        pool.try_acquire(1).optional().unwrap().is_none(),
+        "a small request overtook a large one"
+    );
     let small = in_line(&locks, "pool", 1, || pool.request(1, Deadline::NEVER).unwrap());
     release(held);
     release(granted(large));
@@ -76,20 +79,22 @@ pub(crate) fn several_names_are_granted_all_or_none(open: Open<'_>) {
     let reversed = locks.mutex_of_all(&["b", "a"]).unwrap();
 
     let held = b.lock().unwrap();
-    assert!(both.try_lock().unwrap().is_none());
-    release(a.try_lock().unwrap().expect("the refused request must leave `a` free"));
+    assert!(both.try_lock().optional().unwrap().is_none());
+    release(a.try_lock().expect("the refused request must leave `a` free"));
 
     // Two requests with the names in opposite orders wait, and do not deadlock.
     let first = in_line(&locks, "a", 0, || both.request(Deadline::NEVER));
     let second = in_line(&locks, "a", 1, || reversed.request(Deadline::NEVER));
     let third = in_line(&locks, "b", 2, || b.request(Deadline::NEVER));
-    let ahead = a.try_lock().unwrap();
+    let ahead = a.try_lock().optional().unwrap();
     assert!(ahead.is_none(), "a free name was granted ahead of the requests that wait for it");
     let before = held.fence();
     release(held);
     let first = granted(first);
     assert!(first.fence() > before);
-    assert!(a.try_lock().unwrap().is_none() && b.try_lock().unwrap().is_none());
+    assert!(
+        a.try_lock().optional().unwrap().is_none() && b.try_lock().optional().unwrap().is_none()
+    );
     release(first);
     release(granted(second));
     release(granted(third));
@@ -108,7 +113,7 @@ pub(crate) fn several_names_do_not_deadlock_with_single_ones(open: Open<'_>) {
         let first = locks.mutex(one).unwrap().lock().unwrap();
         let waiting = in_line(&locks, other, 0, || both.request(Deadline::NEVER));
         let behind = in_line(&locks, other, 1, || both.request(Deadline::NEVER));
-        let second = locks.mutex(other).unwrap().lock_until(soon()).unwrap();
+        let second = locks.mutex(other).unwrap().lock_until(soon()).optional().unwrap();
         release(second.expect("each waits for the other"));
         release(first);
         release(granted(waiting));
@@ -126,7 +131,7 @@ pub(crate) fn cancelled_waiter_leaves_queue(open: Open<'_>) {
     drop(timed);
     testbed::eventually("the waiter has left the queue", || waiters(&locks, "job") == 1);
     let brief = Deadline::after(Duration::from_millis(30));
-    assert!(lock.lock_until(brief).unwrap().is_none());
+    assert!(lock.lock_until(brief).optional().unwrap().is_none());
     testbed::eventually("only the next waiter is left", || waiters(&locks, "job") == 1);
     release(held);
     release(granted(next));
@@ -192,9 +197,9 @@ pub(crate) fn waiters(locks: &Locks, name: &str) -> usize {
 }
 
 pub(crate) fn granted(waiting: Acquire) -> RemoteLease {
-    block_on(waiting).unwrap().expect("the waiter must get the lock")
+    block_on(waiting).expect("the waiter must get the lock")
 }
 
 pub(crate) fn release(lease: RemoteLease) {
-    assert_eq!(lease.release().unwrap(), Released::InTime);
+    lease.release().unwrap();
 }

@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 
-use lockset_api::ErrorKind;
+use lockset_api::{ErrorKind, Optional};
 use lockset_remote::mysql::Mysql;
 use testbed::{
     ClosedPort, Etcd, EtcdTls, MariaDb, MariaDbTls, Postgres, PostgresTls, Proxy, Redis,
@@ -129,7 +129,11 @@ fn socket_of_mysql_has_no_tls() {
 fn error_of_mysql_names_each_address_as_the_url_does() {
     let wire = Proxy::start_on_ipv6(MariaDb::shared().addr()).unwrap();
     let url = format!("mysql://lockset:hunter2@{0},{0}/lockset", wire.addr());
-    refused(job(&url, LONG).try_lock(), ErrorKind::Denied, &format!("; {}: ", wire.addr()));
+    refused(
+        job(&url, LONG).try_lock().optional(),
+        ErrorKind::Denied,
+        &format!("; {}: ", wire.addr()),
+    );
 }
 
 #[test]
@@ -169,6 +173,6 @@ fn all_forms_work(url: &str, server: SocketAddr) {
 fn are_one_lock(usual: &str, other: &str) {
     let name = unique();
     let lease = named(other, &name, LONG).lock().unwrap_or_else(|error| panic!("{other}: {error}"));
-    assert!(named(usual, &name, LONG).try_lock().unwrap().is_none(), "{other}");
+    assert!(named(usual, &name, LONG).try_lock().optional().unwrap().is_none(), "{other}");
     release(lease);
 }

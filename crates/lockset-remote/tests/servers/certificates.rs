@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use lockset_api::{Error, ErrorKind};
+use lockset_api::{Error, ErrorKind, Optional};
 use lockset_remote::{LeaseStore, Locks};
 use lockset_remote::{
     etcd::Etcd, mysql::Mysql, postgres::Postgres, redis::Redis, redlock::Redlock,
@@ -73,7 +73,11 @@ fn of_sentinels_clusters_and_quorums() {
     }
     let store = |server| Arc::new(Redis::new(&url(server, "", "")).unwrap()) as Arc<dyn LeaseStore>;
     let quorum = Locks::new(Redlock::new(servers.iter().map(store).collect()).unwrap());
-    refused(quorum.mutex("job").unwrap().try_lock(), ErrorKind::Unavailable, "version 3");
+    refused(
+        quorum.mutex("job").unwrap().try_lock().optional(),
+        ErrorKind::Unavailable,
+        "version 3",
+    );
 }
 
 #[test]
@@ -85,7 +89,7 @@ fn cluster_that_lists_addresses_may_have_certificate_for_its_name() {
     take_all_slots(node.server());
     let port = node.addr().port();
     let url = format!("rediss+cluster://localhost:{port}?cacert={}", node.authority().display());
-    release(job(&url, LONG).try_lock().unwrap().unwrap());
+    release(job(&url, LONG).try_lock().unwrap());
 }
 
 #[test]
@@ -98,7 +102,7 @@ fn master_needs_certificate_for_its_address_or_a_host_of_the_url() {
     let mut lock_with = |names| {
         master.reissue("server", "authority", names).unwrap();
         master.server_mut().restart().unwrap();
-        job(&url, LONG).try_lock().map(|lease| release(lease.unwrap()))
+        job(&url, LONG).try_lock().optional().map(|lease| release(lease.unwrap()))
     };
     lock_with(ADDRESS).unwrap();
     lock_with("subjectAltName=DNS:localhost").unwrap();

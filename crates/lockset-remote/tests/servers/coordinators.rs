@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Name};
+use lockset_api::{Deadline, Name, Optional};
 use lockset_remote::backend::{Attempt, Mode, Request, Wake};
 use lockset_remote::{LeaseStore, Locks, SlotState};
 use testbed::{Direction, Proxy};
@@ -162,7 +162,7 @@ fn short_lease_gets_past_hanging_host<S: Server>() {
     let url = format!("{},{}", S::url_at(&[hanging.addr()]), S::shared().addrs()[0]);
     for _ in 0..8 {
         let lock = job(&url, Duration::from_secs(1));
-        drop(lock.lock_until(Deadline::after(LONG)).unwrap().unwrap());
+        drop(lock.lock_until(Deadline::after(LONG)).unwrap());
     }
 }
 

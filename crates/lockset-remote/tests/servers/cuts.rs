@@ -2,10 +2,11 @@
 //! directions. The results that callers get must be correct, fences must rise, and the lock must be
 //! free in the end.
 
-use lockset_api::{Deadline, End, Error, ErrorKind, Fence, Loss, Released, block_on};
+use lockset_api::{Deadline, End, Error, ErrorKind, Fence, Loss, Optional, block_on};
 use lockset_remote::{RemoteLease, RemoteLock};
 use testbed::Direction::{self, Replies, Requests};
 
+use crate::common::loss_of;
 use crate::server::{self, LONG, Server, behind, named, soon, unique};
 
 /// Defines three tests for each server. Each test runs many rounds. Each round cuts the connection
@@ -84,7 +85,7 @@ fn cut_every<S: Server>(step: usize, direction: Direction, least: u64) {
             assert!(byte > least, "the round ended before byte {byte}, so it was not complete");
             return;
         }
-        let lease = direct.lock_until(soon()).unwrap();
+        let lease = direct.lock_until(soon()).optional().unwrap();
         let lease =
             lease.unwrap_or_else(|| panic!("the lock is still taken after a cut at {byte}"));
         let all = before.into_iter().chain(fences).chain([lease.fence()]);
@@ -102,7 +103,7 @@ fn round<S: Server>(one: &RemoteLock, other: &RemoteLock) -> Vec<Fence> {
     fences.push(first.fence());
     unless_cut::<S, _>(first.renew());
     let waiting = other.request(Deadline::NEVER);
-    if unless_cut::<S, _>(one.try_lock()).flatten().is_some() {
+    if unless_cut::<S, _>(one.try_lock().optional()).flatten().is_some() {
         assert!(S::ENDS_WITH_CONNECTION, "two clients hold the lock");
         let told = first.lost().wait(soon());
         assert_eq!(told, Some(End::Lost(Loss::Revoked)), "two clients hold the lock");
@@ -110,7 +111,7 @@ fn round<S: Server>(one: &RemoteLock, other: &RemoteLock) -> Vec<Fence> {
     release::<S>(first);
     // After a cut, the client may still be trying to release the first lease. The waiter waits
     // until that release succeeds.
-    if let Some(second) = unless_cut::<S, _>(block_on(waiting)) {
+    if let Some(second) = unless_cut::<S, _>(block_on(waiting).optional()) {
         let second = second.expect("a wait without a deadline ended without a lease");
         fences.push(second.fence());
         release::<S>(second);
@@ -119,12 +120,13 @@ fn round<S: Server>(one: &RemoteLock, other: &RemoteLock) -> Vec<Fence> {
 }
 
 fn release<S: Server>(lease: RemoteLease) {
-    match unless_cut::<S, _>(lease.release()) {
-        None | Some(Released::InTime) => {}
+    match lease.release() {
         // Either the server released the lock, but its answer was lost, and a second try found
         // nothing to release. Or the lease ended with its connection.
-        Some(Released::AlreadyLost(loss)) => assert_eq!(loss, Loss::Revoked),
-        Some(other) => panic!("{other:?}"),
+        Err(error) if error.kind() == ErrorKind::Lost => {
+            assert_eq!(loss_of(Err(error)), Loss::Revoked)
+        }
+        released => drop(unless_cut::<S, _>(released)),
     }
 }
 

@@ -17,7 +17,7 @@ mod queue;
 
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Loss, Name, Released, block_on};
+use lockset_api::{Deadline, End, ErrorKind, Loss, Name, Optional, block_on};
 use lockset_remote::backend::{Attempt, Renewed, Request, Wake};
 use lockset_remote::etcd::etcd_client::{Client, Txn, TxnOp};
 use lockset_remote::etcd::{Etcd, while_held};
@@ -25,6 +25,7 @@ use lockset_remote::{LeaseStore, Renewal, Withdrawn};
 use testbed::{Etcd as Server, eventually};
 use tokio::time::timeout;
 
+use crate::common::loss_of;
 use crate::common::store::{granted, request};
 use crate::server::{
     BRIEF, LONG, behind, brief, drain, held_and_waiting, job, locks, refused, release, run,
@@ -192,7 +193,7 @@ fn unrenewed_lease_ends_before_session() {
     let lock = locks.mutex("job").unwrap().with_ttl(BRIEF).unwrap().with_renewal(ceiling);
     let stuck = brief(&lock);
     assert_eq!(sessions(&server).len(), 1);
-    let next = job(&server.url(), LONG).lock_until(soon()).unwrap();
+    let next = job(&server.url(), LONG).lock_until(soon()).optional().unwrap();
     assert!(next.is_some(), "the stuck holder still has the lock");
     assert!(stuck.lost().is_lost());
     assert!(!renewed.lost().is_lost());
@@ -219,7 +220,7 @@ fn ended_session_loses_every_lease() {
     end_sessions(&server, sessions(&server));
     for lease in leases {
         assert_eq!(lease.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Revoked)));
-        assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
+        assert_eq!(loss_of(lease.release()), Loss::Revoked);
     }
     release(lock("one").lock().unwrap());
     assert_eq!(keys(&server), 0);
@@ -244,7 +245,7 @@ fn while_held_guards_transactions() {
         let mut data = Client::connect([server.addr().to_string()], None).await.unwrap();
         let write = Txn::new().when([while_held(&lease)]).and_then([TxnOp::put("k", "7", None)]);
         assert!(data.txn(write.clone()).await.unwrap().succeeded());
-        assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+        lease.release_async().await.unwrap();
         assert!(!data.txn(write).await.unwrap().succeeded());
     });
 }
@@ -292,7 +293,8 @@ fn full_database_costs_no_lease_and_no_place() {
         server.post("/v3/kv/put", &filler).is_err() && alarms().contains("NOSPACE")
     });
     held.renew().unwrap();
-    let said = refused(lock.try_lock(), ErrorKind::Unavailable, "database space exceeded");
+    let said =
+        refused(lock.try_lock().optional(), ErrorKind::Unavailable, "database space exceeded");
     for advice in ["etcdctl compact", "defrag", "alarm disarm", "--auto-compaction-retention"] {
         assert!(said.contains(advice), "{said}");
     }
@@ -307,8 +309,13 @@ fn tries_share_session() {
     let held = job(&server.url(), LONG).lock().unwrap();
     let lock = job(&server.url(), LONG);
     for _ in 0..10 {
-        assert!(lock.try_lock().unwrap().is_none());
-        assert!(lock.lock_until(Deadline::after(Duration::from_millis(100))).unwrap().is_none());
+        assert!(lock.try_lock().optional().unwrap().is_none());
+        assert!(
+            lock.lock_until(Deadline::after(Duration::from_millis(100)))
+                .optional()
+                .unwrap()
+                .is_none()
+        );
     }
     assert_eq!(sessions(&server).len(), 2, "the tries do not share a session");
     release(held);
@@ -326,7 +333,7 @@ fn resumed_lease_survives_first_session() {
     assert_eq!(second.fence(), fence);
     // This wait lasts until after the first session has ended.
     assert_eq!(second.lost().wait(Deadline::after(BRIEF * 2)), None);
-    assert!(job(&server.url(), LONG).try_lock().unwrap().is_none());
+    assert!(job(&server.url(), LONG).try_lock().optional().unwrap().is_none());
     release(second);
 }
 
@@ -459,5 +466,5 @@ fn repeated_release_succeeds() {
     eventually("the key is deleted", || direct.inspect("job").unwrap().holders.is_empty());
     wire.silence();
     wire.delay(Duration::ZERO);
-    assert_eq!(block_on(release).unwrap(), Released::InTime);
+    block_on(release).unwrap();
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, ErrorKind, Fence, Lost};
+use lockset_api::{Deadline, ErrorKind, Fence, Lost, Optional};
 use lockset_remote::RemoteLease;
 
 use crate::server::job;
@@ -92,7 +92,7 @@ impl Record {
         let lock = job(url, ttl);
         // Relaxed: the flag guards no other data.
         while !self.is_over.load(Ordering::Relaxed) {
-            match lock.lock_until(Deadline::after(ttl * 2)) {
+            match lock.lock_until(Deadline::after(ttl * 2)).optional() {
                 Ok(Some(lease)) => self.take_turn(lease),
                 Ok(None) => {}
                 Err(error) => {

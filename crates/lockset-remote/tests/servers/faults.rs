@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, Error, Fence, Loss, Released, block_on};
+use lockset_api::{Deadline, End, Error, Fence, Loss, Optional, block_on};
 #[cfg(feature = "redis")]
 use lockset_remote::fenced::FencedHash;
 use rustix::process::{Pid, Signal, kill_process};
@@ -92,7 +92,7 @@ fn stopped_holder_cannot_write(url: &str) {
     let stopped: u64 = holder.answer().parse().unwrap();
     assert_eq!(holder.ask("write"), "written");
     testbed::stop(Pid::from_child(&holder.process)).unwrap();
-    let next = named(url, &name, LONG).lock_until(soon()).unwrap();
+    let next = named(url, &name, LONG).lock_until(soon()).optional().unwrap();
     let next = next.expect("the stopped holder's lease should have expired");
     assert!(next.fence().value() > stopped, "{} after {stopped}", next.fence());
     write(&data, next.fence()).unwrap();
@@ -102,7 +102,7 @@ fn stopped_holder_cannot_write(url: &str) {
     assert!(told.starts_with("Some(Lost("), "{told}");
     // The death of the stale holder's process must not end the new lease.
     drop(holder);
-    assert!(named(url, &name, LONG).try_lock().unwrap().is_none());
+    assert!(named(url, &name, LONG).try_lock().optional().unwrap().is_none());
     release(next);
 }
 
@@ -212,17 +212,17 @@ fn nothing_is_granted_without_majority<C: Cluster>() {
         let latest = Instant::now() + TTL;
         let told = lease.lost().wait(Deadline::at(latest));
         assert_eq!(told, Some(End::Lost(Loss::Expired)), "the holder was not told in time");
-        assert!(!matches!(lock.try_lock(), Ok(Some(_))), "granted without a majority");
+        assert!(!matches!(lock.try_lock().optional(), Ok(Some(_))), "granted without a majority");
         let news = waiting.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        assert!(!matches!(news, Poll::Ready(Ok(Some(_)))), "granted without a majority");
+        assert!(!matches!(news, Poll::Ready(Ok(_))), "granted without a majority");
 
         cluster.node(paused).resume().unwrap();
         cluster.node(killed).restart().unwrap_or_else(|error| panic!("{error}"));
         cluster.wait_complete();
-        assert!(matches!(lease.release(), Ok(Released::AlreadyLost(_)) | Err(_)));
+        assert!(lease.release().is_err());
         // The waiter is granted the lock. If its wait has failed, it asks for the lock again.
         let mut granted = match news {
-            Poll::Pending => block_on(waiting).ok().flatten(),
+            Poll::Pending => block_on(waiting).ok(),
             Poll::Ready(_) => None,
         };
         let successor =

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use testbed::eventually;
 
 use crate::server::{LONG, Server, job, release, warm};
@@ -105,11 +105,11 @@ fn free_lock_is_granted(url: &str, hang: impl FnOnce()) {
         thread::scope(|scope| {
             for lock in &clients {
                 let time = Duration::from_micros(random.u64(500..12_000));
-                scope.spawn(move || drop(lock.lock_until(Deadline::after(time))));
+                scope.spawn(move || drop(lock.lock_until(Deadline::after(time)).optional()));
             }
         });
         for lock in &clients {
-            let lease = lock.lock_until(Deadline::after(PATIENCE)).unwrap();
+            let lease = lock.lock_until(Deadline::after(PATIENCE)).optional().unwrap();
             release(lease.unwrap_or_else(|| panic!("no lease in round {round}")));
         }
     }

@@ -19,12 +19,12 @@ pub(crate) mod whole_seconds;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, Loss, Name, Released};
+use lockset_api::{Deadline, End, Loss, Name, Optional};
 use lockset_remote::{Renewal, SlotNotes, SlotState, Slots, mysql::Mysql};
 use mysql_async::{Conn, Opts, Row, prelude::Queryable};
 use testbed::{MariaDb, eventually};
 
-use crate::common::store;
+use crate::common::{loss_of, store};
 use crate::server::{
     HOUR, LONG, Server, behind, drain, granted, locks, named, release, runtime, soon, wired,
 };
@@ -117,13 +117,13 @@ fn ticket_moves_lease() {
     let ticket = named(&SERVER.url(), "sessions/ticket", ttl).lock().unwrap().into_ticket();
     let resumed = locks(&SERVER.url()).resume(ticket).unwrap();
     let next = named(&SERVER.url(), "sessions/ticket", LONG);
-    assert!(next.try_lock().unwrap().is_none());
+    assert!(next.try_lock().optional().unwrap().is_none());
     assert_eq!(resumed.lost().wait(Deadline::after(ttl * 3 / 2)), None);
     let fence = resumed.fence();
     release(resumed);
     // The session that acquired the lease may keep the named lock until the server ends that
     // session, about a TTL after its last use.
-    let next = next.lock_until(soon()).unwrap().expect("free in time");
+    let next = next.lock_until(soon()).expect("free in time");
     assert!(next.fence() > fence);
 }
 
@@ -137,9 +137,9 @@ fn deleted_row_is_recreated() {
     let waiter = lock.request(Deadline::NEVER);
     until_waiting(name, 1);
     ask(&SERVER, &format!("DELETE FROM lockset_lease WHERE name = '{name}'"));
-    assert_eq!(held.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
+    assert_eq!(loss_of(held.release()), Loss::Revoked);
     release(granted(waiter));
-    assert!(lock.try_lock().unwrap().is_some());
+    assert!(lock.try_lock().optional().unwrap().is_some());
 }
 
 /// A fence is a number that rises with each grant. It comes from the server's clock. If the clock
@@ -166,10 +166,10 @@ fn session_is_reused_after_failed_try() {
     let (proxy, url) = behind(*SERVER);
     let held = named(&SERVER.url(), "sessions/vain", LONG).lock().unwrap();
     let short = named(&url, "sessions/vain", Duration::from_secs(3));
-    assert!(short.try_lock().unwrap().is_none());
+    assert!(short.try_lock().optional().unwrap().is_none());
     // The server would end a holder's idle session before this wait is over.
     assert_eq!(held.lost().wait(Deadline::after(Duration::from_secs(6))), None);
-    assert!(short.try_lock().unwrap().is_none());
+    assert!(short.try_lock().optional().unwrap().is_none());
     assert_eq!(proxy.traffic().len(), 1, "the client must reuse its connection");
     release(held);
 }
@@ -193,7 +193,7 @@ fn released_session_is_reused() {
     for _ in 0..3 {
         let named: Vec<_> = names.iter().map(|name| several.mutex(name).unwrap()).collect();
         let leases: Vec<_> = named.iter().map(|lock| lock.lock().unwrap()).collect();
-        assert!(named.iter().all(|lock| lock.try_lock().unwrap().is_none()));
+        assert!(named.iter().all(|lock| lock.try_lock().optional().unwrap().is_none()));
         leases.into_iter().for_each(release);
         connections.push(proxy.traffic().len());
     }
@@ -209,9 +209,9 @@ fn forgotten_connection_is_replaced() {
     let lock = locks.mutex("sessions/forgotten").unwrap().with_ttl(LONG).unwrap();
     release(lock.lock().unwrap());
     proxy.silence();
-    release(lock.lock_until(soon()).unwrap().expect("it is free"));
+    release(lock.lock_until(soon()).expect("it is free"));
     proxy.silence();
-    let lease = lock.try_lock().unwrap().expect("it is free");
+    let lease = lock.try_lock().expect("it is free");
     proxy.silence();
     lease.renew().unwrap();
     release(lease);
@@ -270,10 +270,10 @@ fn similar_names_are_separate_locks() {
     let names = names.chain(long.iter().map(String::as_str));
     let locks = locks(&SERVER.url());
     let named: Vec<_> = names.map(|name| locks.mutex(name).unwrap()).collect();
-    let leases: Vec<_> = named.iter().map(|lock| lock.try_lock().unwrap().expect("free")).collect();
+    let leases: Vec<_> = named.iter().map(|lock| lock.try_lock().expect("free")).collect();
     for lock in &named {
         let name = lock.name().as_str();
-        assert!(lock.try_lock().unwrap().is_none(), "{name:?} is held twice");
+        assert!(lock.try_lock().optional().unwrap().is_none(), "{name:?} is held twice");
         let status = locks.inspect(name).unwrap();
         assert_eq!(status.holders.len(), 1, "{name:?}");
         assert!(status.holders[0].holder.contains(&format!("pid {}", std::process::id())));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lockset_api::ErrorKind::Unavailable;
-use lockset_api::{Deadline, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_remote::LeaseStore;
 use lockset_remote::backend::{Attempt, Mode, Request};
 #[cfg(feature = "mysql")]
@@ -62,8 +62,8 @@ fn postgres_reader_is_not_blocked_by_own_reader() {
     let locks = locks(&format!("{}?connection_limit=2", Postgres::shared_url()));
     let lock = locks.rw_lock(&unique()).unwrap();
     let _reader = lock.read().unwrap();
-    refused(lock.read_until(shortly()), Unavailable, "connection_limit");
-    assert!(lock.lock_until(shortly()).unwrap().is_none());
+    refused(lock.read_until(shortly()).optional(), Unavailable, "connection_limit");
+    assert!(lock.lock_until(shortly()).optional().unwrap().is_none());
 }
 
 #[cfg(feature = "postgres")]
@@ -76,8 +76,8 @@ fn rows_name_their_limit() {
     proxy.delay(Duration::from_secs(2));
     let _seated = slow.request(soon());
     let [for_free, for_own] = [free, own].map(|lock| lock.request(shortly()));
-    refused(block_on(for_free), Unavailable, "connection_limit");
-    assert!(block_on(for_own).unwrap().is_none());
+    refused(block_on(for_free).optional(), Unavailable, "connection_limit");
+    assert!(block_on(for_own).optional().unwrap().is_none());
     proxy.delay(Duration::ZERO);
 }
 
@@ -95,7 +95,7 @@ fn mysql_reports_a_late_refusal() {
     let waiting = [6500, 7500].map(|ms| lock.request(Duration::from_millis(ms).into()));
     let patient = lock.request(Deadline::NEVER);
     for waiter in waiting {
-        refused(block_on(waiter), Unavailable, "dump");
+        refused(block_on(waiter).optional(), Unavailable, "dump");
     }
     runtime.block_on(dump.disconnect()).unwrap();
     release(granted(patient));
@@ -110,7 +110,7 @@ fn etcd_names_its_limit() {
     release(lock().lock().unwrap());
     server.pause().unwrap();
     let burst: Vec<_> = (0..128).map(|_| lock().request(soon())).collect();
-    let answer = lock().lock_until(shortly());
+    let answer = lock().lock_until(shortly()).optional();
     server.resume().unwrap();
     refused(answer, Unavailable, "128 other attempts");
     burst.into_iter().map(granted).for_each(release);
@@ -155,9 +155,13 @@ fn zookeeper_reports_used_up_numbers() {
     server.restart().unwrap();
     eventually("the reader is connected again", || reader.renew().is_ok());
     let patient = lock.request_shared(Deadline::NEVER);
-    refused(lock.try_read(), Unavailable, "sequence numbers");
-    refused(lock.read_until(Duration::from_secs(2).into()), Unavailable, "sequence numbers");
-    assert!(lock.try_lock().unwrap().is_none());
+    refused(lock.try_read().optional(), Unavailable, "sequence numbers");
+    refused(
+        lock.read_until(Duration::from_secs(2).into()).optional(),
+        Unavailable,
+        "sequence numbers",
+    );
+    assert!(lock.try_lock().optional().unwrap().is_none());
     drain(reader, [patient]);
 }
 
@@ -178,20 +182,20 @@ fn limit_is_named(url: &str) -> String {
 
     let deadline = shortly();
     for waiter in [(); 3].map(|()| free.request(deadline)) {
-        refused(block_on(waiter), Unavailable, "connection_limit");
+        refused(block_on(waiter).optional(), Unavailable, "connection_limit");
     }
     // Some of these deadlines pass before the first attempt begins.
     for micros in [10, 100] {
-        let answer = free.lock_until(Duration::from_micros(micros).into());
+        let answer = free.lock_until(Duration::from_micros(micros).into()).optional();
         refused(answer, Unavailable, "connection_limit");
     }
     let patient = free.request(Deadline::NEVER);
-    refused(free.lock_until(shortly()), Unavailable, "connection_limit");
-    let error = refused(free.try_lock(), Unavailable, "connection_limit");
+    refused(free.lock_until(shortly()).optional(), Unavailable, "connection_limit");
+    let error = refused(free.try_lock().optional(), Unavailable, "connection_limit");
 
-    assert!(own.lock_until(shortly()).unwrap().is_none());
-    assert!(own.try_lock().unwrap().is_none());
-    assert!(foreign.lock_until(shortly()).unwrap().is_none());
+    assert!(own.lock_until(shortly()).optional().unwrap().is_none());
+    assert!(own.try_lock().optional().unwrap().is_none());
+    assert!(foreign.lock_until(shortly()).optional().unwrap().is_none());
     release(held);
     release(granted(patient));
     drain(elsewhere, [queued]);

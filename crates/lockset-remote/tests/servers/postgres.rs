@@ -25,10 +25,11 @@ mod transactions;
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, End, Loss, Released};
+use lockset_api::{Deadline, End, Loss, Optional};
 use lockset_remote::Renewal;
 use testbed::{Postgres as Server, eventually};
 
+use crate::common::loss_of;
 use crate::server::{HOUR, LONG, brief, drain, held_and_waiting, job, locks, release, soon, wired};
 
 #[test]
@@ -40,10 +41,13 @@ fn ended_session_is_reported_lost() {
     let terminate = "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'";
     server.query(terminate).unwrap();
     assert_eq!(lease.lost().wait(soon()), Some(End::Lost(Loss::Revoked)));
-    let next = lock.lock_until(soon()).unwrap().expect("the lock should be free");
+    let next = lock.lock_until(soon()).expect("the lock should be free");
     assert!(next.fence() > lease.fence());
-    assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
-    assert!(job(&server.url(), LONG).try_lock().unwrap().is_none(), "the stale release freed it");
+    assert_eq!(loss_of(lease.release()), Loss::Revoked);
+    assert!(
+        job(&server.url(), LONG).try_lock().optional().unwrap().is_none(),
+        "the stale release freed it"
+    );
     release(next);
 }
 
@@ -68,7 +72,7 @@ fn silent_holder_loses_lock_after_ttl() {
     let (server, proxy, url) = wired::<Server>();
     let lease = job(&url, Duration::from_secs(5)).lock().unwrap();
     proxy.silence();
-    let next = job(&server.url(), LONG).lock_until(soon()).unwrap();
+    let next = job(&server.url(), LONG).lock_until(soon()).optional().unwrap();
     assert!(next.is_some(), "the silent holder's session was not ended");
     // The holder that was cut off learned of its loss before the next holder got the lock.
     let told = lease.lost().wait(Deadline::after(Duration::ZERO));
@@ -109,7 +113,7 @@ fn forgotten_connection_is_replaced() {
     proxy.silence();
     release(lock.lock().expect("a new session should be opened"));
     proxy.silence();
-    release(lock.try_lock().unwrap().expect("the lock should be free"));
+    release(lock.try_lock().expect("the lock should be free"));
     proxy.silence();
     assert_eq!(locks.inspect("job").unwrap().holders, []);
 }

@@ -33,7 +33,7 @@ use std::task::{Context, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss};
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Optional};
 use lockset_remote::backend::{Attempt, Enrolled, Memory};
 use lockset_remote::{LeaseStore as _, Locks, Renewal, redis::Redis};
 use testbed::{Proxy, Redis as Server, eventually};
@@ -143,10 +143,10 @@ fn busy_server_is_unavailable() {
         redis::cmd("EVAL").arg("while true do end").arg(0).exec(&mut other)
     });
     eventually("the server is busy", || redis::cmd("PING").exec(&mut admin).is_err());
-    assert_eq!(lock.try_lock().unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(lock.try_lock().optional().unwrap_err().kind(), ErrorKind::Unavailable);
     redis::cmd("SCRIPT").arg("KILL").exec(&mut admin).unwrap();
     assert!(busy.join().unwrap().is_err());
-    assert!(lock.lock_until(Deadline::after(LONG)).unwrap().is_some());
+    assert!(lock.lock_until(Deadline::after(LONG)).optional().unwrap().is_some());
 }
 
 /// After a failed save, a server refuses all writes until it can save again.
@@ -170,7 +170,7 @@ fn refused_release_is_repeated() {
     assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Unavailable);
     fs::remove_dir_all(obstacle).unwrap();
     save("ok");
-    release(lock.lock_until(soon()).unwrap().expect("the release should be repeated"));
+    release(lock.lock_until(soon()).expect("the release should be repeated"));
 }
 
 /// A server that is out of memory refuses to store more. But a lease can be renewed, and a waiter
@@ -192,7 +192,7 @@ fn full_server_keeps_leases_and_waiters() {
     };
     server.command(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
     let before = kept_until();
-    refused(named(&server.url(), "other", LONG).try_lock(), ErrorKind::Unavailable, "");
+    refused(named(&server.url(), "other", LONG).try_lock().optional(), ErrorKind::Unavailable, "");
     held.renew().unwrap();
     eventually("the waiter has repeated its attempt", || kept_until() > before);
     drain(held, [waiting]);
@@ -203,7 +203,7 @@ fn server_without_free_connection_is_unavailable() {
     let server = server();
     let _last = admin(&server);
     server.command(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
-    refused(job(&server.url(), LONG).try_lock(), ErrorKind::Unavailable, "");
+    refused(job(&server.url(), LONG).try_lock().optional(), ErrorKind::Unavailable, "");
 }
 
 /// A server may forget its scripts at any time, and does so when it restarts.
@@ -280,7 +280,7 @@ fn cancelled_request_holds_nothing_on_callers_runtime() {
         }
         for i in 0..1000 {
             let lock = locks.mutex(&i.to_string()).unwrap();
-            let granted = lock.lock_until_async(soon()).await.unwrap();
+            let granted = lock.lock_until_async(soon()).await.optional().unwrap();
             assert!(granted.is_some(), "{i} was left locked");
         }
     });
@@ -298,7 +298,7 @@ fn thousands_of_leases_are_renewed_in_time() {
     let lock = |nth: u32| locks.mutex(&nth.to_string()).unwrap().with_ttl(ttl).unwrap();
     let waiting: Vec<_> = (0..2000).map(|nth| lock(nth).request(Deadline::NEVER)).collect();
     let granted = |one| runtime.block_on(one);
-    let leases: Vec<_> = waiting.into_iter().map(|one| granted(one).unwrap().unwrap()).collect();
+    let leases: Vec<_> = waiting.into_iter().map(|one| granted(one).unwrap()).collect();
     runtime.block_on(async { timeout(ttl * 2, leases[0].lost()).await.unwrap_err() });
     assert_eq!(leases.iter().filter(|lease| lease.lost().is_lost()).count(), 0);
 }
@@ -385,7 +385,10 @@ fn crashed_reader_expires_alone() {
     assert_eq!(dead.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Expired)));
     alive.renew().unwrap();
     release(alive);
-    assert!(book.lock_until(soon()).unwrap().is_some(), "the crashed reader's lease should end");
+    assert!(
+        book.lock_until(soon()).optional().unwrap().is_some(),
+        "the crashed reader's lease should end"
+    );
 }
 
 fn server() -> Server {

@@ -20,7 +20,7 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{hint, thread};
 
-use lockset_api::{Deadline, Error, ErrorKind, Fence, Lost};
+use lockset_api::{Deadline, Error, ErrorKind, Fence, Lost, Optional};
 use lockset_remote::backend::Attempt;
 use lockset_remote::{
     LeaseStore, Locks, RemoteLease, RemoteLock, Renewal, SlotState, redis::Redis, redlock::Redlock,
@@ -50,10 +50,10 @@ fn failed_attempts_leave_no_votes() {
         })
         .collect();
 
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     masters.nothing_is_left_on(&[3, 4]);
     let brief = Deadline::after(Duration::from_millis(200));
-    assert!(lock.lock_until(brief).unwrap().is_none());
+    assert!(lock.lock_until(brief).optional().unwrap().is_none());
     masters.nothing_is_left_on(&[3, 4]);
     let waiting = lock.request(Deadline::NEVER);
     eventually("the waiter is queued", || masters.entries(0) == 2);
@@ -155,7 +155,7 @@ fn several_names_are_granted_together() {
     let locks = masters.locks();
     let both = locks.mutex_of_all(&["job", "other"]).unwrap();
     let lease = both.lock().unwrap();
-    assert!(locks.mutex("other").unwrap().try_lock().unwrap().is_none());
+    assert!(locks.mutex("other").unwrap().try_lock().optional().unwrap().is_none());
     let fence = lease.fence();
     release(lease);
     let next = locks.mutex("other").unwrap().lock().unwrap();
@@ -229,7 +229,7 @@ fn error_names_the_servers_that_failed() {
     let mut servers = [(); 3].map(|()| testbed::Redis::start().unwrap());
     let locks = crate::server::locks(&servers.each_ref().map(testbed::Redis::url).join(","));
     servers[1..].iter_mut().for_each(|server| server.kill().unwrap());
-    let tried = locks.mutex("job").unwrap().try_lock().unwrap_err();
+    let tried = locks.mutex("job").unwrap().try_lock().optional().unwrap_err();
     for error in [tried, locks.inspect("job").unwrap_err()].map(|error| error.to_string()) {
         let (_, causes) = error.split_once("servers failed").expect(&error);
         let named = servers.each_ref().map(|server| causes.contains(&server.addr().to_string()));
@@ -391,7 +391,7 @@ impl History {
     /// Takes the lock, and records the grant before the lock can be granted again. Fails if the
     /// lock is not granted within [`LONG`].
     fn take(&self, lock: &RemoteLock) -> RemoteLease {
-        let lease = answered(|| lock.lock_until(Deadline::after(LONG)));
+        let lease = answered(|| lock.lock_until(Deadline::after(LONG)).optional());
         let lease = lease.expect("the lock is blocked");
         let mut grants = self.grants();
         let fence = lease.fence();

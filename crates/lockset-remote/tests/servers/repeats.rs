@@ -4,7 +4,7 @@
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error, ErrorKind, block_on};
+use lockset_api::{Deadline, Error, ErrorKind, Optional, block_on};
 use lockset_remote::{Locks, SlotState};
 use testbed::Direction::{self, Replies, Requests};
 
@@ -115,30 +115,32 @@ fn round<S: Server>(
 
     let slot = unless_disturbed(client.record_slot(&name, 1));
     assert_ne!(slot, Some(SlotState::Old), "{name}: a new slot counts as run");
-    if let Some(lease) = unless_disturbed(lock.lock_until(Deadline::after(GIVEN_UP))).flatten() {
+    if let Some(lease) =
+        unless_disturbed(lock.lock_until(Deadline::after(GIVEN_UP)).optional()).flatten()
+    {
         unless_disturbed(lease.renew());
         unless_disturbed(lease.release());
     }
     // A late release keeps the lock taken.
-    if let Some(held) = other.lock_until(Deadline::after(GIVEN_UP)).unwrap() {
-        let tried = unless_disturbed(lock.try_lock()).flatten();
+    if let Some(held) = other.lock_until(Deadline::after(GIVEN_UP)).optional().unwrap() {
+        let tried = unless_disturbed(lock.try_lock().optional()).flatten();
         assert!(tried.is_none(), "{name}: two holders");
         let waiting = lock.request(Deadline::after(GIVEN_UP * 2));
         unless_disturbed(client.inspect(&name));
         let fence = held.fence();
         release(held);
-        if let Some(next) = unless_disturbed(block_on(waiting)).flatten() {
+        if let Some(next) = unless_disturbed(block_on(waiting).optional()).flatten() {
             assert!(next.fence() > fence, "{name}: the fence fell");
             unless_disturbed(next.release());
         }
     }
     // Let the client finish its releases, if it can do that without the late message.
-    if let Some(held) = other.lock_until(Deadline::after(GIVEN_UP)).unwrap() {
+    if let Some(held) = other.lock_until(Deadline::after(GIVEN_UP)).optional().unwrap() {
         release(held);
     }
 
     let was_disturbed = wire.let_go();
-    let free = other.lock_until(soon()).unwrap();
+    let free = other.lock_until(soon()).optional().unwrap();
     release(free.unwrap_or_else(|| panic!("{name}: the lock stays taken")));
     if slot.is_some() {
         assert_eq!(direct.record_slot(&name, 1).unwrap(), SlotState::Old, "{name}");

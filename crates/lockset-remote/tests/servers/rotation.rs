@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use lockset_api::{Deadline, End, ErrorKind, Loss};
+use lockset_api::{Deadline, End, ErrorKind, Loss, Optional};
 use lockset_remote::{Locks, RemoteLease, SlotState};
 use tempfile::TempDir;
 use testbed::eventually;
@@ -431,7 +431,7 @@ fn follows_the_manual(file: &PasswordFile, url: &str, accept: impl Fn(), revoke:
     share_locks(&running, &restarted);
     revoke();
     share_locks(&running, &restarted);
-    assert!(restarted.mutex("job").unwrap().try_lock().unwrap().is_none());
+    assert!(restarted.mutex("job").unwrap().try_lock().optional().unwrap().is_none());
     lease.renew().unwrap();
     release(lease);
 }

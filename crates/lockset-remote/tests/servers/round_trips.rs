@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use lockset_api::{Deadline, Released};
+use lockset_api::{Deadline, Optional};
 #[cfg(feature = "postgres")]
 use lockset_remote::postgres::Postgres;
 use lockset_remote::{Acquire, Locks, RemoteLease, RemoteLock, Renewal};
@@ -34,7 +34,7 @@ fn redis_acquire_and_release_are_one_command_each() {
         let release = monitor.commands().unwrap();
         assert_eq!(release.len(), 1, "{release:?}");
     }
-    assert!(lock.try_lock().unwrap().is_some());
+    assert!(lock.try_lock().optional().unwrap().is_some());
     let tried = monitor.commands().unwrap();
     assert!(tried.len() <= 2, "more than an attempt and its release: {tried:?}");
 }
@@ -183,7 +183,7 @@ fn postgres_pair_is_two_round_trips_and_handover_one() {
             let held = one.lock_async().await.unwrap();
             assert_eq!(round_trips(&proxy) - before, 1, "an acquire");
             let waiting = other.request(Deadline::NEVER);
-            let waiter = tokio::spawn(async move { waiting.await.unwrap().unwrap() });
+            let waiter = tokio::spawn(async move { waiting.await.unwrap() });
             while direct.inspect_async(&name).await.unwrap().waiters.is_empty() {}
             let before = round_trips(&proxy);
             release_async(held).await;
@@ -341,5 +341,5 @@ async fn prepared(url: &str, name: &str) -> RemoteLock {
 }
 
 async fn release_async(lease: RemoteLease) {
-    assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+    lease.release_async().await.unwrap();
 }

@@ -8,7 +8,7 @@ use std::task::{Context, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Loss, Released, block_on};
+use lockset_api::{Deadline, End, ErrorKind, Loss, Optional, block_on};
 #[cfg(feature = "redis")]
 use lockset_remote::redis::Redis;
 #[cfg(feature = "zookeeper")]
@@ -102,12 +102,12 @@ fn waiting_writer_blocks_later_readers() {
         let name = unique();
         let [early, writer, late] = [(); 3].map(|()| locks(&url).rw_lock(&name).unwrap());
         let reader = early.read().unwrap();
-        release(late.try_read().unwrap().expect("readers share"));
+        release(late.try_read().expect("readers share"));
         let waiting = writer.request(Deadline::NEVER);
         until_waiting(&locks(&url), &name, 1);
-        assert!(late.try_read().unwrap().is_none(), "{url}");
+        assert!(late.try_read().optional().unwrap().is_none(), "{url}");
         release(reader);
-        release(block_on(waiting).unwrap().unwrap());
+        release(block_on(waiting).unwrap());
     }
 }
 
@@ -167,7 +167,7 @@ fn cancelled_waits_leave_queue<S: Server>() {
         until_waiting(&watched, &name, 0);
     }
     release(held);
-    release(lock.lock_until(soon()).unwrap().expect("a cancelled waiter holds the lock"));
+    release(lock.lock_until(soon()).expect("a cancelled waiter holds the lock"));
 }
 
 /// Bug to avoid: a connection would return to its pool still holding the lock, or the task that
@@ -178,7 +178,7 @@ fn drop_releases_lock<S: Server>() {
     let runtime = runtime();
     runtime.block_on(async { drop(lock.lock_async().await.unwrap()) });
     drop(runtime);
-    let next = named(&url, &name, LONG).lock_until(soon()).unwrap();
+    let next = named(&url, &name, LONG).lock_until(soon()).optional().unwrap();
     release(next.expect("the dropped lease still holds the lock"));
 }
 
@@ -196,7 +196,7 @@ fn failed_renewal_keeps_lock<S: Server>() {
     assert!(matches!(kind, ErrorKind::Unavailable | ErrorKind::Unknown), "{kind:?}");
     assert!(!lease.lost().is_lost());
     let direct = named(&S::shared_url(), &name, LONG);
-    assert!(direct.try_lock().unwrap().is_none(), "the lock is gone");
+    assert!(direct.try_lock().optional().unwrap().is_none(), "the lock is gone");
     wire.heal();
     eventually("the lease is renewed", || lease.renew().is_ok());
     release(lease);
@@ -209,7 +209,7 @@ fn forgotten_future_keeps_no_lock<S: Server>() {
     let forgotten = named(&url, &name, Duration::from_secs(3)).request(Deadline::NEVER);
     let watched = locks(&url);
     eventually("the lock is granted", || !watched.inspect(&name).unwrap().holders.is_empty());
-    let next = named(&url, &name, LONG).lock_until(soon()).unwrap();
+    let next = named(&url, &name, LONG).lock_until(soon()).optional().unwrap();
     release(next.expect("the forgotten future still holds the lock"));
     drop(forgotten);
 }
@@ -253,8 +253,8 @@ fn stale_release_spares_next_holder<S: Server>() {
     let stale = brief(&lock.clone().with_renewal(Renewal::Never));
     // A clone of the same object takes the lock again once the first lease has expired.
     let next = lock.clone().with_ttl(LONG).unwrap().lock().unwrap();
-    assert!(matches!(stale.release().unwrap(), Released::AlreadyLost(_)));
-    assert!(lock.try_lock().unwrap().is_none(), "the stale release freed the lock");
+    assert_eq!(stale.release().unwrap_err().kind(), ErrorKind::Lost);
+    assert!(lock.try_lock().optional().unwrap().is_none(), "the stale release freed the lock");
     release(next);
 }
 
@@ -284,7 +284,7 @@ fn revocation_ends_only_its_lease<S: Server>() {
     let stuck = lock.lock().unwrap();
     let id = admin.inspect(&name).unwrap().holders[0].id;
     assert_eq!(admin.revoke(&name, id).unwrap(), Withdrawn::Freed);
-    let next = named(&url, &name, LONG).lock_until(soon()).unwrap().expect("it should be free");
+    let next = named(&url, &name, LONG).lock_until(soon()).expect("it should be free");
     assert!(next.fence() > stuck.fence() && stuck.renew().is_err());
     assert_eq!(admin.revoke(&name, id).unwrap(), Withdrawn::NotHeld);
     next.renew().unwrap();
@@ -297,7 +297,7 @@ fn acquire_reports_dead_server<S: Server>() {
     let lock = named(&S::url_at(&[closed.addr().unwrap()]), "job", LONG);
     let asked = Instant::now();
     assert_eq!(lock.lock().unwrap_err().kind(), ErrorKind::Unavailable);
-    assert_eq!(lock.try_lock().unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(lock.try_lock().optional().unwrap_err().kind(), ErrorKind::Unavailable);
     assert!(asked.elapsed() < LONG / 2, "{:?}", asked.elapsed());
     // The operating system accepts connections to this port, but no program answers.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -329,7 +329,7 @@ fn cancelled_request_holds_nothing<S: Server>() {
     }
     let heirs = self::locks(&url);
     for name in &names {
-        let next = heirs.mutex(name).unwrap().lock_until(soon()).unwrap();
+        let next = heirs.mutex(name).unwrap().lock_until(soon()).optional().unwrap();
         release(next.unwrap_or_else(|| panic!("{name} was left locked")));
     }
     release(other);
@@ -377,7 +377,7 @@ fn forked_child_leaves_parents_lease<S: Server>() {
 /// Opens a lock and then forks, like a program that reads its settings and then becomes a daemon.
 fn fork_opened(url: &str, name: &str) {
     let lock = locks(url).mutex(name).unwrap();
-    assert!(in_a_child(|| lock.try_lock().unwrap().is_some()));
+    assert!(in_a_child(|| lock.try_lock().optional().unwrap().is_some()));
 }
 
 /// A forked child does not have its parent's leases. But the child can use the lock objects that
@@ -395,17 +395,18 @@ fn fork_used(url: &str, name: &str) {
         assert!(block_on(waiting.take().unwrap()).is_err());
         #[cfg(feature = "zookeeper")]
         if url.starts_with("zk:") {
-            let refused = [lock.try_lock().unwrap_err(), ZooKeeper::new(url).unwrap_err()];
+            let refused =
+                [lock.try_lock().optional().unwrap_err(), ZooKeeper::new(url).unwrap_err()];
             return refused.iter().all(|error| error.kind() == ErrorKind::Unsupported);
         }
         // The parent still holds its lock. The child can take another lock, and so can a
         // grandchild.
         let soon = Deadline::after(Duration::from_millis(100));
-        lock.try_lock().unwrap().is_none()
-            && lock.lock_until(soon).unwrap().is_none()
+        lock.try_lock().optional().unwrap().is_none()
+            && lock.lock_until(soon).optional().unwrap().is_none()
             && other.lock().unwrap().release().is_ok()
             && in_a_child(|| other.lock().unwrap().release().is_ok())
-            && self::locks(url).mutex(name).unwrap().try_lock().unwrap().is_none()
+            && self::locks(url).mutex(name).unwrap().try_lock().optional().unwrap().is_none()
     }));
     // This child ends without using its copy of the lease.
     assert!(in_a_child(|| true));
@@ -429,11 +430,11 @@ fn fork_on_runtime(url: &str, name: &str) {
     let runtime = runtime();
     let lock = Locks::on(runtime.handle(), Redis::new(url).unwrap()).mutex(name).unwrap();
     let used = async { lock.lock_async().await.unwrap().release_async().await };
-    assert_eq!(runtime.block_on(used).unwrap(), Released::InTime);
+    runtime.block_on(used).unwrap();
     assert!(in_a_child(|| {
-        let refused = lock.try_lock().unwrap_err();
+        let refused = lock.try_lock().optional().unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::Unsupported, "{refused}");
-        let refused = runtime.block_on(lock.try_lock_async()).unwrap_err();
+        let refused = runtime.block_on(lock.try_lock_async()).optional().unwrap_err();
         refused.kind() == ErrorKind::Unsupported
     }));
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, Error, ErrorKind, Name, Released, block_on};
+use lockset_api::{Deadline, Error, ErrorKind, Name, block_on};
 use lockset_remote::backend::{Mode, Request, StoreError};
 use lockset_remote::sqlite::Sqlite;
 use lockset_remote::{Acquire, LeaseStore, Locks, RemoteLease, RemoteLock};
@@ -224,7 +224,7 @@ pub(crate) fn job(url: &str, ttl: Duration) -> RemoteLock {
 /// Releases all leases at once, and waits until the server has confirmed each release.
 pub(crate) fn release_all(leases: Vec<RemoteLease>) {
     let releases: Vec<_> = leases.into_iter().map(RemoteLease::release_async).collect();
-    releases.into_iter().for_each(|it| assert_eq!(block_on(it).unwrap(), Released::InTime));
+    releases.into_iter().for_each(|it| block_on(it).unwrap());
 }
 
 /// A unique lock name. It contains a slash, which has a special meaning to some servers.

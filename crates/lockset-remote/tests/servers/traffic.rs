@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, Released};
+use lockset_api::{Deadline, Optional};
 use lockset_remote::backend::{Attempt, Limits, Op, Renewed, Request, Wake};
 #[cfg(feature = "etcd")]
 use lockset_remote::etcd::Etcd;
@@ -86,8 +86,9 @@ fn hanging_master_delays_no_lock_of_another() {
         lock(0, 0).lock_async().await.unwrap().release_async().await.unwrap();
         hanging.pause().unwrap();
         let _stuck: Vec<_> = (0..1000).map(|number| lock(0, number).request(soon())).collect();
-        assert!(lock(healthy, 0).try_lock_async().await.unwrap().is_some());
-        let error = lock(0, 1000).request(Duration::from_millis(50).into()).await.unwrap_err();
+        assert!(lock(healthy, 0).try_lock_async().await.optional().unwrap().is_some());
+        let error =
+            lock(0, 1000).request(Duration::from_millis(50).into()).await.optional().unwrap_err();
         assert!(error.to_string().contains("was not tried"), "{error}");
     });
 }
@@ -99,9 +100,9 @@ fn late_cancellation_leaves_no_lock_on_postgres() {
     let server = kinds::Postgres::own();
     let lock = Locks::new(Postgres::new(&server.url()).unwrap()).mutex("job").unwrap();
     for round in 0..500 {
-        let _held = lock.try_lock().unwrap().expect("a waiter that has gone holds the lock");
+        let _held = lock.try_lock().expect("a waiter that has gone holds the lock");
         let waiter = lock.request(Deadline::NEVER);
-        assert!(lock.try_lock().unwrap().is_none());
+        assert!(lock.try_lock().optional().unwrap().is_none());
         drop(waiter);
         // Moves the release across the moment of the cancellation.
         let release_at = Instant::now() + Duration::from_micros(round % 20 * 100);
@@ -115,7 +116,7 @@ fn calls_keep_their_order<T, S: LeaseStore>(server: &T, open: impl Fn(&T) -> S) 
     let name = unique();
     let both = [(); 2].map(|()| Locks::new(open(server)).mutex(&name).unwrap());
     for job in 0..20 {
-        drop(both[job / 2 % 2].try_lock().unwrap().expect("the try overtook the release"));
+        drop(both[job / 2 % 2].try_lock().expect("the try overtook the release"));
     }
     release(both[0].lock().unwrap());
     runtime().block_on(in_order(both[0].locks()));
@@ -126,14 +127,14 @@ fn calls_keep_their_order<T, S: LeaseStore>(server: &T, open: impl Fn(&T) -> S) 
 
 async fn in_order(locks: &Locks) {
     let lock = locks.mutex(&unique()).unwrap().with_ttl(LONG).unwrap();
-    let take = async |what| lock.try_lock_async().await.unwrap().expect(what);
+    let take = async |what| lock.try_lock_async().await.expect(what);
     for _ in 0..10 {
         drop(take("the try overtook a withdrawal").await);
         let unpolled = take("the try overtook a drop").await.release_async();
         let held = take("the try overtook a release").await;
-        assert_eq!(unpolled.await.unwrap(), Released::InTime);
+        unpolled.await.unwrap();
         let waiter = lock.request(Deadline::NEVER);
-        assert!(lock.try_lock_async().await.unwrap().is_none());
+        assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         drop(held);
         drop(waiter);
     }
@@ -142,10 +143,10 @@ async fn in_order(locks: &Locks) {
     let is_ordered = !["keys=plain", "redlock"].iter().any(|it| locks.label().contains(it));
     if is_ordered {
         let waiters = [(); 12].map(|()| lock.request(soon()));
-        assert!(lock.try_lock_async().await.unwrap().is_none());
+        assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         for waiter in waiters {
             drop(held);
-            held = waiter.await.unwrap().expect("a later waiter has the lock");
+            held = waiter.await.expect("a later waiter has the lock");
         }
     }
     held.release_async().await.unwrap();
@@ -178,16 +179,17 @@ fn burst_is_bounded_and_costs_no_lease<T, S: LeaseStore>(server: &T, open: impl 
         let mut burst = JoinSet::new();
         for _ in 0..bound + 200 {
             let request = lock(LONG).request(Deadline::NEVER);
-            burst.spawn(async { request.await.unwrap().unwrap().release_async().await });
+            burst.spawn(async { request.await.unwrap().release_async().await });
         }
-        let error = lock(LONG).request(Duration::from_millis(200).into()).await.unwrap_err();
+        let error =
+            lock(LONG).request(Duration::from_millis(200).into()).await.optional().unwrap_err();
         assert!(error.to_string().contains("was not tried"), "{error}");
         leader.renew_async().await.unwrap();
         drop(paused);
         for released in burst.join_all().await {
-            assert_eq!(released.unwrap(), Released::InTime);
+            released.unwrap();
         }
-        assert_eq!(leader.release_async().await.unwrap(), Released::InTime);
+        leader.release_async().await.unwrap();
     });
     // Relaxed: one thread.
     let peak = peak.load(Ordering::Relaxed);

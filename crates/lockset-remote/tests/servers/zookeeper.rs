@@ -14,11 +14,12 @@ use std::ops::Deref;
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, End, ErrorKind, Loss, Released, block_on};
+use lockset_api::{Deadline, End, ErrorKind, Loss, Optional, block_on};
 use lockset_remote::Renewal;
 use testbed::{Direction, Proxy, ZooKeeper as Server, ZooKeeperCluster, eventually};
 use zookeeper_client::{Acls, Client, CreateMode};
 
+use crate::common::loss_of;
 use crate::server::{
     BRIEF, LONG, Server as _, brief, drain, hand_over, held_and_waiting, job, locks, named,
     refused, release, runtime, unique, until_some, until_waiting,
@@ -55,7 +56,7 @@ fn ended_session_is_reported_lost() {
     eventually("the server has ended the session", || nodes(&server) == 0);
     let next = job(&server.url(), LONG).lock().unwrap();
     proxy.heal();
-    assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Expired));
+    assert_eq!(loss_of(lease.release()), Loss::Expired);
     release(next);
     release(brief(&lock));
 }
@@ -126,7 +127,7 @@ fn unrenewed_lease_ends_before_session() {
     let lease = brief(&lock);
     assert_eq!(lease.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Expired)));
     eventually("its node is removed", || nodes(&server) == 0);
-    assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Expired));
+    assert_eq!(loss_of(lease.release()), Loss::Expired);
 }
 
 /// The server removes an empty queue after a while, and so loses the counter that numbers the
@@ -185,12 +186,12 @@ fn node_of_earlier_session_does_not_count() {
         assert_eq!(clock.lost().wait(Deadline::after(later)), None);
         server.resume().unwrap();
         let next = until_some("the lock is granted in a new session", || {
-            lock.lock_until(Deadline::after(LONG / 6)).ok().flatten()
+            lock.lock_until(Deadline::after(LONG / 6)).optional().ok().flatten()
         });
         assert!(next.fence() > lease.fence(), "granted by the earlier session's node");
         eventually("the earlier session has no node", || nodes(&server) == 2);
         next.renew().unwrap();
-        assert!(other.try_lock().unwrap().is_none(), "granted twice");
+        assert!(other.try_lock().optional().unwrap().is_none(), "granted twice");
         before = next.fence();
         release(next);
     }
@@ -209,7 +210,7 @@ fn lost_answer_leaves_no_node() {
     let held = job(&server.url(), LONG).lock().unwrap();
     server.pause().unwrap();
     let lock = far.mutex("job").unwrap().with_ttl(LONG).unwrap();
-    let attempt = lock.lock_until(Deadline::after(Duration::from_millis(300)));
+    let attempt = lock.lock_until(Deadline::after(Duration::from_millis(300))).optional();
     assert!(!matches!(attempt, Ok(Some(_))), "a paused server answered");
     proxy.sever();
     server.resume().unwrap();
@@ -233,7 +234,7 @@ fn node_of_failed_attempt_is_removed() {
     let first = pool.acquire(1).unwrap();
     proxy.hold_message(0, Direction::Replies);
     thread::scope(|scope| {
-        let attempt = scope.spawn(|| pool.try_acquire(1));
+        let attempt = scope.spawn(|| pool.try_acquire(1).optional());
         eventually("the server has made the node", || nodes(&server) == 2);
         proxy.sever();
         assert!(attempt.join().unwrap().is_err());
@@ -264,7 +265,7 @@ fn failed_release_is_repeated() {
     proxy.heal();
     release(until_some("the lock is free", || {
         // An attempt on a connection that breaks returns an error.
-        lock.lock_until(Deadline::after(LONG / 6)).ok().flatten()
+        lock.lock_until(Deadline::after(LONG / 6)).optional().ok().flatten()
     }));
     release(other);
 }
@@ -283,7 +284,7 @@ fn deleted_node_is_reported_lost() {
         }
     });
     assert_eq!(lease.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Revoked)));
-    assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
+    assert_eq!(loss_of(lease.release()), Loss::Revoked);
 }
 
 /// Bug to avoid (Curator #1112): a permit whose session has ended would never become free again.
@@ -347,7 +348,7 @@ fn lost_servers_cost_no_lease() {
         cluster.node_mut(hurt).kill().unwrap();
         eventually("two servers serve", || cluster.leader().is_ok());
         eventually("the lease is renewed", || lease.renew().is_ok());
-        let second = until_some("another client can ask", || other.try_lock().ok());
+        let second = until_some("another client can ask", || other.try_lock().optional().ok());
         assert!(second.is_none(), "granted twice");
         let next = hand_over(lease, waiting);
         before = Some(next.fence());
@@ -373,7 +374,7 @@ fn electing_ensemble_is_asked_again() {
         eventually("all are asked again", || wires.iter().all(|wire| wire.traffic().len() > 1));
         wires.iter().for_each(Proxy::heal);
         match block_on(waiting) {
-            Ok(lease) => release(lease.unwrap()),
+            Ok(lease) => release(lease),
             // The client retries for almost four seconds. On a busy machine, the proxies may be
             // healed too late.
             Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}"),

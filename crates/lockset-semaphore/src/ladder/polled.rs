@@ -1,6 +1,6 @@
 //! The adapter that puts the stages behind the traits of Lockset.
 
-use lockset_api::{Admission, Deadline, Lock, Permits, poll_until};
+use lockset_api::{Admission, Deadline, Fence, Lock, Permits, TryError, poll_until};
 
 use super::{Held, QueuedSemaphore, RawSemaphore};
 use crate::AcquireError;
@@ -18,7 +18,7 @@ use crate::AcquireError;
 ///
 /// let gateway = Polled::<FifoQueue>::new(3);
 /// let _two = gateway.acquire(2)?;
-/// assert!(gateway.acquire_until(2, Duration::from_millis(5).into())?.is_none());
+/// assert!(gateway.acquire_until(2, Duration::from_millis(5).into()).is_err());
 /// assert!(gateway.acquire(4).is_err());
 /// # Ok::<(), lockset::AcquireError>(())
 /// ```
@@ -84,17 +84,25 @@ impl<S: RawSemaphore> Permits for Polled<S> {
         Ok(self.take(self.count(n)?))
     }
 
-    fn try_acquire(&self, n: usize) -> Result<Option<Held<'_, S>>, AcquireError> {
-        Ok(self.try_take(self.count(n)?))
+    fn try_acquire(&self, n: usize) -> Result<Held<'_, S>, TryError<AcquireError>> {
+        self.try_take(self.count(n)?).ok_or_else(TryError::busy)
     }
 
     fn acquire_until(
         &self,
         n: usize,
         deadline: Deadline,
-    ) -> Result<Option<Held<'_, S>>, AcquireError> {
+    ) -> Result<Held<'_, S>, TryError<AcquireError>> {
         let n = self.count(n)?;
-        Ok(poll_until(deadline, || self.try_take(n), || self.take(n)))
+        poll_until(deadline, || self.try_take(n), || self.take(n)).ok_or_else(TryError::timed_out)
+    }
+
+    fn release_permits<'a>(permits: Self::Permit<'a>) -> Result<(), AcquireError>
+    where
+        Self: 'a,
+    {
+        drop(permits);
+        Ok(())
     }
 
     fn admission_rules(&self) -> Admission {
@@ -114,12 +122,27 @@ impl<S: RawSemaphore> Lock for Polled<S> {
         self.acquire(1)
     }
 
-    fn try_lock(&self) -> Result<Option<Held<'_, S>>, AcquireError> {
+    fn try_lock(&self) -> Result<Held<'_, S>, TryError<AcquireError>> {
         self.try_acquire(1)
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<Held<'_, S>>, AcquireError> {
+    fn lock_until(&self, deadline: Deadline) -> Result<Held<'_, S>, TryError<AcquireError>> {
         self.acquire_until(1, deadline)
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), AcquireError>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 
     fn admission_rules(&self) -> Admission {

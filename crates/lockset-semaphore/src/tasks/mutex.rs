@@ -3,9 +3,11 @@
 use core::cell::UnsafeCell;
 use core::convert::Infallible;
 use core::fmt;
+use core::future::ready;
+use core::time::Duration;
 use std::sync::Arc;
 
-use lockset_api::{AsyncLock, Deadline};
+use lockset_api::{AsyncLock, Deadline, Fence, TryError};
 
 use super::{
     MutexGuard, OwnedMutexGuard, TryLockError, WriteGuard, take, take_blocking, try_take, until,
@@ -100,6 +102,15 @@ impl<T: ?Sized> Mutex<T> {
         async move { until(deadline, || take(self, 1, caller)).await.map(WriteGuard) }
     }
 
+    /// Like [`lock_until`](Self::lock_until), but waits for at most `timeout`.
+    #[cfg_attr(feature = "diagnostics", track_caller)]
+    pub fn try_lock_for(&self, timeout: Duration) -> impl Future<Output = Option<MutexGuard<'_, T>>>
+    where
+        T: Send,
+    {
+        self.lock_until(Deadline::after(timeout))
+    }
+
     /// Takes the mutex if it is free.
     ///
     /// # Errors
@@ -140,8 +151,8 @@ impl<T: ?Sized> Mutex<T> {
     }
 }
 
-/// The mutex is not a [`Lock`](lockset_api::Lock): with that trait in scope, `lock` on an
-/// `Arc<Mutex<_>>` would block the thread. [`Blocking`](lockset_api::Blocking) makes it one.
+/// The mutex is not a [`Lock`](lockset_api::Lock): its own `lock` does not block the thread.
+/// [`Blocking`](lockset_api::Blocking) makes it one.
 impl<T: ?Sized + Send> AsyncLock for Mutex<T> {
     type Guard<'a>
         = MutexGuard<'a, T>
@@ -158,9 +169,26 @@ impl<T: ?Sized + Send> AsyncLock for Mutex<T> {
     #[cfg_attr(feature = "diagnostics", track_caller)]
     fn try_lock_async(
         &self,
-    ) -> impl Future<Output = Result<Option<MutexGuard<'_, T>>, Infallible>> + Send {
+    ) -> impl Future<Output = Result<MutexGuard<'_, T>, TryError<Infallible>>> + Send {
         let caller = caller();
-        async move { Ok(try_take(self, 1, caller).ok().map(WriteGuard)) }
+        async move { try_take(self, 1, caller).map(WriteGuard).map_err(|_| TryError::busy()) }
+    }
+
+    fn fence<'a>(_: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release_async<'a>(
+        guard: Self::Guard<'a>,
+    ) -> impl Future<Output = Result<(), Infallible>> + Send
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        ready(Ok(()))
     }
 }
 

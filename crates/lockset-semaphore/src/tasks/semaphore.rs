@@ -1,6 +1,7 @@
 //! The crate's semaphore, with the methods of tokio's.
 
 use core::fmt;
+use core::future::ready;
 use std::sync::Arc;
 
 use lockset_api::AsyncPermits;
@@ -197,6 +198,16 @@ impl AsyncPermits for Semaphore {
     ) -> impl Future<Output = Result<SemaphorePermit<'_>, AcquireError>> + Send {
         let caller = caller();
         async move { Acquire::new(self, n, caller).await.map(TaskPermit) }
+    }
+
+    fn release_permits_async<'a>(
+        permits: Self::Permit<'a>,
+    ) -> impl Future<Output = Result<(), AcquireError>> + Send
+    where
+        Self: 'a,
+    {
+        drop(permits);
+        ready(Ok(()))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use lockset_api::{Blocking, Deadline, Lock, block_on};
+use lockset_api::{Blocking, ByRef, Deadline, Lock, block_on};
 use lockset_conformance::{Subject, suite};
 use lockset_semaphore::Keyed;
 use lockset_semaphore::tasks::{
@@ -18,10 +18,10 @@ use lockset_semaphore::tasks::{
 struct Shared<L>(Arc<L>);
 
 impl<L: Lock + Send + Sync + 'static> Subject for Shared<L> {
-    type Lock = Arc<L>;
+    type Lock = ByRef<Arc<L>>;
 
-    fn open(&self) -> Arc<L> {
-        Arc::clone(&self.0)
+    fn open(&self) -> Self::Lock {
+        ByRef::new(Arc::clone(&self.0))
     }
 }
 

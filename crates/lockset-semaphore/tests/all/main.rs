@@ -20,7 +20,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 use std::time::Instant;
 
-use lockset_api::{Blocking, Deadline};
+use lockset_api::{Blocking, ByRef, Deadline, Optional};
 use lockset_checked::Checked;
 use lockset_conformance::{PermitsSubject, Subject, Watched, suite};
 use lockset_semaphore::{
@@ -32,10 +32,10 @@ use lockset_semaphore::{
 struct One<L>(Arc<L>);
 
 impl<L: lockset_api::Lock + Send + Sync + 'static> Subject for One<L> {
-    type Lock = Arc<L>;
+    type Lock = ByRef<Arc<L>>;
 
-    fn open(&self) -> Arc<L> {
-        Arc::clone(&self.0)
+    fn open(&self) -> Self::Lock {
+        ByRef::new(Arc::clone(&self.0))
     }
 }
 
@@ -127,8 +127,8 @@ fn counts_report_free_held_and_waiting() {
 fn owned_permits_keep_the_semaphore_alive() {
     let semaphore = Arc::new(Semaphore::new(2));
     let one = semaphore.acquire_owned(1).unwrap();
-    let two = semaphore.try_acquire_owned(1).unwrap().unwrap();
-    assert!(semaphore.acquire_owned_until(1, now()).unwrap().is_none());
+    let two = semaphore.try_acquire_owned(1).unwrap();
+    assert!(semaphore.acquire_owned_until(1, now()).optional().unwrap().is_none());
     assert_eq!(Arc::strong_count(&semaphore), 3);
     drop((one, two));
     assert_eq!(Arc::strong_count(&semaphore), 1);
@@ -158,7 +158,10 @@ fn a_split_permit_is_released_in_parts() {
 fn a_growing_semaphore_lets_requests_wait_for_more_permits_than_exist() {
     let bucket = Semaphore::growing(1);
     bucket.acquire(1).unwrap().forget();
-    assert!(bucket.try_acquire(2).unwrap().is_none(), "two permits were granted too early");
+    assert!(
+        bucket.try_acquire(2).optional().unwrap().is_none(),
+        "two permits were granted too early"
+    );
     let mut two = pin!(bucket.acquire_async(2));
     bucket.add_permits(1).unwrap();
     assert!(poll(&mut two).is_pending());
@@ -175,9 +178,9 @@ fn a_growing_semaphore_lets_requests_wait_for_more_permits_than_exist() {
 #[test]
 fn free_permits_are_granted_even_after_the_deadline() {
     let semaphore = Semaphore::new(1);
-    let held = semaphore.acquire_until(1, now()).unwrap();
+    let held = semaphore.acquire_until(1, now()).optional().unwrap();
     assert!(held.is_some());
-    assert!(semaphore.acquire_until(1, now()).unwrap().is_none());
+    assert!(semaphore.acquire_until(1, now()).optional().unwrap().is_none());
     assert_eq!(semaphore.waiting(), 0);
 }
 
@@ -241,7 +244,7 @@ fn a_closed_semaphore_is_not_reopened_by_forgotten_permits() {
     semaphore.close();
     held.forget();
     assert!(semaphore.is_closed());
-    assert_eq!(semaphore.try_acquire(1).unwrap_err(), AcquireError::Closed);
+    assert_eq!(semaphore.try_acquire(1).optional().unwrap_err(), AcquireError::Closed);
     semaphore.set_limit(0).unwrap();
     semaphore.set_limit(5).unwrap();
     assert!(semaphore.is_closed(), "reopened by another limit");
@@ -281,7 +284,7 @@ fn requests_beyond_the_maximum_are_refused() {
     for asked in [MAX_PERMITS + 1, 1 << (usize::BITS - 2), usize::MAX] {
         let error = AcquireError::TooMany { asked, limit: MAX_PERMITS };
         assert_eq!(semaphore.acquire(asked).unwrap_err(), error);
-        assert_eq!(semaphore.try_acquire(asked).unwrap_err(), error);
+        assert_eq!(semaphore.try_acquire(asked).optional().unwrap_err(), error);
         let mut acquire = pin!(semaphore.acquire_async(asked));
         assert!(matches!(poll(&mut acquire), Poll::Ready(Err(e)) if e == error));
         assert_eq!(semaphore.set_limit(asked).unwrap_err().asked, asked);
@@ -353,7 +356,7 @@ fn taking_free_permits_allocates_nothing() {
     let mut context = Context::from_waker(Waker::noop());
     let count = allocations_in(|| {
         drop(semaphore.acquire(1).unwrap());
-        drop(semaphore.try_acquire(2).unwrap());
+        drop(semaphore.try_acquire(2).optional().unwrap());
         assert!(pin!(semaphore.acquire_async(1)).poll(&mut context).is_ready());
     });
     assert_eq!(count, 0);

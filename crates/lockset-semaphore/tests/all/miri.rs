@@ -5,8 +5,8 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_semaphore::lockset_api::{AsyncPermits, block_on};
-use lockset_semaphore::{Semaphore, tasks};
+use lockset_semaphore::lockset_api::block_on;
+use lockset_semaphore::{Optional, Semaphore, tasks};
 
 const MOMENT: Duration = Duration::from_millis(10);
 
@@ -15,10 +15,17 @@ fn a_thread_and_a_task_time_out() {
     let semaphore = Semaphore::new(1);
     let held = semaphore.acquire(1).unwrap();
     thread::scope(|scope| {
-        scope.spawn(|| assert!(semaphore.acquire_until(1, MOMENT.into()).unwrap().is_none()));
+        scope.spawn(|| {
+            assert!(semaphore.acquire_until(1, MOMENT.into()).optional().unwrap().is_none())
+        });
         // Under Miri, the timer's thread may end between the two waits.
         for _ in 0..2 {
-            assert!(block_on(semaphore.acquire_until_async(1, MOMENT.into())).unwrap().is_none());
+            assert!(
+                block_on(semaphore.acquire_until_async(1, MOMENT.into()))
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
         }
     });
     drop(held);

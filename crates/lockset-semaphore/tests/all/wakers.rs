@@ -13,7 +13,7 @@ use std::task::{Context, Poll, RawWaker, RawWakerVTable, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_conformance::{Check, PATIENCE, run};
 use lockset_semaphore::{
     Acquire, AcquireError, Barging, Bounded, Fifo, Handle, Permit, Policy, Semaphore, SemaphoreWith,
@@ -276,7 +276,7 @@ fn a_newcomer_cannot_take_the_permit_of_the_next_waiter() {
         fn wake(self: Arc<Self>) {
             let now = Deadline::at(std::time::Instant::now());
             assert!(
-                self.0.acquire_until(1, now).unwrap().is_none(),
+                self.0.acquire_until(1, now).optional().unwrap().is_none(),
                 "the newcomer overtook the second waiter"
             );
         }

@@ -4,7 +4,7 @@
 
 use std::task::Poll;
 
-use lockset_semaphore::{AcquireError, MAX_PERMITS, Policy, SemaphoreWith};
+use lockset_semaphore::{AcquireError, MAX_PERMITS, Optional, Policy, SemaphoreWith};
 use loom::thread;
 
 use crate::{
@@ -44,7 +44,7 @@ fn raising_the_limit_publishes_earlier_changes_to_a_try<P: Policy>() {
     let guarded = guarded::<P>(1);
     let held = guarded.semaphore.acquire(1).unwrap();
     let newcomer = spawn(&guarded, |other| {
-        if let Some(_permit) = other.semaphore.try_acquire(1).unwrap() {
+        if let Some(_permit) = other.semaphore.try_acquire(1).optional().unwrap() {
             assert_eq!(other.number(), 1);
         }
     });
@@ -204,7 +204,10 @@ fn a_debt_is_paid_before_waiters_are_served<P: Policy>() {
     assert_eq!(semaphore.limit(), 1);
     assert_eq!(semaphore.in_use(), 1);
     assert_eq!(semaphore.available(), 0);
-    assert!(semaphore.try_acquire(1).unwrap().is_none(), "a held permit was granted again");
+    assert!(
+        semaphore.try_acquire(1).optional().unwrap().is_none(),
+        "a held permit was granted again"
+    );
     drop(held);
     require_idle(&semaphore, 1);
 }
@@ -248,7 +251,7 @@ fn adding_permits_publishes_earlier_changes<P: Policy>() {
 /// there are enough, even if the limit is lowered meanwhile.
 fn a_growing_semaphore_waits_for_more_permits<P: Policy>() {
     let semaphore = growing::<P>(0);
-    assert!(semaphore.try_acquire(2).unwrap().is_none());
+    assert!(semaphore.try_acquire(2).optional().unwrap().is_none());
     let waiter = acquire(&semaphore, 2);
     semaphore.add_permits(1).unwrap();
     semaphore.add_permits(1).unwrap();
@@ -267,10 +270,13 @@ fn more_than_the_limit_is_refused_at_once<P: Policy>() {
     let semaphore = shared::<P>(2);
     let held = semaphore.acquire(1).unwrap();
     assert!(refused(semaphore.acquire(3).map(drop), 3, 2));
-    assert!(refused(semaphore.try_acquire(3).map(drop), 3, 2));
+    assert!(refused(semaphore.try_acquire(3).optional().map(drop), 3, 2));
     let mut waiter = Box::pin(semaphore.acquire_async(3));
     assert!(matches!(poll(&mut waiter), Poll::Ready(answer) if refused(answer, 3, 2)));
-    assert!(semaphore.try_acquire(2).unwrap().is_none(), "a held permit was granted again");
+    assert!(
+        semaphore.try_acquire(2).optional().unwrap().is_none(),
+        "a held permit was granted again"
+    );
     drop(held);
     assert_eq!(MAX_PERMITS, usize::MAX >> 3, "three bits: two flags and the sign");
     let most = SemaphoreWith::<P>::new(MAX_PERMITS);
@@ -420,7 +426,7 @@ fn what_is_closed_stays_closed<P: Policy>() {
     debt.forget();
     semaphore.set_limit(3).unwrap();
     assert!(semaphore.is_closed(), "a new limit reopened the semaphore");
-    assert_eq!(semaphore.try_acquire(1).unwrap_err(), AcquireError::Closed);
+    assert_eq!(semaphore.try_acquire(1).optional().unwrap_err(), AcquireError::Closed);
 }
 
 model_each_policy! {

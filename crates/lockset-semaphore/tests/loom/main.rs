@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error, ErrorKind};
+use lockset_api::{Deadline, Error, ErrorKind, Optional};
 use lockset_semaphore::sync::expire_deadlines;
 use lockset_semaphore::{Acquire, AcquireError, Policy, SemaphoreWith, UnfairSemaphore};
 use loom::cell::UnsafeCell;
@@ -136,7 +136,7 @@ fn require_idle<P: Policy>(semaphore: &SemaphoreWith<P>, permits: usize) {
     assert_eq!(semaphore.in_use(), 0, "a permit is held");
     assert_eq!(semaphore.waiting(), 0, "a request waits");
     if !semaphore.is_closed() && permits > 0 {
-        let all = semaphore.try_acquire(permits).unwrap();
+        let all = semaphore.try_acquire(permits).optional().unwrap();
         assert!(all.is_some(), "free permits cannot be acquired");
     }
 }
@@ -169,7 +169,9 @@ fn acquire_in_time<P: Policy>(
     semaphore: &Arc<SemaphoreWith<P>>,
     n: usize,
 ) -> JoinHandle<Result<Option<()>, AcquireError>> {
-    spawn(semaphore, move |semaphore| Ok(semaphore.acquire_until(n, deadline())?.map(drop)))
+    spawn(semaphore, move |semaphore| {
+        Ok(semaphore.acquire_until(n, deadline()).optional()?.map(drop))
+    })
 }
 
 /// Starts a thread that requests `n` permits, polls the future once, and drops it.
@@ -271,7 +273,7 @@ fn a_try_gets_the_permit_or_leaves_it<P: Policy>() {
     let guarded = guarded::<P>(1);
     let other = spawn(&guarded, Guarded::add_as_thread);
     let mut expected = 1;
-    if let Some(_permit) = guarded.semaphore.try_acquire(1).unwrap() {
+    if let Some(_permit) = guarded.semaphore.try_acquire(1).optional().unwrap() {
         guarded.add_one();
         expected += 1;
     }
@@ -287,7 +289,7 @@ fn a_newcomer_and_a_waiter_exclude_each_other<P: Policy>() {
     let guarded = guarded::<P>(1);
     let waiter = spawn(&guarded, Guarded::add_as_thread);
     let newcomer = spawn(&guarded, |guarded| {
-        let permit = guarded.semaphore.try_acquire(1).unwrap();
+        let permit = guarded.semaphore.try_acquire(1).optional().unwrap();
         permit.as_ref().map(|_| guarded.add_one()).is_some()
     });
     guarded.add_as_thread();
@@ -347,10 +349,10 @@ fn an_acquisition_sees_every_earlier_release<P: Policy>() {
     let guarded = guarded::<P>(2);
     let held = guarded.semaphore.acquire(1).unwrap();
     let reader = spawn(&guarded, |other| {
-        let permit = other.semaphore.try_acquire(1).unwrap();
+        let permit = other.semaphore.try_acquire(1).optional().unwrap();
         // One of the two permits was always free. But if this thread gets both, the main thread
         // must have released the permit that it held.
-        let second = other.semaphore.try_acquire(1).unwrap();
+        let second = other.semaphore.try_acquire(1).optional().unwrap();
         if permit.is_some() && second.is_some() {
             assert_eq!(other.number(), 1);
         }
@@ -386,18 +388,21 @@ fn a_grant_wakes_the_newest_waker<P: Policy>() {
 fn owned_permits_can_be_released_by_other_threads<P: Policy>() {
     let semaphore = shared::<P>(3);
     let mut permits = semaphore.acquire_owned(1).unwrap();
-    permits.merge(semaphore.try_acquire_owned(1).unwrap().unwrap()).unwrap();
+    permits.merge(semaphore.try_acquire_owned(1).unwrap()).unwrap();
     permits.merge(block_on(semaphore.acquire_owned_async(1)).unwrap()).unwrap();
     let two = permits.split(2).unwrap();
     assert_eq!(permits.count(), 1);
     assert_eq!(two.count(), 2);
     assert!(permits.split(2).is_none());
     assert_eq!(permits.count(), 1);
-    assert!(semaphore.try_acquire_owned(1).unwrap().is_none(), "all permits should be held");
+    assert!(
+        semaphore.try_acquire_owned(1).optional().unwrap().is_none(),
+        "all permits should be held"
+    );
     let others = [permits, two].map(|permits| thread::spawn(move || drop(permits)));
     drop(semaphore.acquire_owned(3).unwrap());
     others.into_iter().for_each(|other| other.join().unwrap());
-    drop(semaphore.acquire_owned_until(1, deadline()).unwrap().unwrap());
+    drop(semaphore.acquire_owned_until(1, deadline()).unwrap());
     require_idle(&semaphore, 3);
 }
 
@@ -439,15 +444,15 @@ fn the_traits_behave_like_the_methods<P: Policy>() {
     assert_eq!(Permits::acquire(semaphore, 0).unwrap().count(), 0);
     assert_eq!(two.count(), 2);
     assert_eq!(semaphore.available(), 0);
-    assert!(Permits::try_acquire(semaphore, 1).unwrap().is_none());
-    assert!(Lock::try_lock(semaphore).unwrap().is_none());
-    assert!(block_on(AsyncLock::try_lock_async(semaphore)).unwrap().is_none());
+    assert!(Permits::try_acquire(semaphore, 1).optional().unwrap().is_none());
+    assert!(Lock::try_lock(semaphore).optional().unwrap().is_none());
+    assert!(block_on(AsyncLock::try_lock_async(semaphore)).optional().unwrap().is_none());
     drop(two);
-    let two = Permits::try_acquire(semaphore, 2).unwrap().unwrap();
+    let two = Permits::try_acquire(semaphore, 2).unwrap();
     assert_eq!(two.count(), 2);
     assert_eq!(semaphore.available(), 0);
     drop(two);
-    let two = Permits::acquire_until(semaphore, 2, deadline()).unwrap().unwrap();
+    let two = Permits::acquire_until(semaphore, 2, deadline()).unwrap();
     assert_eq!(two.count(), 2);
     assert_eq!(semaphore.available(), 0);
     drop(two);
@@ -456,23 +461,23 @@ fn the_traits_behave_like_the_methods<P: Policy>() {
     assert_eq!(semaphore.available(), 0);
     drop(two);
     let one = Lock::lock(semaphore).unwrap();
-    let other = Lock::try_lock(semaphore).unwrap().unwrap();
+    let other = Lock::try_lock(semaphore).unwrap();
     assert_eq!(one.count(), 1);
     assert_eq!(other.count(), 1);
     assert_eq!(semaphore.available(), 0);
     drop((one, other));
-    let one = Lock::lock_until(semaphore, deadline()).unwrap().unwrap();
+    let one = Lock::lock_until(semaphore, deadline()).unwrap();
     let other = block_on(AsyncLock::lock_async(semaphore)).unwrap();
     assert_eq!(one.count(), 1);
     assert_eq!(other.count(), 1);
     assert_eq!(semaphore.available(), 0);
     drop(one);
-    let one = block_on(AsyncLock::try_lock_async(semaphore)).unwrap().unwrap();
+    let one = block_on(AsyncLock::try_lock_async(semaphore)).unwrap();
     assert_eq!(one.count(), 1);
     assert_eq!(semaphore.available(), 0);
     expire_deadlines();
-    assert!(Permits::acquire_until(semaphore, 1, deadline()).unwrap().is_none());
-    assert!(Lock::lock_until(semaphore, deadline()).unwrap().is_none());
+    assert!(Permits::acquire_until(semaphore, 1, deadline()).optional().unwrap().is_none());
+    assert!(Lock::lock_until(semaphore, deadline()).optional().unwrap().is_none());
 }
 
 /// Printing shows the current values, and does not block.

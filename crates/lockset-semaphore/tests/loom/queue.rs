@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, Wake, Waker};
 
 use lockset_semaphore::sync::expire_deadlines;
-use lockset_semaphore::{Acquire, AcquireError, Barging, Bounded, Fifo, Policy, SemaphoreWith};
+use lockset_semaphore::{
+    Acquire, AcquireError, Barging, Bounded, Fifo, Optional, Policy, SemaphoreWith,
+};
 use lockset_sync::explore as model;
 use loom::thread;
 
@@ -52,7 +54,7 @@ fn no_request_overtakes_a_waiter_that_can_be_served<P: Policy>() {
     thread::yield_now();
     let is_owed = guarded.semaphore.waiting() > 0;
     drop(held);
-    if let Some(_permit) = guarded.semaphore.try_acquire(1).unwrap() {
+    if let Some(_permit) = guarded.semaphore.try_acquire(1).optional().unwrap() {
         assert!(!is_owed || guarded.number() == 1, "a waiter was overtaken");
     }
     let mut newcomer = Box::pin(guarded.semaphore.acquire_async(1));
@@ -107,7 +109,10 @@ fn the_queue_is_first_come_first_served<P: Policy>() {
     let mut waiting = queue(&semaphore, [2, 1, 1]);
     drop(held);
     // Both permits were granted to the first waiter, which has not been polled since.
-    assert!(semaphore.try_acquire(1).unwrap().is_none(), "a newcomer overtook the queue");
+    assert!(
+        semaphore.try_acquire(1).optional().unwrap().is_none(),
+        "a newcomer overtook the queue"
+    );
     assert_eq!(semaphore.waiting(), 2);
     assert_eq!(waiting.each_mut().map(poll), [GRANTED, GRANTED, GRANTED]);
     // `poll` released the permits of each waiter at once, which served the next waiter.
@@ -130,7 +135,7 @@ fn a_large_request_is_not_passed_by_small_ones() {
         let held = semaphore.acquire(1).unwrap();
         let [large] = queue(&semaphore, [2]);
         assert!(
-            semaphore.try_acquire(1).unwrap().is_none(),
+            semaphore.try_acquire(1).optional().unwrap().is_none(),
             "a small request overtook a large one"
         );
         let [mut small] = queue_behind(&semaphore, [1]);
@@ -138,7 +143,7 @@ fn a_large_request_is_not_passed_by_small_ones() {
         // Once the large request has left, others get the permit.
         drop(large);
         assert_eq!(poll(&mut small), GRANTED);
-        assert!(semaphore.try_acquire(1).unwrap().is_some());
+        assert!(semaphore.try_acquire(1).optional().unwrap().is_some());
         drop(held);
     });
 }
@@ -264,7 +269,7 @@ fn a_barging_waiter_is_called_again_if_a_newcomer_is_faster() {
         drop(held);
         assert_eq!(woken(&counts), [1]);
         assert_eq!(semaphore.available(), 1);
-        let newcomer = semaphore.try_acquire(1).unwrap().expect("the newcomer was refused");
+        let newcomer = semaphore.try_acquire(1).expect("the newcomer was refused");
         assert!(!poll_counted(&mut first, &counts[0]));
         assert_eq!(woken(&counts), [1]);
         assert_eq!(semaphore.waiting(), 1);

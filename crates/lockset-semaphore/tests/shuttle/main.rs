@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_semaphore::sync::expire_deadlines;
 use lockset_semaphore::{AcquireError, Permit, Policy, SemaphoreWith};
 use shuttle::future::{self, block_on};
@@ -106,7 +106,7 @@ impl<P: Policy> Room<P> {
         assert_eq!(semaphore.limit(), permits);
         assert_eq!(semaphore.waiting(), 0);
         if !semaphore.is_closed() {
-            let all = semaphore.try_acquire(permits).unwrap();
+            let all = semaphore.try_acquire(permits).optional().unwrap();
             assert!(all.is_some(), "free permits cannot be acquired");
         }
     }
@@ -155,12 +155,12 @@ fn requests_that_give_up_lose_no_permit<P: Policy>() {
         workers.push(room.thread(n, 2));
         workers.push(room.task(3 - n, 2));
         workers.push(room.start(move |room| {
-            let permit = room.semaphore.try_acquire(n)?;
+            let permit = room.semaphore.try_acquire(n).optional()?;
             Ok(permit.map(|permit| room.visit(permit)).into_iter().count())
         }));
         workers.push(room.start(move |room| {
             let deadline = Deadline::after(Duration::from_secs(1));
-            let permit = room.semaphore.acquire_until(n, deadline)?;
+            let permit = room.semaphore.acquire_until(n, deadline).optional()?;
             Ok(permit.map(|permit| room.visit(permit)).into_iter().count())
         }));
         workers.push(room.start(move |room| {
@@ -208,7 +208,7 @@ fn every_request_is_answered_when_the_limit_changes<P: Policy>() {
         Ok(0)
     }));
     workers.push(room.start(|room| {
-        if let Some(permit) = room.semaphore.try_acquire(1)? {
+        if let Some(permit) = room.semaphore.try_acquire(1).optional()? {
             permit.forget();
             room.semaphore.set_limit(3).unwrap();
         }

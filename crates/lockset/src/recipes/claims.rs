@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use lockset_api::{Error, Released};
-use lockset_remote::{Locks, RemoteLease, RemoteLock};
+use lockset_api::{Error, ErrorKind, Fence, Optional};
+use lockset_remote::{Locks, RemoteLease, RemoteLock, Renewal};
 
 /// Lets many workers share the jobs of one list, which can be anywhere: files in a directory, rows
 /// of a table, objects in a store. If a worker dies, another one takes its job.
@@ -13,24 +13,24 @@ use lockset_remote::{Locks, RemoteLease, RemoteLock};
 /// and ends the claim in one step.
 ///
 /// ```
-/// use std::cell::RefCell;
 /// use lockset::recipes::{Claims, JobState};
+/// use lockset::{Error, Fenced};
+/// use std::collections::BTreeMap;
 /// # let locks = lockset::Locks::in_memory();
 ///
-/// let open = RefCell::new(vec!["cat.png", "dog.png"]);
+/// let is_done = BTreeMap::from(["cat.png", "dog.png"].map(|job| (job, Fenced::new(false))));
 /// let claims = Claims::new(&locks, "thumbnails");
-/// let listed = open.borrow().clone();
 /// // All calls share one iterator, so that each job is locked once.
-/// let mut jobs = listed.iter();
-/// while let Some(claim) = claims.claim(&mut jobs, |job| {
-///     let is_open = open.borrow().contains(&job);
-///     Ok::<_, lockset::Error>(if is_open { JobState::Open } else { JobState::Closed })
+/// let mut jobs = is_done.keys();
+/// while let Some(claim) = claims.claim(&mut jobs, |job, fence| {
+///     // The read stores the fence, so a paused worker cannot finish the job after this answer.
+///     let is_done = is_done[job].read(fence, |is_done| *is_done)?;
+///     Ok::<_, Error>(if is_done { JobState::Closed } else { JobState::Open })
 /// })? {
-///     // Do the work, remove the job from the list, and only then release the claim.
-///     open.borrow_mut().retain(|job| *job != claim.job());
+///     // Do the work, close the job, and only then release the claim.
+///     is_done[claim.job()].write(claim.lease().fence(), |is_done| *is_done = true)?;
 ///     claim.release()?;
 /// }
-/// assert!(open.borrow().is_empty());
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -38,13 +38,23 @@ pub struct Claims {
     locks: Locks,
     list: String,
     ttl: Option<Duration>,
+    margin: Option<Duration>,
+    renewal: Renewal,
+    note: Option<String>,
 }
 
 impl Claims {
     /// Creates a `Claims` for the list with the name `list`, without claiming a job. The lock of
     /// job J has the name `LIST/J`.
     pub fn new(locks: &Locks, list: impl Into<String>) -> Self {
-        Self { locks: locks.clone(), list: list.into(), ttl: None }
+        Self {
+            locks: locks.clone(),
+            list: list.into(),
+            ttl: None,
+            margin: None,
+            renewal: Renewal::default(),
+            note: None,
+        }
     }
 
     /// Sets how long the job of a dead worker stays claimed: see [`RemoteLock::with_ttl`].
@@ -54,13 +64,38 @@ impl Claims {
         self
     }
 
+    /// Sets how much time a worker needs to stop after a loss: see [`RemoteLock::with_margin`].
+    #[must_use]
+    pub const fn with_margin(mut self, margin: Duration) -> Self {
+        self.margin = Some(margin);
+        self
+    }
+
+    /// Sets for how long a claim is renewed. With [`Renewal::UpTo`], a worker that hangs loses its
+    /// job to another worker.
+    #[must_use]
+    pub const fn with_renewal(mut self, renewal: Renewal) -> Self {
+        self.renewal = renewal;
+        self
+    }
+
+    /// Adds a note to each claim: see [`RemoteLock::with_note`].
+    #[must_use]
+    pub fn with_note(mut self, note: &str) -> Self {
+        self.note = Some(note.to_owned());
+        self
+    }
+
     /// Claims the first of `jobs` that is unclaimed and still has to be done (is *open*). Returns
     /// `None` if there is no such job. Does not wait for jobs that others have claimed.
     ///
     /// After claiming a job, this method calls `state` to see whether the job is still open:
-    /// another worker may have done the job since the list was read. Each job that is already
-    /// claimed costs one exchange with the server. So with a long list, the workers are faster if
-    /// each starts at a different position.
+    /// another worker may have done the job since the list was read. `state` gets the job and the
+    /// claim's fence. If it stores the fence with the job as it reads, a worker that has lost its
+    /// claim cannot finish the job afterwards.
+    ///
+    /// Each job that is already claimed costs one exchange with the server. So with a long list, the
+    /// workers are faster if each starts at a different position.
     ///
     /// In a loop, pass the same iterator to each call, as `&mut jobs`. A call that gets the whole
     /// list locks all finished jobs again. A skipped job stays open if its worker dies, so read the
@@ -68,20 +103,20 @@ impl Claims {
     ///
     /// # Errors
     ///
-    /// Returns the errors of the lock and of `state`. If `state` fails, the claim is released.
+    /// Returns the errors of the lock, of its settings and of `state`. If `state` fails, the claim is
+    /// released.
     pub fn claim<J: AsRef<str>, E: From<Error>>(
         &self,
         jobs: impl IntoIterator<Item = J>,
-        mut state: impl FnMut(&str) -> Result<JobState, E>,
+        mut state: impl FnMut(&str, Fence) -> Result<JobState, E>,
     ) -> Result<Option<Claim>, E> {
         for job in jobs {
             let job = job.as_ref();
-            let Some(lease) = self.lock(job)?.try_lock()? else { continue };
-            if state(job)? == JobState::Open {
+            let Some(lease) = self.lock(job)?.try_lock().optional()? else { continue };
+            if state(job, lease.fence())? == JobState::Open {
                 return Ok(Some(Claim { job: job.to_owned(), lease }));
             }
-            // Nothing was done, so it does not matter whether the claim lasted until now.
-            lease.release()?;
+            ignore_loss(lease.release())?;
         }
         Ok(None)
     }
@@ -94,10 +129,10 @@ impl Claims {
     ///
     /// ```
     /// use lockset::recipes::{Claims, JobState};
-    /// use lockset::{Error, Locks};
+    /// use lockset::{Error, Fence, Locks};
     ///
-    /// async fn state(job: String) -> Result<JobState, Error> {
-    ///     Ok(JobState::Open) // Ask your database.
+    /// async fn state(job: String, fence: Fence) -> Result<JobState, Error> {
+    ///     Ok(JobState::Open) // Store the fence in your database, and read the job's state.
     /// }
     ///
     /// # lockset::block_on(async {
@@ -118,7 +153,7 @@ impl Claims {
     pub async fn claim_async<J, E, F>(
         &self,
         jobs: impl IntoIterator<Item = J>,
-        mut state: impl FnMut(String) -> F,
+        mut state: impl FnMut(String, Fence) -> F,
     ) -> Result<Option<Claim>, E>
     where
         J: AsRef<str>,
@@ -127,19 +162,34 @@ impl Claims {
     {
         for job in jobs {
             let job = job.as_ref();
-            let Some(lease) = self.lock(job)?.try_lock_async().await? else { continue };
-            if state(job.to_owned()).await? == JobState::Open {
+            let Some(lease) = self.lock(job)?.try_lock_async().await.optional()? else { continue };
+            if state(job.to_owned(), lease.fence()).await? == JobState::Open {
                 return Ok(Some(Claim { job: job.to_owned(), lease }));
             }
-            lease.release_async().await?;
+            ignore_loss(lease.release_async().await)?;
         }
         Ok(None)
     }
 
     fn lock(&self, job: &str) -> Result<RemoteLock, Error> {
-        let lock = self.locks.mutex(&format!("{}/{job}", self.list))?;
-        self.ttl.map_or(Ok(lock.clone()), |ttl| lock.with_ttl(ttl))
+        let mut lock =
+            self.locks.mutex(&format!("{}/{job}", self.list))?.with_renewal(self.renewal);
+        if let Some(ttl) = self.ttl {
+            lock = lock.with_ttl(ttl)?;
+        }
+        if let Some(margin) = self.margin {
+            lock = lock.with_margin(margin)?;
+        }
+        if let Some(note) = &self.note {
+            lock = lock.with_note(note);
+        }
+        Ok(lock)
     }
+}
+
+/// Nothing was done for a closed job, so it does not matter whether its claim has lasted.
+fn ignore_loss(released: Result<(), Error>) -> Result<(), Error> {
+    released.or_else(|error| if error.kind() == ErrorKind::Lost { Ok(()) } else { Err(error) })
 }
 
 /// The current state of a job that was on the list.
@@ -175,13 +225,13 @@ impl Claim {
     }
 
     /// Releases the claim. Call this when the job is done and off the list, or to leave the job to
-    /// others. Returns whether the claim lasted until now.
+    /// others.
     ///
     /// # Errors
     ///
-    /// If the server has not confirmed the release. The claim then ends after its TTL at the
-    /// latest.
-    pub fn release(self) -> Result<Released, Error> {
+    /// [`Lost`](ErrorKind::Lost) if the claim was lost before, so that another worker may have had
+    /// the job. Otherwise as [`RemoteLease::release`].
+    pub fn release(self) -> Result<(), Error> {
         self.lease.release()
     }
 
@@ -191,7 +241,7 @@ impl Claim {
     /// # Errors
     ///
     /// As [`release`](Self::release).
-    pub fn release_async(self) -> impl Future<Output = Result<Released, Error>> + Send + 'static {
+    pub fn release_async(self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
         self.lease.release_async()
     }
 }

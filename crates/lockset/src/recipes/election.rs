@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use lockset_api::{Deadline, Error, Fence, Loss, Lost, Released};
+use lockset_api::{Deadline, Error, Fence, Lost, TryError};
 use lockset_remote::{Observer, RemoteLease, RemoteLock, Status};
 
 /// An election: the holder of a lock is the leader.
@@ -11,20 +11,21 @@ use lockset_remote::{Observer, RemoteLease, RemoteLock, Status};
 /// campaigned. If the leader resigns, the next candidate leads at once. If the leader dies, the
 /// next candidate has to wait until the leader's lease ends. With SQLite on Linux and Windows, the
 /// lease ends with the leader's process. With PostgreSQL, the lease ends when the connection
-/// breaks. With other servers, the lease lasts until it expires.
+/// breaks. With other servers, the lease lasts until it expires. Candidates that die together with
+/// the leader can prolong the gap: a server may hand the lock to one of them, for one more TTL.
 ///
 /// A leader has to stop *before* its lease can end. Otherwise there are two leaders for a moment.
-/// So set a [margin](RemoteLock::with_margin) on the lock that is long enough for the leader to
-/// stop its work. The [`Leadership`] then ends that much earlier than the lease.
+/// So the [`Leadership`] ends earlier than the lease, by the *margin*: a fifth of the TTL, which is
+/// 2 s by default. If the leader needs longer to stop its work, give the lock a longer TTL or
+/// [another margin](RemoteLock::with_margin).
 ///
 /// ```
-/// use std::time::Duration;
 /// use lockset::recipes::Election;
 /// # let locks = lockset::Locks::in_memory();
 ///
 /// let lock = locks.mutex("scheduler")?.with_note("on host a");
 /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
-/// let election = Election::new(lock.with_margin(Duration::from_secs(1))?);
+/// let election = Election::new(lock);
 ///
 /// let leadership = election.campaign()?;
 /// while leadership.is_current() {
@@ -41,10 +42,11 @@ pub struct Election {
 }
 
 impl Election {
-    /// Creates an election for `lock`, with its TTL, margin and note. Nothing is sent yet.
+    /// Creates an election for `lock`, with its TTL, margin and note. If the lock has no margin, it
+    /// gets a fifth of its TTL. Nothing is sent yet.
     #[must_use]
-    pub const fn new(lock: RemoteLock) -> Self {
-        Self { lock }
+    pub fn new(lock: RemoteLock) -> Self {
+        Self { lock: lock.with_default_margin() }
     }
 
     /// Waits until this candidate leads. Once the candidate has reached the server, it outlasts any
@@ -72,9 +74,18 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// Those of the lock.
-    pub fn campaign_until(&self, deadline: Deadline) -> Result<Option<Leadership>, Error> {
-        Ok(self.lock.lock_until(deadline)?.map(Leadership))
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise those of the lock.
+    pub fn campaign_until(&self, deadline: Deadline) -> Result<Leadership, TryError> {
+        self.lock.lock_until(deadline).map(Leadership)
+    }
+
+    /// Like [`campaign_until`](Self::campaign_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`campaign_until`](Self::campaign_until).
+    pub fn try_campaign_for(&self, timeout: Duration) -> Result<Leadership, TryError> {
+        self.campaign_until(Deadline::after(timeout))
     }
 
     /// Like [`campaign_until`](Self::campaign_until), for async code. Cancel-safe, as
@@ -82,12 +93,18 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// Those of the lock.
-    pub async fn campaign_until_async(
-        &self,
-        deadline: Deadline,
-    ) -> Result<Option<Leadership>, Error> {
-        Ok(self.lock.lock_until_async(deadline).await?.map(Leadership))
+    /// As [`campaign_until`](Self::campaign_until).
+    pub async fn campaign_until_async(&self, deadline: Deadline) -> Result<Leadership, TryError> {
+        self.lock.lock_until_async(deadline).await.map(Leadership)
+    }
+
+    /// Like [`campaign_until_async`](Self::campaign_until_async), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As [`campaign_until_async`](Self::campaign_until_async).
+    pub async fn try_campaign_for_async(&self, timeout: Duration) -> Result<Leadership, TryError> {
+        self.campaign_until_async(Deadline::after(timeout)).await
     }
 
     /// Returns the current leader, if there is one.
@@ -162,19 +179,18 @@ impl Leadership {
     ///
     /// # Errors
     ///
-    /// The [`Loss`], if the leadership ended before the work was done.
-    pub async fn lead<T>(&self, work: impl Future<Output = T>) -> Result<T, Loss> {
+    /// [`Lost`](lockset_api::ErrorKind::Lost) if the leadership ended before the work was done.
+    pub async fn lead<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
         self.0.run(work).await
     }
 
-    /// Lets the next candidate lead. Returns whether this candidate was still the leader when it
-    /// resigned.
+    /// Lets the next candidate lead.
     ///
     /// # Errors
     ///
-    /// If the server has not confirmed the release. The next candidate may then have to wait until
-    /// the lease expires.
-    pub fn resign(self) -> Result<Released, Error> {
+    /// [`Lost`](lockset_api::ErrorKind::Lost) if the leadership had ended before. Otherwise as
+    /// [`RemoteLease::release`].
+    pub fn resign(self) -> Result<(), Error> {
         self.0.release()
     }
 
@@ -184,7 +200,7 @@ impl Leadership {
     /// # Errors
     ///
     /// As [`resign`](Self::resign).
-    pub async fn resign_async(self) -> Result<Released, Error> {
+    pub async fn resign_async(self) -> Result<(), Error> {
         self.0.release_async().await
     }
 }

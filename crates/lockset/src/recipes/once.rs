@@ -2,12 +2,13 @@
 //! have been run.
 
 use core::fmt;
+use core::future::ready;
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use lockset_api::{Deadline, Error, ErrorKind, Fence};
+use lockset_api::{Deadline, Error, ErrorKind, Fence, TryError, block_on_lock, until};
 use lockset_file::FencedFile;
 use lockset_remote::{RemoteLease, RemoteLock, SlotState};
 
@@ -39,11 +40,11 @@ use lockset_remote::{RemoteLease, RemoteLock, SlotState};
 /// // One slot for each day in UTC. If the job runs at a local time, see `Slot::at`.
 /// let slot = Slot::at(SystemTime::now(), Duration::from_secs(24 * 60 * 60))?;
 ///
-/// let turn = nightly.begin_checked(slot, Deadline::NEVER)?;
+/// let turn = nightly.begin(slot, Deadline::NEVER)?;
 /// let Turn::Ours(lease) = turn else { panic!("the slot is new") };
 /// // Do the job here, and send the lease's fence with each write.
-/// drop(lease);
-/// assert!(matches!(nightly.begin_checked(slot, Deadline::NEVER)?, Turn::Taken));
+/// lease.release()?;
+/// assert!(matches!(nightly.begin(slot, Deadline::NEVER)?, Turn::Taken));
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -65,10 +66,10 @@ impl OncePerSlot<SlotStore> {
     /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
     /// let nightly = OncePerSlot::in_store(lock);
     /// let slot = Slot::new(20270328);
-    /// if let Turn::Ours(lease) = nightly.begin_checked_async(slot, Deadline::NEVER).await? {
+    /// if let Turn::Ours(lease) = nightly.begin_async(slot, Deadline::NEVER).await? {
     ///     lease.run(async { /* the job */ }).await?;
     /// }
-    /// assert!(matches!(nightly.begin_checked_async(slot, Deadline::NEVER).await?, Turn::Taken));
+    /// assert!(matches!(nightly.begin_async(slot, Deadline::NEVER).await?, Turn::Taken));
     /// # Ok::<(), lockset::Error>(())
     /// # }).unwrap();
     /// ```
@@ -84,6 +85,33 @@ impl<R> OncePerSlot<R> {
         Self { lock, record }
     }
 
+    /// Waits for the lock, unless `is_recorded` finds first that another caller has begun the slot.
+    async fn lease_unless<F: Future<Output = Result<bool, Error>>>(
+        &self,
+        deadline: Deadline,
+        is_recorded: impl Fn() -> F,
+    ) -> Result<Option<RemoteLease>, Error> {
+        let mut request = self.lock.request(deadline);
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let timeout = match until(pause.into(), &mut request).await {
+                Ok(lease) => return Ok(Some(lease)),
+                Err(TryError::Failed(TryError::Failed(error))) => return Err(error),
+                Err(TryError::Failed(timeout)) => Some(timeout),
+                // Only the pause is over. The request keeps its place in the queue.
+                Err(TryError::Busy(_)) => None,
+            };
+            // A record that cannot be read does not end the wait, which outlasts outages.
+            if is_recorded().await.unwrap_or(false) {
+                return Ok(None);
+            }
+            if let Some(timeout) = timeout {
+                return Err(timeout.into());
+            }
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+
     fn too_old(&self, slot: Slot) -> Error {
         let why = format!(
             "{slot} is too old to know whether it has run, because the record keeps only later \
@@ -93,57 +121,35 @@ impl<R> OncePerSlot<R> {
     }
 }
 
+/// The first and the longest pause after which a waiter looks at the record. The machines of a fleet
+/// start together, so the first look usually finds the slot. Each pause doubles the previous one.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
 impl<R: SlotRecord> OncePerSlot<R> {
-    /// Asks to run `slot`. If another run is in progress, waits until that run ends or `deadline`
-    /// passes.
-    ///
-    /// A slot that is too old for the record counts as [taken](Turn::Taken), although it may never
-    /// have run. [`begin_checked`](Self::begin_checked) fails instead.
+    /// Asks to run `slot`. While the run of another slot is in progress, waits until it ends. If
+    /// another caller begins `slot`, returns [`Turn::Taken`] without waiting for the end of that run.
     ///
     /// # Errors
     ///
-    /// Returns the errors of the lock and of the record. Do not run the slot after an error. If the
-    /// slot was recorded but the answer was lost, no other machine will run it either.
+    /// - [`TimedOut`](ErrorKind::TimedOut) if `deadline` passes while the slot is still to be run.
+    /// - [`Config`](ErrorKind::Config) if the slot is [too old](SlotRecord::is_too_old) for the record
+    ///   to know whether it has run. That happens if an hourly job becomes a daily one, whose slots
+    ///   have lower numbers.
+    /// - The errors of the lock and of the record. If the slot was recorded but the answer was lost,
+    ///   no other machine will run it either.
     pub fn begin(&self, slot: Slot, deadline: Deadline) -> Result<Turn, Error> {
-        let Some(lease) = self.lock.lock_until(deadline)? else { return Ok(Turn::Busy) };
+        let is_recorded = || ready(self.record.is_recorded(slot));
+        let Some(lease) = block_on_lock(self.lease_unless(deadline, is_recorded))? else {
+            return Ok(Turn::Taken);
+        };
         if self.record.record(slot, lease.fence())? == Recorded::Now {
             return Ok(Turn::Ours(lease));
         }
         // Unlike a drop, `release` waits until the lock is free, so that the caller can begin the
-        // next slot at once. An error is ignored, because this slot is taken in any case.
+        // next slot at once. An error is ignored, because this call runs nothing in any case.
         let _ = lease.release();
-        Ok(Turn::Taken)
-    }
-
-    /// Like [`begin`](Self::begin), but returns [`Turn::Taken`] only for a slot that has been begun.
-    ///
-    /// Use this for a scheduled job. If an hourly job becomes a daily one, its slots get lower
-    /// numbers than all recorded ones. With `begin`, the job would never run again, and no call
-    /// would fail.
-    ///
-    /// ```
-    /// use lockset::recipes::{OncePerSlot, Slot, Turn};
-    /// use lockset::{Deadline, Locks};
-    ///
-    /// let job = OncePerSlot::in_store(Locks::in_memory().mutex("report")?);
-    /// for hour in 500_000..501_000 {
-    ///     job.begin_checked(Slot::new(hour), Deadline::NEVER)?;
-    /// }
-    /// let day = Slot::new(501_000 / 24);
-    /// assert!(job.begin_checked(day, Deadline::NEVER).is_err());
-    /// assert!(matches!(job.begin(day, Deadline::NEVER)?, Turn::Taken));
-    /// # Ok::<(), lockset::Error>(())
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Config`](ErrorKind::Config) if the slot is [too old](SlotRecord::is_too_old) for the record
-    /// to know whether it has run. Otherwise as [`begin`](Self::begin).
-    pub fn begin_checked(&self, slot: Slot, deadline: Deadline) -> Result<Turn, Error> {
-        match self.begin(slot, deadline)? {
-            Turn::Taken if self.record.is_too_old(slot)? => Err(self.too_old(slot)),
-            turn => Ok(turn),
-        }
+        if self.record.is_too_old(slot)? { Err(self.too_old(slot)) } else { Ok(Turn::Taken) }
     }
 }
 
@@ -158,45 +164,33 @@ impl<R: AsyncSlotRecord> OncePerSlot<R> {
     ///
     /// As [`begin`](Self::begin).
     pub async fn begin_async(&self, slot: Slot, deadline: Deadline) -> Result<Turn, Error> {
-        let Some(lease) = self.lock.lock_until_async(deadline).await? else {
-            return Ok(Turn::Busy);
+        let is_recorded = || self.record.is_recorded_async(slot);
+        let Some(lease) = self.lease_unless(deadline, is_recorded).await? else {
+            return Ok(Turn::Taken);
         };
         if self.record.record_async(slot, lease.fence()).await? == Recorded::Now {
             return Ok(Turn::Ours(lease));
         }
         // As in `begin`, the release is awaited and its error is ignored.
         let _ = lease.release_async().await;
-        Ok(Turn::Taken)
-    }
-
-    /// Like [`begin_checked`](Self::begin_checked), for async code. Dropping the future has the same
-    /// effects as with [`begin_async`](Self::begin_async).
-    ///
-    /// # Errors
-    ///
-    /// As [`begin_checked`](Self::begin_checked).
-    pub async fn begin_checked_async(&self, slot: Slot, deadline: Deadline) -> Result<Turn, Error> {
-        let turn = self.begin_async(slot, deadline).await?;
-        if matches!(turn, Turn::Taken) && self.record.is_too_old_async(slot).await? {
-            return Err(self.too_old(slot));
+        if self.record.is_too_old_async(slot).await? {
+            Err(self.too_old(slot))
+        } else {
+            Ok(Turn::Taken)
         }
-        Ok(turn)
     }
 }
 
 /// The answer to [`OncePerSlot::begin`].
 #[derive(Debug)]
 #[non_exhaustive]
+#[must_use = "run the job only for `Turn::Ours`"]
 pub enum Turn {
     /// The caller runs the slot, and no other caller ever will. The next slot can begin when the
     /// lease is released or lost.
     Ours(RemoteLease),
-    /// The slot was begun before. [`begin`](OncePerSlot::begin) also gives this answer for a slot
-    /// that is too old for the record.
+    /// The slot was begun before. Its run may still be in progress.
     Taken,
-    /// Another run lasted until the deadline, so this call has not begun the slot. That run may
-    /// belong to an earlier slot: if all callers give up now, this slot is left out.
-    Busy,
 }
 
 /// One time slot of a schedule, by its number.
@@ -229,8 +223,8 @@ impl Slot {
     /// forward for summer time, two nights may fall into one slot, and the job skips the second
     /// night.
     ///
-    /// Longer slots have lower numbers. So **if you change `every`, give the job a new name**.
-    /// Otherwise its record may count the new slots as too old to run.
+    /// Longer slots have lower numbers. So if you change `every`, give the job a new name. Otherwise
+    /// [`begin`](OncePerSlot::begin) may fail, because the new slots are too old for the record.
     ///
     /// # Errors
     ///
@@ -273,6 +267,17 @@ pub trait SlotRecord {
     /// then. If the slot was recorded after all, no other machine will run it either.
     fn record(&self, slot: Slot, fence: Fence) -> Result<Recorded, Error>;
 
+    /// Returns whether `slot` has been recorded. A waiter asks this without the lock, so that it need
+    /// not wait for the end of the slot's run. The default is `false`, with which it does wait.
+    ///
+    /// # Errors
+    ///
+    /// If the record cannot be read.
+    fn is_recorded(&self, slot: Slot) -> Result<bool, Error> {
+        let _ = slot;
+        Ok(false)
+    }
+
     /// Returns whether `slot` is too old for the record to know whether it has run. The default is
     /// `false`, which suits a record that keeps all slots.
     ///
@@ -298,6 +303,16 @@ pub trait AsyncSlotRecord: Sync {
         fence: Fence,
     ) -> impl Future<Output = Result<Recorded, Error>> + Send;
 
+    /// Like [`SlotRecord::is_recorded`], with the same default.
+    ///
+    /// # Errors
+    ///
+    /// If the record cannot be read.
+    fn is_recorded_async(&self, slot: Slot) -> impl Future<Output = Result<bool, Error>> + Send {
+        let _ = slot;
+        async { Ok(false) }
+    }
+
     /// Like [`SlotRecord::is_too_old`], with the same default.
     ///
     /// # Errors
@@ -317,7 +332,7 @@ pub trait AsyncSlotRecord: Sync {
 pub enum Recorded {
     /// This call has recorded the slot.
     Now,
-    /// The slot had been recorded before, or is so old that it counts as run.
+    /// The slot had been recorded before, or is [too old](SlotRecord::is_too_old) to be recorded.
     Before,
 }
 
@@ -346,6 +361,10 @@ impl SlotRecord for SlotStore {
         self.0.locks().record_slot(self.0.name().as_str(), slot.0).map(recorded)
     }
 
+    fn is_recorded(&self, slot: Slot) -> Result<bool, Error> {
+        Ok(self.0.locks().slots(self.0.name().as_str())?.recorded.contains(&slot.0))
+    }
+
     fn is_too_old(&self, slot: Slot) -> Result<bool, Error> {
         Ok(self.0.locks().slots(self.0.name().as_str())?.is_too_old(slot.0))
     }
@@ -354,6 +373,10 @@ impl SlotRecord for SlotStore {
 impl AsyncSlotRecord for SlotStore {
     async fn record_async(&self, slot: Slot, _: Fence) -> Result<Recorded, Error> {
         self.0.locks().record_slot_async(self.0.name().as_str(), slot.0).await.map(recorded)
+    }
+
+    async fn is_recorded_async(&self, slot: Slot) -> Result<bool, Error> {
+        Ok(self.0.locks().slots_async(self.0.name().as_str()).await?.recorded.contains(&slot.0))
     }
 
     async fn is_too_old_async(&self, slot: Slot) -> Result<bool, Error> {
@@ -371,7 +394,7 @@ const fn recorded(state: SlotState) -> Recorded {
 /// A [`SlotRecord`] for the processes of one machine: a [`FencedFile`] with a line for each slot.
 ///
 /// It stores the thousand latest slots that were run. Once the file is full, every slot before the
-/// oldest stored slot counts as run.
+/// oldest stored slot is [too old](SlotRecord::is_too_old).
 ///
 /// ```
 /// use lockset::Fence;
@@ -442,6 +465,10 @@ impl SlotRecord for SlotFile {
             Ok(slots.to_text().into_bytes())
         })?;
         Ok(recorded)
+    }
+
+    fn is_recorded(&self, slot: Slot) -> Result<bool, Error> {
+        Ok(self.read()?.0.contains(&slot.number()))
     }
 
     fn is_too_old(&self, slot: Slot) -> Result<bool, Error> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::thread;
 
 use lockset::{
-    ArcReentrantMutexGuard, ArcRwLockUpgradableReadGuard, Deadline, FileLock, Locks, RawMutex,
-    RawRwLock, RawThreadId, ReentrantMutex, RwLock, block_on, tasks,
+    ArcReentrantMutexGuard, ArcRwLockUpgradableReadGuard, Deadline, FileLock, Locks, Optional,
+    RawMutex, RawRwLock, RawThreadId, ReentrantMutex, RwLock, block_on, tasks,
 };
 
 #[test]
@@ -119,16 +119,16 @@ macro_rules! writes {
         let lock = $lock;
         let now = Deadline::after(std::time::Duration::ZERO);
         let forms: [&dyn Fn() -> Option<_>; 6] = [
-            &|| lock.try_write().unwrap(),
-            &|| lock.write_until(now).unwrap(),
-            &|| block_on(lock.try_write_async()).unwrap(),
-            &|| block_on(lock.write_until_async(now)).unwrap(),
+            &|| lock.try_write().optional().unwrap(),
+            &|| lock.write_until(now).optional().unwrap(),
+            &|| block_on(lock.try_write_async()).optional().unwrap(),
+            &|| block_on(lock.write_until_async(now)).optional().unwrap(),
             &|| lock.write().ok(),
             &|| block_on(lock.write_async()).ok(),
         ];
         for write in forms {
             let _writer = write().expect("the lock is free");
-            assert!(lock.try_read().unwrap().is_none());
+            assert!(lock.try_read().optional().unwrap().is_none());
         }
         let _reader = lock.read().unwrap();
         assert!(forms[..4].iter().all(|write| write().is_none()));
@@ -141,7 +141,7 @@ fn every_lock_with_read_has_write() {
     let file = FileLock::open(dir.path().join("lock")).unwrap();
     writes!(&file);
     let _writer = file.write_within(std::time::Duration::ZERO).unwrap();
-    assert!(file.try_read().unwrap().is_none());
+    assert!(file.try_read().optional().unwrap().is_none());
     writes!(Locks::in_memory().rw_lock("ledger").unwrap());
     #[cfg(target_os = "linux")]
     writes!(lockset::file::RangeLock::open(dir.path().join("pages")).unwrap().range(..8).unwrap());

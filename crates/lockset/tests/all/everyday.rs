@@ -11,7 +11,8 @@ use std::time::Duration;
 use lockset::recipes::{OncePerSlot, Slot, Turn};
 use lockset::remote::SlotState;
 use lockset::{
-    Deadline, DynLeaseLock, Error, ErrorKind, FileLock, Locks, Loss, Mutex, Opened, Renewal,
+    Deadline, DynLeaseLock, Error, ErrorKind, FileLock, Locks, Loss, Mutex, Opened, Optional,
+    Renewal,
 };
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -21,18 +22,24 @@ macro_rules! readers_share_and_writers_do_not {
     ($lock:expr) => {{
         let (lock, passed) = ($lock, Deadline::after(Duration::ZERO));
         let readers = (lock.read()?, lock.read_async().await?);
-        assert!(lock.try_read()?.is_some() && lock.try_read_async().await?.is_some());
-        assert!(lock.read_until(passed)?.is_some());
-        assert!(lock.read_until_async(passed).await?.is_some());
-        assert!(lock.try_lock()?.is_none() && lock.try_lock_async().await?.is_none());
-        assert!(lock.lock_until(passed)?.is_none());
-        assert!(lock.lock_until_async(passed).await?.is_none());
+        assert!(
+            lock.try_read().optional()?.is_some()
+                && lock.try_read_async().await.optional()?.is_some()
+        );
+        assert!(lock.read_until(passed).optional()?.is_some());
+        assert!(lock.read_until_async(passed).await.optional()?.is_some());
+        assert!(
+            lock.try_lock().optional()?.is_none()
+                && lock.try_lock_async().await.optional()?.is_none()
+        );
+        assert!(lock.lock_until(passed).optional()?.is_none());
+        assert!(lock.lock_until_async(passed).await.optional()?.is_none());
         drop(readers);
         let writer = lock.lock()?;
-        assert!(lock.try_read()?.is_none());
+        assert!(lock.try_read().optional()?.is_none());
         drop(writer);
         let _writer = lock.lock_async().await?;
-        assert!(lock.try_read()?.is_none());
+        assert!(lock.try_read().optional()?.is_none());
     }};
 }
 
@@ -48,11 +55,14 @@ async fn locks_need_no_imported_trait() -> Result<(), Error> {
 
     let pool = locks.semaphore("pool", 3)?;
     let _all = (pool.acquire(1)?, pool.acquire_async(2).await?);
-    assert!(pool.try_acquire(1)?.is_none() && pool.try_acquire_async(1).await?.is_none());
+    assert!(
+        pool.try_acquire(1).optional()?.is_none()
+            && pool.try_acquire_async(1).await.optional()?.is_none()
+    );
 
     let boxed: Box<dyn DynLeaseLock> = Box::new(locks.mutex("boxed")?);
     let lease = boxed.lock()?;
-    assert!(!lease.lost().is_lost() && boxed.try_lock()?.is_none());
+    assert!(!lease.lost().is_lost() && boxed.try_lock().optional()?.is_none());
     lease.release()?;
 
     // With the trait `Lock` in scope, this would return a `Result`.
@@ -69,9 +79,12 @@ async fn opened_lock_is_used_as_it_is() -> Result<(), Error> {
     {
         let guard = lock.lock_async().await?;
         assert_eq!(guard.fence().map(u64::from), fence);
-        assert!(lock.try_lock()?.is_none() && lock.try_lock_async().await?.is_none());
+        assert!(
+            lock.try_lock().optional()?.is_none()
+                && lock.try_lock_async().await.optional()?.is_none()
+        );
         tokio::spawn(guard.release_async()).await.unwrap()?;
-        lock.lock_until(HOUR.into())?.unwrap().release()?;
+        lock.lock_until(HOUR.into()).optional()?.unwrap().release()?;
         lock.into_lock().lock()?.release()?;
     }
     Ok(())
@@ -103,14 +116,14 @@ async fn slot_in_a_store_is_run_once() -> Result<(), Error> {
     let job = OncePerSlot::in_store(locks.mutex("nightly")?);
     let begin = |slot| {
         let job = job.clone();
-        tokio::spawn(async move { job.begin_async(Slot::new(slot), HOUR.into()).await.unwrap() })
+        tokio::spawn(async move { job.begin_async(Slot::new(slot), HOUR.into()).await })
     };
-    let running = begin(1).await.unwrap();
+    let running = begin(1).await.unwrap()?;
     assert!(matches!(running, Turn::Ours(_)));
-    assert!(matches!(begin(2).await.unwrap(), Turn::Busy));
+    assert_eq!(begin(2).await.unwrap().unwrap_err().kind(), ErrorKind::TimedOut);
     drop(running);
-    assert!(matches!(begin(1).await.unwrap(), Turn::Taken));
-    assert!(matches!(begin(2).await.unwrap(), Turn::Ours(_)), "a busy turn used up its slot");
+    assert!(matches!(begin(1).await.unwrap()?, Turn::Taken));
+    assert!(matches!(begin(2).await.unwrap()?, Turn::Ours(_)), "a timeout used up its slot");
     assert_eq!(locks.record_slot_async("nightly", 2).await?, SlotState::Old);
     Ok(())
 }
@@ -120,7 +133,7 @@ mod stored {
     use std::fmt::Debug;
 
     use lockset::remote::{RequestId, Ticket, backend::Mode};
-    use lockset::{Fence, Name, Released};
+    use lockset::{Fence, Name};
     use serde::{Serialize, de::DeserializeOwned};
     use serde_json::{Value, from_value, json, to_value};
 
@@ -136,8 +149,6 @@ mod stored {
     fn values_keep_their_form() -> Result<(), Error> {
         let values = (Fence::new(3), Slot::new(4), Name::new("job")?, Mode::Shared);
         assert_eq!(both_ways(&values), json!([3, 4, "job", "shared"]));
-        let lost = Released::AlreadyLost(Loss::Expired);
-        assert_eq!(both_ways(&lost), json!({ "already_lost": "expired" }));
 
         let locks = Locks::in_memory();
         let lease = locks.mutex("job")?.with_ttl(HOUR)?.lock()?;

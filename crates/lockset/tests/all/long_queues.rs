@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use lockset::semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
-use lockset::{AsyncMutex, AsyncRwLock, Deadline, FileLock, Keyed};
+use lockset::{AsyncMutex, AsyncRwLock, Deadline, FileLock, Keyed, Optional};
 
 const SHORT: usize = 1_000;
 const LONG: usize = 100_000;
@@ -111,7 +111,10 @@ fn semaphore<P: Policy>(waiters: usize) -> Costs {
     let mut all = shrinking.acquire(waiters).unwrap();
     let _queue = Queue::of(waiters, |place| shrinking.acquire_async(1 + place * 7_919 % waiters));
     costs.extend([
-        ("try_acquire", median(|_| assert!(shrinking.try_acquire(1).unwrap().is_none()))),
+        (
+            "try_acquire",
+            median(|_| assert!(shrinking.try_acquire(1).optional().unwrap().is_none())),
+        ),
         ("forget_permits", median(|_| assert_eq!(shrinking.forget_permits(1), 0))),
         ("forget that refuses", median(|_| all.split(1).unwrap().forget())),
         ("set_limit that refuses", median(|_| _ = shrinking.set_limit(shrinking.limit() - 1))),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use lockset::{
     AsyncLock, AsyncMutex, AsyncRwLock, Condvar, Deadline, FileLock, Keyed, Locks, Mutex, OnThread,
-    RwLock, Semaphore, block_on,
+    Optional, RwLock, Semaphore, block_on,
 };
 
 const LONG: Duration = Duration::from_secs(60);
@@ -43,7 +43,7 @@ fn waits_of_threads_and_tasks_keep_the_token() {
     keeps_the_token(|| assert!(lock.try_read_for(BRIEF).is_none()));
 
     let semaphore = Semaphore::growing(0);
-    keeps_the_token(|| assert!(semaphore.acquire_until(1, soon()).unwrap().is_none()));
+    keeps_the_token(|| assert!(semaphore.acquire_until(1, soon()).optional().unwrap().is_none()));
 
     let keys = Keyed::new();
     let _held = keys.lock(1);
@@ -66,7 +66,7 @@ fn waits_for_files_and_leases_keep_the_token() {
     let dir = tempfile::tempdir().unwrap();
     let file = FileLock::open(dir.path().join("lock")).unwrap();
     let _held = file.lock().unwrap();
-    keeps_the_token(|| assert!(file.lock_until(soon()).unwrap().is_none()));
+    keeps_the_token(|| assert!(file.lock_until(soon()).optional().unwrap().is_none()));
 
     let mut servers = vec![Locks::in_memory()];
     if cfg!(feature = "sqlite") {
@@ -76,7 +76,7 @@ fn waits_for_files_and_leases_keep_the_token() {
     for locks in servers {
         let lock = locks.mutex("job").unwrap();
         let lease = lock.lock().unwrap();
-        keeps_the_token(|| assert!(lock.lock_until(soon()).unwrap().is_none()));
+        keeps_the_token(|| assert!(lock.lock_until(soon()).optional().unwrap().is_none()));
         keeps_the_token(|| drop(lease.into_ticket()));
     }
 }
@@ -92,7 +92,7 @@ fn block_on_keeps_a_wake_up_that_comes_before_a_blocking_call() {
             }
             context.waker().wake_by_ref();
             thread::park_timeout(Duration::ZERO);
-            assert!(Semaphore::growing(0).acquire_until(1, soon()).unwrap().is_none());
+            assert!(Semaphore::growing(0).acquire_until(1, soon()).optional().unwrap().is_none());
             Poll::Pending
         }));
         done.send(())

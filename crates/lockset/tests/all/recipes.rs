@@ -5,7 +5,9 @@
 #![cfg(feature = "sqlite")]
 
 use std::collections::HashSet;
+use std::future::ready;
 use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
 
 use lockset::recipes::{
@@ -14,10 +16,13 @@ use lockset::recipes::{
 use lockset::remote::backend::{Attempt, LeaseStore, Op, Renewed, Request, Withdrawn};
 use lockset::remote::in_memory::InMemory;
 use lockset::remote::sqlite::Sqlite;
-use lockset::{Deadline, Error, ErrorKind, Fence, Locks};
+use lockset::{Deadline, Error, ErrorKind, Fence, Locks, Optional, Renewal};
 use tempfile::TempDir;
 use tokio::runtime::Builder;
 use tokio::task::yield_now;
+
+/// As a TTL, it outlasts a test. As a time limit, only a failing test reaches it.
+const LONG: Duration = Duration::from_secs(60);
 
 struct Place(TempDir);
 
@@ -42,10 +47,23 @@ fn one_candidate_leads_and_the_next_has_a_higher_term() {
     let (one, other) = (election(), election());
     let leadership = one.campaign().unwrap();
     assert!(leadership.is_current());
-    assert!(other.campaign_until(Deadline::after(Duration::ZERO)).unwrap().is_none());
+    assert!(other.campaign_until(Deadline::after(Duration::ZERO)).optional().unwrap().is_none());
     let term = leadership.term();
-    let _ = leadership.resign().unwrap();
+    leadership.resign().unwrap();
     assert!(other.campaign().unwrap().term() > term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_has_a_margin_unless_its_lock_says_otherwise() -> Result<(), Error> {
+    let locks = Locks::in_memory().with_ttl(Duration::from_secs(100))?;
+    let seconds_left = async |lock| {
+        Ok::<_, Error>(Election::new(lock).campaign_async().await?.remaining().as_secs())
+    };
+    // A little more than 1 % of the TTL allows for the drift of clocks.
+    assert_eq!(seconds_left(locks.mutex("a")?).await?, 78);
+    assert_eq!(seconds_left(locks.mutex("b")?.with_margin(Duration::from_secs(30))?).await?, 68);
+    assert_eq!(seconds_left(locks.mutex("c")?.with_margin(Duration::ZERO)?).await?, 98);
+    Ok(())
 }
 
 #[test]
@@ -61,7 +79,7 @@ fn an_observer_sees_the_leader() {
     let leader = leaders.next().unwrap().unwrap();
     assert_eq!((leader.note.as_deref(), leader.term), (Some("host a"), leadership.term()));
 
-    let _ = leadership.resign().unwrap();
+    leadership.resign().unwrap();
     assert_eq!(leaders.next().unwrap(), None);
 }
 
@@ -74,7 +92,8 @@ fn a_slot_begins_only_once() {
 
     let turn = begin(7, Deadline::NEVER);
     assert!(matches!(turn, Turn::Ours(_)));
-    assert!(matches!(begin(8, now), Turn::Busy), "slots should not overlap");
+    let overlap = nightly().begin(Slot::new(8), now).expect_err("slots should not overlap");
+    assert_eq!(overlap.kind(), ErrorKind::TimedOut);
     drop(turn);
     assert!(matches!(begin(7, Deadline::NEVER), Turn::Taken));
     assert!(matches!(begin(8, Deadline::NEVER), Turn::Ours(_)));
@@ -84,7 +103,55 @@ fn a_slot_begins_only_once() {
 }
 
 #[test]
-fn only_a_slot_that_is_too_old_fails_the_check() {
+fn a_late_caller_does_not_wait_for_the_end_of_its_slots_run() -> Result<(), Error> {
+    let place = Place::new();
+    let lock = place.locks().mutex("nightly")?.with_ttl(LONG)?;
+    let slot = Slot::new(7);
+
+    let in_file = OncePerSlot::new(lock.clone(), place.record());
+    let running = in_file.begin(slot, LONG.into())?;
+    assert!(matches!(in_file.begin(slot, LONG.into())?, Turn::Taken));
+    drop(running);
+
+    let in_store = OncePerSlot::in_store(lock);
+    let _running = in_store.begin(slot, LONG.into())?;
+    assert!(matches!(in_store.begin(slot, LONG.into())?, Turn::Taken));
+    assert!(matches!(in_store.begin(slot, Duration::ZERO.into())?, Turn::Taken));
+    assert!(matches!(lockset::block_on(in_store.begin_async(slot, LONG.into()))?, Turn::Taken));
+    Ok(())
+}
+
+#[test]
+fn of_the_waiters_behind_an_earlier_run_one_runs_and_the_others_leave() -> Result<(), Error> {
+    let locks = Locks::in_memory().with_ttl(LONG)?;
+    let job = OncePerSlot::in_store(locks.mutex("nightly")?);
+    let yesterday = job.begin(Slot::new(6), LONG.into())?;
+    let turns = thread::scope(|scope| {
+        let waiters = [(); 3].map(|()| scope.spawn(|| job.begin(Slot::new(7), LONG.into())));
+        while locks.inspect("nightly").unwrap().waiters.len() < waiters.len() {
+            thread::yield_now();
+        }
+        drop(yesterday);
+        // The run of today lasts until all waiters have returned.
+        waiters.map(|waiter| waiter.join().unwrap().unwrap())
+    });
+    assert_eq!(turns.iter().filter(|turn| matches!(turn, Turn::Ours(_))).count(), 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_task_cannot_block_in_a_recipe() {
+    let task = tokio::spawn(async {
+        let lock = Locks::in_memory().mutex("job").unwrap();
+        let begun = OncePerSlot::in_store(lock.clone()).begin(Slot::new(7), Deadline::NEVER);
+        assert_eq!(begun.unwrap_err().kind(), ErrorKind::Config);
+        assert_eq!(Election::new(lock).campaign().unwrap_err().kind(), ErrorKind::Config);
+    });
+    task.await.unwrap();
+}
+
+#[test]
+fn only_a_slot_that_is_too_old_fails() {
     let place = Place::new();
     let lock = place.locks().mutex("nightly").unwrap();
     let hours = 500_000..501_000;
@@ -96,22 +163,20 @@ fn only_a_slot_that_is_too_old_fails_the_check() {
     file.write(Fence::new(1), lines.as_bytes()).unwrap();
     let in_file = OncePerSlot::new(lock.clone(), place.record());
     let in_store = OncePerSlot::in_store(lock);
-    let checked = |number| {
+    let begin = |number| {
         let slot = Slot::new(number);
         [
-            in_file.begin_checked(slot, Deadline::NEVER),
-            in_store.begin_checked(slot, Deadline::NEVER),
-            lockset::block_on(in_store.begin_checked_async(slot, Deadline::NEVER)),
+            in_file.begin(slot, Deadline::NEVER),
+            in_store.begin(slot, Deadline::NEVER),
+            lockset::block_on(in_store.begin_async(slot, Deadline::NEVER)),
         ]
     };
-    for turn in checked(hours.start) {
+    for turn in begin(hours.start) {
         assert!(matches!(turn, Ok(Turn::Taken)), "{turn:?}");
     }
-    for turn in checked(hours.start - 1) {
+    for turn in begin(hours.start - 1) {
         assert_eq!(turn.unwrap_err().kind(), ErrorKind::Config);
     }
-    let unchecked = in_store.begin(Slot::new(hours.start - 1), Deadline::NEVER);
-    assert!(matches!(unchecked, Ok(Turn::Taken)), "{unchecked:?}");
 }
 
 /// A fence is a number that rises with each grant of the lock. Here, a holder gets the lock with
@@ -143,7 +208,7 @@ fn a_file_that_is_not_a_record_is_not_overwritten() {
 fn a_job_is_claimed_once_and_only_while_it_is_open() {
     let place = Place::new();
     let claims = || Claims::new(&place.locks(), "jobs");
-    let all_open = |_: &str| Ok::<_, Error>(JobState::Open);
+    let all_open = |_: &str, _| Ok::<_, Error>(JobState::Open);
     let jobs = ["a", "b"];
 
     let one = claims().claim(jobs, all_open).unwrap().unwrap();
@@ -151,10 +216,11 @@ fn a_job_is_claimed_once_and_only_while_it_is_open() {
     assert_eq!((one.job(), other.job()), ("a", "b"));
     assert!(claims().claim(jobs, all_open).unwrap().is_none());
 
-    let _ = (one.release().unwrap(), other.release().unwrap());
+    one.release().unwrap();
+    other.release().unwrap();
     // The list is outdated: the first job has been done since the list was read.
     let claim = claims()
-        .claim(jobs, |job| {
+        .claim(jobs, |job, _| {
             Ok::<_, Error>(if job == "a" { JobState::Closed } else { JobState::Open })
         })
         .unwrap()
@@ -168,23 +234,73 @@ fn a_job_is_claimed_once_and_only_while_it_is_open() {
 }
 
 #[test]
+fn the_state_of_a_job_is_read_with_the_fence_of_its_claim() -> Result<(), Error> {
+    let claims = Claims::new(&Locks::in_memory(), "jobs");
+    let mut seen = Vec::new();
+    let mut state = |fence| {
+        seen.push(fence);
+        Ok::<_, Error>(JobState::Open)
+    };
+    let first = claims.claim(["a"], |_, fence| state(fence))?.unwrap();
+    let second =
+        lockset::block_on(claims.claim_async(["b"], |_, fence| ready(state(fence))))?.unwrap();
+    assert_eq!(seen, [first.lease().fence(), second.lease().fence()]);
+    Ok(())
+}
+
+#[test]
+fn a_claim_that_is_lost_for_a_closed_job_does_not_end_the_search() -> Result<(), Error> {
+    let locks = Locks::in_memory().with_ttl(LONG)?;
+    let claim = Claims::new(&locks, "jobs").claim(["a", "b"], |job, _| {
+        if job == "b" {
+            return Ok::<_, Error>(JobState::Open);
+        }
+        locks.revoke("jobs/a", locks.inspect("jobs/a")?.holders[0].id)?;
+        Ok(JobState::Closed)
+    })?;
+    assert_eq!(claim.unwrap().job(), "b");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_has_the_settings_of_its_list() -> Result<(), Error> {
+    let locks = Locks::in_memory();
+    let claims = Claims::new(&locks, "jobs")
+        .with_margin(Duration::from_secs(30))
+        .with_ttl(Duration::from_secs(100))
+        .with_renewal(Renewal::Never)
+        .with_note("worker 3");
+    let is_open = |_, _| ready(Ok::<_, Error>(JobState::Open));
+    let claim = claims.claim_async(["a"], is_open).await?.unwrap();
+    assert_eq!(claim.lease().remaining().as_secs(), 68);
+    assert_eq!(locks.inspect_async("jobs/a").await?.holders[0].note.as_deref(), Some("worker 3"));
+
+    let hung = claim.lease().run(tokio::time::sleep(LONG * 2)).await;
+    assert_eq!(hung.unwrap_err().kind(), ErrorKind::Lost);
+    Ok(())
+}
+
+#[test]
 fn a_job_is_released_if_its_state_cannot_be_read() {
     let place = Place::new();
     let claims = Claims::new(&place.locks(), "jobs").with_ttl(Duration::from_secs(60));
-    let error = claims.claim(["a"], |_| Err(Error::new(ErrorKind::Other, "no list"))).unwrap_err();
+    let error =
+        claims.claim(["a"], |_, _| Err(Error::new(ErrorKind::Other, "no list"))).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Other);
     let lock = place.locks().mutex("jobs/a").unwrap();
-    assert!(lock.lock_until(Deadline::after(Duration::from_secs(30))).unwrap().is_some());
+    assert!(
+        lock.lock_until(Deadline::after(Duration::from_secs(30))).optional().unwrap().is_some()
+    );
 }
 
 #[test]
 fn a_thread_locks_each_job_once() {
     let (list, claims) = List::new();
-    let _other = claims.claim([CLAIMED], |job| list.state(job)).unwrap();
+    let _other = claims.claim([CLAIMED], |job, _| list.state(job)).unwrap();
     let mut jobs = list.jobs.iter();
-    while let Some(claim) = claims.claim(&mut jobs, |job| list.state(job)).unwrap() {
+    while let Some(claim) = claims.claim(&mut jobs, |job, _| list.state(job)).unwrap() {
         list.close(claim.job());
-        let _ = claim.release().unwrap();
+        claim.release().unwrap();
     }
     list.assert_one_pass();
 }
@@ -192,17 +308,17 @@ fn a_thread_locks_each_job_once() {
 #[test]
 fn a_spawned_task_locks_each_job_once() {
     let (list, claims) = List::new();
-    let _other = claims.claim([CLAIMED], |job| list.state(job)).unwrap();
+    let _other = claims.claim([CLAIMED], |job, _| list.state(job)).unwrap();
     let worker = async move {
         let list = &list;
-        let state = |job: String| async move {
+        let state = |job: String, _| async move {
             yield_now().await;
             list.state(&job)
         };
         let mut jobs = list.jobs.iter();
         while let Some(claim) = claims.claim_async(&mut jobs, state).await.unwrap() {
             list.close(claim.job());
-            let _ = claim.release_async().await.unwrap();
+            claim.release_async().await.unwrap();
         }
         list.assert_one_pass();
     };
@@ -213,10 +329,10 @@ fn a_spawned_task_locks_each_job_once() {
 #[test]
 fn a_task_releases_a_job_whose_state_cannot_be_read() {
     let (list, claims) = List::new();
-    let fail = |_| async { Err(Error::new(ErrorKind::Other, "no list")) };
+    let fail = |_, _| async { Err(Error::new(ErrorKind::Other, "no list")) };
     let error = lockset::block_on(claims.claim_async([CLAIMED], fail)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Other);
-    assert!(claims.claim([CLAIMED], |job| list.state(job)).unwrap().is_some());
+    assert!(claims.claim([CLAIMED], |job, _| list.state(job)).unwrap().is_some());
 }
 
 /// The job that another worker has.

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use lockset::{
     AsyncLock, AsyncMutex, AsyncPermits, AsyncRwLock, AsyncSharedLock, DynLeaseLock, DynLock,
-    Error, ErrorKind, Fence, Fenced, FileLock, LeaseLock, Locks, Loss, Mutex, Semaphore,
+    Error, ErrorKind, Fence, Fenced, FileLock, LeaseLock, Locks, Loss, Mutex, Optional, Semaphore,
 };
 use tokio::task::{JoinHandle, yield_now};
 
 fn is_free(lock: &impl lockset::Lock) -> bool {
-    lock.try_lock().unwrap().is_some()
+    lock.try_lock().optional().unwrap().is_some()
 }
 
 #[test]
@@ -31,8 +31,8 @@ fn a_borrowed_dyn_lock_locks() {
 fn a_borrowed_dyn_lease_lock_grants_leases() {
     fn generic<L: LeaseLock + ?Sized>(lock: &L) {
         let _lease = lock.lease().unwrap();
-        assert!(lock.try_lease().unwrap().is_none());
-        assert!(lock.lease_until(Duration::ZERO.into()).unwrap().is_none());
+        assert!(lock.try_lease().optional().unwrap().is_none());
+        assert!(lock.lease_until(Duration::ZERO.into()).optional().unwrap().is_none());
     }
     fn job(lock: &dyn DynLeaseLock) {
         let lease = lock.lock().unwrap();
@@ -98,7 +98,7 @@ async fn generic_code_is_spawned_with_the_documented_bounds() -> io::Result<()> 
     {
         tokio::spawn(async move {
             let _guard = lock.lock_async().await.unwrap();
-            assert!(lock.try_lock_async().await.unwrap().is_none());
+            assert!(lock.try_lock_async().await.optional().unwrap().is_none());
         })
     }
     fn read<L>(lock: Arc<L>) -> JoinHandle<()>
@@ -108,7 +108,7 @@ async fn generic_code_is_spawned_with_the_documented_bounds() -> io::Result<()> 
     {
         tokio::spawn(async move {
             let _guard = lock.read_async().await.unwrap();
-            assert!(lock.try_read_async().await.unwrap().is_some());
+            assert!(lock.try_read_async().await.optional().unwrap().is_some());
         })
     }
     fn acquire<P>(permits: Arc<P>) -> JoinHandle<()>

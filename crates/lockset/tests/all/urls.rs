@@ -11,7 +11,7 @@ use std::{env, fs};
 use fastrand::Rng;
 use lockset::remote::redis::Redis;
 use lockset::remote::url::encode;
-use lockset::{Error, ErrorKind, Lock, open, open_server};
+use lockset::{Error, ErrorKind, Lock, Optional, open, open_server};
 
 use crate::refused;
 
@@ -173,7 +173,7 @@ fn every_spelling_is_the_same_file() {
         if cfg!(windows) { format!("/{}", path.replace('\\', "/")) } else { path.clone() };
     let is_taken = |url: &str| {
         let lock = open(url).unwrap_or_else(|error| panic!("{url:?}: {error}")).into_lock();
-        lock.try_lock().unwrap().is_none()
+        lock.try_lock().optional().unwrap().is_none()
     };
 
     let lease = open(&format!("sqlite:{path}#job")).unwrap().into_lease_lock().unwrap();

@@ -2,13 +2,13 @@
 //! other program, and checks what the page says.
 
 use lockset::remote::postgres::key;
-use lockset::{Error, Locks, Name, RemoteLease};
+use lockset::{Error, Locks, Name, Optional, RemoteLease};
 use redis::Commands;
 use tokio::runtime::Builder;
 
 fn report(address: &str) -> Result<Option<RemoteLease>, Error> {
     let locks = lockset::open_server(&format!("redis://{address}?keys=plain"))?;
-    locks.mutex("lock:report")?.try_lock()
+    locks.mutex("lock:report")?.try_lock().optional()
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn plain_key_excludes_both_ways() -> Result<(), Error> {
 
 fn migration(database: &str) -> Result<Option<RemoteLease>, Error> {
     let locks = lockset::open_server(&format!("{database}?keys=number"))?;
-    locks.mutex("12345")?.try_lock()
+    locks.mutex("12345")?.try_lock().optional()
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn number_excludes_both_ways() -> Result<(), Error> {
 
     // The other way round: another program takes the key of a name.
     assert!(ask(&format!("SELECT pg_try_advisory_lock({})", key(&Name::new("report")?))));
-    assert!(lockset::open_server(&server.url())?.mutex("report")?.try_lock()?.is_none());
+    assert!(lockset::open_server(&server.url())?.mutex("report")?.try_lock().optional()?.is_none());
     Ok(())
 }
 
@@ -71,7 +71,8 @@ fn service_in_between_excludes_those_before_and_after() -> Result<(), Error> {
         [postgres.url(), format!("{}?leases=rows", pooler.url())],
     ] {
         let open = lockset::open_server;
-        let is_free = |url| Ok::<_, Error>(open(url)?.mutex("report")?.try_lock()?.is_some());
+        let is_free =
+            |url| Ok::<_, Error>(open(url)?.mutex("report")?.try_lock().optional()?.is_some());
         let alone = open(&before)?.mutex("report")?.lock()?;
         assert!(is_free(&after)?, "the two would not need the step in between");
         alone.release()?;

@@ -2,18 +2,24 @@
 
 use std::time::Duration;
 
-use lockset::{Deadline, Error, open, open_server};
+use lockset::{Deadline, Error, Optional, open, open_server};
 
 /// Outlasts the stalls of a busy machine.
 const TTL: Duration = Duration::from_secs(30);
 
 fn check(server: &str) -> Result<(), Error> {
     let by_url = open(&format!("{server}#order%2317"))?.into_lease_lock()?.with_ttl(TTL)?;
-    let lease = by_url.lock_until(Deadline::after(2 * TTL))?.expect("the lock is free");
+    let lease = by_url.lock_until(Deadline::after(2 * TTL)).optional()?.expect("the lock is free");
 
     let locks = open_server(server)?;
-    assert!(locks.mutex("order#17")?.try_lock()?.is_none(), "{server}: it is another lock");
-    assert!(locks.mutex("order%2317")?.try_lock()?.is_some(), "{server}: it holds two names");
+    assert!(
+        locks.mutex("order#17")?.try_lock().optional()?.is_none(),
+        "{server}: it is another lock"
+    );
+    assert!(
+        locks.mutex("order%2317")?.try_lock().optional()?.is_some(),
+        "{server}: it holds two names"
+    );
     lease.release().map(drop)
 }
 

@@ -1,7 +1,7 @@
 //! Uses a mutex, a semaphore, a file lock and a lease in SQLite. It is built with Lockset's packages,
 //! as a user's program is.
 
-use lockset::{Error, FileLock, Mutex, Released, Semaphore, open_server};
+use lockset::{Error, FileLock, Mutex, Optional, Semaphore, open_server};
 
 static BALANCE: Mutex<i64> = Mutex::new(100);
 
@@ -20,13 +20,13 @@ fn main() -> Result<(), Error> {
     let dir = tempfile::tempdir().expect("a writable folder");
     let file = FileLock::open(dir.path().join("ledger.lock"))?;
     let guard = file.lock()?;
-    assert!(FileLock::open(dir.path().join("ledger.lock"))?.try_lock()?.is_none());
+    assert!(FileLock::open(dir.path().join("ledger.lock"))?.try_lock().optional()?.is_none());
     drop(guard);
 
     let locks = open_server(&format!("sqlite:{}", dir.path().join("locks.db").display()))?;
     let lease = locks.mutex("billing/nightly")?.lock()?;
     assert!(lease.fence().value() > 0);
-    assert_eq!(lease.release()?, Released::InTime);
+    lease.release()?;
     println!("a mutex, a semaphore, a file lock and a lease work");
     Ok(())
 }

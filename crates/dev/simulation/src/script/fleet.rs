@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use lockset_api::{Deadline, Released};
+use lockset_api::{Deadline, Optional};
 use lockset_remote::{RemoteLease, RemoteLock};
 
 use super::Script;
@@ -47,7 +47,7 @@ impl Script {
             let lock = self.locks.mutex(&format!("job {job}")).and_then(|it| it.with_ttl(ttl));
             let lock = lock.expect("a good name and a good TTL");
             let began = self.step();
-            match lock.try_lock_async().await {
+            match lock.try_lock_async().await.optional() {
                 Ok(Some(lease)) => self.keep(fleet, &lock, lease, began).await,
                 Ok(None) => self.skip(fleet, &lock).await,
                 Err(error) if error.to_string().contains("split") => {}
@@ -63,7 +63,7 @@ impl Script {
         fleet.job(lock, |job| job.is_held = false);
         let holding = self.held.lock().take().expect("the task has a lease");
         let released = self.release(holding.lease).await;
-        if released != Some(Released::InTime) {
+        if released.is_err() {
             self.violate(format!("a lease has not outlived a minority: {released:?}"));
         }
     }
@@ -77,7 +77,7 @@ impl Script {
         pass(self.shared.ttl / 10).await;
         while is_held() {
             let time = if self.rng.bool() { Duration::ZERO } else { self.shared.ttl / 3 };
-            match lock.lock_until_async(Deadline::at(now() + time)).await {
+            match lock.lock_until_async(Deadline::at(now() + time)).await.optional() {
                 Ok(None) => {}
                 answer if is_held() => self.violate(format!("a held lock has given {answer:?}")),
                 _ => {}

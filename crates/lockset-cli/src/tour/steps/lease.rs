@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset::{Fence, RemoteLock, Renewal};
+use lockset::{ErrorKind, Fence, RemoteLease, RemoteLock, Renewal};
 use lockset_trace::{Actor, Event, History, Recorder, Stamp, Violation};
 use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ impl Task {
             // yet, so the caller can simply try again.
             actor.expired_at(runs_out);
             actor.released();
-            lease.release()?;
+            release_if_held(lease)?;
             return Ok(Answer::Refused);
         }
         if *moment == Moment::BeforeWriting {
@@ -116,8 +116,7 @@ impl Task {
             Answer::Refused => actor.refused(Some(fence.value())),
         }
         actor.released();
-        // A lost lease is no error here, because this step is about lost leases.
-        lease.release()?;
+        release_if_held(lease)?;
         Ok(answer)
     }
 }
@@ -269,5 +268,13 @@ impl Store {
             0 => Ok(Answer::Refused),
             _ => Ok(Answer::Accepted),
         }
+    }
+}
+
+/// Releases a lease. A loss is no error here, because this step is about lost leases.
+fn release_if_held(lease: RemoteLease) -> Result<()> {
+    match lease.release() {
+        Err(error) if error.kind() != ErrorKind::Lost => Err(error.into()),
+        _ => Ok(()),
     }
 }

@@ -16,7 +16,7 @@ use crate::tour::ledger::compare;
 use crate::tour::report::Figures;
 use crate::tour::system::FileExt;
 use crate::tour::worker::{News, TourLink, Worker, together};
-use crate::tour::{Tour, give_back, open_lock};
+use crate::tour::{Tour, open_lock};
 
 pub(super) const STORY: (&str, &str) = (
     "Jobs that must each run once",
@@ -71,7 +71,7 @@ impl Task {
             // If the lease was lost, another process may have claimed a job at the same time. A
             // lost lease is an error here, because this step pauses no process, and so no lease
             // should expire.
-            lease.map(give_back).transpose()?;
+            lease.map(RemoteLease::release).transpose()?;
             let Some(job) = claimed else { break };
             thread::sleep(self.run);
             jobs.push(job);

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lock_api::{Mutex, RawMutex, RwLock};
+use lockset_api::ByRef;
 use lockset_conformance::{PATIENCE, Subject, suite};
 use lockset_mutex::for_each_stage;
 use lockset_mutex::ladder::{self, InTurn, Polled, ReadersFirst, WritersFirst};
@@ -14,12 +15,12 @@ use lockset_mutex::ladder::{self, InTurn, Polled, ReadersFirst, WritersFirst};
 struct Stage<L>(Arc<L>);
 
 impl<L: lockset_api::Lock + Send + Sync + 'static> Subject for Stage<L> {
-    type Lock = Arc<L>;
+    type Lock = ByRef<Arc<L>>;
     /// A holder in the suite yields its processor, and a spinning waiter then uses a time slice.
     const ROUNDS: usize = 20;
 
-    fn open(&self) -> Arc<L> {
-        Arc::clone(&self.0)
+    fn open(&self) -> Self::Lock {
+        ByRef::new(Arc::clone(&self.0))
     }
 }
 

@@ -12,7 +12,7 @@
 //!
 //! `SKIP LOCKED` needs MySQL 8.0.1 or MariaDB 10.6, and `NOWAIT` needs MySQL 8.0.1 or MariaDB 10.3.
 
-use lockset_api::Name;
+use lockset_api::{Name, TryError};
 use mysql_async::prelude::Queryable;
 use mysql_async::{DriverError, Params, Row, Transaction, Value};
 
@@ -31,8 +31,8 @@ impl TransactionLocks for Transaction<'_> {
         Err(no_names())
     }
 
-    async fn try_lock_name(&mut self, _: &Name, _: Strength) -> Result<Option<()>, Error> {
-        Err(no_names())
+    async fn try_lock_name(&mut self, _: &Name, _: Strength) -> Result<(), TryError<Error>> {
+        Err(no_names().into())
     }
 
     async fn lock_rows(
@@ -55,8 +55,8 @@ impl TransactionLocks for Transaction<'_> {
         Err(no_tables())
     }
 
-    async fn try_lock_table(&mut self, _: &Table, _: Strength) -> Result<Option<()>, Error> {
-        Err(no_tables())
+    async fn try_lock_table(&mut self, _: &Table, _: Strength) -> Result<(), TryError<Error>> {
+        Err(no_tables().into())
     }
 }
 

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use lockset_api::Name;
+use lockset_api::{Name, TryError};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Row, Transaction};
 
@@ -49,12 +49,12 @@ impl TransactionLocks for Transaction<'_> {
         &mut self,
         name: &Name,
         strength: Strength,
-    ) -> Result<Option<()>, Error> {
+    ) -> Result<(), TryError<Error>> {
         let explain = |error| explain(error, &format!("lock {:?}", name.as_str()));
         let lock = sql::try_lock_name("$1", strength);
         let row = self.query_typed_one(&lock, &[(&key(name), Type::INT8)]).await;
         let got: bool = row.and_then(|row| row.try_get(0)).map_err(explain)?;
-        Ok(got.then_some(()))
+        if got { Ok(()) } else { Err(TryError::busy().with_lock(name)) }
     }
 
     async fn lock_rows(
@@ -83,12 +83,12 @@ impl TransactionLocks for Transaction<'_> {
         &mut self,
         table: &Table,
         strength: Strength,
-    ) -> Result<Option<()>, Error> {
+    ) -> Result<(), TryError<Error>> {
         let lock = sql::try_lock_table(table, strength)?;
         let explain = |error| explain(error, "lock a table");
         let savepoint = self.savepoint("lockset").await.map_err(explain)?;
         let locked = savepoint.batch_execute(&lock).await;
-        sql::unless_taken(end(savepoint, locked).await.map_err(explain))
+        end(savepoint, locked).await.map_err(|error| sql::busy_or_failed(explain(error), table))
     }
 }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, Error, ErrorKind, Loss};
+use lockset_api::{Deadline, End, Error, ErrorKind, Loss, Optional};
 use lockset_remote::{Locks, RemoteLock, sqlite::Sqlite};
 use rusqlite::Connection;
 #[cfg(target_os = "linux")]
@@ -107,7 +107,7 @@ fn damaged_file_is_refused_with_advice() {
     drop(file);
     let error = match Sqlite::open(&path) {
         Err(error) => error,
-        Ok(store) => Locks::new(store).mutex("job").unwrap().try_lock().unwrap_err(),
+        Ok(store) => Locks::new(store).mutex("job").unwrap().try_lock().optional().unwrap_err(),
     };
     assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Denied), "{error:?}");
     says(&error, &path, &["damaged", "integrity_check"]);
@@ -123,13 +123,13 @@ fn deleted_file_is_not_used() {
     for rest in ["", "-wal", "-shm"] {
         fs::remove_file(dir.path().join(format!("locks.db{rest}"))).unwrap();
     }
-    let error = lock.try_lock().unwrap_err();
+    let error = lock.try_lock().optional().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
     says(&error, &path, &["deleted or replaced", "start them again", "copied", "VACUUM INTO"]);
     // Creates a new file with its own locks. The client above must not use the new file, so it
     // cannot renew its lease, and the lease expires.
     drop(Sqlite::open(&path).unwrap());
-    assert_eq!(lock.try_lock().unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(lock.try_lock().optional().unwrap_err().kind(), ErrorKind::Unavailable);
     assert_eq!(held.lost().wait(Deadline::after(LONG)), Some(End::Lost(Loss::Expired)));
 }
 
@@ -153,7 +153,7 @@ fn long_foreign_transaction_is_reported() {
     let other = Connection::open(&path).unwrap();
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let asked = Instant::now();
-    let error = lock.try_lock().unwrap_err();
+    let error = lock.try_lock().optional().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
     says(&error, &path, &["refuses for now", "keeps the database locked", "fuser"]);
     assert!(asked.elapsed() > Duration::from_secs(4), "{:?}", asked.elapsed());
@@ -176,7 +176,12 @@ fn foreign_transaction_does_not_delay_deadline() {
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     eventually("all waits have ended", || {
         let lock = locks.pop().unwrap();
-        assert!(lock.lock_until(Deadline::after(Duration::from_millis(50))).unwrap().is_none());
+        assert!(
+            lock.lock_until(Deadline::after(Duration::from_millis(50)))
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         locks.is_empty()
     });
 }
@@ -191,7 +196,10 @@ fn symbolic_links_lead_to_same_lock() {
     symlink("locks.db", &file).unwrap();
     symlink(dir.path(), &folder).unwrap();
     for path in [file, folder.join("locks.db")] {
-        assert!(lock(&path).try_lock().unwrap().is_none(), "{path:?} led to another lock");
+        assert!(
+            lock(&path).try_lock().optional().unwrap().is_none(),
+            "{path:?} led to another lock"
+        );
     }
     release(held);
 }
@@ -229,7 +237,7 @@ fn moved_file_is_not_used_by_symbolic_link() {
     let moved = dir.path().join("moved.db");
     fs::rename(&path, &moved).unwrap();
     symlink(&moved, &path).unwrap();
-    says(&lock.try_lock().unwrap_err(), &path, &["deleted or replaced"]);
+    says(&lock.try_lock().optional().unwrap_err(), &path, &["deleted or replaced"]);
 }
 
 /// SQLite's log is deleted while the database is open. Programs that open the database later would
@@ -243,7 +251,7 @@ fn file_is_not_used_without_its_log() {
         let lock = lock(&path);
         drop(lock.lock().unwrap());
         fs::remove_file(dir.path().join(format!("locks.db{end}"))).unwrap();
-        says(&lock.try_lock().unwrap_err(), &path, &["deleted or replaced"]);
+        says(&lock.try_lock().optional().unwrap_err(), &path, &["deleted or replaced"]);
     }
 }
 

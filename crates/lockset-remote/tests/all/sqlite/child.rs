@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child as Process, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error};
+use lockset_api::{Deadline, Error, Optional};
 use lockset_remote::{Locks, RemoteLease, sqlite::Sqlite};
 
 /// The environment variable with the path of the database. If it is set, the process acts as a
@@ -144,7 +144,7 @@ fn obey(order: &str, locks: &Locks, held: &mut Vec<RemoteLease>) -> Result<Strin
     let lease = match words[..] {
         ["lock", name, ttl] => locks.mutex(name)?.with_ttl(millis(ttl))?.lock()?,
         ["read", name, ttl] => locks.rw_lock(name)?.with_ttl(millis(ttl))?.read()?,
-        ["try", name] => match locks.mutex(name)?.try_lock()? {
+        ["try", name] => match locks.mutex(name)?.try_lock().optional()? {
             Some(lease) => lease,
             None => return Ok("busy".into()),
         },
@@ -179,7 +179,7 @@ fn churn(locks: &Locks, seed: u64) -> ! {
         };
         // Some requests fail: on a busy machine, the short lease may expire before the answer
         // arrives.
-        if let Ok(Some(lease)) = lockset_api::block_on(acquire) {
+        if let Ok(lease) = lockset_api::block_on(acquire) {
             say(&format!("{names} {}", lease.fence()));
             drop(lease.release());
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_remote::Locks;
 
 use super::{File, admin};
@@ -65,7 +65,7 @@ fn drop_does_not_wait_for_a_foreign_transaction() {
     drop(lease);
     drop(locks);
     other.execute_batch("ROLLBACK").unwrap();
-    let next = super::job(&file).lock_until(Deadline::after(Duration::from_secs(30)));
+    let next = super::job(&file).lock_until(Deadline::after(Duration::from_secs(30))).optional();
     release(next.unwrap().expect("the dropped lease was not released"));
 }
 
@@ -140,6 +140,6 @@ mod forks {
     }
 
     fn is_free(path: &str) -> bool {
-        open(path).mutex("job").unwrap().try_lock().unwrap().map(release).is_some()
+        open(path).mutex("job").unwrap().try_lock().optional().unwrap().map(release).is_some()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, Name, block_on};
+use lockset_api::{Deadline, Name, Optional, block_on};
 use lockset_remote::{LeaseStore as _, SlotState};
 use tokio::time::timeout;
 
@@ -91,10 +91,10 @@ fn first_attempt_outlasts_a_foreign_transaction() {
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let waiting = lock.request(Deadline::after(LONG));
     for _ in 0..3 {
-        assert!(lock.try_lock().is_err());
+        assert!(lock.try_lock().optional().is_err());
     }
     other.execute_batch("ROLLBACK").unwrap();
-    assert!(block_on(waiting).unwrap().is_some());
+    assert!(block_on(waiting).optional().unwrap().is_some());
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::mem;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, ErrorKind};
+use lockset_api::{Deadline, ErrorKind, Optional};
 use lockset_remote::backend::{Attempt, Renewed};
 use lockset_remote::{LeaseStore as _, Locks, RemoteLock, sqlite::Sqlite};
 use rusqlite::Connection;
@@ -26,10 +26,10 @@ fn killed_holder_frees_lock_at_once() {
     let file = File::new();
     let lock = hour(&file);
     let mut held = holder(&file);
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     held.kill();
     assert_eq!(file.locks().inspect("job").unwrap().holders, []);
-    release(lock.try_lock().unwrap().expect("the lock is free"));
+    release(lock.try_lock().expect("the lock is free"));
 }
 
 /// This process grants the lock to a waiting child process. The child is then killed.
@@ -62,9 +62,9 @@ fn killed_reader_leaves_others() {
     killed.tell("read job 3600000");
     killed.granted();
     killed.kill();
-    assert!(book.try_lock().unwrap().is_none());
+    assert!(book.try_lock().optional().unwrap().is_none());
     release(ours);
-    assert!(book.try_lock().unwrap().is_some());
+    assert!(book.try_lock().optional().unwrap().is_some());
 }
 
 /// A socket in another network namespace cannot be reached. That does not mean that its process has
@@ -77,7 +77,7 @@ fn holder_in_other_network_keeps_lock() {
     let file = File::new();
     let mut apart = Child::start_by(&APART, &file.path());
     assert_eq!(apart.ask("lock job 3600000"), "held 1");
-    assert!(hour(&file).try_lock().unwrap().is_none());
+    assert!(hour(&file).try_lock().optional().unwrap().is_none());
     assert_eq!(apart.ask("release"), "InTime");
 }
 
@@ -88,15 +88,15 @@ fn ticket_outlives_its_process() {
     let mut first = holder(&file);
     let ticket = first.ask("ticket");
     first.kill();
-    assert!(lock.try_lock().unwrap().is_none(), "the ticket must keep the lock");
+    assert!(lock.try_lock().optional().unwrap().is_none(), "the ticket must keep the lock");
     let mut second = Child::start(&file.path());
     assert_eq!(second.ask(&format!("resume {ticket}")), "held 1");
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     // The lease belongs to the second process now.
     second.kill();
     // macOS does not show that a process has ended.
     #[cfg(not(target_vendor = "apple"))]
-    assert!(lock.try_lock().unwrap().is_some(), "killing the holder must free the lock");
+    assert!(lock.try_lock().optional().unwrap().is_some(), "killing the holder must free the lock");
 }
 
 /// Making a ticket detaches a lease from its process, so that another process can take the lease
@@ -185,7 +185,7 @@ fn time_namespaces_exclude_each_other() {
     assert_eq!(ahead.ask("try job"), "busy");
     release(held);
     assert_eq!(ahead.ask("lock job 60000"), "held 2");
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     assert!(file.locks().inspect("job").unwrap().holders[0].remaining <= LONG);
 }
 
@@ -260,12 +260,12 @@ fn fork(path: &str, name: &str) {
         let [dropped, sent] = leases.each_mut().map(|lease| lease.take().unwrap());
         drop(dropped);
         drop(sent.into_ticket());
-        for refused in [lock.try_lock().unwrap_err(), Sqlite::open(path).unwrap_err()] {
+        for refused in [lock.try_lock().optional().unwrap_err(), Sqlite::open(path).unwrap_err()] {
             assert_eq!(refused.kind(), ErrorKind::Unsupported);
             assert!(refused.to_string().contains("only after the fork"), "{refused}");
         }
         let own = Locks::new(Sqlite::open(format!("{path}.child")).unwrap());
-        own.mutex(name).unwrap().try_lock().unwrap().is_some()
+        own.mutex(name).unwrap().try_lock().optional().unwrap().is_some()
     }));
     for lease in leases.into_iter().flatten() {
         lease.renew().unwrap();

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_remote::backend::{Attempt, Request, Wake};
 use lockset_remote::{LeaseStore as _, Locks, Withdrawn, sqlite::Sqlite};
 #[cfg(target_os = "linux")]
@@ -264,7 +264,7 @@ fn waiter_finds_one_dead_holder_among_many() {
         super::admin(&file).execute(kill, []).unwrap();
     };
     kill_last();
-    let _tried = pool.try_acquire(1).unwrap().expect("a permit is free");
+    let _tried = pool.try_acquire(1).expect("a permit is free");
     let waiting = in_line(&locks, "pool", 0, || pool.request(1, Deadline::after(LONG)).unwrap());
     kill_last();
     release(granted(waiting));

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use lockset_api::Optional;
 use testbed::{ClosedPort, RedisSentinel};
 
 use super::*;
@@ -125,7 +126,9 @@ fn without_one<S: Server>(kill: fn(&mut S)) -> (S, String) {
     let mut servers = warm::<S>();
     let url = S::url_at(&servers.addrs());
     kill(&mut servers);
-    testbed::eventually("the others have a leader", || job(&url, TTL).try_lock().is_ok());
+    testbed::eventually("the others have a leader", || {
+        job(&url, TTL).try_lock().optional().is_ok()
+    });
     (servers, url)
 }
 

@@ -1,6 +1,6 @@
 //! Tests access to an etcd server: logins, permissions and certificates.
 
-use lockset_api::ErrorKind;
+use lockset_api::{ErrorKind, Optional};
 use lockset_remote::backend::{Attempt, Wake};
 use lockset_remote::etcd::Etcd;
 use lockset_remote::etcd::etcd_client::{
@@ -25,7 +25,7 @@ fn only_valid_logins_are_accepted() {
     let lock = job(&format!("etcd://root:hunter2@{addr}"), LONG);
     let lease = lock.lock().unwrap();
     lease.renew().unwrap();
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     release(lease);
     for url in [format!("etcd://{addr}"), format!("etcd://root:hunter3@{addr}")] {
         refused(job(&url, LONG).lock(), ErrorKind::Denied, "");
@@ -148,7 +148,7 @@ fn changed_roles_cost_no_lease_and_no_place() {
     add_role("one");
     lease.renew().unwrap();
     add_role("two");
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
 
     let (store, waiter) = (Etcd::new(&url).unwrap(), request(LONG));
     let attempt = || runtime.block_on(store.attempt(&waiter, LONG)).unwrap();
@@ -178,7 +178,7 @@ fn refused_removal_is_repeated() {
     server.until_refused();
     assert!(stuck.lost().is_lost());
     server.allow(Permission::read_write);
-    let next = job(&url, LONG).lock_until(soon()).unwrap();
+    let next = job(&url, LONG).lock_until(soon()).optional().unwrap();
     assert!(next.is_some(), "the removal was refused once, and never tried again");
     release(renewed);
 }
@@ -194,7 +194,7 @@ fn unremovable_key_ends_with_session() {
     let stuck = brief(&lock);
     server.allow(Permission::read);
     server.until_refused();
-    let next = job(&server.url("root:hunter2"), LONG).lock_until(soon());
+    let next = job(&server.url("root:hunter2"), LONG).lock_until(soon()).optional();
     assert!(next.unwrap().is_some(), "the session was kept alive");
     assert!(stuck.lost().is_lost());
 }
@@ -225,7 +225,7 @@ mod tls {
         let files = [server.authority(), server.client_certificate(), server.client_key()];
         let [roots, certificate, key] = files.each_ref().map(value);
         let url = server.url();
-        let with = |query: &str| job(&format!("{url}?{query}"), LONG).try_lock();
+        let with = |query: &str| job(&format!("{url}?{query}"), LONG).try_lock().optional();
         release(with(&format!("cacert={roots}&cert={certificate}&key={key}")).unwrap().unwrap());
         refused(with(""), ErrorKind::Unavailable, "add `cacert=FILE`");
         let advice = "client certificate, add `cert=FILE&key=FILE`";

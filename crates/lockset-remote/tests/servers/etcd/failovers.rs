@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::{EtcdCluster, Proxy, eventually};
 
@@ -59,10 +59,10 @@ fn first_attempt_waits_for_majority() {
     }
     // This attempt begins before the last server has noticed the loss.
     let waiting = lock.request(Deadline::after(LONG));
-    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(8)));
+    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(8))).optional();
     refused(impatient, ErrorKind::Unavailable, "no leader");
     cluster.node_mut(0).restart().unwrap();
-    release(block_on(waiting).unwrap().unwrap());
+    release(block_on(waiting).unwrap());
 }
 
 /// A waiter's server is cut off from the others, but keeps the waiter's connection. The waiter must
@@ -81,10 +81,10 @@ fn waiter_leaves_server_without_leader() {
     eventually("the watches have ended", || streams() == 0);
     cluster.wires().iter().for_each(Proxy::heal);
     cluster.wait_complete().unwrap();
-    assert!(job(&cluster.url(), LONG).try_lock().unwrap().is_none());
+    assert!(job(&cluster.url(), LONG).try_lock().optional().unwrap().is_none());
     release(held);
-    release(block_on(waiting).unwrap().unwrap());
-    release(job(&cluster.url(), LONG).lock_until(soon()).unwrap().unwrap());
+    release(block_on(waiting).unwrap());
+    release(job(&cluster.url(), LONG).lock_until(soon()).unwrap());
 }
 
 fn has_leader(cluster: &EtcdCluster, node: usize) -> bool {

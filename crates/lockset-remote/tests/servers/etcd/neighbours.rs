@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind};
+use lockset_api::{Deadline, ErrorKind, Optional};
 use lockset_remote::etcd::etcd_client::{LockOptions, Txn, TxnOp};
 use lockset_remote::etcd::{Etcd, while_held};
 use lockset_remote::{LeaseStore as _, Locks, Withdrawn};
@@ -22,11 +22,11 @@ use crate::server::{
 fn prefixes_are_separate_locks() {
     let [(_, url), (_, other)] = [space(), space()];
     let held = job(&url, LONG).lock().unwrap();
-    release(job(&other, LONG).try_lock().unwrap().expect("another lock"));
+    release(job(&other, LONG).try_lock().expect("another lock"));
 
     let store = Etcd::new(&url).unwrap();
     assert_eq!(store.reopen().unwrap().unwrap().label(), url);
-    assert!(Locks::new(store).mutex("job").unwrap().try_lock().unwrap().is_none());
+    assert!(Locks::new(store).mutex("job").unwrap().try_lock().optional().unwrap().is_none());
 
     let odd = Etcd::new("etcd://h?prefix=a%26b%23%2541").unwrap();
     assert_eq!(odd.key_prefix(), "a&b#%41");
@@ -67,8 +67,8 @@ fn etcds_own_locks_take_turns_with_ours() {
     let status = listed(&locks, "").remove(0).status;
     assert!(status.holders[0].holder.starts_with("another program"), "{status:?}");
     assert_eq!(locks.inspect("job").unwrap().holders[0].id, status.holders[0].id);
-    assert!(job(&url, LONG).try_lock().unwrap().is_none());
-    assert!(locks.rw_lock("job").unwrap().try_read().unwrap().is_none());
+    assert!(job(&url, LONG).try_lock().optional().unwrap().is_none());
+    assert!(locks.rw_lock("job").unwrap().try_read().optional().unwrap().is_none());
 
     let waiting = job(&url, LONG).request(Deadline::NEVER);
     until_waiting(&locks, "job", 1);

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_remote::LeaseStore;
 use lockset_remote::backend::{Attempt, Wake};
 use lockset_remote::etcd::{Etcd, etcd_client::Client};
@@ -104,8 +104,8 @@ fn previous_holder_can_queue_again() {
         until_waiting(&locks, "job", 1);
         let again = one.request(Deadline::NEVER);
         release(held);
-        release(block_on(waiting).unwrap().unwrap());
-        release(block_on(again).unwrap().unwrap());
+        release(block_on(waiting).unwrap());
+        release(block_on(again).unwrap());
     }
 }
 
@@ -131,7 +131,10 @@ fn waiter_notices_silence(ttl: Duration, within: Duration) {
     until_waiting(&locks(&server.url()), "job", 1);
     proxy.silence();
     release(held);
-    assert!(block_on(waiting).unwrap().is_some(), "the waiter should reconnect and get the lock");
+    assert!(
+        block_on(waiting).optional().unwrap().is_some(),
+        "the waiter should reconnect and get the lock"
+    );
 }
 
 #[test]

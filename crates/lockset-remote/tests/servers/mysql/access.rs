@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind};
+use lockset_api::{Deadline, ErrorKind, Optional};
 use lockset_remote::mysql::Mysql;
 use testbed::MariaDb;
 
@@ -77,16 +77,20 @@ fn read_only_or_full_server_is_unavailable() {
     lease.renew().unwrap();
     drop(lease);
     ask(&server, "SET GLOBAL read_only = 1");
-    let said = refused(lock.try_lock(), ErrorKind::Unavailable, "read-only");
+    let said = refused(lock.try_lock().optional(), ErrorKind::Unavailable, "read-only");
     assert!(said.contains("refuses for now"), "{said}");
     ask(&server, "SET GLOBAL read_only = 0");
-    assert!(lock.lock_until(Deadline::after(LONG)).unwrap().is_some());
+    assert!(lock.lock_until(Deadline::after(LONG)).optional().unwrap().is_some());
 
     ask(&server, "ALTER USER lockset WITH MAX_USER_CONNECTIONS 1");
     // The server does not count sessions that began before this limit was set, so one more client
     // may connect.
     let lease = named(&server.url(), "other", LONG).lock().unwrap();
-    refused(named(&server.url(), "another", LONG).try_lock(), ErrorKind::Unavailable, "");
+    refused(
+        named(&server.url(), "another", LONG).try_lock().optional(),
+        ErrorKind::Unavailable,
+        "",
+    );
     drop(lease);
 }
 

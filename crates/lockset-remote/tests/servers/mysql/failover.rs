@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use mysql_async::Row;
 use testbed::{MariaDb, eventually};
 
@@ -26,8 +26,8 @@ fn read_only_server_grants_nothing_to_an_administrator() {
     ask(&server, "SET GLOBAL read_only = 1");
     let checksums = || rows(&server.url(), "CHECKSUM TABLE lockset_lease, lockset_slot").unwrap();
     let before = checksums();
-    refused(lock("old").try_lock(), ErrorKind::Unavailable, "read-only");
-    refused(lock("new").try_lock(), ErrorKind::Unavailable, "read-only");
+    refused(lock("old").try_lock().optional(), ErrorKind::Unavailable, "read-only");
+    refused(lock("new").try_lock().optional(), ErrorKind::Unavailable, "read-only");
     refused(lease.renew(), ErrorKind::Unavailable, "read-only");
     refused(locks.record_slot("job", 2), ErrorKind::Unavailable, "read-only");
     refused(locks.revoke("job", holder), ErrorKind::Unavailable, "read-only");
@@ -49,8 +49,8 @@ fn planned_switchover_keeps_lease_and_waiter() {
     release(other.lock().unwrap());
     pair.switch_over();
     held.renew().unwrap();
-    release(other.try_lock().unwrap().expect("it is free"));
-    assert!(job(&pair.url(), LONG).try_lock().unwrap().is_none());
+    release(other.try_lock().expect("it is free"));
+    assert!(job(&pair.url(), LONG).try_lock().optional().unwrap().is_none());
     let fence = held.fence();
     release(held);
     assert!(granted(waiter).fence() > fence);
@@ -63,7 +63,7 @@ fn holder_on_deposed_server_is_told_first() {
     let mut pair = Pair::start("ROW");
     let held = job(&pair.primary().url_of("root"), BRIEF).lock().unwrap();
     pair.switch_over();
-    let next = job(&pair.primary().url(), LONG).lock_until(soon()).unwrap().unwrap();
+    let next = job(&pair.primary().url(), LONG).lock_until(soon()).unwrap();
     assert!(held.lost().is_lost(), "two holders");
     assert!(next.fence() > held.fence());
 }
@@ -77,13 +77,13 @@ fn lease_survives_hung_primary() {
     pair.promote();
     held.renew().unwrap();
     // A new client gets past the first host.
-    assert!(job(&pair.url(), LONG).try_lock().unwrap().is_none());
+    assert!(job(&pair.url(), LONG).try_lock().optional().unwrap().is_none());
     release(held);
-    release(job(&pair.url(), LONG).try_lock().unwrap().expect("it is free"));
+    release(job(&pair.url(), LONG).try_lock().expect("it is free"));
     // The old primary comes back, and does not know that it was replaced.
     pair.replica().resume().unwrap();
     eventually("both servers answer", || {
-        let tried = job(&pair.url(), LONG).try_lock();
+        let tried = job(&pair.url(), LONG).try_lock().optional();
         tried.is_err_and(|error| error.to_string().contains("both accept writes"))
     });
 }
@@ -101,7 +101,7 @@ fn workers_survive_ten_failovers() {
             _ => pair.servers[old].pause().unwrap(),
         }
         let start = pair.promote();
-        release(named(&pair.url(), "probe", LONG).lock_until(soon()).unwrap().unwrap());
+        release(named(&pair.url(), "probe", LONG).lock_until(soon()).unwrap());
         pair.servers[old].restart().unwrap();
         pair.follow(&start);
     });
@@ -114,7 +114,7 @@ fn writable_replica_grants_nothing() {
     let pair = Pair::start("ROW");
     ask(pair.replica(), "SET GLOBAL read_only = 0");
     let url = pair.replica().url();
-    refused(job(&url, LONG).try_lock(), ErrorKind::Unavailable, "replica");
+    refused(job(&url, LONG).try_lock().optional(), ErrorKind::Unavailable, "replica");
     release(job(&pair.url(), LONG).lock().unwrap());
     pair.catch_up();
     release(job(&format!("{url}?allow_replica=true"), LONG).lock().unwrap());
@@ -136,7 +136,7 @@ fn server_that_becomes_a_replica_grants_nothing_to_a_waiter() {
     });
     // The refusal ends the holder's session, so it is the waiter's turn.
     refused(held.release(), ErrorKind::Unavailable, "replica");
-    refused(block_on(waiting), ErrorKind::Unavailable, "replica");
+    refused(block_on(waiting).optional(), ErrorKind::Unavailable, "replica");
     let grants = rows(&server.url(), "SELECT 1 FROM lockset_lease WHERE request IS NOT NULL");
     assert_eq!(grants.unwrap().len(), 0);
 }

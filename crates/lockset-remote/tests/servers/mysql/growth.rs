@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use lockset_remote::{Locks, Renewal};
 use mysql_async::prelude::Queryable as _;
 use testbed::{MariaDb, eventually};
@@ -66,7 +66,7 @@ fn user_who_may_only_update_keeps_working() {
     ask(&SERVER, "INSERT INTO lockset_lease (name, fence) VALUES ('growth/update', 0)");
     let lock = named(&SERVER.url_of("updater"), "growth/update", LONG);
     let held = lock.lock().unwrap();
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     release(held);
 }
 
@@ -79,9 +79,9 @@ fn requests_wait_in_order_at_the_limit() {
     let second = lock(1).lock().unwrap();
     let before = proxy.traffic();
     let waiters: Vec<_> = (2..30).map(|n| lock(n).request(Deadline::NEVER)).collect();
-    refused(lock(30).try_lock(), ErrorKind::Unavailable, "connection_limit");
+    refused(lock(30).try_lock().optional(), ErrorKind::Unavailable, "connection_limit");
     let brief = Deadline::after(Duration::from_millis(100));
-    refused(lock(31).lock_until(brief), ErrorKind::Unavailable, "connection_limit");
+    refused(lock(31).lock_until(brief).optional(), ErrorKind::Unavailable, "connection_limit");
     assert_eq!(proxy.traffic(), before, "a request without a connection sent something");
     assert_eq!(locks.inspect("growth/limit/0").unwrap().holders.len(), 1);
     release(first);
@@ -96,7 +96,7 @@ fn requests_wait_in_order_at_the_limit() {
     second.renew().unwrap();
     drop(waiter);
     until_waiting(&locks, "growth/limit/2", 0);
-    release(lock(3).lock_until(soon()).unwrap().expect("the waiter's seat is free"));
+    release(lock(3).lock_until(soon()).expect("the waiter's seat is free"));
     drop((second, elsewhere));
 }
 
@@ -109,11 +109,11 @@ fn default_limit_leaves_the_application_its_connections() {
     let locks = locks(&url);
     let lock = |n| locks.mutex(&format!("growth/share/{n}")).unwrap().with_ttl(LONG).unwrap();
     let mut leases: Vec<_> = (0..4).map(|n| lock(n).lock().unwrap()).collect();
-    refused(lock(4).try_lock(), ErrorKind::Unavailable, "5 connections");
+    refused(lock(4).try_lock().optional(), ErrorKind::Unavailable, "5 connections");
     rows(&url, "SELECT 1").unwrap();
     // A lease that has left as a ticket needs no connection here.
     drop(leases.remove(0).into_ticket());
-    assert!(lock(4).lock_until(soon()).unwrap().is_some());
+    assert!(lock(4).lock_until(soon()).optional().unwrap().is_some());
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn forgotten_lease_frees_its_seat() {
     let locks = locks(&format!("{}?connection_limit=2", SERVER.url()));
     let lock = locks.mutex("growth/forgotten").unwrap().with_ttl(Duration::from_secs(2)).unwrap();
     let _expired = lock.with_renewal(Renewal::Never).lock().unwrap();
-    assert!(locks.mutex("growth/next").unwrap().lock_until(soon()).unwrap().is_some());
+    assert!(locks.mutex("growth/next").unwrap().lock_until(soon()).optional().unwrap().is_some());
 }
 
 #[test]
@@ -166,10 +166,10 @@ fn waiters_do_not_block_maintenance() {
     let runtime = runtime();
     let mut dump = runtime.block_on(super::library::connect(&server.url_of("root")));
     runtime.block_on(dump.query_drop("FLUSH TABLES WITH READ LOCK")).unwrap();
-    refused(other.try_lock(), ErrorKind::Unavailable, "dump");
+    refused(other.try_lock().optional(), ErrorKind::Unavailable, "dump");
     let patient = other.request(soon());
     runtime.block_on(dump.disconnect()).unwrap();
-    assert!(block_on(patient).unwrap().is_some());
+    assert!(block_on(patient).optional().unwrap().is_some());
     eventually("the lease is renewed", || held.renew().is_ok());
     drop((next, last));
 }

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 
-use lockset_api::{ErrorKind, ErrorReason};
+use lockset_api::{ErrorKind, ErrorReason, Optional};
 use testbed::{MariaDb, Proxy};
 
 use super::{ask, server};
@@ -44,9 +44,9 @@ fn password_that_has_worked_is_denied_once() {
     }
     let before = wire.traffic().len();
     for _ in 0..3 {
-        assert!(lock.try_lock().is_err());
+        assert!(lock.try_lock().optional().is_err());
     }
-    assert_eq!(lock.try_lock().unwrap_err().reason(), Some(ErrorReason::Login));
+    assert_eq!(lock.try_lock().optional().unwrap_err().reason(), Some(ErrorReason::Login));
     assert_eq!(wire.traffic().len() - before, 1);
 }
 
@@ -64,7 +64,7 @@ fn nonce_that_ends_with_a_zero_denies_no_login() {
             thread::spawn(move || relay(client?, upstream, if nth == 0 { 31 } else { 32 }));
         }
     });
-    release(job(&url, LONG).try_lock().unwrap().unwrap());
+    release(job(&url, LONG).try_lock().unwrap());
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn methods_of_other_servers_are_answered_or_named() {
         thread::spawn(move || {
             listener.incoming().for_each(|client| ask_for(method, [1; 32], then, client.unwrap()));
         });
-        refused(job(&url, LONG).try_lock(), ErrorKind::Denied, said);
+        refused(job(&url, LONG).try_lock().optional(), ErrorKind::Denied, said);
     }
 }
 
@@ -110,7 +110,7 @@ fn parsec_answers_another_nonce_if_one_ends_with_a_zero() {
         ask_for("parsec", [0; 32], &[SALT], listener.accept().unwrap().0);
         ask_for("parsec", [1; 32], &[SALT, WAS_ANSWERED], listener.accept().unwrap().0);
     });
-    refused(job(&url, LONG).try_lock(), ErrorKind::Denied, "The nonce was answered");
+    refused(job(&url, LONG).try_lock().optional(), ErrorKind::Denied, "The nonce was answered");
 }
 
 fn with_plugins() -> MariaDb {

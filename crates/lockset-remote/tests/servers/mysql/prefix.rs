@@ -1,6 +1,6 @@
 //! Tests that a prefix gives a store tables and named locks of its own.
 
-use lockset_api::{Deadline, ErrorKind};
+use lockset_api::{Deadline, ErrorKind, Optional};
 use lockset_remote::{LeaseStore as _, Locks, mysql::Mysql};
 
 use super::{SERVER, ask};
@@ -13,7 +13,7 @@ fn prefixes_are_separate_locks() {
     let with = |prefix| format!("{}?prefix={prefix}", SERVER.url());
     let urls = [with("one_"), with("two_"), SERVER.url()];
     for name in ["prefixed", &"prefixed".repeat(9)] {
-        let take = |url: &String| named(url, name, LONG).try_lock().unwrap().expect("another lock");
+        let take = |url: &String| named(url, name, LONG).try_lock().expect("another lock");
         let [one, two, plain] = urls.each_ref().map(take);
         let waiting = named(&urls[0], name, LONG).request(Deadline::NEVER);
         until_waiting(&locks(&urls[0]), name, 1);
@@ -24,7 +24,7 @@ fn prefixes_are_separate_locks() {
 
         let store = Mysql::new(&format!("{}&connection_limit=4", urls[1])).unwrap();
         assert!(store.reopen().unwrap().unwrap().label().ends_with("/lockset?prefix=two_"));
-        assert!(Locks::new(store).mutex(name).unwrap().try_lock().unwrap().is_none());
+        assert!(Locks::new(store).mutex(name).unwrap().try_lock().optional().unwrap().is_none());
         drain(one, [waiting]);
         release(two);
         release(plain);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, Name, block_on};
+use lockset_api::{Deadline, ErrorKind, Name, Optional, block_on};
 use lockset_remote::backend::{Attempt, Request, Wake};
 use lockset_remote::{LeaseStore as _, Locks, Renewal, mysql::Mysql};
 use mysql_async::{Conn, Opts, prelude::Queryable};
@@ -97,7 +97,7 @@ fn waiter_outlasts_read_only_time() {
     // Each refused attempt ends its session. The waiter tries 20 times a second.
     eventually("it was refused for two seconds", || connections() > before + 40);
     runtime.block_on(root.query_drop("SET GLOBAL read_only = 0")).unwrap();
-    assert!(block_on(waiter).unwrap().is_some());
+    assert!(block_on(waiter).optional().unwrap().is_some());
 }
 
 /// When a waiter reconnects, it ends its statement on the old connection. Otherwise the waiter
@@ -118,7 +118,7 @@ fn reconnected_waiter_has_one_place() {
     }
     eventually("one waiter is queued", settled);
     drain(held, [waiting]);
-    assert!(direct.try_lock().unwrap().is_some());
+    assert!(direct.try_lock().optional().unwrap().is_some());
 }
 
 /// Bug to avoid: when an attempt does not reach the server, the client would forget the sessions of
@@ -157,7 +157,7 @@ fn lost_attempt_leaves_no_second_place() {
     });
     until_waiting(name, 0);
     release(held);
-    assert!(named(&SERVER.url(), name, LONG).try_lock().unwrap().is_some());
+    assert!(named(&SERVER.url(), name, LONG).try_lock().optional().unwrap().is_some());
 }
 
 /// The first waiter in the queue regularly reads the lease's row in the database, to check whether
@@ -192,7 +192,7 @@ fn timed_out_waits_need_no_connection() {
     let lock = named(&url, "sessions/timed", LONG);
     for _ in 0..5 {
         let soon = Deadline::after(Duration::from_millis(50));
-        assert!(lock.lock_until(soon).unwrap().is_none());
+        assert!(lock.lock_until(soon).optional().unwrap().is_none());
         until_waiting("sessions/timed", 0);
     }
     assert!(proxy.traffic().len() <= 2, "{:?}", proxy.traffic());

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use lockset_remote::SlotState;
+use lockset_remote::{Optional, SlotState};
 use mysql_async::prelude::Queryable;
 use testbed::{Direction, MariaDb, eventually};
 
@@ -76,10 +76,10 @@ fn late_attempt_does_not_take_the_lock() {
     let before = sent();
     proxy.delay(Duration::from_secs(5));
     thread::scope(|scope| {
-        scope.spawn(|| release(lock.try_lock().unwrap().expect("it is free")));
+        scope.spawn(|| release(lock.try_lock().expect("it is free")));
         eventually("the attempt is on its way", || sent() > before);
         proxy.delay(Duration::ZERO);
     });
     eventually("the first session has ended", || !sessions().contains(&first));
-    assert!(job(&server.url(), LONG).try_lock().unwrap().is_some());
+    assert!(job(&server.url(), LONG).try_lock().optional().unwrap().is_some());
 }

@@ -1,7 +1,7 @@
 //! Tests of locks that a caller takes in its own MySQL transaction. Such locks are released when
 //! the transaction ends. The tests run once for each client library.
 
-use lockset_api::Name;
+use lockset_api::{Name, Optional};
 use lockset_remote::transaction::{
     Contention, Error, ErrorKind, Rows, Strength, Table, TransactionLocks as _,
 };
@@ -146,11 +146,11 @@ fn unsupported_locks_name_alternative() {
         let (name, table) = (Name::new("job").unwrap(), Table::new("refused"));
         let names = [
             transaction.lock_name(&name, Strength::Exclusive).await.unwrap_err(),
-            transaction.try_lock_name(&name, Strength::Shared).await.unwrap_err(),
+            transaction.try_lock_name(&name, Strength::Shared).await.optional().unwrap_err(),
         ];
         let tables = [
             transaction.lock_table(&table, Strength::Exclusive).await.unwrap_err(),
-            transaction.try_lock_table(&table, Strength::Shared).await.unwrap_err(),
+            transaction.try_lock_table(&table, Strength::Shared).await.optional().unwrap_err(),
         ];
         for (errors, part) in [(names, "use a lease"), (tables, "Rows::of(table)")] {
             for error in errors {

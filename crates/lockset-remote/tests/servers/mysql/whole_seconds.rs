@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_remote::backend::{Attempt, Mode};
 use lockset_remote::{LeaseStore as _, mysql::Mysql};
 use testbed::MariaDb;
@@ -34,7 +34,7 @@ fn server_grants_nothing_after_the_deadline() {
     release(held);
     release(until_some("the lock is free", || {
         assert_eq!(locks.inspect("pool").unwrap().fence, Some(fence), "the waiter has the lock");
-        lock.try_lock().unwrap()
+        lock.try_lock().optional().unwrap()
     }));
 }
 

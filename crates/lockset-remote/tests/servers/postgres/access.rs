@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use testbed::{ClosedPort, PgBouncer, eventually};
 
 use super::queue::said;
@@ -27,7 +27,7 @@ fn missing_tables_error_has_statements() {
     refused(job(&url, LONG).lock(), ErrorKind::Denied, "GRANT USAGE ON SCHEMA lockset");
     server.query(grants).unwrap();
     let lease = job(&url, LONG).lock().unwrap();
-    assert!(job(&server.url(), LONG).try_lock().unwrap().is_none());
+    assert!(job(&server.url(), LONG).try_lock().optional().unwrap().is_none());
     release(lease);
 }
 
@@ -41,8 +41,8 @@ fn standby_is_refused() {
     fs::write(signal, "").unwrap();
     server.restart().unwrap();
     // The refusal is temporary, because the standby may be promoted.
-    refused(job(&server.url(), LONG).try_lock(), ErrorKind::Unavailable, "standby");
-    refused(former_client.try_lock(), ErrorKind::Unavailable, "standby");
+    refused(job(&server.url(), LONG).try_lock().optional(), ErrorKind::Unavailable, "standby");
+    refused(former_client.try_lock().optional(), ErrorKind::Unavailable, "standby");
 }
 
 /// Bug to avoid: waiters would give up when the server refuses connections for a while.
@@ -59,14 +59,14 @@ fn waiter_outlasts_refusals() {
     let waiting = job(&url, Duration::from_secs(3)).request(Deadline::NEVER);
     eventually("the waiter is queued", || granted_and_awaited(&server) == (1, 1));
     server.query("ALTER ROLE worker CONNECTION LIMIT 0").unwrap();
-    refused(job(&url, LONG).try_lock(), ErrorKind::Unavailable, "too many connections");
+    refused(job(&url, LONG).try_lock().optional(), ErrorKind::Unavailable, "too many connections");
     let worker = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'worker'";
     server.query(worker).unwrap();
     // The waiter tries 20 times a second, so 80 refusals take four seconds.
     eventually("it was refused for four seconds", || said(&server, "too many connections") > 80);
     server.query("ALTER ROLE worker CONNECTION LIMIT -1").unwrap();
     release(held);
-    assert!(block_on(waiting).unwrap().is_some());
+    assert!(block_on(waiting).optional().unwrap().is_some());
 }
 
 #[test]
@@ -101,7 +101,11 @@ fn transaction_pooler_is_refused() {
     for mode in ["transaction", "statement"] {
         let pooler = PgBouncer::start(&server, mode).unwrap_or_else(|error| panic!("{error}"));
         for _ in 0..3 {
-            refused(job(&pooler.url(), LONG).try_lock(), ErrorKind::Denied, "`leases=rows`");
+            refused(
+                job(&pooler.url(), LONG).try_lock().optional(),
+                ErrorKind::Denied,
+                "`leases=rows`",
+            );
         }
         assert_eq!(granted_and_awaited(&server), (0, 0));
     }
@@ -122,10 +126,10 @@ fn session_pooler_works() {
     let pooler = PgBouncer::start(&server, "session").unwrap_or_else(|error| panic!("{error}"));
     let (lock, direct) = (job(&pooler.url(), LONG), job(&server.url(), LONG));
     let lease = lock.lock().unwrap();
-    assert!(direct.try_lock().unwrap().is_none());
+    assert!(direct.try_lock().optional().unwrap().is_none());
     release(lease);
-    let lease = direct.try_lock().unwrap().expect("the lock should be free");
-    assert!(lock.try_lock().unwrap().is_none());
+    let lease = direct.try_lock().expect("the lock should be free");
+    assert!(lock.try_lock().optional().unwrap().is_none());
     drop(lease);
 }
 
@@ -140,7 +144,8 @@ fn full_pooler_is_named() {
         let pooler = PgBouncer::start_with(&server, "session", &[setting]);
         let pooler = pooler.unwrap_or_else(|error| panic!("{error}"));
         // The client opens two connections, to see whether each has its own session.
-        let said = refused(job(&pooler.url(), LONG).try_lock(), ErrorKind::Unavailable, part);
+        let said =
+            refused(job(&pooler.url(), LONG).try_lock().optional(), ErrorKind::Unavailable, part);
         assert!(said.contains("refuses for now"), "{setting}: {said}");
     }
 }
@@ -178,7 +183,7 @@ mod tls {
         let waiting = lock.request(Deadline::NEVER);
         eventually("the next waiter is queued", || granted_and_awaited(server.server()) == (1, 1));
         release(lease);
-        assert!(block_on(waiting).unwrap().is_some());
+        assert!(block_on(waiting).optional().unwrap().is_some());
     }
 
     #[test]

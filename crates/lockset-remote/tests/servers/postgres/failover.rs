@@ -3,7 +3,7 @@
 use std::mem;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, ErrorKind};
+use lockset_api::{Deadline, ErrorKind, Optional};
 use lockset_remote::RemoteLease;
 use testbed::eventually;
 
@@ -33,8 +33,12 @@ fn read_only_server_neither_grants_nor_renews() {
     let other = locks.mutex("other").unwrap();
     release(other.lock().unwrap());
     server.make_read_only().unwrap();
-    refused(other.try_lock(), ErrorKind::Unavailable, "read-only");
-    refused(named(&server.url(), "other", LONG).try_lock(), ErrorKind::Unavailable, "read-only");
+    refused(other.try_lock().optional(), ErrorKind::Unavailable, "read-only");
+    refused(
+        named(&server.url(), "other", LONG).try_lock().optional(),
+        ErrorKind::Unavailable,
+        "read-only",
+    );
     refused(lease.renew(), ErrorKind::Lost, "");
 }
 
@@ -77,9 +81,13 @@ fn long_lease_delays_only_its_own_lock() {
     new.catch_up(&old).unwrap();
     old.pause().unwrap();
     new.promote().unwrap();
-    refused(named(&url(&new), "unknown", LONG).try_lock(), ErrorKind::Unavailable, "promoted");
+    refused(
+        named(&url(&new), "unknown", LONG).try_lock().optional(),
+        ErrorKind::Unavailable,
+        "promoted",
+    );
     release(granted(named(&url(&new), "released", LONG).request(soon())));
-    refused(job(&url(&new), LONG).try_lock(), ErrorKind::Unavailable, "promoted");
+    refused(job(&url(&new), LONG).try_lock().optional(), ErrorKind::Unavailable, "promoted");
 }
 
 /// Bug to avoid: the wait would begin with the first request, and a nightly job that only tries its
@@ -94,9 +102,9 @@ fn wait_counts_from_promotion_and_happens_once() {
     old.shut_down().unwrap();
     new.promote().unwrap();
     new.query("SELECT pg_sleep(3.5)").unwrap();
-    release(job(&url, ttl).try_lock().unwrap().unwrap());
+    release(job(&url, ttl).try_lock().unwrap());
     new.restart().unwrap();
-    release(job(&url, ttl).try_lock().unwrap().unwrap());
+    release(job(&url, ttl).try_lock().unwrap());
 }
 
 /// The old primary is made read-only, is shut down, hangs or is killed, in turn. Each of these

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind};
+use lockset_api::{Deadline, ErrorKind, Optional};
 use testbed::eventually;
 
 use super::queue::said;
@@ -19,9 +19,9 @@ fn requests_wait_at_limit_and_others_go_on() {
     let held = lock("held").lock().unwrap();
     let waiting = lock("job").request(Deadline::NEVER);
     eventually("the waiter is queued", || granted_and_awaited(&server) == (2, 1));
-    refused(lock("free").try_lock(), ErrorKind::Unavailable, "connection_limit");
+    refused(lock("free").try_lock().optional(), ErrorKind::Unavailable, "connection_limit");
     let brief = Deadline::after(Duration::from_millis(50));
-    refused(lock("free").lock_until(brief), ErrorKind::Unavailable, "leases=rows");
+    refused(lock("free").lock_until(brief).optional(), ErrorKind::Unavailable, "leases=rows");
     let burst: Vec<_> = (0..20).map(|n| lock(&format!("order/{n}")).request(soon())).collect();
     held.renew().unwrap();
     assert_eq!(locks.inspect("held").unwrap().holders.len(), 1);
@@ -43,7 +43,7 @@ fn default_limit_leaves_connections_of_role() {
     let locks = locks(&server.url().replace("postgres@", "worker@"));
     let lock = |n| locks.mutex(&format!("order/{n}")).unwrap().with_ttl(LONG).unwrap();
     let held = [0, 1, 2].map(|n| lock(n).lock().unwrap());
-    refused(lock(3).try_lock(), ErrorKind::Unavailable, "4 connections");
+    refused(lock(3).try_lock().optional(), ErrorKind::Unavailable, "4 connections");
     let burst: Vec<_> = (3..20).map(|n| lock(n).request(soon())).collect();
     held.into_iter().for_each(release);
     burst.into_iter().map(granted).for_each(release);

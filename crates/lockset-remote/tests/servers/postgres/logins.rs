@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::net::TcpListener;
 use std::thread;
 
-use lockset_api::ErrorKind;
+use lockset_api::{ErrorKind, Optional};
 use testbed::{Postgres, eventually};
 
 use crate::server::{LONG, Server, job, refused, release};
@@ -47,7 +47,7 @@ fn methods_of_other_servers_are_named() {
             client.write_all(demand)?;
             io::copy(&mut client, &mut io::sink())
         });
-        refused(job(&url, LONG).try_lock(), ErrorKind::Denied, name);
+        refused(job(&url, LONG).try_lock().optional(), ErrorKind::Denied, name);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Lockset beside other programs in one database: tables of its own, and their advisory locks.
 
-use lockset_api::{Deadline, ErrorKind, Name};
+use lockset_api::{Deadline, ErrorKind, Name, Optional};
 use lockset_remote::SlotState;
 use lockset_remote::postgres::{Postgres, key};
 
@@ -30,7 +30,7 @@ fn prefixes_and_schemas_have_locks_of_their_own() {
             let locks = locks(url);
             use_every_operation(&locks);
             assert_eq!(locks.record_slot(leases, 1).unwrap(), SlotState::New, "{url}");
-            let lease = locks.mutex("job").unwrap().try_lock().unwrap().expect(url);
+            let lease = locks.mutex("job").unwrap().try_lock().expect(url);
             assert_eq!(list::names(&locks, ""), ["job"], "{url}");
             lease
         });
@@ -58,7 +58,7 @@ fn advisory_lock_is_named_by_its_number() {
     for number in ["12345", "-5", "0", "9223372036854775807"] {
         let lock = locks.mutex(number).unwrap();
         ask(&format!("SELECT pg_advisory_lock({number})"));
-        assert!(lock.try_lock().unwrap().is_none(), "{number}");
+        assert!(lock.try_lock().optional().unwrap().is_none(), "{number}");
         let waiting = lock.request(Deadline::NEVER);
         until_waiting(&locks, number, 1);
         assert_eq!(list::names(&locks, ""), [number]);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use std::{fs, thread};
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use testbed::{Direction, PgBouncer, Proxy, eventually};
 use tokio::time::timeout;
 
@@ -23,7 +23,7 @@ fn waiter_gives_up_behind_a_full_pooler() {
         let waiting = lock.request(Deadline::NEVER);
         eventually("the waiter is queued", || granted_and_awaited(&server) == (2, 1));
         drop(waiting);
-        assert!(lock.try_lock().unwrap().is_none());
+        assert!(lock.try_lock().optional().unwrap().is_none());
         assert_eq!(granted_and_awaited(&server), (2, 0));
     }
     [held, other].into_iter().for_each(release);
@@ -102,7 +102,7 @@ fn waiter_gives_up_on_a_server_without_a_free_connection() {
     let (held, waiting) = held_and_waiting(&server.url(), &lock);
     server.query("ALTER ROLE app CONNECTION LIMIT 1").unwrap();
     drop(waiting);
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     release(held);
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, Released, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use lockset_remote::Party;
 use testbed::{PgBouncer, eventually};
 use tokio_postgres::NoTls;
@@ -73,9 +73,9 @@ fn waiter_keeps_place_without_free_sessions() {
         eventually("a check fails", || said(&server, full) > refused);
         assert_eq!(lease.lost().wait(Deadline::after(NEXT_CHECK)), None);
         assert_eq!(awaiting().await, before, "the waiter must keep its place");
-        assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
-        let next = waiting.await.unwrap().unwrap();
-        assert_eq!(next.release_async().await.unwrap(), Released::InTime);
+        lease.release_async().await.unwrap();
+        let next = waiting.await.unwrap();
+        next.release_async().await.unwrap();
         drop(others);
     });
 }
@@ -113,9 +113,9 @@ fn next_waiter_inherits_place() {
     drop(first);
     eventually("the first has left", || locks.inspect("job").unwrap().waiters.len() == 2);
     release(held);
-    let lease = block_on(second).unwrap().expect("the second waiter must inherit the place");
+    let lease = block_on(second).expect("the second waiter must inherit the place");
     lease.renew().unwrap();
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     release(lease);
     release(granted(other));
 }
@@ -194,7 +194,7 @@ fn requests_outlast_maintenance() {
     runtime.block_on(client.batch_execute(begin)).unwrap();
     held.renew().unwrap();
     release(held);
-    refused(lock.try_lock(), ErrorKind::Unavailable, "maintenance");
+    refused(lock.try_lock().optional(), ErrorKind::Unavailable, "maintenance");
     let waiting = lock.request(Deadline::NEVER);
     eventually("four statements have timed out", || said(&server, "due to lock timeout") > 3);
     runtime.block_on(client.batch_execute("COMMIT")).unwrap();
@@ -289,11 +289,11 @@ fn documented_key_takes_lock() {
         client.batch_execute(&format!("SELECT pg_advisory_lock({})", key[0][0])).await.unwrap();
         let lock = locks(&server.url()).mutex("jöb").unwrap();
         let waiting = lock.request(Deadline::after(Duration::from_millis(200)));
-        assert!(waiting.await.unwrap().is_none());
+        assert!(waiting.await.optional().unwrap().is_none());
         let status = locks(&server.url()).inspect_async("jöb").await.unwrap();
         assert!(status.holders[0].holder.starts_with("by hand (server process "), "{status:?}");
         client.batch_execute("SELECT pg_advisory_unlock_all()").await.unwrap();
-        assert!(lock.request(soon()).await.unwrap().is_some());
+        assert!(lock.request(soon()).await.optional().unwrap().is_some());
     });
 }
 

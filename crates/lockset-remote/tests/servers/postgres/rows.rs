@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
-use lockset_api::{Deadline, ErrorKind, Name};
+use lockset_api::{Deadline, ErrorKind, Name, Optional};
 use lockset_remote::backend::{Attempt, Mode, Page, Renewed, Request};
 use lockset_remote::in_memory::InMemory;
 use lockset_remote::postgres::Postgres;
@@ -257,9 +257,9 @@ fn late_copy_of_attempt_leaves_nothing() {
     for is_free in [true, false] {
         let held = (!is_free).then(|| other.lock().unwrap());
         wire.hold_message(0, Requests);
-        lock.try_lock().unwrap().into_iter().chain(held).for_each(release);
+        lock.try_lock().optional().unwrap().into_iter().chain(held).for_each(release);
         assert!(wire.let_go());
-        release(other.try_lock().unwrap().expect("the late copy holds the lock"));
+        release(other.try_lock().expect("the late copy holds the lock"));
     }
 }
 
@@ -322,7 +322,7 @@ fn lease_and_place_survive_crash() {
     rows.restart().unwrap();
     let (held, waiting) = held_and_waiting(&rows.url(), &job(&rows.url(), LONG));
     rows.restart().unwrap();
-    assert!(job(&rows.url(), LONG).try_lock().unwrap().is_none());
+    assert!(job(&rows.url(), LONG).try_lock().optional().unwrap().is_none());
     held.renew().unwrap();
     drain(held, [waiting]);
 }
@@ -334,7 +334,7 @@ fn lease_survives_failover() {
     new.catch_up(&old).unwrap();
     old.make_read_only().unwrap();
     new.promote().unwrap();
-    assert!(job(&url, LONG).try_lock().unwrap().is_none());
+    assert!(job(&url, LONG).try_lock().optional().unwrap().is_none());
     lease.renew().unwrap();
     drain(lease, [job(&url, LONG).request(soon())]);
 }

@@ -6,7 +6,7 @@ mod transactions;
 
 use std::error::Error;
 
-use lockset_api::Name;
+use lockset_api::{Name, Optional};
 use lockset_remote::transaction::{Rows, Strength, Table, TransactionLocks};
 use sqlx::{PgPool, Row as _};
 
@@ -26,8 +26,14 @@ fn clients_exclude_each_other() {
         assert_eq!(other_library::id(claimed), Some(2));
         // Each transaction's row lock keeps the other from locking the table.
         let table = Table::new("Jobs");
-        assert_eq!(ours.try_lock_table(&table, Strength::Exclusive).await.unwrap(), None);
-        assert_eq!(theirs.try_lock_table(&table, Strength::Exclusive).await.unwrap(), None);
+        assert_eq!(
+            ours.try_lock_table(&table, Strength::Exclusive).await.optional().unwrap(),
+            None
+        );
+        assert_eq!(
+            theirs.try_lock_table(&table, Strength::Exclusive).await.optional().unwrap(),
+            None
+        );
     });
 }
 
@@ -38,8 +44,8 @@ async fn excludes(
 ) {
     let name = Name::new(name).unwrap();
     holder.lock_name(&name, Strength::Shared).await.unwrap();
-    assert_eq!(rival.try_lock_name(&name, Strength::Exclusive).await.unwrap(), None);
-    assert_eq!(rival.try_lock_name(&name, Strength::Shared).await.unwrap(), Some(()));
+    assert_eq!(rival.try_lock_name(&name, Strength::Exclusive).await.optional().unwrap(), None);
+    assert_eq!(rival.try_lock_name(&name, Strength::Shared).await.optional().unwrap(), Some(()));
 }
 
 #[test]

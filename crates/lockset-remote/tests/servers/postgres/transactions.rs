@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::Name;
+use lockset_api::{Name, Optional};
 use lockset_remote::transaction::{
     Contention, ErrorKind, Rows, Strength, Table, TransactionLocks as _,
 };
@@ -20,14 +20,17 @@ fn named_lock_excludes_lease() {
         let mut first = begin(one).await;
         first.lock_name(&name, Strength::Exclusive).await.unwrap();
         let lock = job(&server.url(), LONG);
-        assert!(lock.try_lock().unwrap().is_none());
+        assert!(lock.try_lock().optional().unwrap().is_none());
         let mut second = begin(other).await;
-        assert_eq!(second.try_lock_name(&name, Strength::Shared).await.unwrap(), None);
+        assert_eq!(second.try_lock_name(&name, Strength::Shared).await.optional().unwrap(), None);
         first.commit().await.unwrap();
-        assert_eq!(second.try_lock_name(&name, Strength::Shared).await.unwrap(), Some(()));
-        assert!(lock.try_lock().unwrap().is_none());
+        assert_eq!(
+            second.try_lock_name(&name, Strength::Shared).await.optional().unwrap(),
+            Some(())
+        );
+        assert!(lock.try_lock().optional().unwrap().is_none());
         second.rollback().await.unwrap();
-        assert!(lock.try_lock().unwrap().is_some());
+        assert!(lock.try_lock().optional().unwrap().is_some());
     });
 }
 
@@ -60,11 +63,11 @@ fn refusal_keeps_transaction_usable() {
         let error = second.lock_rows(&alone, READY).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotAvailable, "{error}");
         let table = Table::in_schema("public", "Jobs");
-        let taken = second.try_lock_table(&table, Strength::Exclusive).await.unwrap();
+        let taken = second.try_lock_table(&table, Strength::Exclusive).await.optional().unwrap();
         assert_eq!(taken, None);
         assert_eq!(second.lock_rows(&jobs().shared(), READY).await.unwrap().len(), 2);
         first.commit().await.unwrap();
-        let taken = second.try_lock_table(&table, Strength::Exclusive).await.unwrap();
+        let taken = second.try_lock_table(&table, Strength::Exclusive).await.optional().unwrap();
         assert_eq!(taken, Some(()));
         second.commit().await.unwrap();
         let mut third = begin(one).await;

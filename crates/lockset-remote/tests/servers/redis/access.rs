@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Error, ErrorKind, block_on};
+use lockset_api::{Deadline, Error, ErrorKind, Optional, block_on};
 use lockset_remote::{LeaseStore as _, Locks, redis::Redis};
 use testbed::{RedisCluster, eventually};
 
@@ -184,7 +184,7 @@ fn writable_replica_grants_and_renews_nothing() {
         let held = lock("job").lock().unwrap();
         server.command(&["REPLICAOF", "127.0.0.1", &port]).unwrap();
         refused(held.renew(), ErrorKind::Unavailable, "replica");
-        refused(lock("other").try_lock(), ErrorKind::Unavailable, "replica");
+        refused(lock("other").try_lock().optional(), ErrorKind::Unavailable, "replica");
         server.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
         held.release().unwrap();
     }
@@ -218,7 +218,7 @@ fn unix_socket_has_the_same_locks() {
     let server = server();
     let held = job(&server.url(), LONG).lock().unwrap();
     let by_socket = job(&format!("redis+unix://{}/socket", server.dir().display()), LONG);
-    assert!(by_socket.try_lock().unwrap().is_none());
+    assert!(by_socket.try_lock().optional().unwrap().is_none());
     drop(held);
     assert!(by_socket.lock().is_ok());
 }
@@ -300,7 +300,7 @@ fn use_every_operation(url: &str) -> Result<(), Error> {
     });
     waits?;
     let released = held.release();
-    let next = waiting.join().unwrap()?.expect("the waiter did not get the lock");
+    let next = waiting.join().unwrap().optional()?.expect("the waiter did not get the lock");
     let both = locks.mutex_of_all(&["{a}1", "{a}2"])?.lock()?;
     released.and(next.release()).and(both.release()).map(drop)
 }

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use lockset_api::ErrorKind;
+use lockset_api::{ErrorKind, Optional};
 use lockset_remote::{Locks, redis::Redis};
 use redis::Client;
 
@@ -17,7 +17,7 @@ fn client_gives_its_login_and_database() {
     let url = |password, db| format!("redis://me:{password}@{}/{db}", server.addr());
     let own = |password, db| job(&format!("client+{}", url(password, db)), LONG);
     let (held, waiting) = held_and_waiting(&url("secret", 3), &own("secret", 3));
-    assert!(own("secret", 0).try_lock().unwrap().is_some(), "the database was ignored");
+    assert!(own("secret", 0).try_lock().optional().unwrap().is_some(), "the database was ignored");
     drain(held, [waiting]);
     refused(own("hunter2", 3).lock(), ErrorKind::Denied, "");
     assert!(!format!("{:?}", own("secret", 3)).contains("secret"));

@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use lockset_remote::{Acquire, Locks, RemoteLease, redis::Redis};
 use testbed::{RedisCluster, eventually};
 
@@ -53,7 +53,7 @@ fn several_names_need_one_slot() {
     }
     let both = locks.mutex_of_all(&["{orders}/1", "{orders}/2"]).unwrap();
     let held = locks.mutex("{orders}/2").unwrap().lock().unwrap();
-    assert!(both.try_lock().unwrap().is_none());
+    assert!(both.try_lock().optional().unwrap().is_none());
     let waiting = in_line(&locks, "{orders}/1", 0, || both.request(Deadline::NEVER));
     notified(held, waiting);
 }
@@ -74,9 +74,9 @@ fn dead_node_leaves_others_working() {
     let lock_there = locks.mutex(&dead).unwrap();
     // A request on the old connection may fail with an unknown outcome at first.
     eventually("the node is known to be dead", || {
-        lock_there.try_lock().unwrap_err().kind() == ErrorKind::Unavailable
+        lock_there.try_lock().optional().unwrap_err().kind() == ErrorKind::Unavailable
     });
-    refused(lock_there.try_lock(), ErrorKind::Unavailable, "Connection refused");
+    refused(lock_there.try_lock().optional(), ErrorKind::Unavailable, "Connection refused");
     assert_eq!(held.lost().wait(Deadline::after(SOON)), None);
     release(held);
     // This lease outlasts `SOON`, so only a notification can wake the waiter in time.
@@ -88,7 +88,7 @@ fn dead_node_leaves_others_working() {
 
     cluster.node_mut(1).restart().unwrap();
     cluster.wait_complete().unwrap();
-    let next = locks.mutex(&dead).unwrap().lock_until(Deadline::after(LONG)).unwrap().unwrap();
+    let next = locks.mutex(&dead).unwrap().lock_until(Deadline::after(LONG)).unwrap();
     assert!(next.fence() > gone.fence());
     release(next);
 }
@@ -104,7 +104,7 @@ fn down_cluster_is_unavailable() {
         let info = cluster.node(0).command(&["CLUSTER", "INFO"]);
         info.is_ok_and(|info| info.contains("cluster_state:fail"))
     });
-    refused(lock.try_lock(), ErrorKind::Unavailable, "ClusterDown");
+    refused(lock.try_lock().optional(), ErrorKind::Unavailable, "ClusterDown");
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn paused_node_leaves_others_working() {
     cluster.node(1).pause().unwrap();
     let short = Duration::from_secs(3);
     let brief = stuck.clone().with_ttl(short).unwrap();
-    refused(brief.try_lock(), ErrorKind::Unknown, "did not answer");
+    refused(brief.try_lock().optional(), ErrorKind::Unknown, "did not answer");
     // Before the next call, the client asks all nodes again where the slots are. The paused node
     // must not delay that.
     for _ in 0..3 {
@@ -132,7 +132,7 @@ fn paused_node_leaves_others_working() {
     release(held);
     cluster.node(1).resume().unwrap();
     cluster.wait_complete().unwrap();
-    release(stuck.lock_until(Deadline::after(LONG)).unwrap().unwrap());
+    release(stuck.lock_until(Deadline::after(LONG)).unwrap());
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn lease_and_waiters_follow_slot() {
     held.renew().unwrap();
     // `other` is a lock in the same slot, but has no keys yet. Until the move ends, neither node
     // can serve it.
-    refused(other.try_lock(), ErrorKind::Unavailable, "migrated");
+    refused(other.try_lock().optional(), ErrorKind::Unavailable, "migrated");
     moving.end();
     // The renewal discovers that the slot has moved, which makes the waiter check its place in the
     // queue on the new node.
@@ -202,15 +202,15 @@ fn waiter_of_moved_slot_is_skipped() {
     moving.move_keys();
     moving.end();
     release(held);
-    let next = third.mutex("job").unwrap().with_ttl(LONG).unwrap().try_lock().unwrap();
+    let next = third.mutex("job").unwrap().with_ttl(LONG).unwrap().try_lock().optional().unwrap();
     // A waiter follows its slot within a second. If this one has, the lock is its own.
-    let Some(next) = next else { return release(block_on(waiting).unwrap().unwrap()) };
+    let Some(next) = next else { return release(block_on(waiting).unwrap()) };
     let fence = next.fence();
     eventually("the waiter is queued on the new node", || {
         third.inspect("job").unwrap().waiters.len() == 1
     });
     release(next);
-    assert!(block_on(waiting).unwrap().unwrap().fence() > fence, "the lock had two holders");
+    assert!(block_on(waiting).unwrap().fence() > fence, "the lock had two holders");
 }
 
 #[test]
@@ -246,12 +246,12 @@ fn paused_master_grants_nothing_after_its_return() {
     cluster.node(0).pause().unwrap();
     eventually("the replica is promoted", || replica.is_master());
     let held = locks(&cluster).mutex(&name).unwrap().with_ttl(LONG).unwrap();
-    let held = held.lock_until(soon()).unwrap().unwrap();
+    let held = held.lock_until(soon()).unwrap();
     let late = early.request(Deadline::after(Duration::from_secs(2)));
     // Meanwhile, the late attempt reaches the paused master.
     (0..20).for_each(|_| held.renew().unwrap());
     cluster.node(0).resume().unwrap();
-    assert!(!matches!(block_on(late), Ok(Some(_))), "a second holder");
+    assert!(block_on(late).is_err(), "a second holder");
     release(held);
 }
 
@@ -262,7 +262,7 @@ fn first_attempt_outlasts_failover() {
     let _replica = cluster.start_replica(0).unwrap();
     let name = name_on(&cluster, 0);
     cluster.node_mut(0).kill().unwrap();
-    release(locks(&cluster).mutex(&name).unwrap().lock_until(soon()).unwrap().unwrap());
+    release(locks(&cluster).mutex(&name).unwrap().lock_until(soon()).unwrap());
 }
 
 /// First the master hangs until its replica takes over. Then `CLUSTER FAILOVER` gives it its slots
@@ -294,7 +294,7 @@ fn silent_seed_is_skipped() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addrs = [listener.local_addr().unwrap(), RedisCluster::shared().addrs()[0]];
     let lock = crate::server::named(&RedisCluster::url_at(&addrs), &crate::server::unique(), LONG);
-    release(lock.try_lock().unwrap().unwrap());
+    release(lock.try_lock().unwrap());
 }
 
 #[test]
@@ -365,7 +365,7 @@ fn moved_lock_is_found(fault: impl FnOnce(&mut testbed::Redis)) {
     for node in [0, 2] {
         cluster.node(node).command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id]).unwrap();
     }
-    let next = lock.try_lock().unwrap().unwrap();
+    let next = lock.try_lock().unwrap();
     assert!(next.fence() > fence);
     release(next);
 }

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use lockset_api::Optional;
 use testbed::{Proxy, RedisEndpoint, RedisSentinel, eventually};
 
 use super::hosted::cluster_of_one;
@@ -18,7 +19,7 @@ fn cluster_is_reached() {
     let port = wire.addr().port().to_string();
     node.command(&["CONFIG", "SET", "cluster-announce-port", &port]).unwrap();
     // With a host name, the listed address needs a connection of its own.
-    release(job(&format!("redis+cluster://localhost:{port}"), LONG).try_lock().unwrap().unwrap());
+    release(job(&format!("redis+cluster://localhost:{port}"), LONG).try_lock().unwrap());
 }
 
 /// Two round trips at this distance take as long as five with TLS at 200 ms.
@@ -28,7 +29,7 @@ fn sentinel_is_reached() {
     let wire = far(servers.addr(), 520);
     let url = format!("redis+sentinel://{}/{}", wire.addr(), servers.master_name());
     std::thread::scope(|scope| {
-        let locking = scope.spawn(|| job(&url, LONG).try_lock());
+        let locking = scope.spawn(|| job(&url, LONG).try_lock().optional());
         eventually("the master is found", || {
             let channels = servers.servers()[0].command(&["PUBSUB", "CHANNELS", "lockset:*"]);
             locking.is_finished() || channels.unwrap().contains("lockset")
@@ -44,7 +45,7 @@ fn quorum_is_reached() {
     let wires = servers.each_ref().map(|server| far(server.addr(), 220));
     let url = wires.each_ref().map(|wire| format!("redis://{}", wire.addr())).join(",");
     assert_eq!(locks(&url).inspect("job").unwrap().holders, []);
-    release(job(&url, LONG).try_lock().unwrap().unwrap());
+    release(job(&url, LONG).try_lock().unwrap());
 }
 
 /// A fifth of the TTL, which a node has for an answer, is less than the first five round trips.
@@ -58,7 +59,7 @@ fn quorum_is_reached_with_short_ttl() {
         far(server.addr(), 220)
     });
     let url = wires.each_ref().map(|wire| format!("redis://{}", wire.addr())).join(",");
-    assert!(job(&url, Duration::from_secs(5)).try_lock().unwrap().is_some());
+    assert!(job(&url, Duration::from_secs(5)).try_lock().optional().unwrap().is_some());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use testbed::{Proxy, Redis as Server, RedisEndpoint, eventually};
 
 use super::server;
@@ -46,7 +46,7 @@ fn master_that_runs_on_is_left() {
     let held = job(&endpoint.url(), LONG).lock().unwrap();
     // The store checks its master 20 times a second.
     assert_eq!(held.lost().wait(Deadline::after(Duration::from_millis(100))), None);
-    assert!(lock.try_lock().unwrap().is_none(), "a second holder");
+    assert!(lock.try_lock().optional().unwrap().is_none(), "a second holder");
 }
 
 /// The address moves some time after the master has begun to hang.

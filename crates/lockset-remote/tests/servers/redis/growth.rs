@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, Name};
+use lockset_api::{Deadline, Name, Optional};
 use lockset_remote::backend::{Attempt, Mode, Request};
 use lockset_remote::{LeaseStore as _, Locks, redis::Redis};
 use testbed::{Redis as Server, RedisCluster, eventually};
@@ -138,8 +138,8 @@ fn deleted_lease_frees_a_permit() {
     let holders = locks.inspect("pool").unwrap().holders;
     assert_eq!(holders.len(), 20);
     server.command(&["HDEL", "lockset:{pool}", &holders[0].id.to_string()]).unwrap();
-    let last = pool.try_acquire(1).unwrap().unwrap();
-    assert!(pool.try_acquire(1).unwrap().is_none());
+    let last = pool.try_acquire(1).unwrap();
+    assert!(pool.try_acquire(1).optional().unwrap().is_none());
     drop((held, last));
 }
 

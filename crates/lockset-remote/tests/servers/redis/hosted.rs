@@ -1,5 +1,6 @@
 //! Servers that answer as the proxies of hosted services do.
 
+use lockset_api::Optional;
 use testbed::{Redis, eventually};
 
 use super::server;
@@ -34,7 +35,7 @@ fn cluster_may_refuse_scripts_without_keys() {
 fn quorum_may_refuse_scripts_without_keys() {
     let servers = [server(), server(), server()];
     let url = |node: &Redis| format!("redis://{}", relay(node.addr(), spoil_scripts_without_keys));
-    release(job(&servers.each_ref().map(url).join(","), LONG).try_lock().unwrap().unwrap());
+    release(job(&servers.each_ref().map(url).join(","), LONG).try_lock().unwrap());
 }
 
 pub(super) fn cluster_of_one() -> Redis {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, Fence};
+use lockset_api::{Deadline, Fence, Optional};
 use lockset_remote::backend::{Attempt, Enrolled, Memory};
 use lockset_remote::{LeaseStore as _, Locks, SlotState, redis::Redis};
 use testbed::{Direction, Proxy, Redis as Server};
@@ -28,7 +28,7 @@ fn late_attempt_takes_nothing_after_busy_answer() {
     let (server, proxy, far) = behind_proxy();
     let held = locks(&server.url()).mutex("job").unwrap().lock().unwrap();
     proxy.hold_message(0, Direction::Requests);
-    assert!(far.mutex("job").unwrap().try_lock().unwrap().is_none());
+    assert!(far.mutex("job").unwrap().try_lock().optional().unwrap().is_none());
     release(held);
     assert!(proxy.let_go());
     assert_unused(&far);

@@ -6,13 +6,14 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Released};
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Optional};
 use lockset_remote::backend::{Attempt, Memory};
 use lockset_remote::{LeaseStore as _, Locks, Withdrawn, redis::Redis};
 use redis::Commands as _;
 use testbed::{Direction, Redis as Server, RedisCluster};
 
 use super::{admin, server};
+use crate::common::loss_of;
 use crate::common::store::{self, BRIEF, granted, request, votes};
 use crate::server::{
     LONG, Server as _, behind, hand_over, job, locks, refused, release, runtime, soon,
@@ -60,7 +61,10 @@ fn foreign_key_is_a_holder_and_stays_as_it_is() {
     ] {
         server.command(command).unwrap();
         let before: Vec<u8> = redis::cmd("DUMP").arg("job").query(&mut other).unwrap();
-        assert!(locks.mutex("job").unwrap().try_lock().unwrap().is_none(), "{command:?}");
+        assert!(
+            locks.mutex("job").unwrap().try_lock().optional().unwrap().is_none(),
+            "{command:?}"
+        );
         let mut stranger = request(LONG);
         stranger.names = ["job".parse().unwrap()].into();
         assert_eq!(runtime.block_on(store.release(&stranger)).unwrap(), Withdrawn::NotHeld);
@@ -93,7 +97,7 @@ fn holder_learns_that_another_program_has_its_key() {
     assert_eq!(locks.inspect("job").unwrap().holders[0].holder, "another program");
     lease.renew().unwrap_err();
     assert_eq!(lease.lost().wait(Deadline::NEVER), Some(End::Lost(Loss::Revoked)));
-    assert_eq!(lease.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
+    assert_eq!(loss_of(lease.release()), Loss::Revoked);
     assert_eq!(server.command(&["PTTL", "job"]).unwrap(), ":-1\r\n");
 }
 
@@ -204,7 +208,7 @@ fn missing_command_is_no_foreign_key() {
     let server = server();
     server.add_user("me", "secret", &["~*", "&*", "+@all", "-get"]).unwrap();
     let lock = job(&format!("redis://me:secret@{}?keys=plain", server.addr()), LONG);
-    refused(lock.try_lock(), ErrorKind::Denied, "+get");
+    refused(lock.try_lock().optional(), ErrorKind::Denied, "+get");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A prefix for all keys and channels, and users that may touch nothing else.
 
-use lockset_api::ErrorKind;
+use lockset_api::{ErrorKind, Optional};
 use lockset_remote::{LeaseStore as _, Locks, SlotState, redis::Redis};
 use testbed::{Redis as Server, RedisCluster, RedisSentinel};
 
@@ -16,7 +16,8 @@ fn prefixes_have_locks_of_their_own() {
     let server = server();
     let queries = ["", "prefix=a", "prefix=*", "prefix=[a]", "keys=plain", "keys=plain&prefix=?"];
     let stores = queries.map(|query| locks(&format!("{}?{query}", server.url())));
-    let held = stores.each_ref().map(|locks| locks.mutex("job").unwrap().try_lock().unwrap());
+    let held =
+        stores.each_ref().map(|locks| locks.mutex("job").unwrap().try_lock().optional().unwrap());
     assert!(held.iter().all(Option::is_some));
     for (at, locks) in stores.iter().enumerate() {
         assert_eq!(names(locks, ""), ["job"], "{locks:?}");
@@ -91,7 +92,7 @@ fn denial_names_the_permissions() {
         server.add_user("shop", "secret", &[&["resetchannels", "+@all"], rules].concat()).unwrap();
         let lock = job(&format!("redis://shop:secret@{}?{query}", server.addr()), LONG);
         for part in parts {
-            refused(lock.try_lock(), ErrorKind::Denied, part);
+            refused(lock.try_lock().optional(), ErrorKind::Denied, part);
         }
     };
     let defaults = ["~lockset:*", "&lockset:push:*", "?prefix="];

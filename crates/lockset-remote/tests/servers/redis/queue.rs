@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_remote::{Locks, Party, Renewal};
 use testbed::{Proxy, Redis as Server, eventually};
 
@@ -184,7 +184,7 @@ pub(crate) fn ordered_locks_get_through(locks: &Locks) {
     let first = locks.mutex("a").unwrap().lock().unwrap();
     let both = locks.mutex_of_all(&["a", "b"]).unwrap();
     let waiting = in_line(locks, "b", 0, || both.request(Deadline::NEVER));
-    let second = locks.mutex("b").unwrap().lock_until(soon()).unwrap();
+    let second = locks.mutex("b").unwrap().lock_until(soon()).optional().unwrap();
     release(second.expect("each request waits for the other"));
     drain(first, [waiting]);
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use lockset_api::{Deadline, ErrorKind, ErrorReason};
+use lockset_api::{Deadline, ErrorKind, ErrorReason, Optional};
 use testbed::{Redis as Server, eventually};
 
 use super::server;
@@ -48,7 +48,7 @@ fn busy_server_refuses_for_now_in_any_database() {
     endless.write_all(b"EVAL 'while true do end' 0\r\n").unwrap();
     eventually("the server is busy", || server.command(&["PING"]).is_err());
     for database in ["/0", "/3"] {
-        let error = job(&(server.url() + database), LONG).try_lock().unwrap_err();
+        let error = job(&(server.url() + database), LONG).try_lock().optional().unwrap_err();
         assert_eq!(error.reason(), Some(ErrorReason::Temporary), "{error}");
     }
 }
@@ -57,7 +57,7 @@ fn busy_server_refuses_for_now_in_any_database() {
 fn sentinel_is_named_if_it_is_taken_for_a_server() {
     let servers = testbed::RedisSentinel::start().unwrap();
     let lock = job(&Server::url_at(&[servers.addr()]), LONG);
-    refused(lock.try_lock(), ErrorKind::Denied, "redis+sentinel://");
+    refused(lock.try_lock().optional(), ErrorKind::Denied, "redis+sentinel://");
 }
 
 fn relay_of_recent_redis(server: SocketAddr, is_full: Arc<AtomicBool>) -> SocketAddr {

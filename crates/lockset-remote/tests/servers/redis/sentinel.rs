@@ -3,11 +3,12 @@
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use lockset_api::{Deadline, End, ErrorKind, Loss, Released, block_on};
+use lockset_api::{Deadline, End, ErrorKind, Loss, Optional, block_on};
 use lockset_remote::{Locks, redis::Redis};
 use testbed::{ClosedPort, Proxy, Redis as Server, RedisSentinel, eventually};
 
 use super::{figure, server};
+use crate::common::loss_of;
 use crate::failovers::survives;
 use crate::server::{
     LONG, drain, granted, held_and_waiting, job, refused, release, release_all, soon, until_waiting,
@@ -43,7 +44,7 @@ fn unreplicated_grant_is_reported_lost() {
     let next = other.mutex("job").unwrap().lock().unwrap();
     assert!(next.fence() > held.fence());
     assert_eq!(held.lost().wait(Deadline::after(LONG)), Some(End::Lost(Loss::Revoked)));
-    assert_eq!(held.release().unwrap(), Released::AlreadyLost(Loss::Revoked));
+    assert_eq!(loss_of(held.release()), Loss::Revoked);
     release(next);
 }
 
@@ -78,7 +79,7 @@ fn lease_and_waiter_survive_planned_failover() {
     servers.promote(servers.addr()).unwrap();
     // Renewals on the old master would let the lease expire on the new one.
     assert_eq!(held.lost().wait(Deadline::after(ttl * 5 / 4)), None);
-    assert!(job(&new.url(), LONG).try_lock().unwrap().is_none(), "a second holder");
+    assert!(job(&new.url(), LONG).try_lock().optional().unwrap().is_none(), "a second holder");
     assert_eq!(old.command(&["PUBSUB", "CHANNELS", "lockset:*"]).unwrap(), "*0\r\n");
     drain(held, [waiting]);
 }
@@ -114,9 +115,9 @@ fn paused_master_grants_nothing_after_its_return() {
     old.pause().unwrap();
     let during = busy.mutex("job").unwrap().request(soon());
     servers.wait_named(1).unwrap();
-    let during = block_on(during).unwrap().unwrap();
+    let during = block_on(during).unwrap();
     old.resume().unwrap();
-    assert!(idle.mutex("job").unwrap().try_lock().unwrap().is_none(), "a second holder");
+    assert!(idle.mutex("job").unwrap().try_lock().optional().unwrap().is_none(), "a second holder");
     held.renew().unwrap();
     release(held);
     release(during);
@@ -128,7 +129,7 @@ fn paused_master_grants_nothing_after_its_return() {
 fn first_attempt_outlasts_failover() {
     let mut servers = servers();
     servers.servers_mut()[0].kill().unwrap();
-    release(locks(&servers).mutex("job").unwrap().lock_until(soon()).unwrap().unwrap());
+    release(locks(&servers).mutex("job").unwrap().lock_until(soon()).unwrap());
 }
 
 /// Most of the failovers are planned. In the others, the master is killed, or hangs and comes back.
@@ -186,7 +187,11 @@ fn without_sentinels_replicas_confirm_master() {
 fn sentinel_without_master_is_unavailable() {
     let servers = servers();
     servers.command(&["SENTINEL", "REMOVE", servers.master_name()]).unwrap();
-    refused(locks(&servers).mutex("job").unwrap().try_lock(), ErrorKind::Unavailable, "yet");
+    refused(
+        locks(&servers).mutex("job").unwrap().try_lock().optional(),
+        ErrorKind::Unavailable,
+        "yet",
+    );
 }
 
 #[test]
@@ -275,12 +280,12 @@ fn refused_write_wakes_no_waiter() {
         assert_eq!(set.unwrap(), "+OK\r\n");
     };
     need_replicas("5");
-    let error = lock.try_lock().unwrap_err();
+    let error = lock.try_lock().optional().unwrap_err();
     assert!(error.to_string().contains("replicas"), "{error}");
     need_replicas("0");
     // The release lets the waiter have the lock.
     drop(held);
-    let next = block_on(waiting).unwrap().unwrap();
+    let next = block_on(waiting).unwrap();
     // A message to the waiter is not enough: the server must also list the waiter as the holder.
     assert_eq!(locks.inspect("job").unwrap().holders.len(), 1);
     release(next);
@@ -357,8 +362,8 @@ fn no_second_holder(servers: &RedisSentinel, leader: SocketAddr) {
     let lock = locks(servers).mutex("job").unwrap();
     release(lock.lock().unwrap());
     servers.promote(leader).unwrap();
-    let held = job(&new.url(), LONG).lock_until(soon()).unwrap().unwrap();
-    eventually("the failover is over", || match lock.try_lock() {
+    let held = job(&new.url(), LONG).lock_until(soon()).unwrap();
+    eventually("the failover is over", || match lock.try_lock().optional() {
         Ok(second) => {
             assert!(second.is_none(), "the old master has granted the lock");
             true
@@ -366,7 +371,7 @@ fn no_second_holder(servers: &RedisSentinel, leader: SocketAddr) {
         Err(_) => false,
     });
     release(held);
-    release(lock.lock_until(soon()).unwrap().unwrap());
+    release(lock.lock_until(soon()).unwrap());
 }
 
 fn servers() -> RedisSentinel {

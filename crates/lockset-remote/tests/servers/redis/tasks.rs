@@ -4,7 +4,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Waker};
 use std::thread;
 
-use lockset_api::{Deadline, Released, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_remote::{Locks, RemoteLock};
 use testbed::{Redis as Server, eventually};
 use tokio::runtime::Builder;
@@ -84,7 +84,7 @@ fn stuck_task_leaves_queue_at_its_deadline() {
     let queue = || server.command(&["EXISTS", "lockset:{job}:queue"]).unwrap();
     eventually("the waiter is queued", || queue() == ":1\r\n");
     eventually("the waiter has left", || queue() == ":0\r\n");
-    assert!(block_on(waiting).unwrap().is_none());
+    assert!(block_on(waiting).optional().unwrap().is_none());
     release(held);
 }
 
@@ -102,7 +102,7 @@ fn attempts_of_a_runtime_that_is_shut_down_are_undone() {
     drop(runtime);
     server.resume().unwrap();
     for task in 0..40 {
-        let lease = lock(&locks, &task.to_string()).lock_until(soon()).unwrap();
+        let lease = lock(&locks, &task.to_string()).lock_until(soon()).optional().unwrap();
         release(lease.expect("the late grant must be released"));
     }
 }
@@ -113,14 +113,14 @@ fn no_call_overtakes_a_release() {
     let locks = connected(&server);
     let job = lock(&locks, "job");
     let both = locks.mutex_of_all(&["job", "other"]).unwrap();
-    let take = |lock: &RemoteLock| block_on(lock.try_lock_async()).unwrap().expect("overtaken");
+    let take = |lock: &RemoteLock| block_on(lock.try_lock_async()).expect("overtaken");
     for _ in 0..100 {
         drop(take(&job));
         let unpolled = take(&job).release_async();
         drop(take(&both));
-        drop(job.try_lock().unwrap().expect("overtaken"));
+        drop(job.try_lock().expect("overtaken"));
         assert_eq!(locks.inspect("job").unwrap().holders, []);
-        assert_eq!(block_on(unpolled).unwrap(), Released::InTime);
+        block_on(unpolled).unwrap();
     }
 }
 
@@ -140,7 +140,7 @@ fn no_call_overtakes_a_withdrawal() {
         }
         drop(waiting);
         release(held);
-        release(pool.try_acquire(1).unwrap().expect("the lock went to a waiter that had left"));
+        release(pool.try_acquire(1).expect("the lock went to a waiter that had left"));
     }
 }
 
@@ -167,7 +167,7 @@ async fn crowd(locks: &Locks, beginning: &str) {
 
 async fn pairs(lock: RemoteLock) {
     for _ in 0..20 {
-        let lease = lock.try_lock_async().await.unwrap().expect("the lock is free");
-        assert_eq!(lease.release_async().await.unwrap(), Released::InTime);
+        let lease = lock.try_lock_async().await.expect("the lock is free");
+        lease.release_async().await.unwrap();
     }
 }

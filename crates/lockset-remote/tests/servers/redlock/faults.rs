@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss};
+use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Optional};
 use lockset_remote::backend::{Attempt, Enrolled, Memory, Request};
 use lockset_remote::{LeaseStore as _, RemoteLease, Renewal, SlotState, redis::Redis};
 use testbed::{Redis as Server, eventually};
@@ -123,7 +123,7 @@ fn holder_without_majority_is_told_in_time() {
     // Renewals fail from here on, but the lease has not expired yet.
     assert_eq!(lease.lost().wait(Deadline::after(ttl / 4)), None);
     let other = masters.lock_for(ttl);
-    let error = other.try_lock().unwrap_err();
+    let error = other.try_lock().optional().unwrap_err();
     assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown), "{error}");
     let told = lease.lost().wait(Deadline::at(third_lost + ttl));
     assert_eq!(told, Some(End::Lost(Loss::Expired)), "should be told before its votes can expire");
@@ -269,7 +269,7 @@ fn reloaded_servers_are_no_new_quorum() {
     let masters = Masters::with_snapshots(RESTARTS);
     let lease = answered(|| masters.lock_for(RESTARTS).with_renewal(Renewal::Never).lock());
     (0..5).for_each(|node| masters.server(node).restart().unwrap());
-    assert!(masters.lock_for(RESTARTS).try_lock().is_err());
+    assert!(masters.lock_for(RESTARTS).try_lock().optional().is_err());
     release(granted_after(&lease, &masters, RESTARTS));
 }
 
@@ -283,7 +283,7 @@ fn lease_outlives_restarts_that_keep_its_votes() {
         masters.ask(node, &["SAVE"]);
         masters.server(node).restart().unwrap();
     }
-    refused(masters.lock_for(LONG).try_lock(), ErrorKind::Unavailable, "rejoining");
+    refused(masters.lock_for(LONG).try_lock().optional(), ErrorKind::Unavailable, "rejoining");
     lease.renew().unwrap();
     release(lease);
 }
@@ -329,7 +329,7 @@ fn waiter_outlasts_missing_majority_at_first_attempt() {
     let masters = Masters::members(TTL);
     (0..3).for_each(|node| masters.wires[node].sever());
     let lock = masters.lock();
-    refused(lock.try_lock(), ErrorKind::Unavailable, "no majority");
+    refused(lock.try_lock().optional(), ErrorKind::Unavailable, "no majority");
     let votes = masters.counter(4);
     let waiting = lock.request(Deadline::after(LONG));
     eventually("the waiter has made an attempt", || masters.counter(4) > votes);

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use lockset_remote::{Locks, RemoteLease, SlotState};
+use lockset_remote::{Locks, Optional, RemoteLease, SlotState};
 use testbed::eventually;
 
 use super::Masters;
@@ -55,8 +55,10 @@ fn master_that_is_back_replaces_one_that_has_lost_its_data() {
 /// Each kind of call is once the first call after that.
 fn returning_master_replaces(fail: fn(&Masters)) {
     let calls: [fn(&Locks, RemoteLease); 6] = [
-        |locks, _held| release(locks.mutex("free").unwrap().try_lock().unwrap().unwrap()),
-        |locks, _held| assert!(locks.mutex("job").unwrap().try_lock().unwrap().is_none()),
+        |locks, _held| release(locks.mutex("free").unwrap().try_lock().unwrap()),
+        |locks, _held| {
+            assert!(locks.mutex("job").unwrap().try_lock().optional().unwrap().is_none())
+        },
         |locks, _held| assert_eq!(locks.inspect("job").unwrap().holders.len(), 1),
         |locks, _held| assert_eq!(locks.record_slot("job", 1).unwrap(), SlotState::New),
         |_, held| held.renew().unwrap(),
@@ -80,7 +82,7 @@ fn first_call_after_an_outage_of_all_masters_succeeds() {
     let masters = Masters::enrolled(HOUR);
     let lock = masters.lock();
     masters.wires.iter().for_each(testbed::Proxy::sever);
-    (0..10).for_each(|_| drop(lock.try_lock().unwrap_err()));
+    (0..10).for_each(|_| drop(lock.try_lock().optional().unwrap_err()));
     masters.wires.iter().for_each(testbed::Proxy::heal);
     release(lock.lock().unwrap());
 }

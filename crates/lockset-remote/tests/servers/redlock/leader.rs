@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use testbed::{Redis as Server, eventually};
 
 use super::minority::with_both_keys;
@@ -63,7 +63,7 @@ fn contender_entry_point() {
     let patience = Duration::from_millis(millis.parse().unwrap());
     let lock = job(url, TTL);
     let asking = thread::spawn(move || {
-        while !matches!(lock.lock_until(Deadline::after(patience)), Ok(Some(_))) {
+        while !matches!(lock.lock_until(Deadline::after(patience)).optional(), Ok(Some(_))) {
             #[expect(clippy::disallowed_methods, reason = "leaves the processors to other tests")]
             thread::sleep(Duration::from_millis(10));
         }

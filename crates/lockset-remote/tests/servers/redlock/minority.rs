@@ -4,7 +4,7 @@ use std::sync::Barrier;
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_remote::{RemoteLease, SlotState, Withdrawn};
 use testbed::eventually;
 
@@ -61,12 +61,14 @@ fn answers_as_usual(outage: Outage, keys: &str) {
     let lock = other.mutex("job").unwrap();
     // An emptied master cannot show that it had voted for the lease.
     if !matches!(outage, Outage::Rejoining) {
-        assert!(lock.try_lock().unwrap().is_none());
+        assert!(lock.try_lock().optional().unwrap().is_none());
     }
     lease.renew().unwrap();
 
-    (0..20).for_each(|_| assert!(lock.try_lock().unwrap().is_none()));
-    assert!(lock.lock_until(Deadline::after(Duration::from_millis(200))).unwrap().is_none());
+    (0..20).for_each(|_| assert!(lock.try_lock().optional().unwrap().is_none()));
+    assert!(
+        lock.lock_until(Deadline::after(Duration::from_millis(200))).optional().unwrap().is_none()
+    );
     let status = other.inspect("job").unwrap();
     assert_eq!(status.holders.len(), 1, "{status:?}");
     assert_eq!(status.fence, Some(lease.fence()));
@@ -91,7 +93,7 @@ fn distant_try_sees_a_bare_lease_past_hanging_masters() {
     let _lease = masters.bare_lease(OWN);
     masters.suffer(Outage::Hanging, &[0, 1]);
     let way = masters.behind([Duration::from_millis(60); 5]);
-    assert!(way.locks().mutex("job").unwrap().try_lock().unwrap().is_none());
+    assert!(way.locks().mutex("job").unwrap().try_lock().optional().unwrap().is_none());
 }
 
 #[test]
@@ -156,7 +158,7 @@ fn one_of_simultaneous_tries_gets_the_lock() {
                     let lock = locks.mutex(&format!("job/{round}")).unwrap();
                     scope.spawn(move || {
                         start.wait();
-                        lock.try_lock().unwrap()
+                        lock.try_lock().optional().unwrap()
                     })
                 });
                 tries.map(|thread| thread.join().unwrap())
@@ -199,7 +201,7 @@ impl Masters {
             [3, 4].map(|node| job(&(self.server(node).url() + keys), LONG).lock().unwrap());
         // The delay lets the other two masters refuse before the lease is granted.
         (0..3).for_each(|node| self.wires[node].delay(Duration::from_millis(50)));
-        let lease = job(&self.url_with(keys), LONG).try_lock().unwrap().unwrap();
+        let lease = job(&self.url_with(keys), LONG).try_lock().unwrap();
         (0..3).for_each(|node| self.wires[node].delay(Duration::ZERO));
         rivals.into_iter().for_each(release);
         lease

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lockset_api::ErrorKind;
+use lockset_api::{ErrorKind, Optional};
 use lockset_remote::{LeaseStore, redis::Redis, redlock::Redlock};
 use testbed::Redis as Server;
 
@@ -16,7 +16,7 @@ fn foreign_keys_hold_the_lock_if_they_are_a_majority() {
     servers[0].command(&["SET", "job", "other"]).unwrap();
     release(lock.lock().unwrap());
     servers[1].command(&["SET", "job", "other"]).unwrap();
-    assert!(lock.try_lock().unwrap().is_none());
+    assert!(lock.try_lock().optional().unwrap().is_none());
     let holder = locks.inspect("job").unwrap().holders.remove(0);
     assert_eq!(holder.holder, "another program");
     refused(locks.revoke("job", holder.id), ErrorKind::Denied, "another program");

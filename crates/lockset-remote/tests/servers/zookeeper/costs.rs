@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use lockset_remote::Locks;
 use testbed::{Proxy, ZooKeeper as Server, eventually};
 
@@ -38,10 +38,11 @@ fn caller_waits_for_free_connection() {
     let server = Server::start_with("maxClientCnxns=2").unwrap();
     let others = use_both_connections(&server);
     let waiting = job(&server.url(), LONG).request(Deadline::after(LONG));
-    let impatient = job(&server.url(), LONG).lock_until(Deadline::after(Duration::from_secs(5)));
+    let impatient =
+        job(&server.url(), LONG).lock_until(Deadline::after(Duration::from_secs(5))).optional();
     refused(impatient, ErrorKind::Unavailable, "maxClientCnxns");
     drop(others);
-    release(block_on(waiting).unwrap().unwrap());
+    release(block_on(waiting).unwrap());
 }
 
 #[test]
@@ -51,7 +52,7 @@ fn slow_refusal_of_connection_is_recognised() {
     let proxy = Proxy::with_delay(server.addr(), Duration::from_millis(350)).unwrap();
     let _others = use_both_connections(&server);
     let url = format!("zk://{}", proxy.addr());
-    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(5)));
+    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(5))).optional();
     refused(impatient, ErrorKind::Unavailable, "maxClientCnxns");
 }
 

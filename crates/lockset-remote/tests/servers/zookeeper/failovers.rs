@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{Deadline, ErrorKind, block_on};
+use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::{ZooKeeperCluster, eventually};
 
@@ -64,8 +64,8 @@ fn first_attempt_waits_for_majority() {
         cluster.node_mut(n).kill().unwrap();
     }
     let waiting = job(&url, LONG).request(Deadline::after(LONG));
-    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(9)));
+    let impatient = job(&url, LONG).lock_until(Deadline::after(Duration::from_secs(9))).optional();
     refused(impatient, ErrorKind::Unavailable, "is not serving");
     cluster.node_mut(0).restart().unwrap();
-    release(block_on(waiting).unwrap().unwrap());
+    release(block_on(waiting).unwrap());
 }

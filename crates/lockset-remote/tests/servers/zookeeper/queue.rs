@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Deadline, block_on};
+use lockset_api::{Deadline, Optional, block_on};
 use lockset_remote::backend::{Attempt, Mode, StoreError, Wake};
 use lockset_remote::{LeaseStore, Withdrawn, zookeeper::ZooKeeper};
 use testbed::{Proxy, ZooKeeper as Server, eventually};
@@ -156,7 +156,7 @@ fn waiter_queues_again_after_its_session() {
         nodes(&server) == 2
     });
     release(held);
-    release(block_on(waiting).unwrap().unwrap());
+    release(block_on(waiting).unwrap());
 }
 
 /// The server numbers the nodes of a queue. Since ZooKeeper 3.6, all nodes after the first 2^31 - 1
@@ -176,7 +176,7 @@ fn used_up_numbers_make_no_second_holder() {
     let third = job(&url, LONG).request(Deadline::NEVER);
     eventually("the holder is connected again", || first.renew().is_ok());
     let third = hand_over(hand_over(first, second), third);
-    assert!(job(&url, LONG).try_lock().unwrap().is_none(), "the lock should be busy");
+    assert!(job(&url, LONG).try_lock().optional().unwrap().is_none(), "the lock should be busy");
     release(third);
 }
 
@@ -193,7 +193,7 @@ fn reconnected_waiter_notices_release() {
     release(held);
     eventually("only the waiter is left", || nodes(&server) == 1);
     proxy.heal();
-    release(block_on(waiting).unwrap().expect("the waiter should get the free lock"));
+    release(block_on(waiting).expect("the waiter should get the free lock"));
 }
 
 /// Bug to avoid (kazoo #429): clients that call `try_lock` at the same time would all fail to get
@@ -205,8 +205,10 @@ fn one_of_concurrent_tries_succeeds() {
     let locks: Vec<_> = (0..4).map(|_| job(&server.url(), LONG)).collect();
     for _ in 0..20 {
         let granted = thread::scope(|scope| {
-            let tried: Vec<_> =
-                locks.iter().map(|lock| scope.spawn(|| lock.try_lock().unwrap())).collect();
+            let tried: Vec<_> = locks
+                .iter()
+                .map(|lock| scope.spawn(|| lock.try_lock().optional().unwrap()))
+                .collect();
             tried.into_iter().filter_map(|one| one.join().unwrap()).collect::<Vec<_>>()
         });
         assert_eq!(granted.len(), 1, "exactly one of four concurrent tries should succeed");
@@ -282,7 +284,7 @@ fn cancelled_waits_leave_no_watch() {
     let lease = lock.lock().unwrap();
     for _ in 0..5 {
         let soon = Deadline::after(Duration::from_millis(50));
-        assert!(lock.lock_until(soon).unwrap().is_none());
+        assert!(lock.lock_until(soon).optional().unwrap().is_none());
     }
     eventually("nothing is watched", || watches(&server) == 0);
     eventually("all that gave up have left the queue", || nodes(&server) == 1);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::thread;
 
-use lockset_api::{Deadline, Permits};
+use lockset_api::{Deadline, Optional, Permits};
 use lockset_conformance::{QueueSubject, suite};
 use lockset_semaphore::ladder::{self, Polled, QueuedSemaphore, RawSemaphore};
 use lockset_semaphore::{AcquireError, for_each_stage};
@@ -43,9 +43,9 @@ fn a_request_for_more_than_the_total_fails() {
     // With 64 bits, the second number would become 0 as a `u32`.
     for asked in [4, usize::MAX / 2 + 1] {
         let refused = Some(AcquireError::TooMany { asked, limit: 3 });
-        assert_eq!(semaphore.try_acquire(asked).err(), refused);
+        assert_eq!(semaphore.try_acquire(asked).optional().err(), refused);
         assert_eq!(semaphore.acquire(asked).err(), refused);
-        assert_eq!(semaphore.acquire_until(asked, Deadline::NEVER).err(), refused);
+        assert_eq!(semaphore.acquire_until(asked, Deadline::NEVER).optional().err(), refused);
     }
 }
 
@@ -58,8 +58,8 @@ fn a_request_for_no_permit_does_not_wait() {
         while semaphore.waiting() == 0 {
             thread::yield_now();
         }
-        assert!(semaphore.try_acquire(0).unwrap().is_some());
-        assert!(semaphore.acquire_until(0, Deadline::NEVER).unwrap().is_some());
+        assert!(semaphore.try_acquire(0).optional().unwrap().is_some());
+        assert!(semaphore.acquire_until(0, Deadline::NEVER).optional().unwrap().is_some());
         assert_eq!(semaphore.acquire(0).unwrap().count(), 0);
         assert_eq!(semaphore.waiting(), 1);
     });

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use fastrand::Rng;
-use lockset::open_server;
 use lockset::remote::url::encode;
+use lockset::{Optional, open_server};
 
 use super::{PARTS, texts};
 
@@ -49,7 +49,7 @@ fn no_text_shows_a_password_that_a_server_has_quoted() {
             *said.lock().unwrap() = format!("unknown login <{quoted}>");
             let locks = open_server(&setting.replace("SECRET", &encode(&password))).unwrap();
             for error in [
-                locks.mutex("job").unwrap().try_lock().unwrap_err(),
+                locks.mutex("job").unwrap().try_lock().optional().unwrap_err(),
                 locks.inspect("job").unwrap_err(),
                 locks.record_slot("job", 1).unwrap_err(),
             ] {

@@ -1,123 +1,21 @@
-//! Adapters between blocking locks and async locks.
+//! The adapter that lets tasks wait for a blocking lock.
 
+use core::convert::Infallible;
 use core::fmt;
 use core::task::{Poll, Waker};
 use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Wake;
 use std::thread::{self, ThreadId};
-use std::time::Duration;
 
 use lockset_sync::Process;
 
-use crate::block_on::{Signal, block_on};
+use crate::block_on::Signal;
 use crate::{
-    Admission, AsyncLock, AsyncPermits, AsyncSharedLock, Deadline, Lock, Permits, SharedLock,
+    Admission, AsyncLock, AsyncSharedLock, Deadline, Fence, Lock, Optional, SharedLock, TryError,
 };
-
-/// Turns an async lock into a blocking one: each method runs its future on the calling thread.
-///
-/// With this adapter, a test suite for the blocking traits can also check async locks.
-///
-/// ```
-/// use lockset::{AsyncMutex, Blocking, Lock};
-///
-/// let lock = Blocking::new(AsyncMutex::new(0));
-/// *lock.lock()? += 1;
-/// assert_eq!(*lock.lock()?, 1);
-/// # Ok::<(), lockset::Error>(())
-/// ```
-#[derive(Clone, Debug)]
-pub struct Blocking<L>(L);
-
-impl<L> Blocking<L> {
-    /// Wraps `lock`.
-    pub const fn new(lock: L) -> Self {
-        Self(lock)
-    }
-}
-
-impl<L: AsyncLock> Lock for Blocking<L> {
-    type Guard<'a>
-        = L::Guard<'a>
-    where
-        Self: 'a;
-    type Error = L::Error;
-
-    #[track_caller]
-    fn lock(&self) -> Result<Self::Guard<'_>, Self::Error> {
-        block_on(self.0.lock_async())
-    }
-
-    #[track_caller]
-    fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, Self::Error> {
-        block_on(self.0.try_lock_async())
-    }
-
-    #[track_caller]
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, Self::Error> {
-        block_on(self.0.lock_until_async(deadline))
-    }
-
-    fn admission_rules(&self) -> Admission {
-        L::admission_rules(&self.0)
-    }
-}
-
-impl<L: AsyncSharedLock> SharedLock for Blocking<L> {
-    type SharedGuard<'a>
-        = L::SharedGuard<'a>
-    where
-        Self: 'a;
-
-    #[track_caller]
-    fn read(&self) -> Result<Self::SharedGuard<'_>, Self::Error> {
-        block_on(self.0.read_async())
-    }
-
-    #[track_caller]
-    fn try_read(&self) -> Result<Option<Self::SharedGuard<'_>>, Self::Error> {
-        block_on(self.0.try_read_async())
-    }
-
-    #[track_caller]
-    fn read_until(&self, deadline: Deadline) -> Result<Option<Self::SharedGuard<'_>>, Self::Error> {
-        block_on(self.0.read_until_async(deadline))
-    }
-}
-
-impl<L: AsyncPermits> Permits for Blocking<L> {
-    type Permit<'a>
-        = L::Permit<'a>
-    where
-        Self: 'a;
-    type Error = L::Error;
-
-    #[track_caller]
-    fn acquire(&self, n: usize) -> Result<Self::Permit<'_>, Self::Error> {
-        block_on(self.0.acquire_async(n))
-    }
-
-    #[track_caller]
-    fn try_acquire(&self, n: usize) -> Result<Option<Self::Permit<'_>>, Self::Error> {
-        block_on(self.0.acquire_until_async(n, Deadline::after(Duration::ZERO)))
-    }
-
-    #[track_caller]
-    fn acquire_until(
-        &self,
-        n: usize,
-        deadline: Deadline,
-    ) -> Result<Option<Self::Permit<'_>>, Self::Error> {
-        block_on(self.0.acquire_until_async(n, deadline))
-    }
-
-    fn admission_rules(&self) -> Admission {
-        L::admission_rules(&self.0)
-    }
-}
 
 /// Lets tasks wait for a blocking lock. Each wait runs on a separate thread.
 ///
@@ -135,7 +33,7 @@ impl<L: AsyncPermits> Permits for Blocking<L> {
 /// let lock = OnThread::new(Mutex::new(()));
 /// block_on(async {
 ///     let guard = lock.lock_async().await.unwrap();
-///     assert!(lock.try_lock_async().await.unwrap().is_none());
+///     assert!(lock.try_lock_async().await.is_err());
 ///     drop(guard);
 /// });
 /// ```
@@ -151,7 +49,7 @@ impl<L> OnThread<L> {
 
 impl<L: Lock + Send + Sync + 'static> OnThread<L> {
     /// Runs `take` on a new thread, and waits for its answer.
-    async fn wait(&self, take: Take<L>, deadline: Deadline) -> Answer<L::Error> {
+    async fn wait(&self, take: Take<L>, deadline: Option<Deadline>) -> Answer<L::Error> {
         let reply = Arc::new(Reply::default());
         let lock = Arc::clone(&self.0);
         let to = Arc::clone(&reply);
@@ -159,44 +57,62 @@ impl<L: Lock + Send + Sync + 'static> OnThread<L> {
             .name("lockset-wait".into())
             .spawn(move || take(&lock, deadline, &to))
             .expect("the process can start one more thread");
-        let wait = Wait(reply);
-        poll_fn(|context| wait.0.poll(context.waker())).await
+        Wait(reply).answer().await
     }
 
-    async fn wait_forever(&self, take: Take<L>) -> Result<OnThreadGuard, L::Error> {
+    async fn wait_forever(&self, take: Take<L>) -> Result<OnThreadGuard<L::Error>, L::Error> {
         loop {
-            if let Some(guard) = self.wait(take, Deadline::NEVER).await? {
+            if let Some(guard) = self.wait(take, Some(Deadline::NEVER)).await.optional()? {
                 return Ok(guard);
             }
         }
     }
 }
 
-/// How the thread takes the lock: [`exclusive`] or [`shared`].
-type Take<L> = fn(&L, Deadline, &Reply<<L as Lock>::Error>);
+/// How the thread takes the lock: [`exclusive`] or [`shared`]. Without a deadline, it only tries.
+type Take<L> = fn(&L, Option<Deadline>, &Reply<Answer<<L as Lock>::Error>>);
 
-fn exclusive<L: Lock>(lock: &L, deadline: Deadline, reply: &Reply<L::Error>) {
-    hold(lock.lock_until(deadline), reply);
+fn exclusive<L: Lock>(lock: &L, deadline: Option<Deadline>, reply: &Reply<Answer<L::Error>>) {
+    let granted = deadline.map_or_else(|| lock.try_lock(), |deadline| lock.lock_until(deadline));
+    let fence = granted.as_ref().ok().and_then(L::fence);
+    hold(granted, fence, L::release, reply);
 }
 
-fn shared<L: SharedLock>(lock: &L, deadline: Deadline, reply: &Reply<L::Error>) {
-    hold(lock.read_until(deadline), reply);
+fn shared<L: SharedLock>(lock: &L, deadline: Option<Deadline>, reply: &Reply<Answer<L::Error>>) {
+    let granted = deadline.map_or_else(|| lock.try_read(), |deadline| lock.read_until(deadline));
+    hold(granted, None, L::release_shared, reply);
 }
 
 impl<L: Lock + Send + Sync + 'static> AsyncLock for OnThread<L> {
-    type Guard<'a> = OnThreadGuard;
+    type Guard<'a> = OnThreadGuard<L::Error>;
     type Error = L::Error;
 
-    async fn lock_async(&self) -> Result<OnThreadGuard, L::Error> {
+    async fn lock_async(&self) -> Result<Self::Guard<'_>, L::Error> {
         self.wait_forever(exclusive).await
     }
 
     async fn try_lock_async(&self) -> Answer<L::Error> {
-        self.wait(exclusive, Deadline::after(Duration::ZERO)).await
+        self.wait(exclusive, None).await
     }
 
     async fn lock_until_async(&self, deadline: Deadline) -> Answer<L::Error> {
-        self.wait(exclusive, deadline).await
+        self.wait(exclusive, Some(deadline)).await
+    }
+
+    fn fence<'a>(guard: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        guard.fence
+    }
+
+    fn release_async<'a>(
+        guard: Self::Guard<'a>,
+    ) -> impl Future<Output = Result<(), L::Error>> + Send
+    where
+        Self: 'a,
+    {
+        guard.release()
     }
 
     fn admission_rules(&self) -> Admission {
@@ -205,23 +121,35 @@ impl<L: Lock + Send + Sync + 'static> AsyncLock for OnThread<L> {
 }
 
 impl<L: SharedLock + Send + Sync + 'static> AsyncSharedLock for OnThread<L> {
-    type SharedGuard<'a> = OnThreadGuard;
+    type SharedGuard<'a> = OnThreadGuard<L::Error>;
 
-    async fn read_async(&self) -> Result<OnThreadGuard, L::Error> {
+    async fn read_async(&self) -> Result<Self::SharedGuard<'_>, L::Error> {
         self.wait_forever(shared).await
     }
 
     async fn try_read_async(&self) -> Answer<L::Error> {
-        self.wait(shared, Deadline::after(Duration::ZERO)).await
+        self.wait(shared, None).await
     }
 
     async fn read_until_async(&self, deadline: Deadline) -> Answer<L::Error> {
-        self.wait(shared, deadline).await
+        self.wait(shared, Some(deadline)).await
+    }
+
+    fn release_shared_async<'a>(
+        guard: Self::SharedGuard<'a>,
+    ) -> impl Future<Output = Result<(), L::Error>> + Send
+    where
+        Self: 'a,
+    {
+        guard.release()
     }
 }
 
 /// The guard of an [`OnThread`]. Dropping it blocks until the separate thread has released the
 /// lock. If a waker drops it on that very thread, the release follows after the waker has returned.
+///
+/// [`AsyncLock::release_async`] does not block, and returns the lock's error `E`, such as the loss
+/// of a lease. That call panics in a forked child, which lacks the separate thread.
 ///
 /// ```
 /// use lockset::{AsyncLock, Mutex, OnThread, OnThreadGuard, block_on};
@@ -229,12 +157,14 @@ impl<L: SharedLock + Send + Sync + 'static> AsyncSharedLock for OnThread<L> {
 /// let lock = OnThread::new(Mutex::new(()));
 /// let guard: OnThreadGuard = block_on(lock.lock_async())?;
 /// drop(guard);
-/// assert!(block_on(lock.try_lock_async())?.is_some());
+/// assert!(block_on(lock.try_lock_async()).is_ok());
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[must_use = "dropping the guard releases the lock"]
-pub struct OnThreadGuard {
-    release: Option<Sender<()>>,
+pub struct OnThreadGuard<E = Infallible> {
+    /// `None` once the release has begun.
+    release: Option<Sender<Arc<Reply<Outcome<E>>>>>,
+    fence: Option<Fence>,
     released: Arc<Signal>,
     /// The process in which the separate thread runs.
     process: Process,
@@ -242,13 +172,25 @@ pub struct OnThreadGuard {
     holder: ThreadId,
 }
 
-impl Drop for OnThreadGuard {
+impl<E> OnThreadGuard<E> {
+    /// Asks the separate thread to release the lock. Returns a future for the outcome.
+    fn release(mut self) -> impl Future<Output = Result<(), E>> {
+        assert!(!self.process.is_gone(), "the lock belongs to the parent of this forked process");
+        let reply = Arc::new(Reply::default());
+        let release = self.release.take().expect("only this method and the drop take the sender");
+        release.send(Arc::clone(&reply)).expect("the thread waits while the sender lives");
+        async { Wait(reply).answer().await.unwrap_or_else(|panic| resume_unwind(panic)) }
+    }
+}
+
+impl<E> Drop for OnThreadGuard<E> {
     fn drop(&mut self) {
         if self.process.is_gone() {
             // This is a forked child. The separate thread and its lock belong to the parent.
             return;
         }
-        drop(self.release.take());
+        let Some(release) = self.release.take() else { return };
+        drop(release);
         // The separate thread calls the task's waker, which may poll or drop the task.
         if thread::current().id() != self.holder {
             self.released.wait();
@@ -256,35 +198,40 @@ impl Drop for OnThreadGuard {
     }
 }
 
-impl fmt::Debug for OnThreadGuard {
+impl<E> fmt::Debug for OnThreadGuard<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OnThreadGuard").finish_non_exhaustive()
     }
 }
 
 /// Reports the result. If the lock was granted, keeps its guard until the [`OnThreadGuard`] is
-/// dropped.
-fn hold<G, E>(granted: Result<Option<G>, E>, reply: &Reply<E>) {
+/// dropped or released.
+fn hold<G, E>(
+    granted: Result<G, TryError<E>>,
+    fence: Option<Fence>,
+    release: impl FnOnce(G) -> Result<(), E>,
+    reply: &Reply<Answer<E>>,
+) {
     let guard = match granted {
-        Ok(Some(guard)) => guard,
-        Ok(None) => return drop(reply.send(Ok(None))),
+        Ok(guard) => guard,
         Err(error) => return drop(reply.send(Err(error))),
     };
-    let (release, told) = mpsc::channel();
+    let (tell, told) = mpsc::channel();
     let released = Arc::new(Signal::default());
     let done = WakeOnDrop(Arc::clone(&released));
     let handle = OnThreadGuard {
-        release: Some(release),
+        release: Some(tell),
+        fence,
         released,
         process: Process::current(),
         holder: thread::current().id(),
     };
-    let unwanted = reply.send(Ok(Some(handle)));
-    if unwanted.is_none() {
-        // Nothing is ever sent: the call returns when the `OnThreadGuard` has dropped its sender.
-        let _ = told.recv();
+    let unwanted = reply.send(Ok(handle));
+    // A dropped `OnThreadGuard` sends nothing: `recv` then returns because the sender is gone.
+    match unwanted.is_none().then(|| told.recv()) {
+        Some(Ok(reply)) => drop(reply.send(catch_unwind(AssertUnwindSafe(|| release(guard))))),
+        _ => drop(guard),
     }
-    drop(guard);
     drop(done);
     drop(unwanted);
 }
@@ -300,9 +247,15 @@ impl Drop for WakeOnDrop {
 
 /// The future's side of a [`Reply`]. Dropping a `Wait` rejects the answer, unless the future has
 /// already read the answer.
-struct Wait<E>(Arc<Reply<E>>);
+struct Wait<T>(Arc<Reply<T>>);
 
-impl<E> Drop for Wait<E> {
+impl<T> Wait<T> {
+    async fn answer(self) -> T {
+        poll_fn(|context| self.0.poll(context.waker())).await
+    }
+}
+
+impl<T> Drop for Wait<T> {
     fn drop(&mut self) {
         let mut slot = self.0.lock();
         slot.abandoned = true;
@@ -314,20 +267,24 @@ impl<E> Drop for Wait<E> {
     }
 }
 
-type Answer<E> = Result<Option<OnThreadGuard>, E>;
+/// How a request has ended.
+type Answer<E> = Result<OnThreadGuard<E>, TryError<E>>;
+
+/// How a release has ended. It may have panicked.
+type Outcome<E> = thread::Result<Result<(), E>>;
 
 /// One answer from the thread to the future.
-struct Reply<E>(Mutex<Slot<E>>);
+struct Reply<T>(Mutex<Slot<T>>);
 
-struct Slot<E> {
-    answer: Option<Answer<E>>,
+struct Slot<T> {
+    answer: Option<T>,
     waker: Option<Waker>,
     abandoned: bool,
 }
 
-impl<E> Reply<E> {
+impl<T> Reply<T> {
     /// Sends the answer to the future. Returns the answer if the future was dropped.
-    fn send(&self, answer: Answer<E>) -> Option<Answer<E>> {
+    fn send(&self, answer: T) -> Option<T> {
         let mut slot = self.lock();
         if slot.abandoned {
             return Some(answer);
@@ -342,7 +299,7 @@ impl<E> Reply<E> {
         None
     }
 
-    fn poll(&self, waker: &Waker) -> Poll<Answer<E>> {
+    fn poll(&self, waker: &Waker) -> Poll<T> {
         // Wakers are cloned and dropped while the slot is unlocked, because they run foreign code.
         let waker = waker.clone();
         let mut slot = self.lock();
@@ -355,12 +312,12 @@ impl<E> Reply<E> {
         Poll::Pending
     }
 
-    fn lock(&self) -> MutexGuard<'_, Slot<E>> {
+    fn lock(&self) -> MutexGuard<'_, Slot<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<E> Default for Reply<E> {
+impl<T> Default for Reply<T> {
     fn default() -> Self {
         Self(Mutex::new(Slot { answer: None, waker: None, abandoned: false }))
     }
