@@ -57,8 +57,6 @@ examples! {
     #[cfg(feature = "sqlite")]
     any_lock: "../../examples/any_lock.rs",
     #[cfg(feature = "sqlite")]
-    needs_a_lease: "../../examples/needs_a_lease.rs",
-    #[cfg(feature = "sqlite")]
     from_url: "../../examples/from_url.rs",
     own_lock: "../../examples/own_lock.rs",
     new_backend: "../../examples/new_backend.rs",

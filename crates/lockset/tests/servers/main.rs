@@ -12,6 +12,8 @@ mod beside;
 mod fenced_hash;
 #[path = "../../examples/job_queue.rs"]
 mod job_queue;
+#[path = "../../examples/ledger.rs"]
+mod ledger;
 mod names;
 #[path = "../../examples/while_held.rs"]
 mod while_held;
@@ -28,6 +30,11 @@ fn any_lock() {
 #[test]
 fn fenced_hash() {
     fenced_hash::main().unwrap();
+}
+
+#[test]
+fn ledger() {
+    ledger::main().unwrap();
 }
 
 #[test]
