@@ -29,11 +29,12 @@ pub(crate) fn job<L: Lock + Sync>(name: &str, lock: &L) -> Result<(), Box<dyn Er
     let deposit = || -> Result<(), L::Error> {
         start.wait();
         for _ in 0..DEPOSITS / THREADS {
-            let _guard = lock.lock()?;
+            let guard = lock.lock()?;
             // Only the lock keeps other threads out between these steps. Relaxed: it orders them, too.
             let seen = balance.load(Relaxed);
             thread::sleep(Duration::from_millis(1));
             balance.store(seen + 1, Relaxed);
+            L::release(guard)?;
         }
         Ok(())
     };

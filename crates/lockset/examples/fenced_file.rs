@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use lockset::file::FencedFile;
 use lockset::remote::sqlite::Sqlite;
-use lockset::{Locks, Released, RemoteLock};
+use lockset::{ErrorKind, Locks, RemoteLock};
 
 const TTL: Duration = Duration::from_secs(1);
 
@@ -34,7 +34,7 @@ fn ada(dir: &Path) -> Result<(), Box<dyn Error>> {
     paused::stop_here()?;
     let written = report.write(lease.fence(), "by Ada\n");
     paused::say(&written.expect_err("the stale write must be refused"));
-    assert!(matches!(lease.release()?, Released::AlreadyLost(_)));
+    assert_eq!(lease.release().map_err(|error| error.kind()), Err(ErrorKind::Lost));
     Ok(())
 }
 
@@ -53,9 +53,9 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     // Ben waits until Ada's lease has expired.
     let lease = lock(dir.path())?.lock()?;
     report.write(lease.fence(), "by Ben\n")?;
-    let released = lease.release()?;
+    lease.release()?;
     let whole = std::fs::read_to_string(report.path())?;
-    println!("Ben had the lock ({released:?}); the file is\n{whole}");
+    println!("Ben had the lock; the file is\n{whole}");
 
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
     let kept = report.read_unfenced()?.ok_or("the file is gone")?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use lockset::remote::fenced::FencedHash;
 use lockset::remote::redis::Redis;
-use lockset::{Locks, Released, RemoteLock};
+use lockset::{ErrorKind, Locks, RemoteLock};
 
 const TTL: Duration = Duration::from_secs(1);
 
@@ -43,7 +43,7 @@ fn ada(url: &str) -> Result<(), Box<dyn Error>> {
     paused::stop_here()?;
     let written = report.set(&mut connection, lease.fence(), "by Ada");
     paused::say(&written.expect_err("a stale write"));
-    assert!(matches!(lease.release()?, Released::AlreadyLost(_)));
+    assert_eq!(lease.release().map_err(|error| error.kind()), Err(ErrorKind::Lost));
     Ok(())
 }
 
@@ -63,8 +63,8 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     // Ben waits until Ada's lease has expired.
     let lease = lock(&url)?.lock()?;
     report.set(&mut connection, lease.fence(), "by Ben")?;
-    let released = lease.release()?;
-    println!("Ben had the lock ({released:?}); the report is {:?}", look(&mut connection)?);
+    lease.release()?;
+    println!("Ben had the lock; the report is {:?}", look(&mut connection)?);
 
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
     assert_eq!(look(&mut connection)?.as_deref(), Some("by Ben"), "Ben's text was overwritten");

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use lockset::remote::fenced::{Dialect, FencedTable};
 use lockset::remote::sqlite::Sqlite;
-use lockset::{Fence, Locks, Released, RemoteLock};
+use lockset::{ErrorKind, Fence, Locks, RemoteLock};
 use rusqlite::{Connection, OptionalExtension};
 
 const TTL: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ fn ada(dir: &Path) -> Result<(), Box<dyn Error>> {
     paused::stop_here()?;
     let refused = account.write(lease.fence(), cents).expect_err("a stale write");
     paused::say(&*refused);
-    assert!(matches!(lease.release()?, Released::AlreadyLost(_)));
+    assert_eq!(lease.release().map_err(|error| error.kind()), Err(ErrorKind::Lost));
     Ok(())
 }
 
@@ -106,8 +106,8 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     // Ben waits until Ada's lease has expired.
     let lease = lock(dir.path())?.lock()?;
     account.write(lease.fence(), account.read(lease.fence())? + 50)?;
-    let released = lease.release()?;
-    println!("Ben had the lock, and wrote {} cents ({released:?})", account.cents()?);
+    lease.release()?;
+    println!("Ben had the lock, and wrote {} cents", account.cents()?);
 
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
     assert_eq!(account.cents()?, 150, "Ben's write was overwritten");

@@ -1,5 +1,5 @@
-//! A program that gets the URL of its lock as a setting, and uses the lock through the trait
-//! `DynLock`. By default, the lock is in a SQLite database. This command uses Redis instead:
+//! A program that gets the URL of its lock as a setting. By default, the lock is in a SQLite
+//! database. This command uses Redis instead:
 //!
 //! ```text
 //! cargo run -p lockset --features redis --example from_url -- redis://127.0.0.1:6379#nightly
@@ -7,8 +7,6 @@
 
 use std::env;
 use std::time::Duration;
-
-use lockset::Deadline;
 
 pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = tempfile::tempdir()?;
@@ -18,14 +16,12 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // The rest of the program does not depend on the kind of lock.
     let lock = lockset::open(&url)?;
-    match lock.lock_until(Deadline::after(Duration::from_secs(2)))? {
-        // A URL may contain a password, so do not print it.
-        Some(_guard) => {
-            println!("this process has the lock");
-            assert!(lockset::open(&url)?.try_lock()?.is_none(), "a second holder got in");
-        }
-        None => println!("the lock was not free within two seconds; giving up"),
-    }
+    let guard = lock.try_lock_for(Duration::from_secs(2))?;
+    // A URL may contain a password, so do not print it.
+    println!("this process has the lock, with the fence {:?}", guard.fence());
+    let second = lockset::open(&url)?.try_lock();
+    assert!(second.is_err_and(|error| error.is_busy()), "a second holder got in");
+    guard.release()?;
 
     // Only a lease has a fence, a number that rises with each grant. If your code needs fences,
     // call `into_lease_lock`, which fails at once if the URL names a file lock.

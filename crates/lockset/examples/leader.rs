@@ -16,13 +16,10 @@ use workers::Worker;
 const CANDIDATES: u32 = 3;
 /// How long a killed leader may keep the next leader waiting.
 const TTL: Duration = Duration::from_secs(1);
-/// A leadership ends this long before its lease can expire, so that the leader's work can stop in
-/// time.
-const MARGIN: Duration = Duration::from_millis(200);
 
 fn election(dir: &Path, note: &str) -> Result<Election, lockset::Error> {
     let lock = Locks::new(Sqlite::open(dir.join("locks.db"))?).mutex("scheduler")?;
-    Ok(Election::new(lock.with_ttl(TTL)?.with_margin(MARGIN)?.with_note(note)))
+    Ok(Election::new(lock.with_ttl(TTL)?.with_note(note)))
 }
 
 /// Runs a candidate: waits until it is elected, and leads until the parent process closes the
@@ -31,8 +28,8 @@ fn candidate(dir: &Path, number: u32) -> Result<(), Box<dyn Error>> {
     let leadership = election(dir, &number.to_string())?.campaign()?;
     let lost = leadership.lost();
     std::thread::spawn(move || {
-        // The leader's work would be here. When the leadership ends, the work has `MARGIN` left in
-        // which to stop.
+        // The leader's work would be here. When the leadership ends, the work has a fifth of the
+        // TTL left in which to stop.
         let _ = lost.wait(Deadline::NEVER);
     });
     stdin().read_line(&mut String::new())?;

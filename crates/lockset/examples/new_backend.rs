@@ -137,7 +137,6 @@ impl PermitsSubject for Memory {
     type Permits = RemoteSemaphore;
 
     fn with_permits(&self, permits: usize) -> RemoteSemaphore {
-        let permits = permits.try_into().expect("a few");
         Locks::new(self.clone()).semaphore("pool", permits).expect("a name")
     }
 }

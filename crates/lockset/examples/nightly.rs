@@ -40,15 +40,19 @@ impl SlotRecord for Table {
     fn record(&self, slot: Slot, fence: Fence) -> Result<Recorded, lockset::Error> {
         let row = (slot.number().cast_signed(), fence.value().cast_signed());
         let inserted = self.0.execute("INSERT OR IGNORE INTO ran (slot, fence) VALUES (?, ?)", row);
-        match inserted {
-            Ok(1) => Ok(Recorded::Now),
-            Ok(_) => Ok(Recorded::Before),
-            Err(error) => {
-                let refused = lockset::Error::new(ErrorKind::Unavailable, "cannot write the row");
-                Err(refused.with_source(error))
-            }
-        }
+        Ok(if inserted.map_err(unavailable)? == 1 { Recorded::Now } else { Recorded::Before })
     }
+
+    /// Lets the other machines go on while the slot's run is still in progress.
+    fn is_recorded(&self, slot: Slot) -> Result<bool, lockset::Error> {
+        let query = "SELECT EXISTS (SELECT * FROM ran WHERE slot = ?)";
+        let is_there = self.0.query_one(query, [slot.number().cast_signed()], |row| row.get(0));
+        is_there.map_err(unavailable)
+    }
+}
+
+fn unavailable(error: rusqlite::Error) -> lockset::Error {
+    lockset::Error::new(ErrorKind::Unavailable, "cannot use the table of slots").with_source(error)
 }
 
 /// One machine, which asks to run the nightly job on three days.

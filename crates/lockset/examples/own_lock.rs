@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use lockset::{Deadline, Lock};
+use lockset::{ByRef, Deadline, Fence, Lock, Optional, TryError};
 use lockset_conformance::{PATIENCE, Subject, failures, lock};
 
 /// The smallest lock there is: a flag, and threads that try until they have set it.
@@ -27,29 +27,45 @@ impl Lock for Spin {
 
     fn lock(&self) -> Result<SpinGuard<'_>, Infallible> {
         loop {
-            if let Some(guard) = self.try_lock()? {
+            if let Some(guard) = self.try_lock().optional()? {
                 return Ok(guard);
             }
             thread::yield_now();
         }
     }
 
-    fn try_lock(&self) -> Result<Option<SpinGuard<'_>>, Infallible> {
+    fn try_lock(&self) -> Result<SpinGuard<'_>, TryError<Infallible>> {
         // Acquire: pairs with the Release above.
-        let was_free = !self.0.swap(true, Ordering::Acquire);
-        // `then_some` would create a guard even if the lock is taken. Dropping that guard would
-        // release the other thread's lock.
-        Ok(was_free.then(|| SpinGuard(self)))
+        let was_held = self.0.swap(true, Ordering::Acquire);
+        if was_held { Err(TryError::busy()) } else { Ok(SpinGuard(self)) }
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<SpinGuard<'_>>, Infallible> {
+    fn lock_until(&self, deadline: Deadline) -> Result<SpinGuard<'_>, TryError<Infallible>> {
         loop {
-            let guard = self.try_lock()?;
-            if guard.is_some() || deadline.has_passed() {
+            if let Some(guard) = self.try_lock().optional()? {
                 return Ok(guard);
+            }
+            if deadline.has_passed() {
+                return Err(TryError::timed_out());
             }
             thread::yield_now();
         }
+    }
+
+    // This lock cannot be lost. So it has no fence, and its release cannot fail.
+    fn fence<'a>(_: &SpinGuard<'a>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: SpinGuard<'a>) -> Result<(), Infallible>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 }
 
@@ -58,10 +74,10 @@ impl Lock for Spin {
 struct Ours(Arc<Spin>);
 
 impl Subject for Ours {
-    type Lock = Arc<Spin>;
+    type Lock = ByRef<Arc<Spin>>;
 
-    fn open(&self) -> Arc<Spin> {
-        Arc::clone(&self.0)
+    fn open(&self) -> Self::Lock {
+        ByRef::new(Arc::clone(&self.0))
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use lockset::remote::etcd::etcd_client::{Client, Txn, TxnOp};
 use lockset::remote::etcd::{Etcd, while_held};
-use lockset::{Locks, Released, RemoteLease};
+use lockset::{ErrorKind, Locks, RemoteLease};
 use tokio::runtime::{Builder, Runtime};
 
 const TTL: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ fn ada(url: &str) -> Result<(), Box<dyn Error>> {
     assert_eq!(report.write(&lease, "by Ada")?, Written::No);
     let refused: Box<dyn Error> = "etcd refused: the lock is not held any more".into();
     paused::say(&*refused);
-    assert!(matches!(lease.release()?, Released::AlreadyLost(_)));
+    assert_eq!(lease.release().map_err(|error| error.kind()), Err(ErrorKind::Lost));
     Ok(())
 }
 
@@ -81,8 +81,8 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     // Ben waits until Ada's lease has expired.
     let lease = lock(&url)?;
     assert_eq!(report.write(&lease, "by Ben")?, Written::Yes);
-    let released = lease.release()?;
-    println!("Ben had the lock ({released:?}); the report is {:?}", report.read()?);
+    lease.release()?;
+    println!("Ben had the lock; the report is {:?}", report.read()?);
 
     println!("Ada goes on, and tries to write: {}", ada.resume()?.join("; "));
     assert_eq!(report.read()?, "by Ben", "Ben's text was overwritten");
