@@ -42,12 +42,12 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 mod one_instance {
-    use lockset_file::FileLock;
+    use lockset_file::{FileLock, Optional};
     use std::{io, process};
 
     fn main() -> io::Result<()> {
         let lock = FileLock::open("backup.lock")?;
-        let Some(_guard) = lock.try_lock()? else {
+        let Some(_guard) = lock.try_lock().optional()? else {
             eprintln!("another backup is running");
             process::exit(1);
         };
@@ -78,13 +78,13 @@ mod one_instance {
 }
 
 mod pid_file {
-    use lockset_file::FileLock;
+    use lockset_file::{FileLock, Optional};
     use std::{fs, io, process};
 
     fn main() -> io::Result<()> {
         let path = "server.pid";
         let lock = FileLock::open(path)?;
-        let Some(_guard) = lock.try_lock()? else {
+        let Some(_guard) = lock.try_lock().optional()? else {
             eprintln!("already running as process {}", fs::read_to_string(path)?.trim());
             process::exit(1);
         };
@@ -190,28 +190,7 @@ mod file_record {
     }
 }
 
-mod from_std {
-    use lockset_file::FileLock;
-    use std::path::Path;
-    use std::time::Duration;
-
-    fn run_alone(path: &Path) -> std::io::Result<()> {
-        let lock = FileLock::open(path)?;
-        let _guard = lock.lock_within(Duration::ZERO)?;
-        assert!(lock.lock_within(Duration::ZERO).is_err(), "a second instance stops here");
-        Ok(())
-    }
-
-    #[test]
-    fn a_held_lock_is_an_error() -> Result<(), std::io::Error> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        run_alone(&path)
-    }
-}
-
 mod lease {
-    use lockset::Released;
     use std::env;
 
     fn main() -> Result<(), lockset::Error> {
@@ -223,10 +202,7 @@ mod lease {
         let lease = report.lock()?; // This waits until no other machine holds it.
         println!("writing the report");
 
-        if let Released::AlreadyLost(why) = lease.release()? {
-            eprintln!("another machine may have written the report, too: {why}");
-        }
-        Ok(())
+        lease.release() // This fails if the lease was lost meanwhile.
     }
 
     #[test]
@@ -315,15 +291,10 @@ mod slots {
 
     /// Returns whether this call has run the job.
     fn nightly(locks: &Locks, today: Slot, maintain: impl FnOnce()) -> Result<bool, Error> {
-        // One machine gets today's lock, and the others return at once.
-        let duty = locks.mutex(&format!("nightly/{}", today.number()))?;
-        let Some(_duty) = duty.try_lock()? else { return Ok(false) };
-
-        // This waits for an earlier day's run to end, and records today's slot.
         let job = OncePerSlot::in_store(locks.mutex("nightly")?);
-        let turn = job.begin_checked(today, Deadline::NEVER)?;
-        let Turn::Ours(_lease) = turn else { return Ok(false) };
+        let Turn::Ours(lease) = job.begin(today, Deadline::NEVER)? else { return Ok(false) };
         maintain();
+        lease.release()?;
         Ok(true)
     }
 
@@ -368,7 +339,7 @@ mod slots {
 }
 
 mod payments {
-    use lockset::Locks;
+    use lockset::{Locks, Optional};
 
     type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -379,7 +350,7 @@ mod payments {
         work: impl FnOnce() -> Result<(), Error>,
     ) -> Result<bool, Error> {
         let lock = locks.mutex(&format!("payment/{id}"))?;
-        let Some(_lease) = lock.try_lock()? else { return Ok(false) };
+        let Some(_lease) = lock.try_lock().optional()? else { return Ok(false) };
         work()?;
         Ok(true)
     }
@@ -389,7 +360,7 @@ mod payments {
         W: Future<Output = Result<(), Error>> + Send + 'static,
     {
         let lock = locks.mutex(&format!("payment/{id}"))?;
-        let Some(lease) = lock.try_lock_async().await? else { return Ok(false) };
+        let Some(lease) = lock.try_lock_async().await.optional()? else { return Ok(false) };
         // The task keeps the lease and finishes the work, even if the caller is dropped.
         let task = tokio::spawn(async move { lease.run(work).await? });
         task.await??;
@@ -438,17 +409,21 @@ mod payments {
 }
 
 mod check_at_start {
-    fn connect(url: &str) -> Result<lockset::Locks, lockset::Error> {
+    use lockset::{Error, Locks, Optional};
+
+    fn connect(url: &str) -> Result<Locks, Error> {
         let locks = lockset::open_server(url)?;
-        // Only an error matters. `None` means that another machine makes the same check.
-        let _lease = locks.mutex("check-at-start")?.try_lock()?;
+        // A busy lock passes, too: another machine makes the same check.
+        let _lease = locks.mutex("check-at-start")?.try_lock().optional()?;
         Ok(locks)
     }
 
     #[test]
     fn only_a_server_that_grants_locks_passes() -> Result<(), Box<dyn std::error::Error>> {
         let dir = tempfile::tempdir()?;
-        connect(&format!("sqlite:{}", dir.path().join("locks.db").display()))?;
+        let sqlite = format!("sqlite:{}", dir.path().join("locks.db").display());
+        let _other = connect(&sqlite)?.mutex("check-at-start")?.lock()?;
+        connect(&sqlite)?;
         // This server closes each connection.
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
         let url = format!("redis://{}", listener.local_addr()?);
@@ -460,25 +435,26 @@ mod check_at_start {
 }
 
 mod claims {
-    use lockset::Locks;
     use lockset::recipes::{Claims, JobState};
+    use lockset::{Fence, Locks};
 
     /// Any type will do that implements `From<lockset::Error>`.
     type Error = Box<dyn std::error::Error>;
 
     /// Stands for your database.
     trait Outbox {
-        /// Returns `JobState::Closed` if the mail is marked as sent, and `JobState::Open` if not.
-        fn state(&self, mail: &str) -> Result<JobState, Error>;
-        /// Sends the mail, and marks it as sent.
-        fn send(&self, mail: &str);
+        /// Stores `fence` with the mail, and returns `JobState::Open` if the mail is still unsent.
+        fn state(&self, mail: &str, fence: Fence) -> Result<JobState, Error>;
+        /// Sends the mail and marks it as sent, unless it has a higher fence.
+        fn send(&self, mail: &str, fence: Fence) -> Result<(), Error>;
     }
 
     fn work(locks: &Locks, outbox: &impl Outbox, unsent: &[String]) -> Result<(), Error> {
         let claims = Claims::new(locks, "mails");
         let mut mails = unsent.iter();
-        while let Some(claim) = claims.claim(&mut mails, |mail| outbox.state(mail))? {
-            outbox.send(claim.job());
+        while let Some(claim) = claims.claim(&mut mails, |mail, fence| outbox.state(mail, fence))? {
+            outbox.send(claim.job(), claim.lease().fence())?;
+            claim.release()?;
         }
         Ok(())
     }
@@ -487,13 +463,14 @@ mod claims {
     struct Sent(std::cell::RefCell<Vec<String>>);
 
     impl Outbox for Sent {
-        fn state(&self, mail: &str) -> Result<JobState, Error> {
+        fn state(&self, mail: &str, _: Fence) -> Result<JobState, Error> {
             let is_sent = self.0.borrow().iter().any(|sent| sent == mail);
             assert!(!is_sent, "a finished job was locked again");
             Ok(JobState::Open)
         }
-        fn send(&self, mail: &str) {
-            self.0.borrow_mut().push(mail.into())
+        fn send(&self, mail: &str, _: Fence) -> Result<(), Error> {
+            self.0.borrow_mut().push(mail.into());
+            Ok(())
         }
     }
 
@@ -555,45 +532,69 @@ mod holders {
     }
 }
 
-mod any_lock {
-    use lockset::{Deadline, Lock};
-    use std::time::Duration;
+mod any_server {
+    use lockset::{Error, Locks};
 
-    /// Does the job if the lock can be had within a second.
-    fn soon<L: Lock, T>(lock: &L, job: impl FnOnce() -> T) -> Result<Option<T>, L::Error> {
-        let deadline = Deadline::after(Duration::from_secs(1));
-        let Some(_guard) = lock.lock_until(deadline)? else {
-            return Ok(None);
-        };
-        Ok(Some(job()))
+    /// `locks` is `Locks::in_memory()`, or what `open_server` returns for "sqlite:…" or "redis://…".
+    fn bill(locks: &Locks, customer: u64) -> Result<(), Error> {
+        let lease = locks.mutex(&format!("customer/{customer}"))?.lock()?;
+        println!("billing with the fencing token {}", lease.fence());
+        lease.release()
     }
 
     #[test]
-    fn may_be_a_mutex_or_a_file() -> Result<(), Box<dyn std::error::Error>> {
+    fn may_be_memory_or_a_file() -> Result<(), Error> {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        let mutex = lockset::Mutex::new(());
-        assert_eq!(soon(&mutex, || 7)?, Some(7));
+        let url = format!("sqlite:{}", dir.path().join("locks.db").display());
+        bill(&Locks::in_memory(), 7)?;
+        bill(&lockset::open_server(&url)?, 7)
+    }
+}
 
-        let file = lockset::FileLock::open(&path)?;
-        assert_eq!(soon(&file, || 7)?, Some(7));
+mod any_lock {
+    use lockset::{Error, Fence, Fenced, Lock};
+
+    fn deposit<L: Lock>(lock: &L, account: &Fenced<i64>, cents: i64) -> Result<(), Error>
+    where
+        Error: From<L::Error>,
+    {
+        let guard = lock.lock()?;
+        // The holders of a lock that cannot be lost never overlap, so they can share one token.
+        let fence = L::fence(&guard).unwrap_or(Fence::new(0));
+        let balance = account.read(fence, |balance| *balance)?;
+        account.write(fence, |stored| *stored = balance + cents)?;
+        Ok(L::release(guard)?) // Fails if the lock was lost.
+    }
+
+    #[test]
+    fn may_be_a_mutex_a_file_or_a_lease() -> Result<(), Error> {
+        let dir = tempfile::tempdir().unwrap();
+        let account = Fenced::new(0);
+        let mutex = std::sync::Arc::new(lockset::Mutex::new(()));
+        deposit(&*mutex, &account, 1)?;
+        deposit(&lockset::ByRef::new(mutex), &account, 2)?;
+        deposit(&lockset::FileLock::open(dir.path().join("job.lock"))?, &account, 4)?;
+        deposit(&lockset::Locks::in_memory().mutex("account")?, &account, 8)?;
+        assert_eq!(account.read_unfenced(|balance| *balance), 15);
         Ok(())
     }
 }
 
 mod chosen_at_run_time {
+    use std::time::Duration;
+
     /// `url` is "file:/run/nightly.lock", or "sqlite:/var/lib/locks.db#nightly", or ...
     fn nightly(url: &str) -> Result<(), lockset::Error> {
-        let lock = lockset::open(url)?;
-        let _guard = lock.lock()?;
-        assert!(lock.try_lock()?.is_none());
-        Ok(())
+        let lock = lockset::open(url)?.with_ttl(Duration::from_secs(30))?;
+        let guard = lock.lock()?;
+        println!("the fencing token is {:?}", guard.fence()); // `None` for a file lock.
+        guard.release()
     }
 
     #[test]
-    fn may_be_a_file() -> Result<(), lockset::Error> {
+    fn may_be_a_file_or_a_lease() -> Result<(), lockset::Error> {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("job.lock");
-        nightly(&format!("file:{}", path.display()))
+        nightly(&format!("file:{}", dir.path().join("job.lock").display()))?;
+        nightly(&format!("sqlite:{}#nightly", dir.path().join("locks.db").display()))
     }
 }

@@ -2,13 +2,13 @@
 //! other program, and checks what the page says.
 
 use lockset::remote::postgres::key;
-use lockset::{Error, Locks, Name, Optional, RemoteLease};
+use lockset::{Error, Locks, Name, Optional, RemoteLease, TryError};
 use redis::Commands;
 use tokio::runtime::Builder;
 
-fn report(address: &str) -> Result<Option<RemoteLease>, Error> {
+fn report(address: &str) -> Result<RemoteLease, TryError> {
     let locks = lockset::open_server(&format!("redis://{address}?keys=plain"))?;
-    locks.mutex("lock:report")?.try_lock().optional()
+    locks.mutex("lock:report")?.try_lock()
 }
 
 #[test]
@@ -20,18 +20,18 @@ fn plain_key_excludes_both_ways() -> Result<(), Error> {
     let old_gets_it =
         |old: &mut redis::Connection| redis::cmd("SET").arg(&set).query::<bool>(old).unwrap();
     assert!(old_gets_it(&mut old));
-    assert!(report(&address)?.is_none());
+    assert!(report(&address).optional()?.is_none());
     old.del::<_, ()>("lock:report").unwrap();
-    let lease = report(&address)?.expect("the lock is free");
+    let lease = report(&address)?;
     assert!(!old_gets_it(&mut old));
     lease.release()?;
     assert!(old_gets_it(&mut old));
     Ok(())
 }
 
-fn migration(database: &str) -> Result<Option<RemoteLease>, Error> {
+fn migration(database: &str) -> Result<RemoteLease, TryError> {
     let locks = lockset::open_server(&format!("{database}?keys=number"))?;
-    locks.mutex("12345")?.try_lock().optional()
+    locks.mutex("12345")?.try_lock()
 }
 
 #[test]
@@ -43,9 +43,9 @@ fn number_excludes_both_ways() -> Result<(), Error> {
     runtime.spawn(connection);
     let ask = |sql: &str| runtime.block_on(old.query_one(sql, &[])).unwrap().get::<_, bool>(0);
     assert!(ask("SELECT pg_try_advisory_lock(12345)"));
-    assert!(migration(&server.url())?.is_none());
+    assert!(migration(&server.url()).optional()?.is_none());
     assert!(ask("SELECT pg_advisory_unlock(12345)"));
-    let lease = migration(&server.url())?.expect("the lock is free");
+    let lease = migration(&server.url())?;
     assert!(!ask("SELECT pg_try_advisory_lock(12345)"));
     lease.release()?;
 
