@@ -5,7 +5,7 @@
 use std::hint::black_box;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Optional};
+use lockset_api::Deadline;
 use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
 
 use crate::path::{Group, Path, pair, ready, repeat};

@@ -106,7 +106,7 @@ fn take(locks: &Locks, numbers: impl Iterator<Item = usize>) -> Result<Vec<Remot
     }
     let mut leases = Vec::new();
     for request in requests {
-        leases.push(block_on(request)?.ok_or("a free lock was refused")?);
+        leases.push(block_on(request)?);
     }
     Ok(leases)
 }

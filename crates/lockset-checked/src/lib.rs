@@ -20,7 +20,7 @@ pub use checked::Checked;
 pub use guard::CheckedGuard;
 pub use holder::{Task, task};
 #[doc(no_inline)]
-pub use lockset_api::{self, Deadline};
+pub use lockset_api::{self, Busy, Deadline, Optional, TryError};
 pub use report::{Cycle, Step, on_cycle, panic_with};
 pub use upgradable::Downgrade;
 pub use write::LockError;

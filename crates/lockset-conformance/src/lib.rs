@@ -4,7 +4,7 @@
 //! defines a test for each check:
 //!
 //! ```
-//! use lockset_api::ByRef;
+//! use lockset_conformance::ByRef;
 //! use std::sync::Arc;
 //!
 //! #[derive(Default)]
@@ -91,6 +91,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, thread};
 
+#[doc(no_inline)]
+pub use lockset_api::ByRef;
 pub use subject::{
     FaultSubject, FencedSubject, LeaseSubject, PermitsLeaseSubject, PermitsSubject, ProcessSubject,
     QueueSubject, Subject, Watched,

@@ -27,7 +27,7 @@ use crate::sys::{Answer, Mode, explain};
 /// let lock = lockset::FileLock::open("backup.lock")?;
 /// let guard = lock.lock()?;
 /// std::thread::spawn(move || drop(guard)).join().unwrap();
-/// assert!(lock.try_lock()?.is_some());
+/// assert!(lock.try_lock().is_ok());
 /// # Ok::<(), lockset::Error>(())
 /// ```
 #[must_use = "dropping the guard unlocks the file"]

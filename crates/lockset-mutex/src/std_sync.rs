@@ -45,8 +45,7 @@
 //! - **The other items are std's own**, such as `Barrier`, `OnceLock` and `mpsc`. So `diagnostics`
 //!   and loom do not see their waits. The unstable methods of std's locks are missing.
 //!
-//! Like std's locks, these do not implement [`Lock`](lockset_api::Lock): with that trait in scope,
-//! `lock` on an `Arc` would change its meaning.
+//! Like std's locks, these do not implement [`Lock`](lockset_api::Lock).
 
 mod condvar;
 mod flag;

@@ -104,7 +104,7 @@ pub trait LeaseStore: Send + Sync + 'static {
 
     /// Returns what keeps a waiting request from a lock that may be free, such as the store's own
     /// limit of connections. Nothing is sent. The engine asks when the caller's deadline passes,
-    /// and ends the wait with this error instead of `Ok(None)`. By default, there is no obstacle. A
+    /// and ends the wait with this error instead of a timeout. By default, there is no obstacle. A
     /// store that wraps another one has to pass this on.
     fn obstacle(&self, request: &Request) -> Option<StoreError> {
         let _ = request;

@@ -143,8 +143,8 @@ pub use semaphore::SemaphoreWith;
 ///
 /// let gateway = Semaphore::new(3);
 /// let _two = block_on(gateway.acquire_async(2))?;
-/// assert!(gateway.acquire_until(2, Deadline::after(Duration::from_millis(10)))?.is_none());
-/// assert!(gateway.try_acquire(1)?.is_some());
+/// assert!(gateway.acquire_until(2, Deadline::after(Duration::from_millis(10))).is_err());
+/// assert!(gateway.try_acquire(1).is_ok());
 /// # Ok::<(), lockset::AcquireError>(())
 /// ```
 pub type Semaphore = SemaphoreWith<Fifo>;

@@ -34,7 +34,7 @@ pub(crate) fn make(dir: &Path) -> Result {
     for slot in [7, 8] {
         let turn = timetable.begin(Slot::new(slot), Deadline::NEVER)?;
         let Turn::Ours(lease) = turn else { panic!("{turn:?}") };
-        let _ = lease.release()?;
+        lease.release()?;
     }
     fs::copy(slots, dir.join(SLOTS))?;
     // Keeps the claim until this process ends.

@@ -284,7 +284,7 @@ fn a_lease_that_was_released() {
     let a = mutex();
     in_order(&a, &lease);
     let held = lease.lock().unwrap();
-    let _ = held.release().unwrap();
+    held.release().unwrap();
     drop(a.lock());
     // A guard that was taken out of its wrapper does not count as held either.
     let bare = CheckedGuard::into_inner(lease.lock().unwrap());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lockset::{Optional, ReadMostlyLock};
+use lockset::ReadMostlyLock;
 
 static CALLS: lockset::Mutex<u32> = lockset::Mutex::new(0);
 
@@ -25,5 +25,5 @@ pub extern "C" fn read_often(lock: &ReadMostlyLock<u32>, inside: extern "C" fn()
 /// Returns whether it could write to the host's lock.
 #[unsafe(no_mangle)]
 pub extern "C" fn can_write(lock: &ReadMostlyLock<u32>) -> bool {
-    lock.try_write().optional().is_some()
+    lock.try_write().is_some()
 }

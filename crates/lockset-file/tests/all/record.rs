@@ -76,7 +76,10 @@ fn a_reader_may_lock_a_file_with_data_but_not_upgrade() {
     fs::write(&path, DATA).unwrap();
     let lock = recording(&path);
     let reader = lock.read().unwrap();
-    assert_eq!(reader.try_upgrade().unwrap_err().kind(), ErrorKind::Config);
+    assert_eq!(
+        lockset_api::Error::from(reader.try_upgrade().unwrap_err()).kind(),
+        ErrorKind::Config
+    );
     assert_eq!(text(&path), DATA);
     assert_eq!(lock.status().unwrap().holders, []);
 }

@@ -11,12 +11,13 @@ use lockset_api::poll_until;
 /// [`SharedLock`](lockset_api::SharedLock).
 ///
 /// ```
+/// use lockset::Optional;
 /// use lockset::mutex::ladder::{InTurn, Polled, Ticket};
 /// use lockset::mutex::lock_api::{Mutex, RwLock};
 /// use std::time::Duration;
 ///
 /// fn is_free_soon<L: lockset::Lock>(lock: &L) -> Result<bool, L::Error> {
-///     Ok(lock.lock_until(Duration::from_millis(5).into())?.is_some())
+///     Ok(lock.try_lock_for(Duration::from_millis(5)).optional()?.is_some())
 /// }
 ///
 /// assert!(is_free_soon(&Mutex::<Polled<Ticket>, _>::new(0))?);

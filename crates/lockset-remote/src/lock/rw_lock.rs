@@ -24,7 +24,7 @@ use crate::request::Mode;
 /// let ledger = lockset::Locks::in_memory().rw_lock("ledger")?;
 /// # let ledger = ledger.with_ttl(std::time::Duration::from_secs(600))?;
 /// let _reader = ledger.read()?;
-/// let _other = ledger.try_read()?.expect("readers share the lock");
+/// let _other = ledger.try_read()?; // Readers share the lock.
 /// assert!(ledger.try_lock().is_err(), "a writer has to wait");
 /// # Ok::<(), lockset::Error>(())
 /// ```

@@ -39,7 +39,7 @@ use crate::{SlotNotes, Slots};
 /// let lock = one.mutex("report")?;
 /// # let lock = lock.with_ttl(std::time::Duration::from_secs(600))?;
 /// let lease = lock.lock()?;
-/// assert!(other.mutex("report")?.try_lock()?.is_none());
+/// assert!(other.mutex("report")?.try_lock().is_err());
 /// # drop(lease);
 /// # Ok::<(), lockset::Error>(())
 /// ```

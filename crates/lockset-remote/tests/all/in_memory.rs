@@ -299,7 +299,7 @@ impl PermitsSubject for Shared {
     const ROUNDS: usize = 20;
 
     fn with_permits(&self, permits: usize) -> RemoteSemaphore {
-        self.0.semaphore("pool", permits.try_into().expect("a few")).expect("a semaphore")
+        self.0.semaphore("pool", permits).expect("a semaphore")
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use lockset_api::{Fence, Name, Optional};
+use lockset_api::{Fence, Name};
 use lockset_remote::backend::{Attempt, Mode, Relayed, Renewed, Request};
 use lockset_remote::{LeaseStore, Locks, Withdrawn};
 

@@ -228,7 +228,7 @@ impl PermitsSubject for Pool {
 
 impl PermitsLeaseSubject for Pool {
     fn long_and_brief(&self, permits: usize, ttl: Duration) -> (RemoteSemaphore, RemoteSemaphore) {
-        let (name, permits) = (unique(), permits.try_into().expect("a few"));
+        let name = unique();
         let open = || locks(&self.0).semaphore(&name, permits).expect("a semaphore");
         let long = open().with_ttl(LONG).expect("a TTL");
         (long, open().with_renewal(Renewal::Never).with_ttl(ttl).expect("a TTL"))

@@ -418,3 +418,10 @@ fn threads_that_wait_allocate_nothing() {
     assert_eq!(case::<Fifo>(), 0);
     assert_eq!(case::<Barging>(), 0);
 }
+
+#[test]
+fn a_busy_semaphore_allocates_nothing() {
+    let semaphore = SemaphoreWith::<Fifo>::new(1);
+    let _held = semaphore.acquire(1).unwrap();
+    assert_eq!(allocations_in(|| assert!(semaphore.try_acquire(1).is_err())), 0);
+}

@@ -132,7 +132,8 @@ impl<R: SlotRecord> OncePerSlot<R> {
     ///
     /// # Errors
     ///
-    /// - [`TimedOut`](ErrorKind::TimedOut) if `deadline` passes while the slot is still to be run.
+    /// - [`TimedOut`](ErrorKind::TimedOut) if `deadline` passes while the slot is still to be run. The
+    ///   call reads the record first, so a slow record delays this error.
     /// - [`Config`](ErrorKind::Config) if the slot is [too old](SlotRecord::is_too_old) for the record
     ///   to know whether it has run. That happens if an hourly job becomes a daily one, whose slots
     ///   have lower numbers.

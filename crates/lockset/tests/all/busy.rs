@@ -243,9 +243,9 @@ fn importing_the_traits_changes_no_call_through_a_pointer() {
     let mutex = Arc::new(Mutex::new(0));
     let rw_lock = Arc::new(RwLock::new(0));
     check!(mutex, rw_lock);
-    for (mutex, rw_lock) in &[(&*mutex, &*rw_lock)] {
-        check!(mutex, rw_lock);
-    }
+    let mutex: &&Mutex<u8> = &&*mutex;
+    let rw_lock: &&RwLock<u8> = &&*rw_lock;
+    check!(mutex, rw_lock);
     let mutex = Box::new(Mutex::new(0));
     let rw_lock = Box::new(RwLock::new(0));
     check!(mutex, rw_lock);

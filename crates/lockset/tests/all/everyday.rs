@@ -94,7 +94,7 @@ async fn opened_lock_is_used_as_it_is() -> Result<(), Error> {
 async fn loss_passes_through_the_question_mark() {
     let job = async || -> Result<(), Error> {
         let lock = Locks::in_memory().mutex("job")?.with_renewal(Renewal::Never);
-        Ok(lock.lock_async().await?.run(std::future::pending()).await?)
+        lock.lock_async().await?.run(std::future::pending()).await
     };
     let error = job().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Lost);

@@ -5,7 +5,7 @@
 #![cfg(feature = "sqlite")]
 
 use std::collections::HashSet;
-use std::future::ready;
+use std::future::{pending, ready};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -275,7 +275,7 @@ async fn a_claim_has_the_settings_of_its_list() -> Result<(), Error> {
     assert_eq!(claim.lease().remaining().as_secs(), 68);
     assert_eq!(locks.inspect_async("jobs/a").await?.holders[0].note.as_deref(), Some("worker 3"));
 
-    let hung = claim.lease().run(tokio::time::sleep(LONG * 2)).await;
+    let hung = claim.lease().run(pending::<()>()).await;
     assert_eq!(hung.unwrap_err().kind(), ErrorKind::Lost);
     Ok(())
 }

@@ -110,7 +110,6 @@ impl PermitsSubject for Pool {
 
 impl PermitsLeaseSubject for Pool {
     fn long_and_brief(&self, permits: usize, ttl: Duration) -> (RemoteSemaphore, RemoteSemaphore) {
-        let permits = permits.try_into().expect("a few");
         let open = || self.0.locks().semaphore("pool", permits).expect("a semaphore");
         let long = open().with_ttl(LONG).expect("a TTL");
         (long, open().with_renewal(Renewal::Never).with_ttl(ttl).expect("a TTL"))

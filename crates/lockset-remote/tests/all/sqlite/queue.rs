@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use lockset_api::{Deadline, Optional};
+use lockset_api::Deadline;
 use lockset_remote::backend::{Attempt, Request, Wake};
 use lockset_remote::{LeaseStore as _, Locks, Withdrawn, sqlite::Sqlite};
 #[cfg(target_os = "linux")]

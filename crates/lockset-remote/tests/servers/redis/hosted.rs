@@ -1,6 +1,5 @@
 //! Servers that answer as the proxies of hosted services do.
 
-use lockset_api::Optional;
 use testbed::{Redis, eventually};
 
 use super::server;
