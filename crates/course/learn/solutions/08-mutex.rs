@@ -5,8 +5,9 @@
 //!
 //! The lock is that of chapter 5: waiters sleep, and without waiters it never calls the kernel.
 //! `try_lock` neither sleeps nor spins, and fails only if the lock is held. `lock_until` tries once
-//! even if its deadline has passed. `state.wait_until(value, deadline)` is a `wait` that also ends
-//! at the deadline, and `deadline.has_passed()` looks at the clock.
+//! even if its deadline has passed. They fail with `TryError::busy()` and `TryError::timed_out()`.
+//! `state.wait_until(value, deadline)` is a `wait` that also ends at the deadline, and
+//! `deadline.has_passed()` looks at the clock.
 //!
 //! Share only through the atomics of `learn::sync`. The judge runs up to five threads, and lets a
 //! waiter look 20,000 times before it sleeps, and `try_lock` ten times. It sees data races and
@@ -18,7 +19,7 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
-use learn::sync::{AtomicU32, Deadline, Lock, Ordering::*};
+use learn::sync::{AtomicU32, Deadline, Fence, Lock, Ordering::*, TryError};
 
 const UNLOCKED: u32 = 0;
 const LOCKED: u32 = 1;
@@ -55,44 +56,60 @@ impl<T> Lock for Mutex<T> {
         = MutexGuard<'a, T>
     where
         T: 'a;
-    /// Locking cannot fail, so each method returns `Ok`.
+    /// The mutex can be busy, but it cannot fail.
     type Error = Infallible;
 
     fn lock(&self) -> Result<MutexGuard<'_, T>, Infallible> {
         //<
-        Ok(self.lock_until(Deadline::NEVER)?.expect("this deadline never passes"))
+        Ok(self.lock_until(Deadline::NEVER).expect("this deadline never passes"))
         //=
         // todo!()
         //>
     }
 
-    fn try_lock(&self) -> Result<Option<MutexGuard<'_, T>>, Infallible> {
+    fn try_lock(&self) -> Result<MutexGuard<'_, T>, TryError<Infallible>> {
         //<
         // Acquire: this may take the lock. Relaxed: a failure uses no data.
         let got_it = self.state.compare_exchange(UNLOCKED, LOCKED, Acquire, Relaxed).is_ok();
-        Ok(got_it.then(|| MutexGuard { mutex: self, acts_like: PhantomData }))
+        got_it.then(|| MutexGuard { mutex: self, acts_like: PhantomData }).ok_or(TryError::busy())
         //=
         // todo!()
         //>
     }
 
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<MutexGuard<'_, T>>, Infallible> {
+    fn lock_until(&self, deadline: Deadline) -> Result<MutexGuard<'_, T>, TryError<Infallible>> {
         //<
-        if let Some(guard) = self.try_lock()? {
-            return Ok(Some(guard));
+        if let Ok(guard) = self.try_lock() {
+            return Ok(guard);
         }
         // Acquire: this may take the lock.
         while self.state.swap(CONTENDED, Acquire) != UNLOCKED {
             // The state is CONTENDED, so the holder will wake another sleeper in this one's place.
             if deadline.has_passed() {
-                return Ok(None);
+                return Err(TryError::timed_out());
             }
             self.state.wait_until(CONTENDED, deadline);
         }
-        Ok(Some(MutexGuard { mutex: self, acts_like: PhantomData }))
+        Ok(MutexGuard { mutex: self, acts_like: PhantomData })
         //=
         // todo!()
         //>
+    }
+
+    /// Only a lock that can be lost has a fence.
+    fn fence<'a>(_: &MutexGuard<'a, T>) -> Option<Fence>
+    where
+        Self: 'a,
+    {
+        None
+    }
+
+    fn release<'a>(guard: MutexGuard<'a, T>) -> Result<(), Infallible>
+    where
+        Self: 'a,
+    {
+        drop(guard);
+        Ok(())
     }
 }
 

@@ -321,7 +321,13 @@ fn explain(messages: &[Value], main: &Path) -> Option<Failure> {
     let rendered = rendered.replace(&root().join("").display().to_string(), "");
     let is_about_borrows =
         |error: &&Value| matches!(error["code"]["code"].as_str(), Some("E0499" | "E0502"));
-    let hint = if shown.iter().any(is_about_borrows) { TWO_BORROWS } else { "" };
+    let hint = if shown.iter().any(is_about_borrows) {
+        TWO_BORROWS
+    } else if rendered.contains("missing: `fence`, `release`") {
+        OLDER_TRAIT
+    } else {
+        ""
+    };
     Some(Failure::Answer(format!("Not yet.\n\n{sentence}\n\n{}\n{hint}", rendered.trim_end())))
 }
 
@@ -329,6 +335,12 @@ const TWO_BORROWS: &str = "
 If both borrows go through one guard: each use of a guard borrows its whole value.
 Copy a field into a variable first. Or write `let state = &mut *guard;`, which
 lets you borrow the fields of `state` one by one.
+";
+
+const OLDER_TRAIT: &str = "
+Your file seems to be for an earlier version of the trait `Lock`. Move it to
+another folder, and run this command again to get a new file. Then copy your
+code into that. The comment at its top says what to return for a busy lock.
 ";
 
 fn cannot(what: &str, error: &std::io::Error) -> Failure {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use explorer::picture::{Bar, Chart, Group};
-use lockset_api::Lock;
+use lockset_api::{ByRef, Lock};
 use lockset_conformance::{Check, PATIENCE, Subject};
 
 use crate::judge;
@@ -54,10 +54,10 @@ pub fn run<M: Counter, E: Lock + Send + Sync + 'static>(
 struct Shared<M>(Arc<M>);
 
 impl<M: Lock + Send + Sync + 'static> Subject for Shared<M> {
-    type Lock = Arc<M>;
+    type Lock = ByRef<Arc<M>>;
 
-    fn open(&self) -> Arc<M> {
-        Arc::clone(&self.0)
+    fn open(&self) -> Self::Lock {
+        ByRef::new(Arc::clone(&self.0))
     }
 }
 

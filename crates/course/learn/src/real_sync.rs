@@ -1,5 +1,5 @@
 //! What an answer gets as `learn::sync` on real threads: a real futex, std's other atomics, and
-//! Lockset's own mutex, condition variable, trait and deadline.
+//! Lockset's own mutex, condition variable and deadline, and its trait `Lock`.
 //!
 //! The reader of the last chapter copies this file into a new crate. So it uses nothing of `learn`.
 //!
@@ -14,7 +14,7 @@ pub use std::sync::atomic::{
     Ordering, fence,
 };
 
-pub use lockset_api::{Deadline, Lock};
+pub use lockset_api::{Deadline, Fence, Lock, TryError};
 pub use lockset_mutex::{Mutex, MutexGuard};
 use lockset_sync::Word;
 

@@ -16,6 +16,8 @@ use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 
 pub use std::sync::atomic::Ordering;
 
+pub use lockset_api::{Fence, TryError};
+
 use crate::model::{self, At, Operation, Word};
 pub use crate::shadow::hint::spin_loop;
 use crate::story::{self, fail};
@@ -547,10 +549,20 @@ pub trait Lock {
     fn lock(&self) -> Result<Self::Guard<'_>, Self::Error>;
 
     /// Takes the lock if it is free.
-    fn try_lock(&self) -> Result<Option<Self::Guard<'_>>, Self::Error>;
+    fn try_lock(&self) -> Result<Self::Guard<'_>, TryError<Self::Error>>;
 
     /// Like [`lock`](Self::lock), but gives up at the deadline.
-    fn lock_until(&self, deadline: Deadline) -> Result<Option<Self::Guard<'_>>, Self::Error>;
+    fn lock_until(&self, deadline: Deadline) -> Result<Self::Guard<'_>, TryError<Self::Error>>;
+
+    /// Returns the guard's fence, or `None` if the lock cannot be lost.
+    fn fence<'a>(guard: &Self::Guard<'a>) -> Option<Fence>
+    where
+        Self: 'a;
+
+    /// Like dropping the guard, but fails if the lock was lost.
+    fn release<'a>(guard: Self::Guard<'a>) -> Result<(), Self::Error>
+    where
+        Self: 'a;
 }
 
 #[track_caller]

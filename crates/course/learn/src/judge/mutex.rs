@@ -6,6 +6,8 @@ use std::marker::PhantomData;
 use std::ops::DerefMut;
 use std::sync::Arc;
 
+use lockset_api::Optional;
+
 use super::locks::{New, Subject, acquire, expect_only_atomics, release, sleeping_lock};
 use super::{ALL_WAKES, Runs, SAMPLES, explore_or_advise, lists, nested, retell};
 use crate::model::{self, Rules, Wakes, explore, scope};
@@ -204,8 +206,8 @@ impl<M: Guarded> Watched<M> {
         let repeats = model::repeats();
         let guard = match way {
             Way::Lock => self.mutex.lock().map(Some),
-            Way::Try => self.mutex.try_lock(),
-            Way::Until(deadline) => self.mutex.lock_until(deadline),
+            Way::Try => self.mutex.try_lock().optional(),
+            Way::Until(deadline) => self.mutex.lock_until(deadline).optional(),
         };
         let guard = guard.unwrap_or_else(|error| fail(format!("{} fails: {error}.", way.name())));
         if way == Way::Try && (model::waits() > waits || model::repeats() > repeats + MOST_TRIES) {
@@ -259,8 +261,8 @@ fn alone<M: Guarded>(new: fn(Content) -> M) {
     let alive = Arc::new(());
     let mutex = new(Content { turns: 7, alive: Arc::clone(&alive) });
     for turns in [7, 8] {
-        let guard =
-            mutex.try_lock().unwrap_or_else(|error| fail(format!("`try_lock` fails: {error}.")));
+        let guard = mutex.try_lock().optional();
+        let guard = guard.unwrap_or_else(|error| fail(format!("`try_lock` fails: {error}.")));
         let mut guard = match guard {
             Some(guard) => guard,
             None if turns == 7 => fail("`try_lock` fails although the lock is free."),

@@ -267,6 +267,18 @@ fn two_borrows_through_one_guard_get_a_hint() {
     learn(folder, &["12"], 1, "let state = &mut *guard;");
 }
 
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn a_mutex_for_an_earlier_trait_gets_a_hint() {
+    let folder = &scratch("earlier-trait");
+    let mut answer = solution("08-mutex").replace("TryError<Infallible>", "Infallible");
+    let start = answer.find("    /// Only a lock that can be lost").unwrap();
+    let end = answer.find("}\n\n/// Gives access").unwrap();
+    answer.replace_range(start..end, "");
+    fs::write(folder.join("08-mutex.rs"), answer).unwrap();
+    learn(folder, &["8"], 1, "an earlier version of the trait");
+}
+
 /// What a chapter shows of its experiment has the labels that the experiment prints. Counts that
 /// are the same on every machine are compared too.
 #[test]
