@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use learn::compile;
+use learn::course::EXERCISES;
 
 use crate::solution;
 
@@ -127,8 +128,8 @@ fn the_printed_steps_put_four_locks_behind_one_trait() {
     let home = env::temp_dir().join(format!("lockset-four-locks-{}", process::id()));
     let mut folder = home.join("lockset");
     fs::create_dir_all(folder.join("exercises")).unwrap();
-    for name in ["08-mutex", "13-timeout", "14-flock", "17-redis"] {
-        fs::write(folder.join(format!("exercises/{name}.rs")), solution(name)).unwrap();
+    for exercise in EXERCISES {
+        fs::write(folder.join("exercises").join(exercise.file), exercise.solution()).unwrap();
     }
 
     follow(&page, &mut folder, "src/main.rs");
