@@ -203,10 +203,7 @@ fn a_writer_is_served_after_a_writer_and_a_reader_gave_up() {
         assert!(Box::pin(guarded.lock.read_async()).as_mut().poll(&mut context).is_pending());
         visit(&guarded, process);
         let _guard = guarded.lock.lock().expect("locks");
-        assert!(
-            Outsider::try_lock(Mode::Shared).optional().is_none(),
-            "the writer shares the file"
-        );
+        assert!(Outsider::try_lock(Mode::Shared).is_none(), "the writer shares the file");
         assert_eq!(guarded.number(), 1);
     });
 }

@@ -80,10 +80,7 @@ fn model(
         join_helpers();
         let shown = format!("{:?}", guarded.lock);
         assert!(shown.contains("held: Free, waiting: 0"), "{shown}");
-        assert!(
-            Outsider::try_lock(Mode::Exclusive).optional().is_some(),
-            "the file is still locked"
-        );
+        assert!(Outsider::try_lock(Mode::Exclusive).is_some(), "the file is still locked");
     });
 }
 

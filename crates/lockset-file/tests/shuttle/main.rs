@@ -124,10 +124,7 @@ impl Room {
         join_helpers();
         let shown = format!("{:?}", self.lock);
         assert!(shown.contains("held: Free, waiting: 0"), "{shown}");
-        assert!(
-            Outsider::try_lock(Mode::Exclusive).optional().is_some(),
-            "the file is still locked"
-        );
+        assert!(Outsider::try_lock(Mode::Exclusive).is_some(), "the file is still locked");
     }
 }
 

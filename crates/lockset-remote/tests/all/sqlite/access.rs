@@ -324,7 +324,7 @@ fn full_disk_is_reported() {
     assert!(error.contains("locks.db"), "{error}");
     fs::remove_file(&filler).unwrap();
     assert_eq!(child.ask("lock after 600000"), "held 1");
-    assert_eq!(child.ask("release"), "InTime");
+    assert_eq!(child.ask("release"), "released");
 }
 
 // Not on Windows: it needs a mount namespace.

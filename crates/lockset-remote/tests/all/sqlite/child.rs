@@ -151,7 +151,7 @@ fn obey(order: &str, locks: &Locks, held: &mut Vec<RemoteLease>) -> Result<Strin
         ["resume", ..] => locks.resume(words[1..].join(" ").replace('|', "\n").parse()?)?,
         // An answer must be one line, so the lines of the ticket are joined.
         ["ticket"] => return Ok(held.pop().unwrap().into_ticket().to_string().replace('\n', "|")),
-        ["release"] => return Ok(format!("{:?}", held.pop().unwrap().release()?)),
+        ["release"] => return held.pop().unwrap().release().map(|()| "released".into()),
         ["churn", seed] => churn(locks, seed.parse().unwrap()),
         _ => panic!("unknown order {order:?}"),
     };

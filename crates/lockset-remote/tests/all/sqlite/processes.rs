@@ -78,7 +78,7 @@ fn holder_in_other_network_keeps_lock() {
     let mut apart = Child::start_by(&APART, &file.path());
     assert_eq!(apart.ask("lock job 3600000"), "held 1");
     assert!(hour(&file).try_lock().optional().unwrap().is_none());
-    assert_eq!(apart.ask("release"), "InTime");
+    assert_eq!(apart.ask("release"), "released");
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn processes_are_served_in_order() {
     for child in &mut children {
         fence += 1;
         assert_eq!(child.granted(), fence);
-        assert_eq!(child.ask("release"), "InTime");
+        assert_eq!(child.ask("release"), "released");
     }
 }
 
@@ -131,7 +131,7 @@ fn unreachable_waiter_polls() {
         let mut wait = ours.store.wait(&ours.request, 1, HOUR);
         // If the wait began after the release, it would find the grant without polling.
         assert!(timeout(Duration::from_millis(50), &mut wait).await.is_err());
-        assert_eq!(apart.ask("release"), "InTime");
+        assert_eq!(apart.ask("release"), "released");
         let wake = timeout(LONG, wait).await.expect("the store should poll").unwrap();
         let Wake::Granted(grant) = wake else { panic!("{wake:?}") };
         assert_eq!(grant.fence.value(), fence + 2);
@@ -211,7 +211,7 @@ fn waiter_that_was_woken_before_is_skipped_after_its_death() {
     queue_child(&locks, &mut child, 0, 60_000);
     release(held);
     let fence = child.granted();
-    assert_eq!(child.ask("release"), "InTime");
+    assert_eq!(child.ask("release"), "released");
     let held = lock.lock().unwrap();
     queue_child(&locks, &mut child, 0, 60_000);
     child.kill();
