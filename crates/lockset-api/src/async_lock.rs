@@ -74,7 +74,8 @@ pub trait AsyncLock: Sync {
     /// Waits until the lock is granted. Cancel-safe.
     fn lock_async(&self) -> impl Future<Output = Result<Self::Guard<'_>, Self::Error>> + Send;
 
-    /// Takes the lock if it is free, and fails with [`Busy`](TryError::Busy) otherwise. Cancel-safe.
+    /// Takes the lock if it is free, and fails with [`Busy`](TryError::Busy) otherwise.
+    /// Cancel-safe.
     fn try_lock_async(
         &self,
     ) -> impl Future<Output = Result<Self::Guard<'_>, TryError<Self::Error>>> + Send;

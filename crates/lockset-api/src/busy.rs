@@ -137,8 +137,8 @@ where
     }
 }
 
-/// A lock was not granted at once, or not in time. The text says which, and names the lock if it has
-/// a name.
+/// A lock was not granted at once, or not in time. The text says which, and names the lock if it
+/// has a name.
 ///
 /// ```
 /// use lockset::{Semaphore, TryError};

@@ -14,7 +14,8 @@ use crate::{
 /// Makes a lock of a pointer to a lock, such as an `Arc` or a reference.
 ///
 /// Use it where generic code wants to own its lock, and you want to keep using that lock. The
-/// pointer itself is no lock, so that importing a trait does not change what `pointer.lock()` calls.
+/// pointer itself is no lock, so that importing a trait does not change what `pointer.lock()`
+/// calls.
 ///
 /// ```
 /// use lockset::{AsyncLock, ByRef, Mutex, OnThread, block_on};

@@ -263,7 +263,8 @@ pub enum ErrorKind {
     /// *bad configuration*: A setting is wrong, such as a URL, a duration or a number of permits.
     /// The text names the setting, and says what is valid.
     ///
-    /// A blocking call also has this kind if it could hang an async runtime: await the async method.
+    /// A blocking call also has this kind if it could hang an async runtime: await the async
+    /// method.
     Config,
     /// *failed*: None of the above. The cause is in the text, and is the error's
     /// [`source`](StdError::source).
@@ -278,8 +279,8 @@ pub enum ErrorKind {
     Busy,
     /// *timed out*: The lock was not granted before the deadline.
     ///
-    /// Usually, another holder has the lock. But the deadline may also pass before a slow server has
-    /// answered.
+    /// Usually, another holder has the lock. But the deadline may also pass before a slow server
+    /// has answered.
     TimedOut,
 }
 

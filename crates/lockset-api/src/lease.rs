@@ -51,13 +51,13 @@ pub trait Lease {
     /// it, or await it.
     fn lost(&self) -> Lost;
 
-    /// Releases the lock, and waits for the server's answer. `Ok` means that the lock was held until
-    /// now.
+    /// Releases the lock, and waits for the server's answer. `Ok` means that the lock was held
+    /// until now.
     ///
     /// # Errors
     ///
-    /// - [`Lost`](ErrorKind::Lost) if the lease was lost before, so that another holder may have had
-    ///   the lock. The error's source is the [`Loss`].
+    /// - [`Lost`](ErrorKind::Lost) if the lease was lost before, so that another holder may have
+    ///   had the lock. The error's source is the [`Loss`].
     /// - Another kind if the release may not have reached the server. The lease then ends when it
     ///   expires, at the latest.
     fn release(self) -> Result<(), Self::Error>

@@ -29,8 +29,8 @@
 //!
 //! A guard that can be lost is a **lease**. Generic code gets a lease's fence from [`Lock::fence`],
 //! and learns of a loss from [`Lock::release`]. A lease also implements [`Lease`], which adds
-//! [`Lease::remaining`] and [`Lease::lost`]. Code that needs these asks for a [`LeaseLock`]. A mutex
-//! does not implement that trait.
+//! [`Lease::remaining`] and [`Lease::lost`]. Code that needs these asks for a [`LeaseLock`]. A
+//! mutex does not implement that trait.
 //!
 //! ```
 //! use lockset::{Error, Fenced, Lease, LeaseLock};

@@ -74,8 +74,8 @@ pub trait Lock {
     /// [`Busy`](TryError::Busy) if the lock is held. Otherwise as [`Lock::lock`].
     fn try_lock(&self) -> Result<Self::Guard<'_>, TryError<Self::Error>>;
 
-    /// Waits until the lock is granted or `deadline` has passed. If it has passed already, makes one
-    /// attempt.
+    /// Waits until the lock is granted or `deadline` has passed. If it has passed already, makes
+    /// one attempt.
     ///
     /// # Errors
     ///
@@ -98,8 +98,8 @@ pub trait Lock {
     where
         Self: 'a;
 
-    /// Releases the lock. If the guard is a lease, waits for the server's answer. A lock that cannot
-    /// be lost only drops the guard.
+    /// Releases the lock. If the guard is a lease, waits for the server's answer. A lock that
+    /// cannot be lost only drops the guard.
     ///
     /// # Errors
     ///

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{self, Path, PathBuf};
+use std::time::Duration;
 
 use lockset_api::{Deadline, Error, ErrorKind, Fence, StaleFence, TryError};
 
@@ -181,7 +182,8 @@ impl FencedFile {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as for [`write`](Self::write).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as for
+    /// [`write`](Self::write).
     pub fn write_until(
         &self,
         deadline: Deadline,
@@ -190,6 +192,20 @@ impl FencedFile {
     ) -> Result<(), TryError> {
         let _guard = self.lock.lock_until(deadline)?;
         Ok(self.write_locked(fence, bytes.as_ref())?)
+    }
+
+    /// Like [`write_until`](Self::write_until), but waits for at most `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`write_until`](Self::write_until).
+    pub fn try_write_for(
+        &self,
+        timeout: Duration,
+        fence: Fence,
+        bytes: impl AsRef<[u8]>,
+    ) -> Result<(), TryError> {
+        self.write_until(Deadline::after(timeout), fence, bytes)
     }
 
     /// Checks the fence, and writes. The caller has locked `PATH.lock`.

@@ -132,8 +132,8 @@ impl FileGuard {
     /// unchanged.
     ///
     /// The kernel releases the shared lock before it grants the exclusive lock, so **another
-    /// process may write in between**. Read again what you read before, or take the lock exclusively
-    /// from the start.
+    /// process may write in between**. Read again what you read before, or take the lock
+    /// exclusively from the start.
     ///
     /// ```
     /// use lockset::file::{Mode, UpgradeError};
@@ -153,7 +153,8 @@ impl FileGuard {
     ///
     /// # Errors
     ///
-    /// If the lock is not exclusive afterwards. The [`UpgradeError`] says whether it is still shared.
+    /// If the lock is not exclusive afterwards. The [`UpgradeError`] says whether it is still
+    /// shared.
     pub fn try_upgrade(mut self) -> Result<Self, UpgradeError> {
         let inode = Arc::clone(self.inode());
         if inode.is_foreign() {
@@ -198,7 +199,8 @@ impl FileGuard {
     /// # Errors
     ///
     /// [`Busy`](TryError::Busy) if the lock was lost in that way, or for another of the
-    /// [reasons of an upgrade](UpgradeError::Lost). After a failed system call, the lock is lost too.
+    /// [reasons of an upgrade](UpgradeError::Lost). After a failed system call, the lock is lost
+    /// too.
     pub fn downgrade(mut self) -> Result<Self, TryError> {
         let inode = Arc::clone(self.inode());
         let busy = || TryError::busy().with_lock(inode.files.path.display());
@@ -314,8 +316,8 @@ pub enum UpgradeError {
     /// - The path leads to another file, or to none.
     /// - This is a forked child, and the lock belongs to its parent.
     Lost(Error),
-    /// A system call has failed, or a [record](crate::Options::record) would overwrite other data. The
-    /// lock is lost.
+    /// A system call has failed, or a [record](crate::Options::record) would overwrite other data.
+    /// The lock is lost.
     Failed(Error),
 }
 

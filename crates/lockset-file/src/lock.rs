@@ -133,8 +133,8 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// If the system refuses the lock, or if the file has to be opened again and that fails. `Config`
-    /// if a [record](Options::record) would overwrite other data.
+    /// If the system refuses the lock, or if the file has to be opened again and that fails.
+    /// `Config` if a [record](Options::record) would overwrite other data.
     #[inline]
     pub fn lock(&self) -> Result<FileGuard, Error> {
         self.forever(Mode::Exclusive)
@@ -153,7 +153,8 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`lock`](Self::lock).
     #[inline]
     pub fn try_lock(&self) -> Result<FileGuard, TryError> {
         try_lock(&self.handle, Mode::Exclusive)
@@ -279,7 +280,8 @@ impl FileLock {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`read`](Self::read).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`read`](Self::read).
     #[inline]
     pub fn try_read(&self) -> Result<FileGuard, TryError> {
         try_lock(&self.handle, Mode::Shared)
@@ -353,7 +355,8 @@ impl FileLock {
     }
 
     /// Locks exclusively, and waits for at most `timeout`. On a timeout, returns an error that says
-    /// who holds the lock. Finding that out makes it slower than [`try_lock_for`](Self::try_lock_for).
+    /// who holds the lock. Finding that out makes it slower than
+    /// [`try_lock_for`](Self::try_lock_for).
     ///
     /// ```
     /// use lockset::file::WaitError;

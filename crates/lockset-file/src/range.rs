@@ -146,7 +146,8 @@ impl RangeLock {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as for [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as for
+    /// [`lock`](Self::lock).
     pub fn try_lock(
         &self,
         range: impl RangeBounds<u64>,
@@ -272,7 +273,8 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`lock`](Self::lock).
     pub fn try_lock(&self) -> Result<RangeGuard, TryError> {
         self.try_mode(Mode::Exclusive)
     }
@@ -349,7 +351,8 @@ impl Region {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`read`](Self::read).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`read`](Self::read).
     pub fn try_read(&self) -> Result<RangeGuard, TryError> {
         self.try_mode(Mode::Shared)
     }

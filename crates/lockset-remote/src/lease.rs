@@ -218,13 +218,13 @@ impl RemoteLease {
         Ticket { id, names, mode, ttl, fence: self.held.fence }
     }
 
-    /// Releases the lock, and waits for the server's answer. `Ok` means that the lock was held until
-    /// now.
+    /// Releases the lock, and waits for the server's answer. `Ok` means that the lock was held
+    /// until now.
     ///
     /// # Errors
     ///
-    /// - [`Lost`](ErrorKind::Lost) if the lease was lost before, so that another holder may have had
-    ///   the lock. The error names the lock, and its source is the [`Loss`].
+    /// - [`Lost`](ErrorKind::Lost) if the lease was lost before, so that another holder may have
+    ///   had the lock. The error names the lock, and its source is the [`Loss`].
     /// - Another kind if the server has not confirmed the release. The release is then repeated in
     ///   the background, and the lease ends when it expires, at the latest.
     pub fn release(mut self) -> Result<(), Error> {

@@ -95,7 +95,8 @@ pub trait TransactionLocks: Send {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock_name`](Self::lock_name).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`lock_name`](Self::lock_name).
     fn try_lock_name(
         &mut self,
         name: &Name,
@@ -151,7 +152,8 @@ pub trait TransactionLocks: Send {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock_table`](Self::lock_table).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`lock_table`](Self::lock_table).
     fn try_lock_table(
         &mut self,
         table: &Table,

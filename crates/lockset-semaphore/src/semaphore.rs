@@ -214,7 +214,8 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`acquire`](Self::acquire).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as
+    /// [`acquire`](Self::acquire).
     #[inline]
     #[cfg_attr(feature = "diagnostics", track_caller)]
     pub fn acquire_until(

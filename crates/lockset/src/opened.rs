@@ -30,8 +30,8 @@ pub enum Opened {
 }
 
 impl Opened {
-    /// Sets the TTL of a lease, as [`RemoteLock::with_ttl`] does. A file lock needs none, because it
-    /// ends with its holder's process. So it stays unchanged.
+    /// Sets the TTL of a lease, as [`RemoteLock::with_ttl`] does. A file lock needs none, because
+    /// it ends with its holder's process. So it stays unchanged.
     ///
     /// # Errors
     ///
@@ -59,7 +59,8 @@ impl Opened {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`lock`](Self::lock).
     pub fn try_lock(&self) -> Result<OpenedGuard, TryError> {
         match self {
             Self::File(lock) => lock.try_lock().map(OpenedGuard::File),
@@ -266,7 +267,8 @@ impl OpenedGuard {
     ///
     /// # Errors
     ///
-    /// [`Lost`](ErrorKind::Lost) if a lease was lost before the work ended. The work is dropped then.
+    /// [`Lost`](ErrorKind::Lost) if a lease was lost before the work ended. The work is dropped
+    /// then.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
         match self {
             Self::File(_) => Ok(work.await),

@@ -203,7 +203,8 @@ fn is_in_async_task() -> bool {
     if task::try_id().is_none() {
         return false;
     }
-    // The budget is checked before each poll, because a poll without budget would schedule a wake-up.
+    // The budget is checked before each poll, because a poll without budget would schedule a
+    // wake-up.
     let spend = || {
         let context = &mut Context::from_waker(Waker::noop());
         coop::has_budget_remaining().then(|| coop::poll_proceed(context))

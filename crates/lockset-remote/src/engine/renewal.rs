@@ -81,8 +81,8 @@ impl LeaseConfig {
         Ok(Self { margin: Some(margin), ..self })
     }
 
-    /// Sets a margin unless one is set. A fifth of the TTL leaves time for a renewal that times out,
-    /// and for most of a second one.
+    /// Sets a margin unless one is set. A fifth of the TTL leaves time for a renewal that times
+    /// out, and for most of a second one.
     pub(crate) fn with_default_margin(self) -> Self {
         Self { margin: self.margin.or(Some(self.ttl / 5)), ..self }
     }

@@ -105,9 +105,9 @@ impl RemoteLock {
     /// # Errors
     ///
     /// - If the server fails or refuses: see [`request`](Self::request).
-    /// - [`Config`](lockset_api::ErrorKind::Config) in a spawned task of tokio, where the wait could
-    ///   keep the holder from running. Call [`lock_async`](Self::lock_async) there. An async `main`
-    ///   and `spawn_blocking` may block.
+    /// - [`Config`](lockset_api::ErrorKind::Config) in a spawned task of tokio, where the wait
+    ///   could keep the holder from running. Call [`lock_async`](Self::lock_async) there. An async
+    ///   `main` and `spawn_blocking` may block.
     pub fn lock(&self) -> Result<RemoteLease, Error> {
         self.claim.block(Mode::Exclusive)
     }
@@ -127,7 +127,8 @@ impl RemoteLock {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`lock`](Self::lock).
     pub fn try_lock(&self) -> Result<RemoteLease, TryError> {
         self.claim.try_blocking(Mode::Exclusive)
     }

@@ -82,7 +82,8 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`lock`](Self::lock).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`lock`](Self::lock).
     pub fn try_lock(&self) -> Result<RemoteLease, TryError> {
         self.claim.try_blocking(Mode::Exclusive)
     }
@@ -155,7 +156,8 @@ impl RemoteRwLock {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if it is not. Otherwise as [`read`](Self::read).
+    /// [`Busy`](TryError::Busy) if the caller would have to wait. Otherwise as
+    /// [`read`](Self::read).
     pub fn try_read(&self) -> Result<RemoteLease, TryError> {
         self.claim.try_blocking(Mode::Shared)
     }

@@ -16,8 +16,8 @@ use crate::request::Mode;
 ///
 /// Requests are served in the order of their arrival, even if a later request asks for fewer
 /// permits. The permits of one request are one [`RemoteLease`]: they can be lost, and return to the
-/// semaphore if their holder dies. The fence of a permit cannot protect a row: of two valid holders,
-/// the row would refuse the earlier one.
+/// semaphore if their holder dies. The fence of a permit cannot protect a row: of two valid
+/// holders, the row would refuse the earlier one.
 ///
 /// ```
 /// use lockset::{Deadline, Locks, block_on};
@@ -93,7 +93,8 @@ impl RemoteSemaphore {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) if the request would have to wait. Otherwise as [`acquire`](Self::acquire).
+    /// [`Busy`](TryError::Busy) if the request would have to wait. Otherwise as
+    /// [`acquire`](Self::acquire).
     pub fn try_acquire(&self, n: usize) -> Result<RemoteLease, TryError> {
         self.claim.try_blocking(self.mode(n)?)
     }
@@ -103,7 +104,8 @@ impl RemoteSemaphore {
     ///
     /// # Errors
     ///
-    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as [`acquire`](Self::acquire).
+    /// [`Busy`](TryError::Busy) once `deadline` has passed. Otherwise as
+    /// [`acquire`](Self::acquire).
     pub fn acquire_until(&self, n: usize, deadline: Deadline) -> Result<RemoteLease, TryError> {
         self.claim.block_until(self.mode(n)?, deadline)
     }

@@ -38,7 +38,7 @@ fn check_every_step() {
     let brief = lock.with_renewal(Renewal::Never).with_ttl(Duration::from_secs(2)).unwrap();
     let lost = brief.lock().unwrap();
     let _ = lost.lost().wait(Deadline::NEVER);
-    lost.release().unwrap();
+    lost.release().unwrap_err();
 
     for told in [
         &["span acquire", "lock=job", "store=\"sqlite:"][..],

@@ -94,8 +94,8 @@ impl Claims {
     /// claim's fence. If it stores the fence with the job as it reads, a worker that has lost its
     /// claim cannot finish the job afterwards.
     ///
-    /// Each job that is already claimed costs one exchange with the server. So with a long list, the
-    /// workers are faster if each starts at a different position.
+    /// Each job that is already claimed costs one exchange with the server. So with a long list,
+    /// the workers are faster if each starts at a different position.
     ///
     /// In a loop, pass the same iterator to each call, as `&mut jobs`. A call that gets the whole
     /// list locks all finished jobs again. A skipped job stays open if its worker dies, so read the
@@ -103,8 +103,8 @@ impl Claims {
     ///
     /// # Errors
     ///
-    /// Returns the errors of the lock, of its settings and of `state`. If `state` fails, the claim is
-    /// released.
+    /// Returns the errors of the lock, of its settings and of `state`. If `state` fails, the claim
+    /// is released.
     pub fn claim<J: AsRef<str>, E: From<Error>>(
         &self,
         jobs: impl IntoIterator<Item = J>,

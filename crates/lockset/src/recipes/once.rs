@@ -121,24 +121,26 @@ impl<R> OncePerSlot<R> {
     }
 }
 
-/// The first and the longest pause after which a waiter looks at the record. The machines of a fleet
-/// start together, so the first look usually finds the slot. Each pause doubles the previous one.
+/// The first and the longest pause after which a waiter looks at the record. The machines of a
+/// fleet start together, so the first look usually finds the slot. Each pause doubles the previous
+/// one.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 impl<R: SlotRecord> OncePerSlot<R> {
     /// Asks to run `slot`. While the run of another slot is in progress, waits until it ends. If
-    /// another caller begins `slot`, returns [`Turn::Taken`] without waiting for the end of that run.
+    /// another caller begins `slot`, returns [`Turn::Taken`] without waiting for the end of that
+    /// run.
     ///
     /// # Errors
     ///
-    /// - [`TimedOut`](ErrorKind::TimedOut) if `deadline` passes while the slot is still to be run. The
-    ///   call reads the record first, so a slow record delays this error.
-    /// - [`Config`](ErrorKind::Config) if the slot is [too old](SlotRecord::is_too_old) for the record
-    ///   to know whether it has run. That happens if an hourly job becomes a daily one, whose slots
-    ///   have lower numbers.
-    /// - The errors of the lock and of the record. If the slot was recorded but the answer was lost,
-    ///   no other machine will run it either.
+    /// - [`TimedOut`](ErrorKind::TimedOut) if `deadline` passes while the slot is still to be run.
+    ///   The call reads the record first, so a slow record delays this error.
+    /// - [`Config`](ErrorKind::Config) if the slot is [too old](SlotRecord::is_too_old) for the
+    ///   record to know whether it has run. That happens if an hourly job becomes a daily one,
+    ///   whose slots have lower numbers.
+    /// - The errors of the lock and of the record. If the slot was recorded but the answer was
+    ///   lost, no other machine will run it either.
     pub fn begin(&self, slot: Slot, deadline: Deadline) -> Result<Turn, Error> {
         let is_recorded = || ready(self.record.is_recorded(slot));
         let Some(lease) = block_on_lock(self.lease_unless(deadline, is_recorded))? else {
@@ -224,8 +226,9 @@ impl Slot {
     /// forward for summer time, two nights may fall into one slot, and the job skips the second
     /// night.
     ///
-    /// Longer slots have lower numbers. So if you change `every`, give the job a new name. Otherwise
-    /// [`begin`](OncePerSlot::begin) may fail, because the new slots are too old for the record.
+    /// Longer slots have lower numbers. So if you change `every`, give the job a new name.
+    /// Otherwise [`begin`](OncePerSlot::begin) may fail, because the new slots are too old for the
+    /// record.
     ///
     /// # Errors
     ///
@@ -268,8 +271,9 @@ pub trait SlotRecord {
     /// then. If the slot was recorded after all, no other machine will run it either.
     fn record(&self, slot: Slot, fence: Fence) -> Result<Recorded, Error>;
 
-    /// Returns whether `slot` has been recorded. A waiter asks this without the lock, so that it need
-    /// not wait for the end of the slot's run. The default is `false`, with which it does wait.
+    /// Returns whether `slot` has been recorded. A waiter asks this without the lock, so that it
+    /// need not wait for the end of the slot's run. The default is `false`, with which it does
+    /// wait.
     ///
     /// # Errors
     ///

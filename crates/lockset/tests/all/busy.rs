@@ -122,7 +122,7 @@ fn a_busy_file_is_named_by_its_own_methods() -> Result<(), Error> {
     assert_eq!(Error::from(lock.lock_within(BRIEF).unwrap_err()).kind(), ErrorKind::TimedOut);
 
     let file = FencedFile::open(dir.path().join("job"))?;
-    assert_timed_out(file.write_until(BRIEF.into(), Fence::new(1), "late"));
+    assert_timed_out(file.try_write_for(BRIEF, Fence::new(1), "late"));
     Ok(())
 }
 

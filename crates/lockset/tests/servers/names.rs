@@ -20,7 +20,7 @@ fn check(server: &str) -> Result<(), Error> {
         locks.mutex("order%2317")?.try_lock().optional()?.is_some(),
         "{server}: it holds two names"
     );
-    lease.release().map(drop)
+    lease.release()
 }
 
 #[test]

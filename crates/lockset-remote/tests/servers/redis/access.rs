@@ -302,5 +302,5 @@ fn use_every_operation(url: &str) -> Result<(), Error> {
     let released = held.release();
     let next = waiting.join().unwrap().optional()?.expect("the waiter did not get the lock");
     let both = locks.mutex_of_all(&["{a}1", "{a}2"])?.lock()?;
-    released.and(next.release()).and(both.release()).map(drop)
+    released.and(next.release()).and(both.release())
 }

@@ -154,7 +154,7 @@ fn waiters_survive_restart() {
             scope.spawn(|| release(granted(waiting)));
         }
     });
-    assert!(held.release().is_ok());
+    assert_eq!(held.release().unwrap_err().kind(), lockset_api::ErrorKind::Lost);
 }
 
 /// Bug to avoid: each waiter would have a subscription on a connection of its own. In the end, the
