@@ -15,7 +15,7 @@ use workers::Worker;
 
 const CANDIDATES: u32 = 3;
 /// How long a killed leader may keep the next leader waiting.
-const TTL: Duration = Duration::from_secs(1);
+const TTL: Duration = Duration::from_secs(3);
 
 fn election(dir: &Path, note: &str) -> Result<Election, lockset::Error> {
     let lock = Locks::new(Sqlite::open(dir.join("locks.db"))?).mutex("scheduler")?;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Name, Optional};
+use lockset_api::{Deadline, Name};
 use lockset_remote::backend::{Attempt, Mode, Request, Wake};
 use lockset_remote::{LeaseStore, Locks, SlotState};
 use testbed::{Direction, Proxy};

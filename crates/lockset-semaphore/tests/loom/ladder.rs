@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 use lockset_semaphore::ladder::{
     self, AsyncSemaphore, QueuedSemaphore, RawSemaphore, TimedSemaphore,
 };
-use lockset_semaphore::{Optional, for_each_stage, sync::expire_deadlines};
+use lockset_semaphore::{for_each_stage, sync::expire_deadlines};
 use loom::cell::UnsafeCell;
 use loom::future::block_on;
 use loom::thread;
@@ -23,7 +23,7 @@ use crate::{Guarded, deadline, spawn};
 fn guarded<S: RawSemaphore>(permits: u32) -> Arc<Guarded<S>> {
     let semaphore = S::new(permits);
     // Every atomic is used before it is shared, as the model checker requires.
-    drop(semaphore.try_acquire(permits).optional().expect("the permits should be free"));
+    drop(semaphore.try_acquire(permits).expect("the permits should be free"));
     assert_eq!(semaphore.available(), permits);
     Arc::new(Guarded { semaphore, number: UnsafeCell::new(0) })
 }
@@ -47,7 +47,7 @@ fn a_try_gets_the_permit_or_leaves_it<S: RawSemaphore + 'static>() {
     let guarded = guarded::<S>(1);
     let other = spawn(&guarded, add_one);
     let mut expected = 1;
-    if let Some(_held) = guarded.semaphore.try_acquire(1).optional() {
+    if let Some(_held) = guarded.semaphore.try_acquire(1) {
         guarded.add_one();
         expected += 1;
     }
@@ -120,7 +120,7 @@ fn no_request_passes_a_large_one<S: QueuedSemaphore + 'static>() {
     let held = guarded.semaphore.acquire(1);
     let large = spawn(&guarded, |guarded| drop(guarded.semaphore.acquire(2)));
     if guarded.semaphore.waiting() == 1 {
-        assert!(guarded.semaphore.try_acquire(1).optional().is_none(), "overtook a waiter");
+        assert!(guarded.semaphore.try_acquire(1).is_none(), "overtook a waiter");
     }
     drop(held);
     large.join().unwrap();
@@ -133,7 +133,7 @@ fn a_grant_at_the_deadline_is_not_lost<S: TimedSemaphore + 'static>() {
     let guarded = guarded::<S>(1);
     let held = guarded.semaphore.acquire(1);
     let timed = spawn(&guarded, |guarded| {
-        if let Some(_held) = guarded.semaphore.acquire_until(1, deadline()).optional() {
+        if let Some(_held) = guarded.semaphore.acquire_until(1, deadline()) {
             guarded.add_one();
         }
     });
@@ -152,7 +152,7 @@ fn a_waiter_that_gives_up_takes_no_wake_up_with_it<S: TimedSemaphore + 'static>(
     let guarded = guarded::<S>(2);
     let held = guarded.semaphore.acquire(1);
     let large = spawn(&guarded, |guarded| {
-        assert!(guarded.semaphore.acquire_until(2, deadline()).optional().is_none());
+        assert!(guarded.semaphore.acquire_until(2, deadline()).is_none());
     });
     let small = spawn(&guarded, |guarded| drop(guarded.semaphore.acquire(1)));
     expire_deadlines();
@@ -170,7 +170,7 @@ fn a_waiter_that_gives_up_releases_nothing<S: TimedSemaphore + 'static>() {
     expire_deadlines();
     let held = guarded.semaphore.acquire(1);
     let staying = spawn(&guarded, add_one);
-    assert!(guarded.semaphore.acquire_until(1, deadline()).optional().is_none());
+    assert!(guarded.semaphore.acquire_until(1, deadline()).is_none());
     guarded.add_one();
     drop(held);
     staying.join().unwrap();

@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
+use lockset_semaphore::Keyed;
 use lockset_semaphore::tasks::{Mutex, MutexGuard, RwLock};
-use lockset_semaphore::{Keyed, Optional};
 use lockset_sync::explore as model;
 use loom::cell::UnsafeCell;
 use loom::future::block_on;
@@ -66,7 +66,7 @@ fn a_mutex_excludes_tasks_and_threads() {
         let other = spawn(&mutex, |mutex| add_one(&mutex.blocking_lock()));
         add_one(&block_on(Arc::clone(&mutex).lock_owned()));
         other.join().unwrap();
-        assert_eq!(read(&mutex.try_lock().optional().unwrap()), 2);
+        assert_eq!(read(&mutex.try_lock().unwrap()), 2);
     });
 }
 
@@ -77,7 +77,7 @@ fn a_mapped_guard_keeps_the_mutex() {
         let other = spawn(&mutex, |mutex| add_one(&block_on(mutex.lock())));
         add_one(&MutexGuard::map(block_on(mutex.lock()), |number| number));
         other.join().unwrap();
-        assert_eq!(read(&mutex.try_lock().optional().unwrap()), 2);
+        assert_eq!(read(&mutex.try_lock().unwrap()), 2);
     });
 }
 
@@ -88,7 +88,7 @@ fn a_cancelled_wait_leaves_the_mutex_free() {
         let other = spawn(&mutex, |mutex| abandon(mutex.lock()));
         add_one(&block_on(mutex.lock()));
         other.join().unwrap();
-        assert_eq!(read(&mutex.try_lock().optional().unwrap()), 1);
+        assert_eq!(read(&mutex.try_lock().unwrap()), 1);
     });
 }
 
@@ -99,7 +99,7 @@ fn a_reader_and_a_writer_exclude_each_other() {
         let reader = spawn(&lock, |lock| read(&block_on(lock.read())));
         add_one(&block_on(lock.write()));
         reader.join().unwrap();
-        assert_eq!(read(&lock.try_write().optional().unwrap()), 1);
+        assert_eq!(read(&lock.try_write().unwrap()), 1);
     });
 }
 
@@ -110,7 +110,7 @@ fn an_upgrade_waits_for_the_readers() {
         let reader = spawn(&lock, |lock| read(&block_on(lock.read())));
         add_one(&block_on(block_on(lock.upgradable_read()).upgrade()));
         reader.join().unwrap();
-        assert_eq!(read(&lock.try_write().optional().unwrap()), 1);
+        assert_eq!(read(&lock.try_write().unwrap()), 1);
     });
 }
 
@@ -125,7 +125,7 @@ fn no_writer_gets_in_during_an_upgrade_or_a_downgrade() {
         add_one(&upgraded);
         assert_eq!(read(&upgraded.downgrade()), before + 1);
         writer.join().unwrap();
-        assert_eq!(read(&lock.try_write().optional().unwrap()), 2);
+        assert_eq!(read(&lock.try_write().unwrap()), 2);
     });
 }
 
@@ -139,7 +139,7 @@ fn a_writer_behind_an_upgradable_reader_keeps_no_reader_out() {
         assert_eq!(read(&block_on(lock.read())), 0);
         drop(upgradable);
         writer.join().unwrap();
-        assert_eq!(read(&lock.try_write().optional().unwrap()), 1);
+        assert_eq!(read(&lock.try_write().unwrap()), 1);
     });
 }
 
@@ -152,7 +152,7 @@ fn no_reader_passes_a_writer_when_the_writer_ahead_gives_up() {
         for writer in &mut writers {
             assert!(writer.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         }
-        let reader = spawn(&lock, |lock| lock.try_read().optional().is_ok());
+        let reader = spawn(&lock, |lock| lock.try_read().is_ok());
         let [first, second] = writers;
         drop(first);
         assert!(!reader.join().unwrap());
@@ -169,7 +169,7 @@ fn a_reader_gets_in_while_other_readers_are_served() {
         let writer = lock.blocking_write();
         let first = spawn(&lock, |lock| {
             let _guard = lock.blocking_read();
-            read(&lock.try_read().optional().expect("there is no writer"))
+            read(&lock.try_read().expect("there is no writer"))
         });
         thread::yield_now();
         let mut second = Box::pin(lock.read());
@@ -178,7 +178,7 @@ fn a_reader_gets_in_while_other_readers_are_served() {
         drop(writer);
         assert_eq!(read(&block_on(second)), 1);
         assert_eq!(first.join().unwrap(), 1);
-        assert!(lock.try_write().optional().is_ok(), "permits got lost");
+        assert!(lock.try_write().is_ok(), "permits got lost");
     });
 }
 
@@ -233,7 +233,7 @@ fn a_waiter_that_gives_up_leaves_no_key_behind() {
         let shared = keyed();
         let other = spawn(&shared, |shared| {
             abandon(shared.semaphore.lock_async(7));
-            drop(shared.semaphore.try_lock(7).optional());
+            drop(shared.semaphore.try_lock(7));
         });
         drop(shared.semaphore.lock(7));
         other.join().unwrap();

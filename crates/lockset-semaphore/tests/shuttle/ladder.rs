@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lockset_api::{Deadline, Optional};
+use lockset_api::Deadline;
 use lockset_semaphore::ladder::{AsyncSemaphore, RawSemaphore, TimedSemaphore};
 use lockset_semaphore::{for_each_stage, sync::expire_deadlines};
 use shuttle::sync::atomic::{AtomicU32, Ordering::SeqCst};
@@ -28,7 +28,7 @@ impl<S: RawSemaphore + 'static> Room<S> {
         let room = Self { semaphore: S::new(PERMITS), in_use: AtomicU32::new(0) };
         // Under the checker, the semaphore's atomics are created at their first use. The first use
         // must come before the threads share the semaphore.
-        drop(room.semaphore.try_acquire(PERMITS).optional());
+        drop(room.semaphore.try_acquire(PERMITS));
         Arc::new(room)
     }
 
@@ -78,7 +78,7 @@ fn requests_that_give_up_lose_no_permit<S: TimedSemaphore + 'static>() {
         let n = size(thread);
         let deadline = if thread % 2 == 0 { deadline } else { Deadline::NEVER };
         room.spawn(move |room| {
-            if let Some(_held) = room.semaphore.acquire_until(n, deadline).optional() {
+            if let Some(_held) = room.semaphore.acquire_until(n, deadline) {
                 room.visit(n);
             }
         })
