@@ -108,7 +108,7 @@ pub(crate) fn check(dir: &Path) -> Result {
 
 /// Claims the first free job.
 fn claim(claims: &Claims) -> Result<lockset::recipes::Claim> {
-    let claim = claims.claim(JOBS, |_| Ok::<_, lockset::Error>(JobState::Open))?;
+    let claim = claims.claim(JOBS, |_, _| Ok::<_, lockset::Error>(JobState::Open))?;
     Ok(claim.expect("a job is open"))
 }
 

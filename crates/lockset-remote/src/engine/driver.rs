@@ -16,7 +16,6 @@ use tokio::task::{self, coop, unconstrained};
 use super::Engine;
 use super::acquire::Acquisition;
 use super::release::Release;
-use super::wait_mode::WaitMode;
 use crate::clock::now;
 use crate::process::{Process, ProcessState, Unfinished};
 use crate::store::Direct;
@@ -88,28 +87,19 @@ impl Driver {
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        self.check_blocking(WaitMode::Try)?;
+        self.check_blocking()?;
         // The caller may be a task of tokio whose budget is used up. It cannot yield to get more.
         block_on(unconstrained(work))
     }
 
-    /// Refuses to block this thread if that could hang a runtime. A call that only awaits the
-    /// server's answer counts as a try.
-    ///
-    /// A task that waits for a lock keeps its thread. If the holder is another task, the waiters
-    /// may take all threads, and the driver then renews the holder's lease forever. The check does
-    /// not ask whether the lock is free, so that a test without contention finds the mistake.
-    pub(crate) fn check_blocking(&self, wait_mode: WaitMode) -> Result<(), Error> {
-        let why = if self.is_only_this_thread() {
-            "this call would block the only thread of the runtime that has to do the work; await \
-             the async method instead"
-        } else if !wait_mode.is_try() && is_in_async_task() {
-            "a blocking wait in a task of tokio could keep the lock's holder from running; await \
-             the async method, such as `lock_async`, or wait in `spawn_blocking`"
-        } else {
-            return Ok(());
-        };
-        Err(Error::new(ErrorKind::Config, why))
+    /// Refuses to block this thread if it has to do the driver's work.
+    pub(crate) fn check_blocking(&self) -> Result<(), Error> {
+        if self.is_only_this_thread() {
+            let why = "this call would block the only thread of the runtime that has to do the \
+                       work; await the async method instead";
+            return Err(Error::new(ErrorKind::Config, why));
+        }
+        Ok(())
     }
 
     /// Whether the driver is a single-threaded runtime that runs on this thread.
@@ -199,7 +189,7 @@ fn is_paused() -> bool {
 /// An async `main` has no task id. The code in `spawn_blocking` and `block_in_place` may have one,
 /// but tokio gives only async code a budget of work. tokio has no function that tells whether there
 /// is a budget, so this function tries to use it up.
-fn is_in_async_task() -> bool {
+pub(crate) fn is_in_async_task() -> bool {
     if task::try_id().is_none() {
         return false;
     }

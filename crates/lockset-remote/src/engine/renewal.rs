@@ -400,10 +400,14 @@ impl Held {
 
     /// Returns the error for the loss of this lease. If renewals have failed, the text says why.
     pub(crate) fn lost_error(&self, loss: Loss) -> Error {
-        let detail = match self.renewal_error() {
-            Some(cause) => format!("{loss} ({cause})"),
-            None => loss.to_string(),
-        };
+        let mut detail = loss.to_string();
+        let margin = self.config.margin.unwrap_or_default();
+        if loss == Loss::Expired && !margin.is_zero() {
+            detail += &format!(", allowing for its margin of {margin:?}");
+        }
+        if let Some(cause) = self.renewal_error() {
+            detail += &format!(" ({cause})");
+        }
         Error::new(ErrorKind::Lost, detail)
             .with_lock(self.request.display_names())
             .with_source(loss)

@@ -17,7 +17,7 @@ pub(crate) enum WaitMode {
 }
 
 impl WaitMode {
-    pub(super) const fn is_try(self) -> bool {
+    pub(crate) const fn is_try(self) -> bool {
         matches!(self, Self::Try)
     }
 

@@ -9,7 +9,7 @@ use lockset_api::{Deadline, Error, ErrorKind, Name, TryError, is_blocking_on_loc
 
 use super::Acquire;
 use crate::engine::acquire::PendingLease;
-use crate::engine::driver::Caller;
+use crate::engine::driver::{Caller, is_in_async_task};
 use crate::engine::renewal::{LeaseConfig, Renewal};
 use crate::engine::wait_mode::WaitMode;
 use crate::lease::RemoteLease;
@@ -107,15 +107,32 @@ impl Claim {
         let ahead = deadline.and_then(|deadline| engine.driver.ahead(deadline));
         let wait_mode = ahead.map_or(WaitMode::Try, WaitMode::Until);
         let blocks = caller == Caller::Blocking || is_blocking_on_lock();
-        let allowed = if blocks { engine.driver.check_blocking(wait_mode) } else { Ok(()) };
-        let request = allowed
-            .map_err(|error| error.with_lock(DisplayNames(&self.names)))
-            .and_then(|()| self.new_request(mode));
+        let allowed = if blocks { self.check_blocking(wait_mode) } else { Ok(()) };
+        let request = allowed.and_then(|()| self.new_request(mode));
         Acquire {
             lease: PendingLease::new(engine, request, self.config, wait_mode, caller),
             names: Arc::clone(&self.names),
             busy: if deadline.is_some() { TryError::timed_out } else { TryError::busy },
         }
+    }
+
+    /// Refuses to block this thread if that could hang a runtime.
+    ///
+    /// A task that waits for a lock keeps its thread. If the holder is another task, the waiters
+    /// may take all threads, and the driver then renews the holder's lease forever. The check does
+    /// not ask whether the lock is free, so that a test without contention finds the mistake. It
+    /// panics, as tokio's `blocking_lock` does: after an error, `let _lease = lock.lock();` would
+    /// go on without the lock.
+    fn check_blocking(&self, wait_mode: WaitMode) -> Result<(), Error> {
+        let names = DisplayNames(&self.names);
+        self.locks.engine.driver.check_blocking().map_err(|error| error.with_lock(&names))?;
+        assert!(
+            wait_mode.is_try() || !is_in_async_task(),
+            "lock {:?}: a blocking wait in a task of tokio could keep the lock's holder from \
+             running; await the async method, such as `lock_async`, or wait in `spawn_blocking`",
+            names.to_string(),
+        );
+        Ok(())
     }
 
     fn new_request(&self, mode: Mode) -> Result<Request, Error> {

@@ -104,10 +104,13 @@ impl RemoteLock {
     ///
     /// # Errors
     ///
-    /// - If the server fails or refuses: see [`request`](Self::request).
-    /// - [`Config`](lockset_api::ErrorKind::Config) in a spawned task of tokio, where the wait
-    ///   could keep the holder from running. Call [`lock_async`](Self::lock_async) there. An async
-    ///   `main` and `spawn_blocking` may block.
+    /// If the server fails or refuses: see [`request`](Self::request).
+    ///
+    /// # Panics
+    ///
+    /// In a spawned task of tokio, where the wait could keep the holder from running. So do all
+    /// other blocking waits for a lease. Call [`lock_async`](Self::lock_async) there. An async
+    /// `main` and `spawn_blocking` may block.
     pub fn lock(&self) -> Result<RemoteLease, Error> {
         self.claim.block(Mode::Exclusive)
     }

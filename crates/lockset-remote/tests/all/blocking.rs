@@ -1,8 +1,10 @@
 //! Tests where a thread of tokio may block while it waits for a lease.
 
+use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use lockset_api::{Blocking, Error, ErrorKind, Lock};
+use lockset_api::{Blocking, Error, Lock};
 use lockset_remote::{Locks, RemoteLock};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{self, LocalSet, coop};
@@ -10,15 +12,15 @@ use tokio::task::{self, LocalSet, coop};
 use crate::common::LONG;
 
 #[test]
-fn a_blocking_wait_in_a_task_fails_even_for_a_free_lock() {
+fn a_blocking_wait_in_a_task_panics_even_for_a_free_lock() {
     fn wait_in_all_ways() {
         let locks = Locks::in_memory();
         let lock = locks.mutex("job").unwrap();
-        assert_refused(lock.lock().map(drop));
-        assert_refused(lock.try_lock_for(LONG).map(drop).map_err(Error::from));
-        assert_refused(locks.rw_lock("job").unwrap().read().map(drop));
-        assert_refused(locks.semaphore("job", 2).unwrap().acquire(1).map(drop));
-        assert_refused(Blocking::new(lock).lock().map(drop));
+        assert_refused(|| lock.lock());
+        assert_refused(|| lock.try_lock_for(LONG));
+        assert_refused(|| locks.rw_lock("job").unwrap().read());
+        assert_refused(|| locks.semaphore("job", 2).unwrap().acquire(1));
+        assert_refused(|| Blocking::new(lock).lock());
     }
     for runtime in runtimes() {
         runtime.block_on(runtime.spawn(async { wait_in_all_ways() })).unwrap();
@@ -33,7 +35,7 @@ fn a_task_whose_budget_is_used_up_is_refused_too() {
         while coop::has_budget_remaining() {
             coop::consume_budget().await;
         }
-        assert_refused(lock().lock().map(drop));
+        assert_refused(|| lock().lock());
     };
     let [runtime, _] = runtimes();
     runtime.block_on(runtime.spawn(task)).unwrap();
@@ -43,7 +45,7 @@ fn a_task_whose_budget_is_used_up_is_refused_too() {
 fn a_task_keeps_its_budget_and_its_async_waits_after_a_refusal() {
     let task = async {
         let lock = lock();
-        assert_refused(Blocking::new(lock.clone()).lock().map(drop));
+        assert_refused(|| Blocking::new(lock.clone()).lock());
         assert!(coop::has_budget_remaining());
         lock.lock_async().await?.release_async().await
     };
@@ -88,8 +90,9 @@ fn lock() -> RemoteLock {
 }
 
 #[track_caller]
-fn assert_refused(result: Result<(), Error>) {
-    let error = result.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Config);
-    assert!(error.to_string().contains("lock_async"), "{error}");
+fn assert_refused<T: Debug>(wait: impl FnOnce() -> T) {
+    let panic = catch_unwind(AssertUnwindSafe(wait)).unwrap_err();
+    let text = panic.downcast::<String>().unwrap();
+    assert!(text.contains("lock \"job\""), "{text}");
+    assert!(text.contains("lock_async"), "{text}");
 }

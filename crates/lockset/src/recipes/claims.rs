@@ -92,7 +92,8 @@ impl Claims {
     /// After claiming a job, this method calls `state` to see whether the job is still open:
     /// another worker may have done the job since the list was read. `state` gets the job and the
     /// claim's fence. If it stores the fence with the job as it reads, a worker that has lost its
-    /// claim cannot finish the job afterwards.
+    /// claim cannot finish the job afterwards. If the claim is lost during that call, the job is
+    /// skipped.
     ///
     /// Each job that is already claimed costs one exchange with the server. So with a long list,
     /// the workers are faster if each starts at a different position.
@@ -113,7 +114,7 @@ impl Claims {
         for job in jobs {
             let job = job.as_ref();
             let Some(lease) = self.lock(job)?.try_lock().optional()? else { continue };
-            if state(job, lease.fence())? == JobState::Open {
+            if state(job, lease.fence())? == JobState::Open && !lease.lost().is_lost() {
                 return Ok(Some(Claim { job: job.to_owned(), lease }));
             }
             ignore_loss(lease.release())?;
@@ -163,7 +164,9 @@ impl Claims {
         for job in jobs {
             let job = job.as_ref();
             let Some(lease) = self.lock(job)?.try_lock_async().await.optional()? else { continue };
-            if state(job.to_owned(), lease.fence()).await? == JobState::Open {
+            if state(job.to_owned(), lease.fence()).await? == JobState::Open
+                && !lease.lost().is_lost()
+            {
                 return Ok(Some(Claim { job: job.to_owned(), lease }));
             }
             ignore_loss(lease.release_async().await)?;
@@ -187,7 +190,7 @@ impl Claims {
     }
 }
 
-/// Nothing was done for a closed job, so it does not matter whether its claim has lasted.
+/// Nothing was done for a skipped job, so it does not matter whether its claim has lasted.
 fn ignore_loss(released: Result<(), Error>) -> Result<(), Error> {
     released.or_else(|error| if error.kind() == ErrorKind::Lost { Ok(()) } else { Err(error) })
 }

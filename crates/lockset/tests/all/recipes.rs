@@ -141,13 +141,12 @@ fn of_the_waiters_behind_an_earlier_run_one_runs_and_the_others_leave() -> Resul
 
 #[tokio::test]
 async fn a_task_cannot_block_in_a_recipe() {
-    let task = tokio::spawn(async {
-        let lock = Locks::in_memory().mutex("job").unwrap();
-        let begun = OncePerSlot::in_store(lock.clone()).begin(Slot::new(7), Deadline::NEVER);
-        assert_eq!(begun.unwrap_err().kind(), ErrorKind::Config);
-        assert_eq!(Election::new(lock).campaign().unwrap_err().kind(), ErrorKind::Config);
-    });
-    task.await.unwrap();
+    let lock = Locks::in_memory().mutex("job").unwrap();
+    let job = OncePerSlot::in_store(lock.clone());
+    let begun = tokio::spawn(async move { job.begin(Slot::new(7), Deadline::NEVER) });
+    assert!(begun.await.unwrap_err().is_panic());
+    let elected = tokio::spawn(async { Election::new(lock).campaign() });
+    assert!(elected.await.unwrap_err().is_panic());
 }
 
 #[test]
@@ -263,6 +262,19 @@ fn a_claim_that_is_lost_for_a_closed_job_does_not_end_the_search() -> Result<(),
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_claim_that_expires_while_its_state_is_read_is_not_returned() -> Result<(), Error> {
+    let claims = Claims::new(&Locks::in_memory(), "jobs").with_renewal(Renewal::Never);
+    let state = |job, _| async move {
+        if job == "a" {
+            tokio::time::advance(LONG).await;
+        }
+        Ok::<_, Error>(JobState::Open)
+    };
+    assert_eq!(claims.claim_async(["a", "b"], state).await?.unwrap().job(), "b");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_claim_has_the_settings_of_its_list() -> Result<(), Error> {
     let locks = Locks::in_memory();
     let claims = Claims::new(&locks, "jobs")
@@ -276,7 +288,9 @@ async fn a_claim_has_the_settings_of_its_list() -> Result<(), Error> {
     assert_eq!(locks.inspect_async("jobs/a").await?.holders[0].note.as_deref(), Some("worker 3"));
 
     let hung = claim.lease().run(pending::<()>()).await;
-    assert_eq!(hung.unwrap_err().kind(), ErrorKind::Lost);
+    let error = hung.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Lost);
+    assert!(error.to_string().contains("margin of 30s"), "{error}");
     Ok(())
 }
 
