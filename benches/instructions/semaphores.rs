@@ -5,7 +5,7 @@
 use std::hint::black_box;
 use std::time::Duration;
 
-use lockset_api::Deadline;
+use lockset_api::{Deadline, Optional};
 use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
 
 use crate::path::{Group, Path, pair, ready, repeat};
@@ -74,7 +74,8 @@ pub(crate) const GROUPS: &[Group] = &[
         paths: &[Path::new("Semaphore (Fifo)", |times| {
             repeat(times, &SemaphoreWith::<Fifo>::new(PERMITS), |semaphore| {
                 let deadline = Deadline::after(Duration::from_secs(1));
-                let _permit = semaphore.acquire_until(1, deadline).expect(FREE);
+                let _permit =
+                    semaphore.acquire_until(1, deadline).optional().expect(OPEN).expect(FREE);
                 black_box(());
             });
         })],
@@ -83,7 +84,7 @@ pub(crate) const GROUPS: &[Group] = &[
 
 fn by_try<P: Policy>(times: u32) {
     repeat(times, &SemaphoreWith::<P>::new(PERMITS), |semaphore| {
-        let _permit = semaphore.try_acquire(1).expect(FREE);
+        let _permit = semaphore.try_acquire(1).optional().expect(OPEN).expect(FREE);
         black_box(());
     });
 }

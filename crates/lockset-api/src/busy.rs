@@ -48,7 +48,7 @@ impl<E> TryError<E> {
     #[must_use]
     pub fn with_lock(mut self, lock: impl fmt::Display) -> Self {
         if let Self::Busy(busy) = &mut self {
-            busy.lock = Some(lock.to_string().into());
+            busy.lock = Some(Box::new(LockName(lock.to_string())));
         }
         self
     }
@@ -155,8 +155,12 @@ where
 #[derive(Clone, PartialEq, Eq)]
 pub struct Busy {
     is_timeout: bool,
-    lock: Option<Box<str>>,
+    lock: Option<Box<LockName>>,
 }
+
+/// A name behind one word, which keeps the result of a try small.
+#[derive(Clone, PartialEq, Eq)]
+struct LockName(String);
 
 impl Busy {
     /// Returns `true` after a wait with a limit, and `false` after a try.
@@ -177,7 +181,7 @@ impl Busy {
         };
         let error = Error::new(self.kind(), detail);
         match &self.lock {
-            Some(lock) => error.with_lock(lock),
+            Some(lock) => error.with_lock(&lock.0),
             None => error,
         }
     }

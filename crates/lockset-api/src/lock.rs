@@ -7,8 +7,8 @@ use crate::{Admission, Deadline, Fence, TryError};
 
 /// A lock that is held as long as its guard lives. `Ok` always means that the caller holds it.
 ///
-/// Most such locks have one holder at a time. **A semaphore is a `Lock` too**: its `lock` takes one
-/// permit, so it has as many holders as permits.
+/// Most such locks have one holder at a time. **A `Semaphore` is a `Lock` too**: its `lock` takes
+/// one permit, so it has as many holders as permits.
 ///
 /// [`lock`](Lock::lock) waits until the lock is granted, and [`try_lock`](Lock::try_lock) does not
 /// wait. [`try_lock_for`](Lock::try_lock_for) and [`lock_until`](Lock::lock_until) wait with a

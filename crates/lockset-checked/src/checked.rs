@@ -50,8 +50,8 @@ use crate::identity::{Claim, Identity, Rules, Settings, Site};
 ///
 /// A checked `RwLock` also has `write` and [`upgradable_read`](Self::upgradable_read). To wait for
 /// a change under a checked mutex, wrap the `Condvar` as well: see [`wait`](Self::wait).
-/// `lock_until` replaces `try_lock_for`, and an upgrade is `CheckedGuard::upgrade`. Other methods,
-/// such as `is_locked` and `map`, need the bare lock or guard, which is not checked.
+/// `lock_until` replaces `try_lock_until`, and an upgrade is `CheckedGuard::upgrade`. Other
+/// methods, such as `is_locked` and `map`, need the bare lock or guard, which is not checked.
 ///
 /// # What is reported
 ///

@@ -30,7 +30,7 @@ use crate::sys::{Answer, Mode, explain};
 /// assert!(lock.try_lock().is_ok());
 /// # Ok::<(), lockset::Error>(())
 /// ```
-#[must_use = "dropping the guard unlocks the file"]
+#[must_use = "dropping the guard unlocks the file at once; keep it in a variable"]
 pub struct FileGuard {
     handle: Arc<Handle>,
     /// The locked file; `None` means `handle.first`. The guard uses another file if `handle.first`
