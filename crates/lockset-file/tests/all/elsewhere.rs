@@ -75,6 +75,6 @@ fn std_and_a_hard_link_are_excluded() {
     assert!(crate::is_busy(other.try_lock_shared()));
     assert!(linked.try_read().optional().expect("no error").is_none());
     drop(guard);
-    other.try_lock().optional().expect("it should be free");
+    other.try_lock().expect("it should be free");
     assert!(lock.try_read().optional().expect("no error").is_none());
 }
