@@ -326,4 +326,7 @@ pub enum ErrorReason {
     /// The server has rejected the login, as for a wrong password. It may block the account after a
     /// few more tries. The kind is [`Denied`](ErrorKind::Denied).
     Login,
+    /// The server has lost writes, and so does not know whether a job has run in its time slot.
+    /// Another try does not help. The kind is [`Unknown`](ErrorKind::Unknown).
+    Forgotten,
 }

@@ -2,7 +2,7 @@
 
 use std::env;
 
-use lockset::ErrorKind;
+use lockset::{ErrorKind, ErrorReason};
 
 use crate::arguments;
 
@@ -38,6 +38,7 @@ The exit code is that of the command, or 128+N if signal N has ended it, or one 
 /// Returns the exit code for an error of a lock.
 pub(crate) fn code_of(error: &lockset::Error) -> u8 {
     match error.kind() {
+        _ if error.reason() == Some(ErrorReason::Forgotten) => LEFT_OUT,
         ErrorKind::Config | ErrorKind::InvalidName | ErrorKind::Unsupported => USAGE,
         ErrorKind::Denied => DENIED,
         _ => UNAVAILABLE,

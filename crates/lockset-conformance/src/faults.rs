@@ -225,7 +225,8 @@ pub fn a_restart_takes_no_fence_back<S: FaultSubject>(subject: &S) -> Result<(),
         latest = Some(lease.fence());
         subject.restart();
         let lost = lease.lost().wait(by(TTL));
-        let taken = try_elsewhere(subject)?.is_some();
+        // A store that may have forgotten the lease fails a try until that lease must have ended.
+        let taken = try_elsewhere(subject).is_ok_and(|taken| taken.is_some());
         ensure(
             !taken || lost.is_some(),
             "granted to another, and the previous holder is not told",

@@ -80,7 +80,9 @@ pub mod backend {
     };
     // Only this crate's stores implement these. The simulation and the tests wrap those stores.
     #[doc(hidden)]
-    pub use crate::store::{Direct, Enrolled, Memory, Passed, Relay, Relayed, SlotVote};
+    pub use crate::store::{
+        Direct, Enrolled, HoldBack, HoldBackCause, Memory, Passed, Relay, Relayed, SlotVote,
+    };
     #[doc(no_inline)]
     pub use crate::{LeaseStore, Listed, Party, RequestId, SlotState, Slots, Status, Withdrawn};
 }

@@ -2,7 +2,7 @@
 
 use core::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 use tokio::runtime::Handle;
@@ -498,7 +498,8 @@ impl Locks {
 
     /// Records on the server that the job of this name has begun in a time slot. Of all calls with
     /// the same name and slot, at most one returns [`SlotState::New`], unless the server loses its
-    /// data.
+    /// data unnoticed. After Redis has lost writes, the call fails for the first slot of each name
+    /// that has no record, with the reason [`Forgotten`](lockset_api::ErrorReason::Forgotten).
     ///
     /// Call this while you hold the lock of that name. Otherwise, concurrent callers may
     /// split the votes of a quorum, so that none of them gets `New`.
@@ -524,7 +525,7 @@ impl Locks {
     /// fails too, the error is [`Unknown`](ErrorKind::Unknown), and the slot may be recorded
     /// although no call returns `New`.
     pub fn record_slot(&self, name: &str, slot: u64) -> Result<SlotState, Error> {
-        self.engine.driver.block_on(self.record_slot_async(name, slot))
+        self.record_slot_since(name, slot, None)
     }
 
     /// Like [`record_slot`](Self::record_slot), for async code. If the future is dropped after its
@@ -534,13 +535,35 @@ impl Locks {
     ///
     /// As [`record_slot`](Self::record_slot).
     pub async fn record_slot_async(&self, name: &str, slot: u64) -> Result<SlotState, Error> {
+        self.record_slot_since_async(name, slot, None).await
+    }
+
+    /// For the recipe `OncePerSlot`: like [`record_slot`](Self::record_slot), with the slot's start.
+    #[doc(hidden)]
+    pub fn record_slot_since(
+        &self,
+        name: &str,
+        slot: u64,
+        start: Option<SystemTime>,
+    ) -> Result<SlotState, Error> {
+        self.engine.driver.block_on(self.record_slot_since_async(name, slot, start))
+    }
+
+    /// Like [`record_slot_since`](Self::record_slot_since), for async code.
+    #[doc(hidden)]
+    pub async fn record_slot_since_async(
+        &self,
+        name: &str,
+        slot: u64,
+        start: Option<SystemTime>,
+    ) -> Result<SlotState, Error> {
         if i64::try_from(slot).is_err() {
             let why = format!("a slot's number is at most {}, not {slot}", i64::MAX);
             return Err(Error::new(ErrorKind::Config, why).with_lock(name));
         }
         let engine = self.engine.for_this_process()?;
         let name = Name::new(name)?;
-        self.engine.on_driver(async move { engine.record_slot(&name, slot).await }).await
+        self.engine.on_driver(async move { engine.record_slot(&name, slot, start).await }).await
     }
 
     /// Returns the recorded slots of this name, and the notes on them. The caller need not hold

@@ -2,13 +2,14 @@
 //! crate that is the same for all servers.
 
 mod error;
+mod hold_back;
 mod limits;
 mod notice;
 mod page;
 
 use core::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use lockset_api::{Error, ErrorKind, Fence, Name};
 use tokio::time::sleep;
@@ -20,6 +21,7 @@ pub use error::StoreError;
 #[allow(unused_imports, reason = "only some servers need it")]
 pub(crate) use error::with_causes;
 pub(crate) use error::{Fault, NotForQuorums};
+pub use hold_back::{HoldBack, HoldBackCause};
 pub use limits::Limits;
 pub use notice::LossNotice;
 pub(crate) use notice::Revocable;
@@ -291,6 +293,32 @@ pub trait LeaseStore: Send + Sync + 'static {
         Box::pin(async { Err(StoreError::refused("it keeps no record of slots")) })
     }
 
+    /// Like [`record_slot`](Self::record_slot), for a slot that began at this time. A server that
+    /// can lose writes fails if it has no record of the slot, and has lost writes since then.
+    #[doc(hidden)]
+    fn record_slot_since<'a>(
+        &'a self,
+        name: &'a Name,
+        slot: u64,
+        start: Option<SystemTime>,
+    ) -> Op<'a, SlotState> {
+        let _ = start;
+        self.record_slot(name, slot)
+    }
+
+    /// In a quorum: returns the error of [`record_slot_since`](Self::record_slot_since), or whether
+    /// the slot is new, but records nothing. The default is for servers that cannot lose their data.
+    #[doc(hidden)]
+    fn check_slot<'a>(
+        &'a self,
+        name: &'a Name,
+        slot: u64,
+        start: Option<SystemTime>,
+    ) -> Op<'a, SlotState> {
+        let _ = (name, slot, start);
+        Box::pin(async { Ok(SlotState::New) })
+    }
+
     /// Returns the recorded slots of this name, and the notes on them. The answer includes every
     /// change that was confirmed before the call. The call changes nothing on the server.
     fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {
@@ -384,7 +412,8 @@ pub trait Relay: Sync {
     ///    [`release`](LeaseStore::release), and answers [`Relayed::Released`].
     /// 2. If the fence of the lease on the server is not `latest`, the call is a late or repeated
     ///    copy. The server changes nothing, and answers [`Relayed::Outdated`].
-    /// 3. If the lock's queue is not empty or `successors` is 0, the server acts as in case 1.
+    /// 3. If the lock's queue is not empty, if `successors` is 0, or if the server holds the lock
+    ///    back, it acts as in case 1.
     /// 4. The server raises the fence of the lock and of the lease by at least `successors`, renews
     ///    the lease, and answers [`Relayed::Kept`].
     fn pass_on<'a>(
@@ -441,6 +470,10 @@ pub enum Attempt {
         /// As for [`Busy`](Self::Busy).
         held: Duration,
     },
+    /// The server may have forgotten a lease on the lock. A request that waits may be in the lock's
+    /// queue.
+    #[doc(hidden)]
+    HeldBack(HoldBack),
     /// The server is not a member of its quorum: it is new, has restarted, or has lost its data. It
     /// may have forgotten grants. Returned only for a request with a [floor](Request::floor).
     #[doc(hidden)]

@@ -94,9 +94,9 @@ pub fn with_access(label: &str, url: &str) -> String {
     const FILES: &str = "cacert cert key passfile password-file password_file \
         sentinel_password_file ssl-ca ssl-cert ssl-key ssl_ca ssl_ca_certs ssl_cert ssl_certfile \
         ssl_key ssl_keyfile sslca sslcert sslkey sslrootcert";
-    const SETTINGS: &str = "allow_replica channel_binding eviction require_ssl sentinel_username \
-        ssl-mode sslMode ssl_mode sslaccept sslmode sslnegotiation verify_ca verify_identity \
-        gssencmode ssl_min_protocol_version";
+    const SETTINGS: &str = "allow_replica channel_binding eviction hold_back require_ssl \
+        sentinel_username ssl-mode sslMode ssl_mode sslaccept sslmode sslnegotiation verify_ca \
+        verify_identity gssencmode ssl_min_protocol_version";
 
     let (Some((scheme, rest)), Ok(url)) = (label.split_once("://"), Url::parse(url)) else {
         return label.to_owned();

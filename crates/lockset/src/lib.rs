@@ -217,12 +217,12 @@ pub mod recipes {
     mod claims;
     mod election;
     mod once;
+    mod slot;
 
     pub use claims::{Claim, Claims, JobState};
     pub use election::{Election, Leader, Leaders, Leadership};
-    pub use once::{
-        AsyncSlotRecord, OncePerSlot, Recorded, Slot, SlotFile, SlotRecord, SlotStore, Turn,
-    };
+    pub use once::{AsyncSlotRecord, OncePerSlot, Recorded, SlotFile, SlotRecord, SlotStore, Turn};
+    pub use slot::Slot;
 }
 
 #[cfg(doctest)]

@@ -329,7 +329,7 @@ fn redlock(url: &str) -> Result<Store, Error> {
     let (urls, _) = url::split(url)?;
     let nodes = nodes(urls.split_once(':').map_or("", |(_, urls)| urls));
     let schemes = nodes.iter().map(|url| scheme(url)).collect::<Result<Vec<_>, _>>()?;
-    let nodes = with_common_keys(&nodes);
+    let nodes = with_common_parameters(&nodes);
     let stores = nodes.iter().zip(&schemes).map(|(url, scheme)| match scheme.kind {
         Kind::Server(_) if scheme.names == ["redlock"] => {
             Err(refuse("a quorum cannot be part of another"))
@@ -343,16 +343,17 @@ fn redlock(url: &str) -> Result<Store, Error> {
     Ok(Arc::new(lockset_remote::redlock::Redlock::new(stores.collect::<Result<_, _>>()?)?))
 }
 
-/// Adds the parameters `keys` and `prefix` of the last URL to all others. At the end of a quorum's
-/// URL, they read as parameters of the whole quorum.
+/// Adds the parameters `keys`, `prefix` and `hold_back` of the last URL to all others. At the end of
+/// a quorum's URL, they read as parameters of the whole quorum.
 #[cfg(feature = "redlock")]
-fn with_common_keys(nodes: &[&str]) -> Vec<String> {
+fn with_common_parameters(nodes: &[&str]) -> Vec<String> {
     // A `?` before the last `@` may be part of a password.
     fn query(url: &str) -> Option<&str> {
         url.rsplit('@').next()?.split_once('?').map(|(_, query)| query)
     }
     let last = nodes.last().and_then(|url| query(url)).unwrap_or_default();
-    let is_common = |pair: &&str| pair.starts_with("keys=") || pair.starts_with("prefix=");
+    let is_common =
+        |pair: &&str| ["keys=", "prefix=", "hold_back="].iter().any(|key| pair.starts_with(key));
     let common = last.split('&').filter(is_common).collect::<Vec<_>>().join("&");
     let complete = |url: &&str| match query(url) {
         _ if common.is_empty() => (*url).to_owned(),

@@ -59,12 +59,10 @@ impl Store {
     }
 
     /// Adds a slot to the record.
-    pub(crate) fn record(&self, slot: u64) -> Result<Recorded, Error> {
+    pub(crate) fn record(&self, slot: Slot) -> Result<Recorded, Error> {
         match self {
-            Self::Server(lock) => SlotStore::of(lock).record(Slot::new(slot), FENCE),
-            Self::Files(path) => {
-                SlotFile::open(beside(path, "slots"))?.record(Slot::new(slot), FENCE)
-            }
+            Self::Server(lock) => SlotStore::of(lock).record(slot, FENCE),
+            Self::Files(path) => SlotFile::open(beside(path, "slots"))?.record(slot, FENCE),
         }
     }
 

@@ -15,7 +15,7 @@ use std::ffi::OsStr;
 use std::future::pending;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use clap::Args;
 use jiff::Timestamp;
@@ -188,7 +188,8 @@ impl<'w> Call<'w> {
                 format!("a lock has at most {MOST_JOBS} jobs; keep --job the same in each slot");
             return Err(refuse(why).into());
         }
-        let Some(turn) = Turn::claim(&self.store, &history, self.claim(attempt))? else {
+        let start = UNIX_EPOCH + Duration::from_secs(self.slot.instant.try_into().unwrap_or(0));
+        let Some(turn) = Turn::claim(&self.store, &history, self.claim(attempt), start)? else {
             self.wrapper.release(held);
             return Ok(self.leave(&history, &self.wish.foreign(&history)));
         };

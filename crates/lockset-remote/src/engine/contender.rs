@@ -19,7 +19,11 @@ use super::wait_mode::{Failures, GRACE_PAUSE, Verdict, WaitMode};
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
 use crate::request::{Request, RequestId};
-use crate::store::{Attempt, Grant, Passed, Renewed, StoreError, Wake};
+use crate::store::{Attempt, Grant, HoldBack, HoldBackCause, Passed, Renewed, StoreError, Wake};
+
+/// A try waits for a new server to settle, but not for one that is emptied again and again. The
+/// servers of a quorum may settle one after the other.
+const MOST_TRY_ROUNDS: u32 = 5;
 
 /// A request that competes for its lock.
 pub(super) struct Contender {
@@ -55,6 +59,8 @@ pub(super) struct Progress {
     /// The id under which the store knows the request.
     id: Mutex<RequestId>,
     stage: Mutex<Stage>,
+    /// Until when the server holds the lock back, if the latest attempt has said so.
+    held_back: Mutex<Option<(Instant, HoldBackCause)>>,
 }
 
 impl Contender {
@@ -135,9 +141,16 @@ impl Contender {
         let asked = now();
         let attempt = self.attempt(permit, began, asked).await?;
         drop(entry);
-        if matches!(attempt, Attempt::Queued { .. }) {
-            self.on_server = ServerState::Possible;
+        let mut held_back = None;
+        match attempt {
+            Attempt::Queued { .. } => self.on_server = ServerState::Possible,
+            Attempt::HeldBack(HoldBack { left, cause }) if !self.wait_mode.is_try() => {
+                self.on_server = ServerState::Possible;
+                held_back = Some((now() + left, cause));
+            }
+            _ => {}
         }
+        *progress.held_back.lock() = held_back;
         let grant = match attempt {
             Attempt::Granted(fence) => Grant::new(fence, asked),
             Attempt::GrantedAs(fence, id) => Grant::new(fence, asked).held_as(id),
@@ -147,7 +160,16 @@ impl Contender {
             Attempt::Busy { .. } | Attempt::Queued { .. } if self.wait_mode.is_try() => {
                 return Ok(Round::Taken);
             }
-            Attempt::Busy { held: retry_after } | Attempt::Queued { held: retry_after } => {
+            Attempt::HeldBack(hold_back) if self.wait_mode.is_try() => {
+                if hold_back.cause != HoldBackCause::Unsettled || self.rounds >= MOST_TRY_ROUNDS {
+                    return Err(hold_back.error());
+                }
+                progress.unless_stopped(sleep(hold_back.left)).await;
+                return Ok(Round::Again);
+            }
+            Attempt::Busy { held: retry_after }
+            | Attempt::Queued { held: retry_after }
+            | Attempt::HeldBack(HoldBack { left: retry_after, .. }) => {
                 self.failures.accepted();
                 progress.take_failure();
                 match progress.unless_stopped(self.wait(retry_after)).await.transpose()? {
@@ -292,6 +314,7 @@ impl Progress {
             failure: Mutex::new(None),
             id: Mutex::new(id),
             stage: Mutex::new(Stage::Order),
+            held_back: Mutex::new(None),
         }
     }
 
@@ -301,6 +324,11 @@ impl Progress {
 
     /// Returns what has kept the request from a lock that may be free.
     pub(super) fn obstacle(&self, engine: &Engine, request: &Request) -> Option<StoreError> {
+        if let Some((until, cause)) = *self.held_back.lock()
+            && until > now()
+        {
+            return Some(HoldBack::new(until - now(), cause).error());
+        }
         let request = Request { id: *self.id.lock(), ..request.clone() };
         let stage = *self.stage.lock();
         let is_held_back = match stage {

@@ -146,19 +146,16 @@ use quorum::{Quorum, Verdict};
 ///   operator. Meanwhile, they renew the votes that they remember. Holders win the other votes back
 ///   after the waiting time.
 /// - *A majority restarts* within that waiting time, or a minority restarts while another node is
-///   down: nothing is granted until enough nodes vote again. The nodes that answer may not know the
-///   latest fence. Then fences are sure to rise only if the clients' clocks are right. The
-///   restarted nodes wait for the longest TTL that they know of, including the TTL of the next
-///   request. If they have forgotten a lease with a still longer TTL, there may be two holders.
-/// - *Only nodes without any data answer* after such a restart: they form a new quorum. There may
-///   be two holders, and fences rise only if the clients' clocks are right. The same may happen if
-///   a node loses its data again, and then receives a delayed message that was sent when a new
-///   quorum was formed. That message makes the node vote at once. To prevent both failures, let the
-///   nodes save their data. Redis's default snapshots are enough, once each node has saved its
-///   first snapshot.
+///   down: each lock is held back for its own TTL, or for as long as its holder reports. If a holder
+///   cannot reach the restarted nodes, and has a longer TTL than the next request, there may be two
+///   holders. The nodes that answer may not know the latest fence. Then fences are sure to rise
+///   only if the clients' clocks are right.
+/// - *Only nodes without any data answer* after such a restart: they form a new quorum. They hold
+///   back the locks whose holders report within two seconds. If a holder cannot reach them, there
+///   may be two holders. Fences rise only if the clients' clocks are right.
 /// - *A job's slot* is recorded only while a majority of the nodes vote. It stays recorded as long
 ///   as one node that remembers it answers within 4 s. If all those nodes are down or have
-///   forgotten the slot, the job may run again. Hold the job's lock while you record its slot, as
+///   forgotten the slot, the slot is unknown, and recording it fails. Hold the job's lock while you record its slot, as
 ///   `OncePerSlot` does. Otherwise simultaneous calls may split the nodes, so that none gets it.
 /// - *A node restarts empty*, and the lease had a bare majority: the status shows no holder, and
 ///   tries fail, until the holder's next renewal.
@@ -341,7 +338,16 @@ impl LeaseStore for Redlock {
     }
 
     fn record_slot<'a>(&'a self, name: &'a Name, slot: u64) -> Op<'a, SlotState> {
-        Box::pin(slots::record(&self.quorum, name, slot))
+        self.record_slot_since(name, slot, None)
+    }
+
+    fn record_slot_since<'a>(
+        &'a self,
+        name: &'a Name,
+        slot: u64,
+        start: Option<SystemTime>,
+    ) -> Op<'a, SlotState> {
+        Box::pin(slots::record(&self.quorum, name, slot, start))
     }
 
     fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {

@@ -67,6 +67,18 @@ impl StoreError {
         Self { reason: Some(ErrorReason::Login), ..self }
     }
 
+    /// Creates the error for a slot that a server may have forgotten.
+    #[cfg(feature = "redis")]
+    pub(crate) fn unknown_slot() -> Self {
+        let why = "it has lost writes in a restart, a failover or a flush, perhaps since the slot \
+                   began; to run the job all the same, add hold_back=off to the URL for one call";
+        Self { reason: Some(ErrorReason::Forgotten), ..Self::refused(why) }
+    }
+
+    pub(crate) fn is_unknown_slot(&self) -> bool {
+        self.reason == Some(ErrorReason::Forgotten)
+    }
+
     /// Takes over the reason of the errors from which this one was made, unless that reason belongs
     /// to another kind of error.
     pub(crate) fn caused_by<'a>(self, causes: impl IntoIterator<Item = &'a Self>) -> Self {
@@ -153,9 +165,13 @@ impl StoreError {
 
     /// Converts the error into an [`Error`] for the user. `doing` says what was attempted.
     pub(crate) fn explain(self, store: &dyn LeaseStore, doing: &str) -> Error {
+        let is_unknown_slot = self.is_unknown_slot();
         let source = redacted(self.source, store);
         let store = store.label();
         let (kind, detail) = match self.fault {
+            _ if is_unknown_slot => {
+                (ErrorKind::Unknown, format!("{store} does not know whether the slot has run"))
+            }
             Fault::Unreachable => {
                 (ErrorKind::Unavailable, format!("cannot {doing}: {store} cannot be reached"))
             }

@@ -1,16 +1,16 @@
 //! Runs a scheduled job on only one machine of a fleet in each time slot, and records which slots
 //! have been run.
 
-use core::fmt;
 use core::future::ready;
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use lockset_api::{Deadline, Error, ErrorKind, Fence, TryError, block_on_lock, until};
 use lockset_file::FencedFile;
 use lockset_remote::{RemoteLease, RemoteLock, SlotState};
+
+use super::Slot;
 
 /// A job that is scheduled on many machines, but must run on only one machine in each time slot.
 ///
@@ -196,66 +196,6 @@ pub enum Turn {
     Taken,
 }
 
-/// One time slot of a schedule, by its number.
-///
-/// ```
-/// use std::time::{Duration, UNIX_EPOCH};
-/// use lockset::recipes::Slot;
-///
-/// const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// assert_eq!(Slot::at(UNIX_EPOCH + DAY * 3 / 2, DAY)?, Slot::new(1));
-/// # Ok::<(), lockset::Error>(())
-/// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
-pub struct Slot(u64);
-
-impl Slot {
-    /// Creates the slot with this number, for your own numbering.
-    #[must_use]
-    pub const fn new(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the slot that contains `time`. Each slot lasts for `every`, and the first slot
-    /// begins at the start of 1970 (UTC).
-    ///
-    /// So the slots of a daily job begin at midnight UTC. **If the job runs at a local time, number
-    /// its slots by the local date instead**: `Slot::new(20270328)`. Otherwise, when the clocks go
-    /// forward for summer time, two nights may fall into one slot, and the job skips the second
-    /// night.
-    ///
-    /// Longer slots have lower numbers. So if you change `every`, give the job a new name.
-    /// Otherwise [`begin`](OncePerSlot::begin) may fail, because the new slots are too old for the
-    /// record.
-    ///
-    /// # Errors
-    ///
-    /// [`Config`](ErrorKind::Config) if `time` is before 1970, if `every` is zero, or if `every` is
-    /// so short that the slot's number does not fit into a `u64`.
-    pub fn at(time: SystemTime, every: Duration) -> Result<Self, Error> {
-        let refuse = |why: &str| Error::new(ErrorKind::Config, why);
-        let since = time.duration_since(UNIX_EPOCH);
-        let since = since.map_err(|_| refuse("slots are counted from 1970 on; check the clock"))?;
-        let number = since.as_nanos().checked_div(every.as_nanos());
-        let number = number.ok_or_else(|| refuse("a slot cannot have a length of zero"))?;
-        number.try_into().map(Self).map_err(|_| refuse("the slots are too short to be numbered"))
-    }
-
-    /// Returns the slot's number.
-    #[must_use]
-    pub const fn number(self) -> u64 {
-        self.0
-    }
-}
-
-impl fmt::Display for Slot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "slot {}", self.0)
-    }
-}
-
 /// Records the slots for which a job has been started, for example in a table with the slot as its
 /// key.
 ///
@@ -344,8 +284,10 @@ pub enum Recorded {
 /// A record of slots on the server of a lock, under the lock's first name. It works with every kind
 /// of server, through [`record_slot`](lockset_remote::Locks::record_slot).
 ///
-/// The server keeps the thousand highest slots, whose numbers are at most `i64::MAX`. If the server
-/// loses its data, a slot can run again.
+/// The server keeps the thousand highest slots, whose numbers are at most `i64::MAX`. If Redis has
+/// lost writes since a slot began, and has no record of it, recording the slot fails with the reason
+/// [`Forgotten`](lockset_api::ErrorReason::Forgotten). If a server loses its data unnoticed, a slot
+/// can run again.
 ///
 /// The command `lockset once` keeps the same record. To share a job with it, number the slots as it
 /// does: by their start, in seconds since 1970.
@@ -363,29 +305,42 @@ impl SlotStore {
 /// The fence is not checked, because the server refuses a recorded slot to every holder.
 impl SlotRecord for SlotStore {
     fn record(&self, slot: Slot, _: Fence) -> Result<Recorded, Error> {
-        self.0.locks().record_slot(self.0.name().as_str(), slot.0).map(recorded)
+        self.0
+            .locks()
+            .record_slot_since(self.0.name().as_str(), slot.number(), slot.start())
+            .map(recorded)
     }
 
     fn is_recorded(&self, slot: Slot) -> Result<bool, Error> {
-        Ok(self.0.locks().slots(self.0.name().as_str())?.recorded.contains(&slot.0))
+        Ok(self.0.locks().slots(self.0.name().as_str())?.recorded.contains(&slot.number()))
     }
 
     fn is_too_old(&self, slot: Slot) -> Result<bool, Error> {
-        Ok(self.0.locks().slots(self.0.name().as_str())?.is_too_old(slot.0))
+        Ok(self.0.locks().slots(self.0.name().as_str())?.is_too_old(slot.number()))
     }
 }
 
 impl AsyncSlotRecord for SlotStore {
     async fn record_async(&self, slot: Slot, _: Fence) -> Result<Recorded, Error> {
-        self.0.locks().record_slot_async(self.0.name().as_str(), slot.0).await.map(recorded)
+        self.0
+            .locks()
+            .record_slot_since_async(self.0.name().as_str(), slot.number(), slot.start())
+            .await
+            .map(recorded)
     }
 
     async fn is_recorded_async(&self, slot: Slot) -> Result<bool, Error> {
-        Ok(self.0.locks().slots_async(self.0.name().as_str()).await?.recorded.contains(&slot.0))
+        Ok(self
+            .0
+            .locks()
+            .slots_async(self.0.name().as_str())
+            .await?
+            .recorded
+            .contains(&slot.number()))
     }
 
     async fn is_too_old_async(&self, slot: Slot) -> Result<bool, Error> {
-        Ok(self.0.locks().slots_async(self.0.name().as_str()).await?.is_too_old(slot.0))
+        Ok(self.0.locks().slots_async(self.0.name().as_str()).await?.is_too_old(slot.number()))
     }
 }
 
@@ -440,7 +395,7 @@ impl SlotFile {
     /// Those of [`FencedFile::read_unfenced`], and [`Config`](ErrorKind::Config) if the file is not
     /// a record of slots.
     pub fn recorded(&self) -> Result<Vec<Slot>, Error> {
-        Ok(self.read()?.0.into_iter().map(Slot).collect())
+        Ok(self.read()?.0.into_iter().map(Slot::new).collect())
     }
 
     fn read(&self) -> Result<Slots, Error> {

@@ -16,10 +16,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
-use lockset::recipes::Recorded;
+use lockset::recipes::{Recorded, Slot};
 use lockset::{Error, ErrorKind, block_on};
 
 use crate::history::History;
@@ -45,11 +45,12 @@ pub(super) struct Turn<'s> {
 }
 
 impl<'s> Turn<'s> {
-    /// Claims the slot. Returns `None` if the record has a foreign entry for it.
+    /// Claims the slot, which began at `start`. Returns `None` if the record has a foreign entry for it.
     pub(super) fn claim(
         store: &'s Store,
         history: &'s History,
         run: Run,
+        start: SystemTime,
     ) -> Result<Option<Self>, Error> {
         let is_explained = history.is_recorded(run.slot) && history.explains(run.slot);
         let turn = Self {
@@ -60,7 +61,8 @@ impl<'s> Turn<'s> {
             noting: Cell::new(None),
             failure: RefCell::new(None),
         };
-        let recorded = turn.announce().and_then(|()| store.record(turn.run.slot));
+        let slot = Slot::new(turn.run.slot).with_start(start);
+        let recorded = turn.announce().and_then(|()| store.record(slot));
         let may_repeat = is_explained || turn.run.attempt > 1;
         if recorded.as_ref().is_ok_and(|recorded| *recorded == Recorded::Now || may_repeat) {
             return Ok(Some(turn));

@@ -18,12 +18,13 @@ use redis::{
     RedisResult,
 };
 use tokio::sync::Mutex as AsyncMutex;
-use tokio::task::yield_now;
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::config::parameters::Options;
 use super::error::{
-    failed, is_demoted, not_connected, not_connected_with_tls, not_connected_without_tls,
+    failed, is_demoted, missing_info, not_connected, not_connected_with_tls,
+    not_connected_without_tls,
 };
 use super::ops::wait::{Push, Waiting};
 use super::protocol::call::Call;
@@ -48,6 +49,9 @@ const LONGEST_SILENCE: Duration = Duration::from_millis(300);
 
 /// The pause between two tries to replace a silent connection.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+
+/// How often an open connection checks the server's eviction policy again.
+const POLICY_PERIOD: Duration = Duration::from_secs(60);
 
 /// The shared connection to one address.
 pub(super) struct Server {
@@ -291,11 +295,19 @@ impl Server {
             timeout(CONNECT_TIMEOUT, all).await.map_err(StoreError::unreachable)??;
         let queue = Queue::start(client.clone(), role, Arc::clone(&state.silence));
         let is_dead = AsyncMutex::default();
-        Ok(Arc::new(Link { client, state, subscription, queue, is_dead, role }))
+        let close = {
+            let waiting = Arc::clone(&self.waiting);
+            let state = Arc::clone(&state);
+            move || state.close(&waiting)
+        };
+        let mut watcher = JoinSet::new();
+        watcher.spawn(watch_policy(client.clone(), self.options.clone(), close));
+        Ok(Arc::new(Link { client, state, subscription, queue, is_dead, role, _watcher: watcher }))
     }
 }
 
-/// Refuses a server that may evict held locks, unless the user allows that.
+/// Refuses a server that may evict held locks, or that cannot be checked, unless the user allows
+/// that.
 ///
 /// Every policy except `noeviction` may evict locks, because the keys of locks have an expiry
 /// time. Without a memory limit, the server evicts nothing.
@@ -303,19 +315,35 @@ pub(super) async fn check_policy(
     client: impl ConnectionLike,
     options: &Options,
 ) -> Result<(), StoreError> {
-    if options.allows_eviction {
+    if options.allows_eviction && !options.holds_back {
         return Ok(());
     }
-    let Some(info) = Info::ask(client, "memory").await? else { return Ok(()) };
-    match info.get("maxmemory_policy") {
-        Some(policy) if policy != "noeviction" && info.get("maxmemory") != Some("0") => {
-            Err(StoreError::refused(format!(
-                "its maxmemory-policy {policy} may evict held locks: set it to noeviction, or \
-                 accept that a lock may have two holders, with ?eviction=allow in the URL or with \
-                 Redis::allow_eviction"
-            )))
+    let info = Info::ask(client, "memory").await?.ok_or_else(missing_info)?;
+    if options.allows_eviction || info.get("maxmemory") == Some("0") {
+        return Ok(());
+    }
+    let risk = match info.get("maxmemory_policy") {
+        Some("noeviction") => return Ok(()),
+        Some(policy) => {
+            format!("its maxmemory-policy {policy} may evict held locks: set it to noeviction")
         }
-        _ => Ok(()),
+        None => "it does not show its maxmemory-policy: if it is a sentinel, write \
+                 redis+sentinel://HOST:PORT/MASTER"
+            .to_owned(),
+    };
+    Err(StoreError::refused(format!(
+        "{risk}, or accept that a lock may have two holders, with ?eviction=allow in the URL or \
+         with Redis::allow_eviction"
+    )))
+}
+
+/// Closes a connection if its server has come to evict locks. The next one is then refused.
+async fn watch_policy(client: MultiplexedConnection, options: Options, close: impl FnOnce()) {
+    loop {
+        sleep(POLICY_PERIOD).await;
+        if check_policy(client.clone(), &options).await.is_err_and(|error| error.is_refusal()) {
+            return close();
+        }
     }
 }
 
@@ -334,6 +362,8 @@ struct Link {
     is_dead: AsyncMutex<bool>,
     /// The server's role when the connection was opened. `None` if the user may not call `INFO`.
     role: Option<Role>,
+    /// Dropping this ends [`watch_policy`], which would otherwise keep the connection open.
+    _watcher: JoinSet<()>,
 }
 
 impl Link {
@@ -385,6 +415,8 @@ fn receive(waiting: &Waiting, state: &State, info: &PushInfo) {
             } else if let Some(id) = Push::parse_skipped(info) {
                 // This ends the wait, so the request queues again.
                 waiting.forget(id);
+            } else if Push::asks_for_reports(info) {
+                waiting.raise_alarm();
             }
         }
         PushKind::Disconnection => state.close(waiting),

@@ -15,6 +15,7 @@ pub(super) fn failed(error: RedisError, keys: &Keys) -> StoreError {
         // An answer that cannot be parsed counts as a missing answer: the server may have acted.
         ErrorKind::Io | ErrorKind::Parse => StoreError::interrupted(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
+        _ if has_code(&error, &["NOINFO"]) => missing_info(),
         _ if lacks_command(&error) => missing_command(&error),
         _ if lacks_permission(&error) => missing_permission(&error, keys),
         _ if has_code(&error, &["WRONGTYPE"]) => StoreError::refused(format!(
@@ -85,6 +86,16 @@ pub(super) fn not_connected_to_sentinel(error: RedisError) -> StoreError {
     }
 }
 
+/// Returns the refusal of a server that cannot be checked.
+pub(super) fn missing_info() -> StoreError {
+    StoreError::refused(
+        "its user may not call INFO, so Lockset sees neither eviction nor a restart: grant the \
+         permission +info, or accept that a lock may have two holders, with \
+         ?eviction=allow&hold_back=off in the URL or with Redis::allow_eviction and \
+         Redis::without_hold_back",
+    )
+}
+
 /// Returns the text of an error's causes.
 pub(super) fn reason(error: &StoreError) -> String {
     with_causes(String::new(), error.source())
@@ -144,8 +155,8 @@ fn missing_permission(error: &RedisError, keys: &Keys) -> StoreError {
 }
 
 /// The commands that all locks need. `manual.md` lists them, too.
-const COMMANDS: &str = "+evalsha +script|load +subscribe +time +hgetall +hget +hset +hdel +pexpire \
-    +exists +zrange +zrevrange +zrank +zadd +zrem +pubsub|numsub +publish";
+const COMMANDS: &str = "+evalsha +script|load +subscribe +info +time +hgetall +hget +hset +hdel \
+    +pexpire +exists +zrange +zrevrange +zrank +zadd +zrem +pubsub|numsub +publish";
 
 /// The codes with which a server refuses commands that it may accept later.
 const NOT_NOW: &[&str] = &[

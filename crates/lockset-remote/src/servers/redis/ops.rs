@@ -6,6 +6,7 @@ mod handoff;
 pub(super) mod list;
 pub(super) mod member;
 pub(super) mod renew;
+pub(super) mod reporter;
 pub(super) mod slots;
 pub(super) mod status;
 pub(super) mod unacked;
@@ -19,7 +20,9 @@ use redis::FromRedisValue;
 use super::Redis;
 use super::connection::Answer;
 use super::error::is_cross_slot;
+use super::protocol::Protocol;
 use super::protocol::call::Call;
+use super::topology::Topology;
 use crate::store::StoreError;
 
 /// Runs a call that was made by [`Call::new`], with the list of recent locks that suits the server.
@@ -28,15 +31,25 @@ async fn run<'s, T: FromRedisValue + Send>(
     names: &[Name],
     call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
 ) -> Result<Answer<T>, StoreError> {
-    if redis.protocol.is_cluster {
-        redis.protocol.recent.use_slots(redis.keys());
+    run_on(&redis.topology, &redis.protocol, names, call).await
+}
+
+/// Like [`run`], for a task that has only these parts of the store.
+async fn run_on<'s, T: FromRedisValue + Send>(
+    topology: &Topology,
+    protocol: &Protocol,
+    names: &[Name],
+    call: impl Fn(&Arc<str>) -> Call<'s> + Send + Sync,
+) -> Result<Answer<T>, StoreError> {
+    if protocol.is_cluster {
+        protocol.recent.use_slots(&protocol.keys);
     }
-    let slot = || redis.keys().slot(&names[0]);
-    match redis.topology.run(slot, &call).await {
+    let slot = || protocol.keys.slot(&names[0]);
+    match topology.run(slot, &call).await {
         // Some servers have one address, and still divide their keys into slots.
         Err(error) if is_cross_slot(&error) => {}
         answer => return answer,
     }
-    redis.protocol.recent.use_slots(redis.keys());
-    Box::pin(redis.topology.run(slot, &call)).await
+    protocol.recent.use_slots(&protocol.keys);
+    Box::pin(topology.run(slot, &call)).await
 }

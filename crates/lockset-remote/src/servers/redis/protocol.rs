@@ -21,13 +21,20 @@ pub(crate) struct Protocol {
     pub(super) scripts: Scripts,
     pub(super) recent: Recent,
     pub(super) is_cluster: bool,
+    pub(super) holds_back: bool,
 }
 
 impl Protocol {
     pub(super) fn new(config: &Config) -> Self {
         let keys = config.options.keys.clone();
         let is_cluster = matches!(config.servers, Servers::Cluster(_));
-        Self { scripts: Scripts::new(&keys), recent: Recent::new(&keys), keys, is_cluster }
+        Self {
+            scripts: Scripts::new(&config.options),
+            recent: Recent::new(&keys),
+            keys,
+            is_cluster,
+            holds_back: config.options.holds_back,
+        }
     }
 
     /// Returns whether the server is known to have hash slots.

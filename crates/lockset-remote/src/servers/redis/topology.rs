@@ -24,8 +24,8 @@ use endpoint::Endpoint;
 use manager::Managed;
 use master::Master;
 
-/// How often a store with waiters checks whether their server is still the master.
-const FOLLOW: Duration = Duration::from_secs(1);
+/// How often a store with waiters or holders checks whether their server is still the master.
+pub(super) const FOLLOW: Duration = Duration::from_secs(1);
 
 pub(super) enum Topology {
     One(Box<Endpoint>),
@@ -105,6 +105,19 @@ impl Topology {
             #[cfg(feature = "redis-connection-manager")]
             Self::Managed(_) => news.await,
         }
+    }
+
+    /// Checks once whether the locks have moved to another server. That raises an alarm: see
+    /// `reporter.rs`. Returns whether the store gets no alarms from its server, and has to poll.
+    pub(super) async fn follow(&self, slot: u16) -> bool {
+        match self {
+            Self::One(endpoint) => endpoint.check().await,
+            Self::Master(master) => master.check().await,
+            Self::Cluster(cluster) => cluster.check(slot).await,
+            #[cfg(feature = "redis-connection-manager")]
+            Self::Managed(_) => return true,
+        }
+        false
     }
 
     /// Returns a number for the server that has this slot, as far as the store knows.

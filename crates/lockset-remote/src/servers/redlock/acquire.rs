@@ -134,9 +134,10 @@ async fn bid(
             Ok(Outcome::Answer(Attempt::GrantedAs(grant.fence, id)))
         }
         Outlook::Queued | Outlook::Open => {
-            let held = ballot.held();
+            let queued = Attempt::Queued { held: ballot.held() };
+            let answer = ballot.hold_back().map_or(queued, Attempt::HeldBack);
             quorum.suspend(wanted.id, ballot);
-            Ok(Outcome::Answer(Attempt::Queued { held }))
+            Ok(Outcome::Answer(answer))
         }
         Outlook::Lost => {
             drop(quorum.forget(wanted.id));
@@ -146,7 +147,10 @@ async fn bid(
                     Ok(Outcome::Answer(Attempt::Busy { held }))
                 }
                 Some(_) => Err(rejoining(admitted)),
-                None => ballot.defeat().map(|defeat| Outcome::Lost(defeat, ballot.held())),
+                None => match ballot.hold_back() {
+                    Some(hold_back) => Ok(Outcome::Answer(Attempt::HeldBack(hold_back))),
+                    None => ballot.defeat().map(|defeat| Outcome::Lost(defeat, ballot.held())),
+                },
             };
             ballot.release();
             outcome

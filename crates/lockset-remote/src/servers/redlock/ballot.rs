@@ -20,7 +20,7 @@ use super::node::{Exchange, GRACE, Round};
 use super::quorum::{Quorum, rejoining};
 use crate::clock::now;
 use crate::request::Request;
-use crate::store::{Attempt, Grant, Raised, StoreError, Wake, Withdrawn, with_causes};
+use crate::store::{Attempt, Grant, HoldBack, Raised, StoreError, Wake, Withdrawn, with_causes};
 
 #[derive(Clone, Copy)]
 enum NodeState {
@@ -33,6 +33,8 @@ enum NodeState {
     Raising(Vote),
     /// Another request has the node's vote, which expires after this time.
     Taken(Duration, Rival),
+    /// The node may have forgotten a vote. It has queued the request, if that waits.
+    HeldBack(HoldBack),
     /// The node is not a member of the quorum.
     Stranger,
     Failed,
@@ -186,7 +188,7 @@ impl Ballot {
             match next {
                 Ok(Some((node, news))) => self.handle(node, news),
                 Ok(None) => return Outlook::Lost,
-                Err(_) if self.count(|state| matches!(state, NodeState::Queued(_))) > 0 => {
+                Err(_) if self.queued() > 0 => {
                     return Outlook::Queued;
                 }
                 Err(_) => return Outlook::Lost,
@@ -275,6 +277,12 @@ impl Ballot {
                 self.states[node] = NodeState::Queued(held);
                 self.listen(node, held);
             }
+            News::Answer(_, Ok(Attempt::HeldBack(hold_back))) => {
+                self.states[node] = NodeState::HeldBack(hold_back);
+                if !self.time_left.is_zero() {
+                    self.listen(node, hold_back.left);
+                }
+            }
             News::Answer(_, Ok(Attempt::Stranger)) => {
                 self.states[node] = NodeState::Stranger;
                 self.quorum.admit_in_background(self.bid.request.ttl);
@@ -360,10 +368,9 @@ impl Ballot {
         }
         let asked = since.len()
             + self.count(|state| matches!(state, NodeState::Asked | NodeState::Raising(_)));
-        let queued = self.count(|state| matches!(state, NodeState::Queued(_)));
         match () {
             () if asked >= majority => Outlook::Open,
-            () if asked + queued >= majority => Outlook::Queued,
+            () if asked + self.queued() >= majority => Outlook::Queued,
             () => Outlook::Lost,
         }
     }
@@ -377,6 +384,31 @@ impl Ballot {
 
     fn count(&self, is_counted: impl Fn(&NodeState) -> bool) -> usize {
         self.states.iter().filter(|state| is_counted(state)).count()
+    }
+
+    /// Returns how many nodes may send their votes later.
+    fn queued(&self) -> usize {
+        self.count(|state| match state {
+            NodeState::Queued(_) => true,
+            NodeState::HeldBack(_) => !self.time_left.is_zero(),
+            _ => false,
+        })
+    }
+
+    /// Returns for how long a majority is held back, if no rival has one.
+    pub(super) fn hold_back(&self) -> Option<HoldBack> {
+        let majority = self.quorum.majority();
+        if self.fence.is_some() || self.votes_of_rival() >= majority {
+            return None;
+        }
+        let mut held_back: Vec<_> = (self.states.iter())
+            .filter_map(|state| match state {
+                NodeState::HeldBack(hold_back) => Some(*hold_back),
+                _ => None,
+            })
+            .collect();
+        held_back.sort_unstable_by_key(|hold_back| hold_back.left);
+        held_back.get(majority.saturating_sub(self.votes().count() + 1)).copied()
     }
 
     /// Whether the ballot was lost because some nodes are not members of the quorum.
@@ -436,6 +468,7 @@ impl Ballot {
         let mut held: Vec<_> = (self.states.iter())
             .filter_map(|state| match state {
                 NodeState::Taken(held, _) | NodeState::Queued(held) => Some(*held),
+                NodeState::HeldBack(hold_back) => Some(hold_back.left),
                 _ => None,
             })
             .collect();

@@ -264,10 +264,13 @@ impl Quorum {
     /// forgotten TTL, the stranger abstains for at least `ttl`, because most requests for a lock
     /// have the same TTL.
     ///
+    /// While the members are too few for a majority, the abstinence stops all locks. It then lasts
+    /// only for `ttl`. As a member, the node still holds back each lock with a longer TTL.
+    ///
     /// # A new quorum
     ///
     /// If no node remembers anything, the strangers are a new quorum. All of them become members at
-    /// once.
+    /// once. Like any Redis without data, each of them first gives holders a moment to report.
     pub(super) async fn admit(&self, ttl: Duration) -> Option<Duration> {
         let answers = self.recall_all(limit(ttl)).await;
         let answered = answers.iter().flatten().count();
@@ -277,8 +280,11 @@ impl Quorum {
             let least = if one.is_outdated { ttl } else { Duration::ZERO };
             Memory::new(sum.top.max(one.top), sum.longest.max(one.longest).max(least))
         });
+        let members = memories().filter(|memory| !memory.is_outdated).count();
+        let longest =
+            if members < self.majority() { memory.longest.min(ttl) } else { memory.longest };
         // The clocks of the stranger and of a holder may each be wrong by 1 %.
-        let abstinence = memory.longest + memory.longest / 50;
+        let abstinence = longest + longest / 50;
         let mut enrolling = Round::new();
         for (number, node) in self.nodes.iter().enumerate() {
             let witnesses = match answers[number] {

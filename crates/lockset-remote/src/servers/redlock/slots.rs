@@ -8,11 +8,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use lockset_api::Name;
 use tokio::time::{sleep, timeout_at};
 
+use super::READ_TIME_LIMIT;
 use super::node::{GRACE, Round};
 use super::quorum::{Quorum, Verdict, rejoining};
 use crate::clock::{limited, now};
@@ -38,10 +39,13 @@ pub(super) async fn record(
     quorum: &Arc<Quorum>,
     name: &Name,
     slot: u64,
+    start: Option<SystemTime>,
 ) -> Result<SlotState, StoreError> {
     let until = now() + CALL_TIME_LIMIT;
     // A call that cannot succeed must leave no record, or its repetition would find the slot old.
-    limited(until, Box::pin(gather_members(quorum))).await?;
+    let checked =
+        async { tokio::try_join!(gather_members(quorum), check(quorum, name, slot, start)) };
+    limited(until, Box::pin(checked)).await?;
     let mut round = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
         let node = Arc::clone(node);
@@ -118,6 +122,41 @@ async fn ask_all<T: Send + 'static>(
     }
     round.finish_in_background();
     Ok(answers)
+}
+
+/// Fails if a node has lost writes since the slot began, and the others cannot vouch for the slot.
+///
+/// A recorded slot was on a majority. So it is new if a majority lacks it and has lost nothing.
+async fn check(
+    quorum: &Quorum,
+    name: &Name,
+    slot: u64,
+    start: Option<SystemTime>,
+) -> Result<(), StoreError> {
+    let until = now() + READ_TIME_LIMIT;
+    let mut round = Round::new();
+    for (number, node) in quorum.nodes.iter().enumerate() {
+        let node = Arc::clone(node);
+        let name = name.clone();
+        let check =
+            async move { node.call(until, |store| store.check_slot(&name, slot, start)).await };
+        round.push(number, Box::pin(check));
+    }
+    let mut new = 0;
+    let mut unknown = None;
+    while let Some((_, answer)) = round.next().await {
+        match answer {
+            Ok(SlotState::New) if new + 1 < quorum.majority() => new += 1,
+            Ok(_) => {
+                round.finish_in_background();
+                return Ok(());
+            }
+            Err(error) if error.is_unknown_slot() => unknown = Some(error),
+            // The votes report any other failure.
+            Err(_) => {}
+        }
+    }
+    unknown.map_or(Ok(()), Err)
 }
 
 /// Checks that a majority of the nodes are members, and enrolls nodes if that is needed.

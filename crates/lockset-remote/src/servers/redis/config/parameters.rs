@@ -10,11 +10,19 @@ use crate::servers::redis::protocol::keys::Keys;
 use crate::url::{Url, is_in};
 
 /// The settings that apply to all servers of a store.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Options {
     /// Whether to use servers that may evict held locks.
     pub(crate) allows_eviction: bool,
+    /// Whether requests wait for the end of leases that the server may have forgotten.
+    pub(crate) holds_back: bool,
     pub(crate) keys: Keys,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { allows_eviction: false, holds_back: true, keys: Keys::default() }
+    }
 }
 
 impl Options {
@@ -45,7 +53,12 @@ impl Options {
                 ));
             }
         };
-        Ok(Self { allows_eviction, keys })
+        let holds_back = match all.only("hold_back").map_err(refuse)? {
+            None | Some("on") => true,
+            Some("off") => false,
+            Some(_) => return Err(refuse("write `hold_back=off`, or leave `hold_back` out")),
+        };
+        Ok(Self { allows_eviction, holds_back, keys })
     }
 }
 
@@ -73,7 +86,7 @@ pub(crate) fn check(url: &Url) -> Result<(), Error> {
 }
 
 /// The parameters that Lockset reads, besides those of `credentials.rs`.
-const READ: &str = "database db eviction keys pass password prefix sentinel_password \
+const READ: &str = "database db eviction hold_back keys pass password prefix sentinel_password \
     sentinel_password_file sentinel_username ssl tls user username";
 
 /// A parameter is harmless if its name contains one of these. Names are compared in lower case,
@@ -151,6 +164,7 @@ mod tests {
             ("keys=Plain", "`keys=plain`"),
             ("keys", "`keys=plain`"),
             ("eviction=yes", "`eviction=allow`"),
+            ("hold_back=no", "`hold_back=off`"),
             ("prefix=", "leave it out"),
             ("prefix=a&prefix=b", "two different values"),
             ("prefix=a{", "hash tag"),

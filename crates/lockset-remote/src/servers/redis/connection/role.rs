@@ -36,7 +36,7 @@ impl Role {
 pub(crate) struct Info(String);
 
 impl Info {
-    /// Returns `None` if the user may not call `INFO`. Locks work without that command.
+    /// Returns `None` if the user may not call `INFO`.
     pub(crate) async fn ask(
         mut client: impl ConnectionLike,
         section: &str,

@@ -1,4 +1,4 @@
-//! A connection's subscription to its channel.
+//! A connection's subscription to its own channel, and to the channel of all connections.
 //!
 //! Recent versions of Redis refuse `SUBSCRIBE` while their memory is full. Holders still have to
 //! renew and release their leases then. So the connection works without the subscription, and asks
@@ -7,6 +7,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use redis::RedisResult;
 use redis::aio::MultiplexedConnection;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -30,16 +31,17 @@ pub(super) struct Subscription {
 impl Subscription {
     /// Subscribes to `channel`. If the server refuses for now, keeps asking in the background.
     pub(super) async fn start(
-        mut client: MultiplexedConnection,
+        client: MultiplexedConnection,
         channel: &Arc<str>,
         keys: &Keys,
     ) -> Result<Self, StoreError> {
         let confirmed = Arc::new(OnceLock::new());
         let mut retries = JoinSet::new();
-        match client.subscribe(&**channel).await {
+        let common = keys.common_channel();
+        match subscribe(&client, channel, &common).await {
             Ok(()) => drop(confirmed.set(Arc::clone(channel))),
             Err(error) if is_not_now(&error) => {
-                retries.spawn(retry(client, Arc::clone(channel), Arc::clone(&confirmed)));
+                retries.spawn(retry(client, Arc::clone(channel), common, Arc::clone(&confirmed)));
             }
             Err(error) => return Err(not_subscribed(error, keys)),
         }
@@ -53,14 +55,21 @@ impl Subscription {
     }
 }
 
+/// Subscribes to both channels in one round trip.
+async fn subscribe(client: &MultiplexedConnection, own: &str, common: &str) -> RedisResult<()> {
+    let [mut first, mut second] = [client.clone(), client.clone()];
+    tokio::try_join!(first.subscribe(own), second.subscribe(common)).map(drop)
+}
+
 async fn retry(
-    mut client: MultiplexedConnection,
+    client: MultiplexedConnection,
     channel: Arc<str>,
+    common: String,
     confirmed: Arc<OnceLock<Arc<str>>>,
 ) {
     loop {
         sleep(RETRY_PAUSE).await;
-        match client.subscribe(&*channel).await {
+        match subscribe(&client, &channel, &common).await {
             Ok(()) => return drop(confirmed.set(channel)),
             Err(error) if is_not_now(&error) => {}
             // The connection has broken, or the user has lost the permission.

@@ -15,7 +15,7 @@ use crate::servers::redis::connection::Answer;
 use crate::servers::redis::protocol::call::Call;
 use crate::servers::redis::protocol::millis;
 use crate::servers::redis::protocol::step::{Action, Step};
-use crate::store::{Attempt, Passed, StoreError, Withdrawn};
+use crate::store::{Attempt, HoldBack, HoldBackCause, Passed, StoreError, Withdrawn};
 
 /// How long a waiter keeps its place in the queue without a new attempt.
 const PLACE: Duration = Duration::from_secs(30);
@@ -41,6 +41,10 @@ const BUSY: u8 = 0;
 const GRANTED: u8 = 1;
 /// With this outcome, the answer has a hash of the holder's id in place of the time.
 const VOTED_FOR: u8 = 3;
+const UNSETTLED: u8 = 4;
+const RESTARTED: u8 = 5;
+const PROMOTED: u8 = 6;
+const EMPTIED: u8 = 7;
 
 /// Takes the lock if it is free. Otherwise joins the lock's queue, unless `time_left` is zero. A
 /// plain key has no queue.
@@ -52,6 +56,7 @@ pub(crate) async fn attempt(
     let stays = !time_left.is_zero() && !redis.keys().are_plain;
     let group = stays.then(|| redis.waiting.take_group(request.id)).flatten();
     let first_copy = OnceLock::new();
+    let before = redis.reporter.before_call();
     let answer = run(redis, &request.names, |channel| {
         let serial = redis.unacked.send(request.id, connection(channel));
         first_copy.get_or_init(|| serial);
@@ -90,21 +95,26 @@ pub(crate) async fn attempt(
     })?;
     let Attempted { outcome, number, place, micros, .. } = answer.value;
     let held = Duration::from_millis(number);
-    if outcome != BUSY {
-        redis.waiting.forget(request.id);
-        return Ok(match outcome {
-            GRANTED => Attempt::Granted(Fence::new(number)),
-            VOTED_FOR => Attempt::VotedFor { rival: micros, held },
-            _ => Attempt::Stranger,
-        });
-    }
     if place == 0 {
         redis.waiting.forget(request.id);
-        return Ok(Attempt::Busy { held });
+    } else {
+        redis.waiting.mark(request.id, answer.asked, micros);
     }
-    redis.waiting.mark(request.id, answer.asked, micros);
-    let held = held + STAGGER * place.min(100);
-    Ok(Attempt::Queued { held: held.min(LONGEST_WAIT) })
+    let held_back = |cause| Attempt::HeldBack(HoldBack::new(held, cause));
+    Ok(match outcome {
+        BUSY if place == 0 => Attempt::Busy { held },
+        BUSY => Attempt::Queued { held: LONGEST_WAIT.min(held + STAGGER * place.min(100)) },
+        GRANTED => {
+            redis.reporter.granted(request, before);
+            Attempt::Granted(Fence::new(number))
+        }
+        VOTED_FOR => Attempt::VotedFor { rival: micros, held },
+        UNSETTLED => held_back(HoldBackCause::Unsettled),
+        RESTARTED => held_back(HoldBackCause::Restarted),
+        PROMOTED => held_back(HoldBackCause::Promoted),
+        EMPTIED => held_back(HoldBackCause::Emptied),
+        _ => Attempt::Stranger,
+    })
 }
 
 /// The answer of the script of an attempt: see `attempt.lua`. The fast path,
@@ -132,6 +142,7 @@ impl FromRedisValue for Attempted {
 
 pub(crate) async fn release(redis: &Redis, request: &Request) -> Result<Withdrawn, StoreError> {
     redis.waiting.forget(request.id);
+    redis.reporter.forget(request.id);
     let has_voided = AtomicBool::new(false);
     let answer = run(redis, &request.names, |channel| {
         let void = redis.unacked.void(request.id, connection(channel));

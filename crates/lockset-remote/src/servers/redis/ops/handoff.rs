@@ -18,6 +18,9 @@ impl Relay for Redis {
         successors: u32,
     ) -> Op<'a, Relayed> {
         Box::pin(async move {
+            // The call may release the lease.
+            self.reporter.forget(request.id);
+            let before = self.reporter.before_call();
             let answer = run(self, &request.names, |_| {
                 let mut call =
                     Call::of_request(&self.protocol, &self.protocol.scripts.relay, request);
@@ -27,7 +30,10 @@ impl Relay for Redis {
             let answer = answer.await?;
             let (outcome, number): (u8, u64) = answer.value;
             Ok(match outcome {
-                KEPT => Relayed::Kept(Fence::new(number)),
+                KEPT => {
+                    self.reporter.granted(request, before);
+                    Relayed::Kept(Fence::new(number))
+                }
                 OUTDATED => Relayed::Outdated,
                 held => Relayed::Released {
                     withdrawn: withdrawn(held == 1, answer.repeated)?,

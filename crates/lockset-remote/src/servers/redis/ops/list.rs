@@ -95,7 +95,7 @@ async fn scan(
         // script with a key would see only a part of the locks.
         Err(error)
             if error.is_refusal()
-                && let Topology::Cluster(cluster) = &redis.topology =>
+                && let Topology::Cluster(cluster) = &*redis.topology =>
         {
             let mut scan = redis::cmd("SCAN");
             scan.arg(from).arg("MATCH").arg(&pattern).arg("COUNT").arg(FEW).arg("TYPE").arg(kind);
@@ -130,7 +130,7 @@ async fn read(redis: &Redis, found: Found) -> Result<Vec<Listed>, StoreError> {
 
 /// Asks a cluster for its slots. Returns `None` for other servers.
 async fn slots(redis: &Redis) -> Result<Option<Arc<Slots>>, StoreError> {
-    match &redis.topology {
+    match &*redis.topology {
         Topology::Cluster(cluster) => cluster.current_slots().await.map(Some),
         _ => Ok(None),
     }

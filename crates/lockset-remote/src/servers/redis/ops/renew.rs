@@ -1,5 +1,6 @@
 //! Renews a lease, or many leases with one script.
 
+use crate::clock::now;
 use crate::holder::{MOVED, UNMOVED};
 use crate::request::Request;
 use crate::servers::redis::Redis;
@@ -8,14 +9,19 @@ use crate::servers::redis::protocol::millis;
 use crate::store::{Renewed, StoreError};
 
 /// So many renewals keep the server busy for about a millisecond.
-const BATCH: usize = 128;
+pub(super) const BATCH: usize = 128;
 
 pub(crate) async fn renew(redis: &Redis, request: &Request) -> Result<Renewed, StoreError> {
     renew_with(redis, request, &[]).await
 }
 
 pub(crate) async fn resume(redis: &Redis, request: &Request) -> Result<Renewed, StoreError> {
-    renew_with(redis, request, &[UNMOVED, MOVED]).await
+    let before = redis.reporter.before_call();
+    let renewed = renew_with(redis, request, &[UNMOVED, MOVED]).await?;
+    if renewed == Renewed::Yes {
+        redis.reporter.granted(request, before);
+    }
+    Ok(renewed)
 }
 
 /// Renews the lease. `edit` is empty, or has a part of the holder's text and its replacement.
@@ -34,8 +40,10 @@ async fn renew_with(
         }
         call
     });
-    let renewed: bool = answer.await?.value;
-    Ok(if renewed { Renewed::Yes } else { Renewed::Gone })
+    let answer = answer.await?;
+    let renewed = if answer.value { Renewed::Yes } else { Renewed::Gone };
+    redis.reporter.renewed(request.id, renewed, answer.asked);
+    Ok(renewed)
 }
 
 /// Returns how many leases one call may renew. The keys of a call have to be in one slot.
@@ -47,6 +55,7 @@ pub(crate) async fn many(
     redis: &Redis,
     requests: &[&Request],
 ) -> Result<Vec<Result<Renewed, StoreError>>, StoreError> {
+    let asked = now();
     let outcomes = match together(redis, requests).await {
         Ok(outcomes) => outcomes,
         // The server may object to a single key, or to keys of several slots.
@@ -55,9 +64,13 @@ pub(crate) async fn many(
     };
     let mut answers = Vec::with_capacity(requests.len());
     for (nth, request) in requests.iter().enumerate() {
+        let answered = |renewed| {
+            redis.reporter.renewed(request.id, renewed, asked);
+            Ok(renewed)
+        };
         answers.push(match outcomes.get(nth) {
-            Some(b'1') => Ok(Renewed::Yes),
-            Some(b'0') => Ok(Renewed::Gone),
+            Some(b'1') => answered(Renewed::Yes),
+            Some(b'0') => answered(Renewed::Gone),
             _ => renew(redis, request).await,
         });
     }

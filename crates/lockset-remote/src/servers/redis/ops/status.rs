@@ -52,7 +52,7 @@ fn foreign(left: &str) -> Option<Party> {
 }
 
 /// Parses a record: `ENDS WEIGHT SINCE FENCE HOLDER`, a line break, and the note. ENDS and SINCE
-/// are times on the server's clock, in milliseconds. After a hand-over, FENCE ends in `@CLIENT`.
+/// are times on the server's clock, in milliseconds. FENCE may be followed by `@CLIENT` and `/TTL`.
 fn party(now: u64, id: &str, record: &str) -> Option<Party> {
     let mut words = record.splitn(5, ' ');
     let ends: u64 = words.next()?.parse().ok()?;

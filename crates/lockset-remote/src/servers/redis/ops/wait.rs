@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use lockset_api::Fence;
-use redis::{PushInfo, from_redis_value_ref};
-use tokio::sync::oneshot;
+use redis::{PushInfo, Value, from_redis_value_ref};
+use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
+use super::acquire::LONGEST_WAIT;
 use super::group_poller::{Duty, Groups, Key};
 use crate::mutex::Mutex;
 use crate::request::{Request, RequestId};
@@ -29,6 +30,7 @@ pub(crate) async fn wait(
     let Some((news, channel, arrival)) = waiting.listen(request.id) else {
         return Pauses::COMMON.wait(round, held).await;
     };
+    let held = held.min(LONGEST_WAIT);
     let due = async {
         let [name] = &*request.names else { return sleep(held).await };
         let group = (Arc::clone(&channel), name.clone());
@@ -63,10 +65,12 @@ pub(crate) async fn wait(
 /// has acquired.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
-    waiters: Mutex<Waiters>,
+    waiters: Mutex<IdMap<Waiter>>,
     /// How many attempts have expected a push.
     arrivals: AtomicU64,
     pub(super) groups: Groups,
+    /// Counts the events after which a server may have lost leases: see `reporter.rs`.
+    pub(crate) alarms: watch::Sender<u64>,
 }
 
 impl Waiting {
@@ -144,10 +148,16 @@ impl Waiting {
         for news in gone {
             drop(news.send(News::Disconnected));
         }
+        self.raise_alarm();
+    }
+
+    /// Has the store report its leases.
+    pub(crate) fn raise_alarm(&self) {
+        self.alarms.send_modify(|count| *count += 1);
     }
 }
 
-type Waiters = HashMap<RequestId, Waiter, BuildHasherDefault<IdHasher>>;
+pub(super) type IdMap<T> = HashMap<RequestId, T, BuildHasherDefault<IdHasher>>;
 
 #[derive(Debug)]
 struct Waiter {
@@ -209,6 +219,11 @@ impl Push {
         Some((id, Self { fence: Fence::new(fence), micros }))
     }
 
+    /// Returns whether this is the message with which `server.lua` asks all holders to report.
+    pub(crate) fn asks_for_reports(info: &PushInfo) -> bool {
+        matches!(info.data.get(1), Some(Value::BulkString(text)) if text == b"report")
+    }
+
     /// Parses the message for a waiter that the server has skipped. It contains only the id.
     pub(crate) fn parse_skipped(info: &PushInfo) -> Option<RequestId> {
         from_redis_value_ref::<String>(info.data.get(1)?).ok()?.parse().ok()
@@ -232,7 +247,7 @@ fn no_later_than(asked: Instant, micros: u64) -> Instant {
 /// Uses half of a request id's bits as its hash. The ids are random, so a real hash function would
 /// only slow attempts down.
 #[derive(Default)]
-struct IdHasher(u64);
+pub(super) struct IdHasher(u64);
 
 impl Hasher for IdHasher {
     fn write_u128(&mut self, id: u128) {

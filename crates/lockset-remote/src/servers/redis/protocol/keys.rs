@@ -20,7 +20,8 @@ pub(crate) struct Keys {
 const RECORD: (&str, &str) = ("lockset:plain:{", ":holder");
 
 /// The beginnings of all keys that Lockset itself names, after the prefix.
-const OWN: [&str; 4] = ["lockset:{", "lockset:member", "lockset:plain:", "lockset:recent"];
+const OWN: [&str; 5] =
+    ["lockset:{", "lockset:member", "lockset:plain:", "lockset:recent", "lockset:server"];
 
 /// The characters of a prefix that a label has to encode, so that the label stays a URL.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b':').remove(b'-').remove(b'_').remove(b'.');
@@ -124,6 +125,11 @@ impl Keys {
 
     pub(crate) fn channel(&self, id: RequestId) -> String {
         format!("{}lockset:push:{id}", self.prefix)
+    }
+
+    /// Returns the channel on which a server asks all connections to report their leases.
+    pub(crate) fn common_channel(&self) -> String {
+        self.prefixed("lockset:push:all")
     }
 
     /// Returns the key that describes the holders of a lock.

@@ -3,7 +3,7 @@
 use redis::aio::ConnectionLike;
 use redis::{Arg, Cmd, ErrorKind, RedisResult, ServerErrorKind};
 
-use super::keys::Keys;
+use crate::servers::redis::config::parameters::Options;
 use crate::servers::redis::error::is_unknown_command;
 
 /// The scripts. Each is loaded into a server once, and called by its hash.
@@ -13,6 +13,7 @@ pub(crate) struct Scripts {
     pub(crate) renew_many: Script,
     pub(crate) release: Script,
     pub(crate) relay: Script,
+    pub(crate) report: Script,
     pub(crate) inspect: Script,
     pub(crate) list: Script,
     pub(crate) raise: Script,
@@ -26,12 +27,16 @@ pub(crate) struct Scripts {
 }
 
 impl Scripts {
-    pub(crate) fn new(of: &Keys) -> Self {
-        let prefix = of.prefix_in_script();
-        let script = |parts: &[&str]| Script::new(&[prefix, &parts.join("\n")].concat());
+    pub(crate) fn new(options: &Options) -> Self {
+        let prefix = options.keys.prefix_in_script();
+        let settings = format!("{prefix}local HOLDS_BACK = {}\n", options.holds_back);
+        let script = |parts: &[&str]| Script::new(&[&*settings, &parts.join("\n")].concat());
         let keys = include_str!("../scripts/keys.lua");
         let basics = include_str!("../scripts/basics.lua");
-        let member = include_str!("../scripts/member.lua");
+        let server = include_str!("../scripts/server.lua");
+        let member = &*[server, include_str!("../scripts/member.lua")].join("\n");
+        let hold_back = include_str!("../scripts/hold_back.lua");
+        let report = include_str!("../scripts/report.lua");
         let holders = include_str!("../scripts/holders.lua");
         let queue = include_str!("../scripts/queue.lua");
         let inspect = "return status_of(KEYS[1])";
@@ -48,16 +53,18 @@ impl Scripts {
             let release = ["local function release(KEYS, ARGV)", release, "end"];
             script(&[before, &attempt, &release, &[entries, main]].concat())
         };
-        if of.are_plain {
+        if options.keys.are_plain {
             let key = include_str!("../scripts/plain/key.lua");
             let status = include_str!("../scripts/plain/status.lua");
             let of_key = |main| script(&[keys, basics, member, key, main]);
             let attempt = include_str!("../scripts/plain/attempt.lua");
             let release = include_str!("../scripts/plain/release.lua");
             let together = include_str!("../scripts/plain/batch.lua");
+            let confirm = include_str!("../scripts/plain/confirm.lua");
             return Self {
-                attempt: of_key(attempt),
-                batch: batch(&[keys, basics, member, key], attempt, release, together),
+                attempt: script(&[keys, basics, member, hold_back, key, attempt]),
+                batch: batch(&[keys, basics, member, hold_back, key], attempt, release, together),
+                report: script(&[keys, basics, server, hold_back, key, confirm, report]),
                 renew: of_key(include_str!("../scripts/plain/renew.lua")),
                 release: of_key(release),
                 // There is no queue in which a waiter could pass.
@@ -76,18 +83,29 @@ impl Scripts {
             };
         }
         let status = include_str!("../scripts/status.lua");
-        let of_queue = |quick, main| [keys, quick, basics, member, holders, queue, main].join("\n");
+        let of_queue =
+            |quick, main| [keys, quick, basics, member, hold_back, holders, queue, main].join("\n");
         let release = include_str!("../scripts/release.lua");
         let relay =
             ["local function release()", release, "end", include_str!("../scripts/relay.lua")];
         let relay = relay.join("\n");
-        let of_status = |main| script(&[keys, basics, member, holders, queue, status, main]);
+        let of_status =
+            |main| script(&[keys, basics, member, hold_back, holders, queue, status, main]);
         let attempt = include_str!("../scripts/attempt.lua");
-        let attempt = of_queue(include_str!("../scripts/attempt_quick.lua"), attempt);
+        let is_open = include_str!("../scripts/hold_back_quick.lua");
+        let quick = [is_open, include_str!("../scripts/attempt_quick.lua")].join("\n");
+        let attempt = of_queue(&quick, attempt);
+        let confirm = include_str!("../scripts/confirm.lua");
         let release = of_queue(include_str!("../scripts/release_quick.lua"), release);
         Self {
             attempt: script(&[&attempt]),
-            batch: batch(&[keys], &attempt, &release, include_str!("../scripts/batch.lua")),
+            report: script(&[keys, basics, server, hold_back, confirm, report]),
+            batch: batch(
+                &[keys, is_open],
+                &attempt,
+                &release,
+                include_str!("../scripts/batch.lua"),
+            ),
             renew: script(&[keys, basics, include_str!("../scripts/renew.lua")]),
             release: script(&[&release]),
             relay: script(&[&of_queue("", &relay)]),

@@ -5,12 +5,13 @@
 -- Returns {1, fence, 0, time, known} if granted, and {0, milliseconds until a lease expires, place
 -- in the queue or 0, time, known} if not. The time is the server's, in microseconds. `known` is 1
 -- if the request had a lease or a place before this call. In a quorum, the first number may also be
--- 2, if the server is not a member, or 3: see `voted_for`.
+-- 2, if the server is not a member, or 3: see `voted_for`. It is 4 to 7 if the lock has room, but
+-- is held back for these milliseconds: see hold_back.lua.
 
 local id, ttl, stay = ARGV[1], tonumber(ARGV[4]), tonumber(ARGV[5])
 local request = {
     weight = tonumber(ARGV[2]), limit = tonumber(ARGV[3]), ttl = ttl, channel = ARGV[6],
-    holder = ARGV[7], floor = ARGV[8], locks = locks,
+    holder = ARGV[7], floor = ARGV[8], locks = locks, is_eager = not HOLDS_BACK or nil,
 }
 local serial, voids_earlier = ARGV[9], ARGV[10] == '1'
 local time_left, is_for_group = tonumber(ARGV[11]), ARGV[12] == '1'
@@ -74,13 +75,17 @@ local function busy()
         if not has_room(lock, request) then soonest = math.min(soonest, survey(lock).soonest) end
     end
     local place = redis.call('ZRANK', queue_of(locks[1]), id)
+    local left, outcome = held_back(request)
+    if left and soonest == math.huge then
+        return { outcome, left, place and place + 1 or 0, micros, before and 1 or 0 }
+    end
     local held = soonest == math.huge and 1000 or soonest - now
     local owner = request.floor ~= '' and not has_waiters(locks) and rival()
     if owner then return voted_for(owner, held) end
-    return { 0, held, place and place + 1 or 0, micros, before and 1 or 0 }
+    return { 0, math.min(held, left or held), place and place + 1 or 0, micros, before and 1 or 0 }
 end
 
-local function is_free() return not has_waiters(locks) and all_have_room(request) end
+local function is_free() return not has_waiters(locks) and may_grant(request) end
 
 if is_for_group and has_waiters(locks) then
     note(alive_of(locks[1], request.channel), digits(now + PLACE), PLACE)

@@ -13,10 +13,10 @@ then
         local time = redis.call('TIME')
         local text = time[1] .. string.sub('00000' .. time[2], -6)
         local fence, now = tonumber(text), string.sub(text, 1, -4)
-        if fence > tonumber(latest) then
+        if fence > tonumber(latest) and holds_nothing_back(now + 0, ARGV[4]) then
             local ends = string.format('%.0f ', now + ARGV[4] + 1)
             redis.call('HSET', KEYS[1], 'fence', '0' .. text, ARGV[1],
-                ends .. ARGV[2] .. ' ' .. now .. ' ' .. text .. ' ' .. ARGV[7])
+                ends .. ARGV[2] .. ' ' .. now .. ' ' .. text .. '/' .. ARGV[4] .. ' ' .. ARGV[7])
             redis.call('PEXPIRE', KEYS[1], ARGV[4] + LINGER)
             add_recent(KEYS[1], text)
             return fence

@@ -11,7 +11,7 @@ local answers = {}
 -- are set by the first attempt of the run.
 local recent, freed = {}, {}
 local stored, fence, greatest, before_fence, after_fence, record, lifetime, clock, forgotten, member
-local server_info
+local server_info, is_open
 
 -- Returns whether these entries have neither waiters nor void notes.
 local function are_plain(from, to)
@@ -43,7 +43,8 @@ local function begin_run(floor)
     clock = time[1] .. string.sub('00000' .. time[2], -6)
     local now = string.sub(clock, 1, -4)
     before_fence = string.format('%.0f %s %s ', now + TTL + 1, WHOLE, now)
-    after_fence = ' ' .. HOLDER
+    after_fence = '/' .. TTL .. ' ' .. HOLDER
+    is_open = holds_nothing_back(now + 0, TTL)
     lifetime = string.format('%d', TTL + LINGER)
     stored, fence, greatest = '0' .. clock, clock + 0, 0
     record = before_fence .. clock .. after_fence
@@ -58,6 +59,7 @@ local function take(lock, id, floor)
     local fields = redis.pcall('HRANDFIELD', lock, '2', 'WITHVALUES')
     if fields.err or fields[3] then return end
     if not clock then begin_run(floor) end
+    if not is_open then return end
     if floor then
         stored, fence, record = '0' .. floor, floor + 0, before_fence .. floor .. after_fence
         if not member or fence <= member.base then return end

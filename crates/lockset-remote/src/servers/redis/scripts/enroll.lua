@@ -20,6 +20,8 @@ if known[2] or left <= 0 then
     redis.call('HSET', MEMBER, 'top', top, 'longest', math.max(ARGV[3], known[3] or 0))
 end
 if left > 0 then return left end
+-- The server has abstained for the TTL of one request. A request with a longer TTL is held back.
+if abstinence > 0 and HOLDS_BACK then mark_emptied(read_marker(RECENT), known[1] + 0) end
 -- A member need not abstain if the quorum has never done anything that it could have forgotten.
 local intact = abstinence > 0 and known[1] or '0'
 redis.call('HSET', MEMBER, 'base', top, 'intact', run .. ' ' .. intact)

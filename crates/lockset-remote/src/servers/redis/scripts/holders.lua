@@ -41,10 +41,18 @@ local function lapse_of(lock, client) return lock .. ':lapse:' .. client end
 
 -- Records that a lease has expired, if it was handed over: see `is_silent` in queue.lua.
 local function note_lapse(lock, record)
-    local since, client = string.match(record, '^%d+ %d+ (%d+) %d+@(%x*) ')
+    local since, client = string.match(record, '^%d+ %d+ (%d+) %d+@(%x*)[/ ]')
     if since and tonumber(since) > noted(lapse_of(lock, client)) then
         note(lapse_of(lock, client), since, PLACE)
     end
+end
+
+-- Holds a lock back if its lease has expired only because the server has lost the renewals. A record
+-- of Lockset 0.1.6 lacks the TTL.
+local function note_lost_renewals(lock, record)
+    local ttl = string.match(record, '^%d+ %d+ %d+ [^ /]+/(%d+)')
+    local ends = ttl and server().since + ttl
+    if ends and ends > now then note_forgotten(lock, ends) end
 end
 
 -- Returns a lock's state from all its holders. Removes expired leases, and the old sum.
@@ -60,6 +68,7 @@ local function read_holders(lock)
             if tonumber(ends) <= now then
                 redis.call('HDEL', lock, field)
                 note_lapse(lock, value)
+                note_lost_renewals(lock, value)
             else
                 state.out = state.out + weight
                 state.count = state.count + 1
@@ -82,11 +91,11 @@ local function has_room(lock, request)
     return survey(lock).out + request.weight <= request.limit
 end
 
-local function all_have_room(request)
+local function may_grant(request)
     for _, lock in ipairs(request.locks) do
         if not has_room(lock, request) then return false end
     end
-    return true
+    return not held_back(request)
 end
 
 -- In a quorum, the fence does not depend on the server's clock. So servers with the same latest
@@ -104,14 +113,14 @@ local function next_fence(locks, floor)
 end
 
 -- Grants a request all its locks for `ttl`, and returns the fence. A hand-over records the
--- waiter's `client` after the fence, where Lockset 0.1.6 reads it too.
+-- waiter's `client` after the fence. Lockset 0.1.6 skips that word, and so the TTL at its end.
 local function grant(id, request, ttl, client)
     local floor = tonumber(request.floor)
     local fence = next_fence(request.locks, floor)
     if floor then remember(fence, ttl) end
     local text, ends = digits(fence), now + ttl + 1
-    local record = string.format('%.0f %d %.0f %s %s', ends, request.weight, now,
-        client and text .. '@' .. client or text, request.holder)
+    local record = string.format('%.0f %d %.0f %s/%d %s', ends, request.weight, now,
+        client and text .. '@' .. client or text, request.ttl, request.holder)
     for _, lock in ipairs(request.locks) do
         local state = survey(lock)
         redis.call('HSET', lock, 'fence', '0' .. text, id, record)

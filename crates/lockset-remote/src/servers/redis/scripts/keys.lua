@@ -1,9 +1,11 @@
 -- How long keys stay, and how a lock's fence outlives the lock's key. manual.md describes the keys.
--- PREFIX is the store's prefix: see `Scripts::new`.
+-- PREFIX and HOLDS_BACK are the store's settings: see `Scripts::new`.
 
 -- How long a key stays after the end of its last lease, in milliseconds.
 local LINGER = 600000
 local MEMBER = PREFIX .. 'lockset:member'
+-- The server's marker: see server.lua.
+local SERVER = PREFIX .. 'lockset:server'
 -- The field of a lock that sums up its holders: see holders.lua.
 local SUM = '00000000000000000000000000000000'
 -- Locks that were granted lately, each with one of its fences. Its greatest fence is at least that of

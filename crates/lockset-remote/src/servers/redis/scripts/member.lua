@@ -4,33 +4,11 @@
 -- member yet, there is `since`, the time at which it began to abstain. `intact` is a process id and
 -- a time: that process has forgotten nothing that happened after this time.
 
--- Returns a field of the server's INFO, or nil if the user lacks the permission for INFO.
-local function info(section, field)
-    local text = try('INFO', section)
-    if type(text) == 'string' then return string.match(text, '\n' .. field .. ':([^\r]*)') end
-end
-
--- A batch asks only once.
-local known_run_id
-local function run_id()
-    known_run_id = known_run_id or info('server', 'run_id')
-    return known_run_id
-end
-
--- Returns a time by which the process that wrote this server's data had stopped voting. That is
--- the start of this process, unless it has been a replica. The uptime is in whole seconds, and may
--- be almost a second too long.
-local function restart()
-    if info('replication', 'second_repl_offset') ~= '-1' then return now end
-    local uptime = tonumber(info('server', 'uptime_in_seconds')) or 0
-    return now - math.max(uptime - 1, 0) * 1000
-end
-
 -- Returns the server's `base`, or nil if it is not a member. Also returns the id of the process.
 --
 -- A new process may have loaded an old snapshot, and a promoted replica may lack the latest writes.
--- So only the process that was enrolled is a member, whatever the next one remembers. Without the
--- permission for INFO, a restart goes unnoticed if the server has kept its `base`.
+-- So only the process that was enrolled is a member, whatever the next one remembers. If the user
+-- has chosen to do without INFO, a restart goes unnoticed if the server has kept its `base`.
 local function base_of_member()
     local known, run = redis.call('HMGET', MEMBER, 'base', 'run'), run_id()
     if not run or known[2] == run then return tonumber(known[1]), run or '' end

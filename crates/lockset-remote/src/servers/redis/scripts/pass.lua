@@ -11,7 +11,7 @@ local function pass_in(lock)
         if not id then return end
         local waiter = waiter_in(lock, id)
         local is_gone = end_of(waiter) <= now
-        if is_gone or not blocked[id] and all_have_room(waiter) then
+        if is_gone or not blocked[id] and may_grant(waiter) then
             if not is_gone and hand_over(id, waiter) then passed = 1 end
             dequeue(waiter.locks, id)
             for _, other in ipairs(waiter.locks) do left[#left + 1] = other end

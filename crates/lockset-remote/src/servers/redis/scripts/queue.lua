@@ -112,7 +112,7 @@ local function serve(locks)
             local waiter = waiter_in(lock, id)
             local leaves = end_of(waiter) <= now
             if not leaves and has_room(lock, waiter) and has_turn(id, waiter) then
-                leaves = all_have_room(waiter)
+                leaves = may_grant(waiter)
                 if leaves then hand_over(id, waiter) else blocked[id] = true end
             end
             if leaves then

@@ -11,7 +11,9 @@ local records = records_of(id, locks)
 if records and string.match(records[1], '^%d+ %d+ %d+ (%d+)') ~= latest then return { 3, 0 } end
 
 local last = redis.call('ZREVRANGE', queue_of(lock), 0, 0)[1]
-if last or not records or successors == 0 then
+-- The server may have forgotten that an earlier copy of this call has released the lease.
+local is_in_doubt = held_back({ ttl = ttl, locks = locks, is_eager = not HOLDS_BACK })
+if last or not records or successors == 0 or is_in_doubt then
     local waiters = last and redis.call('ZRANK', queue_of(lock), last) + 1 or 0
     local held = release()
     -- A table is an error.
@@ -22,7 +24,7 @@ local weight, holder = string.match(records[1], '^%d+ (%d+) %d+ %S+ (.*)')
 local fence = math.max(micros, latest + successors)
 local text = digits(fence)
 keep(lock, ttl)
-local record = string.format('%.0f %s %.0f %s %s', now + ttl + 1, weight, now, text, holder)
+local record = string.format('%.0f %s %.0f %s/%d %s', now + ttl + 1, weight, now, text, ttl, holder)
 redis.call('HSET', lock, 'fence', '0' .. text, id, record)
 add_recent(lock, text)
 return { 2, fence }

@@ -2,14 +2,39 @@
 -- All slots have the same score, so Redis sorts them by their digits. KEYS[2] says for a while
 -- which call has added the slot, and when. ARGV[3] is the id of this call.
 --
--- Returns {0, the slot's age or -1} if another call has added the slot. Otherwise returns {1, -1}.
--- For a quorum, which sets ARGV[4], it returns {1, for how long the server has forgotten nothing,
--- or -1 for ever}, and {2, 0} if the server is not a member.
+-- Returns {0, the slot's age or -1} if another call has added the slot. Otherwise, the answer
+-- depends on ARGV[4]:
+--   `record`  {1, -1}, or {3, 0} if the slot is unknown
+--   `check`   the same, but the slot is not added
+--   `vote`    for a quorum: {1, for how long the server has forgotten nothing, or -1 for ever}, or
+--             {2, 0} if the server is not a member
+-- ARGV[5] is the time since the slot began, and ARGV[6] the time since the client first had a lease
+-- from this server. Either may be empty.
 
-local slots, slot, kept, id = KEYS[1], ARGV[1], tonumber(ARGV[2]), ARGV[3]
+local slots, slot, kept, id, action = KEYS[1], ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
+local age, acquaintance = tonumber(ARGV[5]), tonumber(ARGV[6])
+
+-- A slot without a start is taken to last at most this long: 31 days.
+local LONGEST = 31 * 24 * 60 * 60 * 1000
+
+-- Returns whether the server has lost writes since the slot began.
+local function is_unknown()
+    local server = read_marker(slots)
+    local loss = acquaintance and server.cause == 'new' and loss_within(server, acquaintance)
+    if loss then redis.call('HSET', server.key, 'lost', digits(loss)) end
+    local lost = tonumber(redis.call('HGET', server.key, 'lost')) or 0
+    if lost == 0 or lost < now - (age or LONGEST) then return false end
+    if age then return true end
+    -- The job's first slot after the loss may have begun before it. Later slots have not.
+    local first = slots .. ':unknown:' .. digits(lost)
+    local known = redis.pcall('HGET', first, 'value')
+    if type(known) == 'string' then return slot <= known end
+    note(first, slot, digits(LONGEST))
+    return true
+end
 
 local function new()
-    if not ARGV[4] then return { 1, -1 } end
+    if action ~= 'vote' then return { 1, -1 } end
     local base, run = base_of_member()
     if not base then return { 2, 0 } end
     -- From now on, the quorum has something to forget.
@@ -30,6 +55,8 @@ if redis.call('ZRANK', slots, slot) then
 end
 local least = redis.call('ZRANGE', slots, -kept, -kept)[1]
 if least and slot < least then return { 0, -1 } end
+if action ~= 'vote' and HOLDS_BACK and is_unknown() then return { 3, 0 } end
+if action == 'check' then return new() end
 
 -- The slot is added last, so that no error can follow. So the set may have one slot too many.
 local answer = new()

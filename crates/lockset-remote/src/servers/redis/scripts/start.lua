@@ -19,10 +19,10 @@ end
 
 -- A replica with `replica-read-only no` would accept the script's writes, and a master may become
 -- such a replica while its connections stay open. Without INFO, role.rs checks the role instead.
-if not lacks_info then
-    local info = redis.pcall('INFO', 'replication')
-    if type(info) == 'string' and string.find(info, 'role:slave', 1, true) then
-        return redis.error_reply('READONLY the server is a replica, and locks need its master')
-    end
+local replication = not lacks_info and redis.pcall('INFO', 'replication')
+if type(replication) ~= 'string' then
+    replication = nil
+elseif string.find(replication, 'role:slave', 1, true) then
+    return redis.error_reply('READONLY the server is a replica, and locks need its master')
 end
 

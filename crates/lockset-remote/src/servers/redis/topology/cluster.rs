@@ -129,6 +129,15 @@ impl Cluster {
         Ok(wake)
     }
 
+    /// Learns the slots from another node than the one that has this slot.
+    pub(crate) async fn check(&self, slot: u16) {
+        if let Some(node) = self.known_owner_of(slot)
+            && let Ok(Some(opinion)) = self.second_opinion(&node, now(), FOLLOW).await
+        {
+            self.learn(opinion.slots.clone());
+        }
+    }
+
     /// Whether a node has answered lately, so that a master that has failed may be replaced.
     pub(crate) fn is_alive(&self) -> bool {
         self.known.lock().opinion.as_ref().is_some_and(|opinion| opinion.asked + ALIVE > now())

@@ -109,7 +109,7 @@ impl Endpoint {
     }
 
     /// Closes the connection if the address leads to another server, or its server is a replica.
-    async fn check(&self) {
+    pub(crate) async fn check(&self) {
         // On a slow line, the next check is due as soon as one ends. A call that has waited for a
         // check must not make another one.
         let began = now();

@@ -142,6 +142,11 @@ impl Master {
         Ok(wake)
     }
 
+    /// Leaves the master if the sentinels name another one.
+    pub(crate) async fn check(&self) {
+        self.follow(&*self.watch.view(now(), FOLLOW).await);
+    }
+
     /// Whether a sentinel has answered lately, so that a master that has failed will be replaced.
     pub(crate) fn is_watched(&self) -> bool {
         self.watch.latest().is_some_and(|view| view.is_answered)

@@ -25,6 +25,9 @@ elseif owner then
     return { 0, held, 0, micros, 0 }
 end
 
+local left, outcome = held_back({ ttl = ttl, locks = { RECORD }, is_eager = not HOLDS_BACK })
+if left then return { outcome, left, 0, micros, 0 } end
+
 -- A free lock has no key that could keep its fence. In a quorum, `top` is the bound instead of
 -- LATEST, and the server's clock does not count.
 local latest = floor and redis.call('HGET', MEMBER, 'top') or redis.call('GET', LATEST) or 0

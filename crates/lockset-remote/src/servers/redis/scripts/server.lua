@@ -1,0 +1,132 @@
+-- What a server knows about its own losses. manual.md describes the rule, and hold_back.lua applies
+-- it to a lock.
+--
+-- The *marker* is a hash. Its field `state` is `ID READY SINCE NOTED CAUSE`:
+--   ID     the server's replication id, which changes with each restart and each promotion
+--   READY  the end of the time in which holders can report their leases
+--   SINCE  the server may have forgotten leases that were granted or renewed until this time
+--   NOTED  the latest end of any lease that is known to be forgotten
+--   CAUSE  `new`, `restarted`, `promoted` or `emptied`
+-- `process` is the server's `run_id`, and `lost` a time until which it may have lost time slots.
+
+-- How long holders have to report, in milliseconds. That is enough to connect several times.
+local GRACE = 2000
+-- How many hash slots a node of a cluster tries for its marker.
+local CANDIDATES = 256
+-- The channel to which all connections subscribe.
+local ALL = PREFIX .. 'lockset:push:all'
+
+-- Returns a field of the server's INFO, or nil if the user lacks the permission for INFO.
+local function info(section, field)
+    local text = try('INFO', section)
+    if type(text) == 'string' then return string.match(text, '\n' .. field .. ':([^\r]*)') end
+end
+
+-- A batch asks only once.
+local known_run_id
+local function run_id()
+    known_run_id = known_run_id or info('server', 'run_id')
+    return known_run_id
+end
+
+local function is_promoted() return (info('replication', 'second_repl_offset') or '-1') ~= '-1' end
+
+-- Returns a time by which the process that wrote this server's data had stopped granting. That is
+-- the start of this process, unless it has been a replica. The uptime is in whole seconds, and may
+-- be almost a second too long.
+local function restart()
+    if is_promoted() then return now end
+    local uptime = tonumber(info('server', 'uptime_in_seconds')) or 0
+    return now - math.max(uptime - 1, 0) * 1000
+end
+
+local function parse_state(state)
+    local id, ready, since, noted, cause = string.match(state or '', '^(%S+) (%d+) (%d+) (%d+) (%a+)')
+    return id and { id = id, ready = ready + 0, since = since + 0, noted = noted + 0, cause = cause }
+end
+
+local function write_state(key, server)
+    redis.call('HSET', key, 'state', string.format('%s %.0f %.0f %.0f %s', server.id, server.ready,
+        server.since, server.noted, server.cause))
+end
+
+-- Returns the key of the marker, and its state. A node of a cluster has one marker for all its hash
+-- slots: the first candidate that it may read. The last resort is in the slot of the key `near`.
+local function find_marker(near)
+    local key = SERVER
+    for next = 1, CANDIDATES + 2 do
+        local state = redis.pcall('HGET', key, 'state')
+        if type(state) ~= 'table' then return key, state end
+        -- The second call raises any other error.
+        if not string.find(state.err, 'local') and not string.find(state.err, 'slot') then
+            return key, redis.call('HGET', key, 'state')
+        end
+        key = next > CANDIDATES and near .. ':server' or PREFIX .. 'lockset:{' .. next .. '}:server'
+    end
+    error({ err = 'TRYAGAIN the slot is being migrated' })
+end
+
+-- Returns why a server has no marker. The statistics count the flushes of all databases, and keep
+-- no time. So a flush counts only while another connection may have had a lease.
+local function cause_without_marker(near)
+    if info('commandstats', 'cmdstat_flushdb') or info('commandstats', 'cmdstat_flushall') then
+        return (try('PUBSUB', 'NUMSUB', ALL)[2] or 0) > 1 and 'emptied' or 'new'
+    end
+    -- The stored data of Lockset 0.1.6 has no marker.
+    return is_promoted() and redis.call('EXISTS', near) == 0 and 'promoted' or 'new'
+end
+
+-- Returns the state of the marker, with its `key`. If another process has written the marker, or if
+-- there is none, writes a new one, and asks all holders to report.
+local function read_marker(near)
+    local key, state = find_marker(near)
+    local server = parse_state(state)
+    if not replication then
+        if HOLDS_BACK then error({ err = 'NOINFO a script cannot call INFO' }) end
+        return server or { ready = 0, since = 0, noted = 0 }
+    end
+    local id = string.match(replication, 'master_replid:%x+') or 'run_id:' .. run_id()
+    if server and server.id == id and server.ready <= now + GRACE then
+        server.key = key
+        return server
+    end
+    local is_same = server and (server.id == id
+        or redis.call('HGET', key, 'process') == run_id() and not is_promoted())
+    if is_same then
+        -- The first replica has come, the last one has left, or the clock was set back.
+        server.ready, server.since = math.min(server.ready, now + GRACE), math.min(server.since, now)
+    else
+        local cause = not server and cause_without_marker(near)
+            or is_promoted() and 'promoted' or 'restarted'
+        local since = cause == 'new' and 0 or cause == 'restarted' and restart() or now
+        server = { ready = now + GRACE, since = since, noted = server and server.noted or 0, cause = cause }
+        redis.call('HSET', key, 'process', run_id())
+        -- A log of all writes loses at most its last moments, in a power cut.
+        if cause ~= 'restarted' or info('persistence', 'aof_enabled') ~= '1' then
+            redis.call('HSET', key, 'lost', digits(since))
+        end
+        try('PUBLISH', ALL, 'report')
+    end
+    server.id, server.key = id, key
+    write_state(key, server)
+    return server
+end
+
+-- Returns a time by which the server had lost the data that a client saw `age` milliseconds ago.
+-- Returns nil if the marker is older than that. Grants begin at READY, so half of GRACE can allow
+-- for the time that the client's call has taken.
+local function loss_within(server, age)
+    local seen, noticed = now - age, server.ready - GRACE
+    if seen >= noticed + GRACE / 2 then return nil end
+    if server.cause ~= 'new' then return server.since end
+    local start = restart()
+    return start > seen and math.min(start, noticed) or noticed
+end
+
+-- Records that a server which took itself for new has lost its data by this time.
+local function mark_emptied(server, since)
+    if server.cause ~= 'new' then return end
+    server.cause, server.since = 'emptied', since
+    redis.call('HSET', server.key, 'lost', digits(since))
+    write_state(server.key, server)
+end
