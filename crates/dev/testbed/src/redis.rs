@@ -32,7 +32,7 @@ methods_of_a_server!(Redis, "It loses its data, unless [started durable](Self::s
 
 impl Redis {
     /// Starts a server without persistence, and returns once it answers. The server loses its data
-    /// when it ends.
+    /// when it ends. It is [settled](Self::settle) until then.
     ///
     /// # Errors
     ///
@@ -40,7 +40,7 @@ impl Redis {
     /// the server's log if the server ends or does not answer within 2 minutes, [`Error::Io`] for
     /// other errors.
     pub fn start() -> Result<Self, Error> {
-        on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(Vec::new())))
+        Self::start_with(&[])
     }
 
     /// Starts a server that writes each change to disk before it answers (`appendfsync always`), so
@@ -50,8 +50,7 @@ impl Redis {
     ///
     /// As [`Redis::start`].
     pub fn start_durable() -> Result<Self, Error> {
-        let durable = ["--appendonly", "yes", "--appendfsync", "always"];
-        on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(durable.map(Into::into).into())))
+        Self::start_with(&["--appendonly", "yes", "--appendfsync", "always"])
     }
 
     /// Starts a server with additional arguments, such as `--rename-command SCRIPT ""`.
@@ -60,6 +59,18 @@ impl Redis {
     ///
     /// As [`Redis::start`].
     pub fn start_with(args: &[&str]) -> Result<Self, Error> {
+        let redis = Self::start_new(args)?;
+        // The arguments may forbid that. The first lock then takes two seconds longer.
+        drop(redis.settle());
+        Ok(redis)
+    }
+
+    /// Like [`start_with`](Self::start_with), but the server is not [settled](Self::settle).
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::start`].
+    pub fn start_new(args: &[&str]) -> Result<Self, Error> {
         on_free_ports(|[addr]| Self::start_at(addr, |_| Ok(args.iter().map(Into::into).collect())))
     }
 
@@ -126,6 +137,16 @@ impl Redis {
         let redis = Self { process, addr };
         redis.wait_ready()?;
         Ok(redis)
+    }
+
+    /// Tells Lockset that the server has forgotten nothing, for the locks without a prefix in
+    /// database 0. So the first lock need not wait for reports, or for leases of an earlier process.
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::command`].
+    pub fn settle(&self) -> io::Result<()> {
+        self.command(&["EVAL", SETTLE, "0"]).map(drop)
     }
 
     fn wait_ready(&self) -> Result<(), Error> {
@@ -212,6 +233,7 @@ impl RedisTls {
                 args.extend(more.iter().map(OsString::from));
                 Ok(args)
             })?;
+            server.settle()?;
             Ok(Self { authority: server.dir().join("authority.crt"), server, addr })
         })
     }
@@ -304,6 +326,17 @@ impl RedisMonitor {
         Ok(line.trim_end().to_owned())
     }
 }
+
+/// Writes the marker of Lockset's `server.lua`, into the first key that the server may write.
+const SETTLE: &str = "
+    local info = redis.call('INFO', 'everything')
+    local state = string.match(info, 'master_replid:%x+') .. ' 0 0 0 new'
+    local process = string.match(info, 'run_id:(%x+)')
+    for n = 0, 256 do
+        local key = n == 0 and 'lockset:server' or 'lockset:{' .. n .. '}:server'
+        local fields = redis.pcall('HSET', key, 'state', state, 'process', process, 'lost', 0)
+        if type(fields) == 'number' then return end
+    end";
 
 const PROGRAM: Program = Program { name: "redis-server", package: "redis-server" };
 

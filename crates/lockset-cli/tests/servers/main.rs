@@ -92,6 +92,31 @@ fn lease_that_is_lost_to_a_refused_login_names_it() {
     assert!(!said.contains("hunter2"), "{said}");
 }
 
+/// The server goes back to a snapshot from before the run.
+#[test]
+fn once_fails_for_a_slot_that_redis_may_have_lost() {
+    let _shared = PROCESSORS.acquire(1).unwrap();
+    let mut redis = Redis::start().unwrap();
+    redis.command(&["SAVE"]).unwrap();
+    let url = redis.url();
+    let once = |query: &str| {
+        let lock = format!("{url}{query}#job");
+        lockset(&["once", "--every", "52w", "-w", "60", "--ttl", "5", &lock, "echo", "ran"])
+    };
+    assert_eq!(once("").stdout, b"ran\n");
+    redis.restart().unwrap();
+    for _ in 0..2 {
+        let done = once("");
+        assert_eq!(done.status.code(), Some(78), "{done:?}");
+        assert_eq!(done.stdout, b"");
+        assert!(String::from_utf8(done.stderr).unwrap().contains("hold_back=off"));
+    }
+    assert_eq!(once("?hold_back=off").stdout, b"ran\n");
+    let done = once("");
+    assert_eq!(done.status.code(), Some(0), "{done:?}");
+    assert_eq!(done.stdout, b"");
+}
+
 #[test]
 fn nights_around_a_change_of_clocks_run_once_or_are_reported() {
     let redis = Redis::start().unwrap();

@@ -1,7 +1,7 @@
 //! Tests leases that are kept by one Redis server. The tests check the rules that every store of
 //! leases must follow, what ends a lease, and which keys stay on the server.
 
-mod access;
+pub(crate) mod access;
 mod batch;
 mod client;
 mod cluster;
@@ -12,7 +12,9 @@ mod denials;
 mod distance;
 mod endpoint;
 mod fenced;
+mod fleet;
 mod growth;
+mod hold_back;
 pub(crate) mod hosted;
 mod late;
 pub(crate) mod list;
@@ -405,8 +407,10 @@ fn admin(server: &Server) -> redis::Connection {
     redis::Client::open(server.url()).unwrap().get_connection().unwrap()
 }
 
+/// Returns Lockset's keys, except the server's marker and its copies.
 fn keys(admin: &mut redis::Connection) -> Vec<String> {
     let mut keys: Vec<String> = redis::cmd("KEYS").arg("lockset:*").query(admin).unwrap();
+    keys.retain(|key| !key.ends_with(":server"));
     keys.sort();
     keys
 }

@@ -14,6 +14,7 @@ mod fenced_hash;
 mod job_queue;
 #[path = "../../examples/ledger.rs"]
 mod ledger;
+mod losses;
 mod names;
 #[path = "../../examples/while_held.rs"]
 mod while_held;

@@ -46,6 +46,7 @@ impl RedisCluster {
         }
         let cluster = Self { nodes };
         cluster.wait_complete()?;
+        cluster.nodes.iter().try_for_each(Redis::settle)?;
         Ok(cluster)
     }
 

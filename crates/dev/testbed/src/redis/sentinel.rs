@@ -41,6 +41,7 @@ impl RedisSentinel {
     /// As [`Redis::start`].
     pub fn start() -> Result<Self, Error> {
         let master = start_server(None)?;
+        master.settle()?;
         let replica = start_server(Some(master.addr()))?;
         replica.process.wait_ready(|| replica.says("master_link_status:up"))?;
         let (sentinel, addr) = start_sentinel(master.addr())?;

@@ -12,7 +12,10 @@ use testbed::{RedisCluster, eventually};
 
 use super::server;
 use crate::common::store::request;
-use crate::server::{LONG, Server as _, job, locks, refused, runtime};
+use crate::server::{LONG, Server as _, job, locks, named, refused, release, runtime};
+
+/// The parameters with which a user does without `INFO`.
+pub(crate) const WITHOUT_INFO: &str = "?eviction=allow&hold_back=off";
 
 #[test]
 #[ignore = "slow: cargo xtask prove"]
@@ -29,6 +32,7 @@ fn documented_permissions_are_exact() {
     for missing in rules.iter().filter(|rule| **rule != "+cluster|slots") {
         server.command(&["SCRIPT", "FLUSH"]).unwrap();
         server.command(&["FLUSHALL"]).unwrap();
+        server.settle().unwrap();
         let rest: Vec<_> = rules.iter().copied().filter(|rule| rule != missing).collect();
         server.add_user("few", "secret", &rest).unwrap();
         let done = use_every_operation(&format!("redis://few:secret@{addr}"));
@@ -100,14 +104,50 @@ fn evicting_server_is_refused() {
     let allowed = Locks::new(Redis::new(&server.url()).unwrap().allow_eviction());
     assert!(allowed.mutex("job").unwrap().lock().is_ok());
 
-    // Only a user who may call INFO can see the server's eviction policy.
-    let (rules, url) = (documented_rules(), format!("redis://me:secret@{}", server.addr()));
-    server.add_user("me", "secret", &rules).unwrap();
-    assert!(job(&url, LONG).lock().is_ok());
-    server.add_user("me", "secret", &[&rules[..], &["+info"]].concat()).unwrap();
-    refused(job(&url, LONG).lock(), ErrorKind::Denied, "");
     set("maxmemory-policy", "noeviction");
-    assert!(job(&url, LONG).lock().is_ok());
+    assert!(job(&server.url(), LONG).lock().is_ok());
+}
+
+/// Without `INFO`, Lockset sees neither eviction nor a restart. Each risk has to be accepted.
+#[test]
+fn user_without_info_is_refused() {
+    let servers = [server(), server(), server()];
+    let urls = |query: &str| {
+        servers.each_ref().map(|it| format!("redis://me:secret@{}{query}", it.addr()))
+    };
+    for server in &servers {
+        server.add_user("me", "secret", &["~*", "&*", "+@all", "-@dangerous"]).unwrap();
+    }
+    for query in ["", "?eviction=allow", "?hold_back=off"] {
+        for url in [urls(query)[0].clone(), urls(query).join(",")] {
+            let said = refused(job(&url, LONG).lock(), ErrorKind::Denied, "+info");
+            assert!(said.contains(WITHOUT_INFO), "{said}");
+        }
+    }
+    release(job(&urls(WITHOUT_INFO)[0], LONG).lock().unwrap());
+    release(named(&urls(WITHOUT_INFO).join(","), "other", LONG).lock().unwrap());
+}
+
+#[test]
+fn user_who_loses_info_is_refused() {
+    let server = server();
+    server.add_user("me", "secret", &["~*", "&*", "+@all"]).unwrap();
+    let lock = job(&format!("redis://me:secret@{}", server.addr()), LONG);
+    release(lock.lock().unwrap());
+    server.command(&["ACL", "SETUSER", "me", "-info"]).unwrap();
+    refused(lock.lock(), ErrorKind::Denied, "+info");
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn open_connection_notices_eviction() {
+    let server = server();
+    let lease = job(&server.url(), Duration::from_secs(10)).lock().unwrap();
+    for (name, value) in [("maxmemory", "100mb"), ("maxmemory-policy", "volatile-lru")] {
+        server.command(&["CONFIG", "SET", name, value]).unwrap();
+    }
+    assert!(lease.lost().wait(Deadline::after(LONG * 2)).is_some());
+    refused(lease.release(), ErrorKind::Lost, "volatile-lru");
 }
 
 #[test]
@@ -171,8 +211,8 @@ fn eval_replaces_missing_script_command() {
 #[test]
 fn writable_replica_grants_and_renews_nothing() {
     let server = testbed::Redis::start_with(&["--replica-read-only", "no"]).unwrap();
-    server.add_user("me", "secret", &documented_rules()).unwrap();
-    let mut urls = vec![server.url(), format!("redis://me:secret@{}", server.addr())];
+    server.add_user("me", "secret", &[&documented_rules()[..], &["-info"]].concat()).unwrap();
+    let mut urls = vec![server.url(), format!("redis://me:secret@{}{WITHOUT_INFO}", server.addr())];
     if cfg!(feature = "redis-connection-manager") {
         urls.extend(urls.clone().iter().map(|url| format!("manager+{url}")));
     }
@@ -186,6 +226,7 @@ fn writable_replica_grants_and_renews_nothing() {
         refused(held.renew(), ErrorKind::Unavailable, "replica");
         refused(lock("other").try_lock().optional(), ErrorKind::Unavailable, "replica");
         server.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
+        server.settle().unwrap();
         held.release().unwrap();
     }
 }

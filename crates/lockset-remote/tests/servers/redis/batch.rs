@@ -7,7 +7,7 @@ use std::time::Duration;
 use lockset_api::{Fence, Name};
 use lockset_remote::backend::{Attempt, Enrolled, Memory, Op, Request, StoreError};
 use lockset_remote::{LeaseStore as _, Withdrawn, redis::Redis};
-use testbed::{Direction, Redis as Server, RedisCluster};
+use testbed::{Direction, Redis as Server, RedisCluster, eventually};
 use tokio::runtime::Runtime;
 
 use super::{admin, keys, server};
@@ -127,7 +127,7 @@ fn key_of_wrong_type_fails_alone() {
 #[test]
 fn denied_key_fails_alone() {
     let server = server();
-    let rules = ["~lockset:{ok*", "~lockset:recent", "&*", "+@all"];
+    let rules = ["~lockset:{ok*", "~lockset:recent", "~lockset:server", "&*", "+@all"];
     server.add_user("me", "secret", &rules).unwrap();
     let client = Client::new(&format!("redis://me:secret@{}", server.addr()));
     client.pairs("ok", 1);
@@ -313,6 +313,9 @@ impl Client {
 
     /// Checks that 64 attempts and their releases take four calls, once the scripts are loaded.
     fn assert_batches(&self, server: &Server, beginning: &str) {
+        let first = request(&format!("{beginning}/0"));
+        eventually("the server has settled", || self.answers(&[Try(&first)]) == [Granted]);
+        assert_eq!(self.answers(&[Release(&first)]), [Freed]);
         self.pairs(beginning, 64);
         server.command(&["CONFIG", "RESETSTAT"]).unwrap();
         self.pairs(beginning, 64);

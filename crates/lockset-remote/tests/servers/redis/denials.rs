@@ -5,6 +5,7 @@ use lockset_api::Deadline;
 use lockset_remote::Locks;
 use testbed::{Redis, RedisSentinel, eventually};
 
+use super::access::WITHOUT_INFO;
 use super::server;
 use crate::server::{LONG, granted, locks, release};
 
@@ -12,7 +13,7 @@ use crate::server::{LONG, granted, locks, release};
 fn server_logs_none_for_a_call() {
     let server = restricted();
     let url = url_of(&server);
-    let mut urls = vec![url.clone(), format!("{url}?keys=plain")];
+    let mut urls = vec![url.clone(), format!("{url}&keys=plain")];
     urls.extend(cfg!(feature = "redis-connection-manager").then(|| format!("manager+{url}")));
     for url in urls {
         use_many(&locks(&url));
@@ -67,7 +68,7 @@ fn restricted() -> Redis {
 }
 
 fn url_of(server: &Redis) -> String {
-    format!("redis://app:secret@{}", server.addr())
+    format!("redis://app:secret@{}{WITHOUT_INFO}", server.addr())
 }
 
 /// Uses so many locks at once that they form batches.

@@ -16,8 +16,8 @@ fn lease_and_waiter_leave_demoted_master() {
     let (held, waiting) = held_and_waiting(&endpoint.url(), &job(&endpoint.url(), LONG));
     switch_over(&old, &new, &endpoint);
     let early = Deadline::after(Duration::from_secs(8));
-    eventually("the waiter listens on the new master", || {
-        new.command(&["PUBSUB", "CHANNELS", "lockset:*"]).unwrap().starts_with("*1")
+    eventually("the holder and the waiter listen on the new master", || {
+        new.command(&["PUBSUB", "NUMSUB", "lockset:push:all"]).unwrap().ends_with(":2\r\n")
     });
     assert!(!early.has_passed(), "the waiter stayed until its next regular attempt");
     held.renew().unwrap();

@@ -68,7 +68,7 @@ fn forgotten_lock_keeps_its_fence_rising() {
 }
 
 #[test]
-fn cluster_keeps_two_keys_for_each_slot() {
+fn cluster_keeps_three_keys_for_each_slot() {
     let cluster = RedisCluster::own();
     let locks = Locks::new(Redis::new(&RedisCluster::url_at(&cluster.addrs())).unwrap());
     let key = "lockset:{{pay}/first}";
@@ -77,7 +77,8 @@ fn cluster_keeps_two_keys_for_each_slot() {
     let first = locks.mutex("{pay}/first").unwrap();
     release(first.lock().unwrap());
     use_once(&locks, "{pay}/", 100);
-    assert_eq!(node.command(&["DBSIZE"]).unwrap(), ":2\r\n");
+    // The fourth key is the node's marker.
+    assert_eq!(node.command(&["DBSIZE"]).unwrap(), ":4\r\n");
     assert!(first.lock().unwrap().fence().value() > AHEAD + 1);
     // Some hosted servers have one address, and still divide their keys into slots.
     let behind_one_address = self::locks(&node.url()).mutex("{pay}/other").unwrap();

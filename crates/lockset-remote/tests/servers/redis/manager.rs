@@ -94,7 +94,10 @@ async fn bill(manager: &ConnectionManager) -> Result<(), Box<dyn Error>> {
 }
 
 pub(crate) fn store(url: &str) -> Redis {
-    Redis::from_connection_manager(manager(url))
+    match url.strip_suffix(super::access::WITHOUT_INFO) {
+        Some(url) => store(url).allow_eviction().without_hold_back(),
+        None => Redis::from_connection_manager(manager(url)),
+    }
 }
 
 /// Returns a manager that runs on another thread's runtime, as in a service. It has no

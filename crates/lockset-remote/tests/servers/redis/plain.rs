@@ -323,5 +323,7 @@ fn open() -> (Redis, Server) {
 
 /// Returns all keys of the server.
 pub(crate) fn keys(server: &Server) -> Vec<String> {
-    admin(server).keys("*").unwrap()
+    let mut keys: Vec<String> = admin(server).keys("*").unwrap();
+    keys.retain(|key| !key.ends_with("lockset:server"));
+    keys
 }

@@ -35,7 +35,7 @@ fn full_server_that_refuses_subscriptions_keeps_leases() {
     // Relaxed: as above.
     is_full.store(false, Ordering::Relaxed);
     let waiting = lock.request(Deadline::NEVER);
-    eventually("the holder's connection has subscribed", || channels().starts_with("*1"));
+    eventually("the holder's connection has subscribed", || channels().starts_with("*2"));
     drain(held, [waiting]);
 }
 

@@ -362,6 +362,8 @@ fn no_second_holder(servers: &RedisSentinel, leader: SocketAddr) {
     let lock = locks(servers).mutex("job").unwrap();
     release(lock.lock().unwrap());
     servers.promote(leader).unwrap();
+    // No lease was lost, and the test is about the old master.
+    new.settle().unwrap();
     let held = job(&new.url(), LONG).lock_until(soon()).unwrap();
     eventually("the failover is over", || match lock.try_lock().optional() {
         Ok(second) => {

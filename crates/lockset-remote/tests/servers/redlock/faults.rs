@@ -349,13 +349,8 @@ fn restart_does_not_make_slot_new() {
 
     let far = masters.behind([Duration::ZERO; 5]);
     [0, 1].into_iter().for_each(|node| far.wires[node].sever());
-    // The waiting time lasts for as long as the test needs it.
-    masters.ask(3, &["HSET", "lockset:member", "longest", "3600000"]);
-    refused(far.locks().record_slot("job", 7), ErrorKind::Unavailable, "rejoining");
+    refused(far.locks().record_slot("job", 7), ErrorKind::Unknown, "has lost writes");
 
-    for node in [2, 3] {
-        masters.ask(node, &["HSET", "lockset:member", "longest", "0"]);
-    }
     release(answered(|| far.lock_for(RESTARTS).lock()));
     let slow = Duration::from_millis(50);
     let far = masters.behind([slow, slow, Duration::ZERO, Duration::ZERO, Duration::ZERO]);
@@ -412,28 +407,6 @@ fn members_of_first_version_stay_members() {
     assert_eq!(attempt(), Attempt::Stranger);
     assert_eq!(recall(), Some(Memory::new(Fence::new(8), LONG).outdated()));
     assert_eq!(server.command(&["HEXISTS", "lockset:member", "base"]).unwrap(), ":0\r\n");
-}
-
-/// Lockset 0.1 does not need the Redis permission `+info`, so existing users may lack it. Without
-/// that permission, a restart goes unnoticed. So a restarted member of the quorum votes again at
-/// once, as it does with version 0.1.
-#[test]
-fn quorum_works_without_info() {
-    let mut server = Server::start().unwrap();
-    let rules = ["~*", "&*", "+@all", "-info"];
-    server.add_user("me", "secret", &rules).unwrap();
-    let store = Redis::new(&format!("redis://me:secret@{}", server.addr())).unwrap();
-    let (runtime, vote) = (runtime(), vote());
-    let attempt = || runtime.block_on(store.attempt(&vote, Duration::ZERO)).unwrap();
-    assert_eq!(attempt(), Attempt::Stranger);
-    let memory = Memory::new(Fence::new(7), LONG);
-    assert_eq!(runtime.block_on(store.enroll(Duration::ZERO, memory)).unwrap(), Enrolled::Yes);
-    assert_eq!(attempt(), Attempt::Granted(Fence::new(8)));
-
-    server.command(&["SAVE"]).unwrap();
-    server.restart().unwrap();
-    server.add_user("me", "secret", &rules).unwrap();
-    assert_eq!(attempt(), Attempt::Granted(Fence::new(8)));
 }
 
 /// The time limit in `works_as_ever`: shorter than a round trip to a distant server, and far
