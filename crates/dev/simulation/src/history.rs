@@ -32,6 +32,7 @@
 //! 11. *Only a fresh lease is passed on.*
 //!
 //! Rules 7 and 8 do not apply to a request that was made before the master's clock was set forward.
+//! Rule 7 does not apply either to a request that was made before the master loaded a snapshot.
 //!
 //! While a majority of a quorum is healthy, a history must also satisfy these rules:
 //!

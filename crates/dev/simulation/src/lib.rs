@@ -14,7 +14,9 @@
 //! tasks share the `Locks` of each process, and most runs have a single server. In those seeds,
 //! leases are renewed in batches, and are passed on inside a process. In every second seed, a waiter
 //! may overtake the release of its own process. From [`FLEETS`] on, only a
-//! minority of a quorum fails at a time, and no process may notice that (`script/fleet.rs`).
+//! minority of a quorum fails at a time, and no process may notice that (`script/fleet.rs`). From
+//! [`FORGETFUL`] on, a single master goes back to a snapshot, and has to hold its locks back. The
+//! reports of holders belong to the Redis store, and are not simulated.
 //!
 //! `cargo test -p simulation` runs a few hundred seeds. With `LOCKSET_SEEDS=10000`, it
 //! runs 10,000 of each kind. The following command prints the history of seed 17, which lists all events in
@@ -69,6 +71,8 @@ use core::fmt;
 pub const CROWDED: u64 = 1_000_000;
 /// The first seed in which a majority of the masters is always healthy.
 pub const FLEETS: u64 = 2_000_000;
+/// The first seed in which a single master goes back to a snapshot.
+pub const FORGETFUL: u64 = 3_000_000;
 
 /// The result of one seed.
 #[derive(Debug)]
@@ -99,6 +103,8 @@ pub struct Reached {
     pub raised: usize,
     /// Answers from masters that had restarted, and were still waiting to rejoin the quorum.
     pub strangers: usize,
+    /// Attempts that a master held back, because it may have forgotten a lease.
+    pub held_back: usize,
     /// Writes that the storage refused because it had seen a greater fence.
     pub refused: usize,
     /// Steps in which two leases of one lock were valid at once. That is allowed after a master's
@@ -122,6 +128,7 @@ impl core::ops::AddAssign for Reached {
         self.given_up += other.given_up;
         self.raised += other.raised;
         self.strangers += other.strangers;
+        self.held_back += other.held_back;
         self.refused += other.refused;
         self.excused += other.excused;
         self.passed_on += other.passed_on;

@@ -258,6 +258,7 @@ pub(crate) enum Answer {
     Busy { held: Duration },
     Queued { held: Duration },
     VotedFor { id: String, held: Duration },
+    HeldBack(Duration),
     Stranger,
     Retry,
     Yes,

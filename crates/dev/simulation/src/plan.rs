@@ -7,7 +7,7 @@ use fastrand::Rng;
 
 use crate::servers::Clock;
 use crate::world::{STEP, duration};
-use crate::{CROWDED, FLEETS};
+use crate::{CROWDED, FLEETS, FORGETFUL};
 
 /// The plan of a run, drawn from its seed.
 pub(crate) struct Plan {
@@ -35,6 +35,8 @@ pub(crate) struct Plan {
     pub(crate) is_faultless: bool,
     /// Whether the only faults are those of a minority of the masters.
     pub(crate) is_fleet: bool,
+    /// Whether a single master goes back to its snapshot now and then.
+    pub(crate) forgets: bool,
     /// `None` if each process has one task.
     pub(crate) crowd: Option<Crowd>,
 }
@@ -71,7 +73,10 @@ impl Plan {
         match seed {
             ..CROWDED => plan,
             CROWDED..FLEETS => plan.crowded(seed),
-            FLEETS.. => Self { ttl, trouble: ttl * 10, has_copies: false, is_fleet: true, ..plan },
+            FLEETS..FORGETFUL => {
+                Self { ttl, trouble: ttl * 10, has_copies: false, is_fleet: true, ..plan }
+            }
+            FORGETFUL.. => Self { is_faultless: false, forgets: true, ..plan.crowded(seed) },
         }
     }
 
@@ -115,6 +120,7 @@ impl Plan {
             has_copies,
             is_faultless: false,
             is_fleet: false,
+            forgets: false,
             crowd: None,
             rng,
         }
@@ -242,7 +248,7 @@ pub(crate) fn draw_faults(plan: &mut Plan) -> Vec<(u64, Fault)> {
         // has lost its data must wait for some time before it grants locks again, and a clock that
         // jumps would measure that wait wrongly.
         unsteady: rng.usize(..plan.clocks.len()),
-        may_set_clocks: rng.u8(..3) == 0,
+        may_set_clocks: rng.u8(..3) == 0 && !plan.forgets,
         has_right_time: plan.has_right_time,
         ttl: plan.ttl,
         faults: Vec::new(),
@@ -251,6 +257,16 @@ pub(crate) fn draw_faults(plan: &mut Plan) -> Vec<(u64, Fault)> {
         let at = (steps * rng.f64()) as u64;
         let length = plan.ttl.mul_f64(rng.f64() * 2.5).div_duration_f64(STEP) as u64 + 1;
         draft.add(rng, at, length);
+    }
+    if plan.forgets && draft.masters == 1 {
+        for _ in 0..3 {
+            let at = (steps * rng.f64()) as u64;
+            draft.faults.extend([
+                (at.saturating_sub(rng.u64(..100)), Fault::Save { master: 0 }),
+                (at, Fault::Crash { master: 0 }),
+                (at + rng.u64(1..30), Fault::Restart { master: 0, with: Data::Old }),
+            ]);
+        }
     }
     draft.faults.sort_by_key(|(at, _)| *at);
     draft.faults

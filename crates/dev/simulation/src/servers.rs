@@ -120,6 +120,8 @@ pub(crate) struct Table {
     is_member: bool,
     /// When the master began to abstain from granting locks.
     since: Option<Duration>,
+    /// When the master last went back to older data. It holds each lock back for a TTL from then.
+    forgot: Option<Duration>,
     has_queues: bool,
     /// `None` in a quorum.
     single: Option<Single>,
@@ -186,7 +188,7 @@ impl Table {
         Self { has_queues, ..Self::default() }
     }
 
-    /// Creates the table of a master that is the only one, and never loses its data.
+    /// Creates the table of a master that is the only one.
     pub(crate) fn single(steps: Steps) -> Self {
         let known = Some(Known { base: 0, top: 0, longest: Duration::ZERO });
         Self { known, is_member: true, single: Some(Single::default()), steps, ..Self::new(true) }
@@ -202,6 +204,20 @@ impl Table {
         self.is_member = self.single.is_some();
         self.since = None;
         self.locks.values_mut().for_each(|lock| lock.queue.clear());
+    }
+
+    /// Records that the table has been loaded from a snapshot. Like Redis, a single master takes its
+    /// next fences from its clock.
+    pub(crate) fn load(&mut self, now: Duration) {
+        self.forgot = Some(now);
+        if let Some(known) = self.known.as_mut().filter(|_| self.single.is_some()) {
+            known.base = u64::try_from(now.as_micros()).expect("a simulation is not that long");
+        }
+    }
+
+    /// Returns for how long a request with this TTL is held back.
+    fn held_back(&self, now: Duration, ttl: Duration) -> Duration {
+        self.forgot.map_or(Duration::ZERO, |forgot| (forgot + ttl).saturating_sub(now))
     }
 
     pub(crate) fn wipe(&mut self) {
@@ -354,9 +370,10 @@ impl Table {
         successors: u32,
     ) -> Answer {
         let successors = u64::from(successors);
+        let may_keep = successors > 0 && self.held_back(now, ttl).is_zero();
         match self.held(now, name, id) {
             Some(lock) if lock.fence != latest => Answer::Outdated,
-            Some(lock) if lock.queue.is_empty() && successors > 0 => {
+            Some(lock) if lock.queue.is_empty() && may_keep => {
                 // A server may raise the fence further than it has to.
                 lock.fence += successors + latest % 2;
                 lock.extend(now + ttl);
@@ -407,6 +424,7 @@ impl Table {
             }),
         }
         self.serve(now, name);
+        let left = self.held_back(now, ttl);
         let lock = self.locks.get_mut(name).expect("it was inserted above");
         if lock.is_held_by(id) {
             return Answer::Granted { fence: lock.fence };
@@ -415,6 +433,11 @@ impl Table {
         let stays = self.has_queues && !time_left.is_zero();
         if !stays {
             lock.queue.retain(|waiter| waiter.id != id);
+        }
+        if lock.holder.is_none() && !left.is_zero() {
+            return Answer::HeldBack(left);
+        }
+        if !stays {
             let names_rival = self.single.is_none() && lock.queue.is_empty();
             return lock.vote(now).filter(|_| names_rival).unwrap_or(Answer::Busy { held });
         }
@@ -423,11 +446,13 @@ impl Table {
 
     /// Grants a free lock to the first waiter that is still there.
     fn serve(&mut self, now: Duration, name: &str) {
+        let waiters = self.locks.get(name).map_or(&[][..], |lock| &lock.queue);
+        let is_held_back = waiters.iter().any(|waiter| !self.held_back(now, waiter.ttl).is_zero());
         let (Some(lock), Some(known)) = (self.locks.get_mut(name), &mut self.known) else {
             return;
         };
         lock.expire(now);
-        if lock.holder.is_some() || lock.queue.is_empty() {
+        if lock.holder.is_some() || lock.queue.is_empty() || is_held_back {
             return;
         }
         lock.queue.retain(|waiter| waiter.listens || waiter.heard + SILENCE > now);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use lockset_api::{Fence, Name};
 use lockset_remote::backend::{
-    Attempt, Enrolled, Grant, Limits, LossNotice, Memory, Op, Raised, Relay, Relayed, Renewed,
-    Request, StoreError, Wake,
+    Attempt, Enrolled, Grant, HoldBack, HoldBackCause, Limits, LossNotice, Memory, Op, Raised,
+    Relay, Relayed, Renewed, Request, StoreError, Wake,
 };
 use lockset_remote::holder::hash;
 use lockset_remote::{LeaseStore, Party, Status, Withdrawn};
@@ -92,6 +92,9 @@ impl LeaseStore for Store {
                 Answer::Busy { held } => Attempt::Busy { held },
                 Answer::Queued { held } => Attempt::Queued { held },
                 Answer::VotedFor { id, held } => Attempt::VotedFor { rival: hash(&id), held },
+                Answer::HeldBack(left) => {
+                    Attempt::HeldBack(HoldBack::new(left, HoldBackCause::Restarted))
+                }
                 Answer::Stranger => Attempt::Stranger,
                 answer => return invalid(answer),
             })
@@ -100,7 +103,10 @@ impl LeaseStore for Store {
 
     fn wait<'a>(&'a self, request: &'a Request, _: u32, held: Duration) -> Op<'a, Wake> {
         Box::pin(async move {
-            debug_assert!(self.shared.has_queues, "this master has no queues");
+            if !self.shared.has_queues {
+                pass(held).await;
+                return Ok(Wake::Retry);
+            }
             let (id, lock) = parts(request);
             let asked = now();
             let news = self.ask(Question::Wait { id, lock });

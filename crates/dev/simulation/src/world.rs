@@ -33,6 +33,8 @@ pub(crate) struct World {
     plan: Plan,
     /// The steps in which a clock was set forward.
     jumps: Vec<u64>,
+    /// The latest step in which a master has loaded a snapshot.
+    loaded: Option<u64>,
     /// The number of steps in which a lock had two holders because of such a jump.
     excused: usize,
     /// The fence with which the master keeps the common lock although no task has a lease, and the
@@ -103,6 +105,7 @@ impl World {
             calm,
             plan,
             jumps: Vec::new(),
+            loaded: None,
             excused: 0,
             unused: None,
         };
@@ -232,7 +235,7 @@ impl World {
         // The processes have run this step, and the master has not.
         let end = master.clock.get().read(duration(self.history.steps.count() + 1) + *left);
         let is_backed = table.end_of(lease).is_some_and(|until| until >= end);
-        if is_backed || self.jumps.iter().any(|jump| jump >= began) {
+        if is_backed || self.loaded >= Some(*began) || self.jumps.iter().any(|jump| jump >= began) {
             return Ok(());
         }
         Err(format!("the master does not keep {lock} with {fence} for another {left:?}"))
@@ -365,7 +368,12 @@ impl World {
         let may_lose_data = self.may_lose_data();
         let mut table = self.masters[master].table.borrow_mut();
         match with {
-            Data::Old => *table = self.saved[master].clone(),
+            Data::Old => {
+                let step = self.history.steps.count();
+                *table = self.saved[master].clone();
+                table.load(self.masters[master].clock.get().read(duration(step)));
+                self.loaded = Some(step);
+            }
             Data::Nothing if may_lose_data => {
                 table.wipe();
                 self.history.add(&self.masters[master].name, What::Note("is empty".into()));
@@ -408,6 +416,7 @@ fn reached(entries: &[Entry], table: &Table, excused: usize) -> Reached {
         given_up: count(&|what| matches!(what, What::GaveUp)),
         raised: answered(": raise", "Yes"),
         strangers: answered("enroll", "In"),
+        held_back: answered(": take", "HeldBack"),
         refused: count(&|what| matches!(what, What::Write { accepted: false, .. })),
         excused,
         passed_on: count(

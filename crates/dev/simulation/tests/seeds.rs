@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use simulation::{CROWDED, FLEETS, Reached, run};
+use simulation::{CROWDED, FLEETS, FORGETFUL, Reached, run};
 
 /// How many seeds run if `LOCKSET_SEEDS` is not set.
 const USUAL: u64 = 300;
@@ -76,6 +76,14 @@ fn fleets_do_not_notice_a_minority() {
     let reached = run_all(FLEETS..FLEETS + count);
     println!("{count} seeds of fleets: {reached:?}");
     assert!(reached.grants as u64 > 3 * count, "too few jobs were done");
+}
+
+#[test]
+fn forgetful_master_makes_no_second_holder() {
+    let count = number("LOCKSET_SEEDS").unwrap_or(USUAL_FLEETS);
+    let reached = run_all(FORGETFUL..FORGETFUL + count);
+    println!("{count} forgetful seeds: {reached:?}");
+    assert!(reached.held_back as u64 > count, "too few attempts were held back");
 }
 
 /// Some known bugs are so rare that the usual seeds miss them. For each such bug, this test runs a
