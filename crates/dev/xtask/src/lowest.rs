@@ -32,7 +32,8 @@ pub(crate) fn prove() -> Result<Tally> {
     let usual = ["metrics", "redis", "redlock", "serde", "tracing"];
     let builds = [
         ("small", small, &["check", "--package=lockset-file", "--package=lockset-mutex"][..]),
-        ("usual", dependency("lockset", &usual), &["run"]),
+        // The SQLite of the lowest rusqlite has the WAL-reset bug.
+        ("usual", dependency("lockset", &usual), &["run", "old-sqlite"]),
         (
             "whole",
             with_all_features.collect(),
@@ -43,7 +44,8 @@ pub(crate) fn prove() -> Result<Tally> {
     for (name, dependencies, args) in builds {
         let program = Program::new(name, &dependencies)?;
         program.require(&program.lowest_versions()?)?;
-        tally += Tally::of_command(program.cargo(args)?.arg("--quiet")).unwrap_or(Tally::FAILED);
+        tally += Tally::of_command(program.cargo(args)?.env("CARGO_TERM_QUIET", "true"))
+            .unwrap_or(Tally::FAILED);
     }
     Ok(tally)
 }

@@ -121,7 +121,8 @@
 //! from another process.
 //!
 //! SQLite before 3.51.3, which comes with rusqlite before 0.39, can lose commits in rare cases (the
-//! WAL-reset bug). That can also give a lock two holders.
+//! WAL-reset bug). So [`Sqlite::open`] refuses such a version, except the patches 3.44.6 and 3.50.7.
+//! It cannot check the SQLite of other programs that write to the file.
 //!
 //! Fences rise as long as the file exists. While the machine runs, the file must not lose written
 //! data, as it would on a disk that is unplugged, or if a backup were restored. If the file or its
@@ -255,7 +256,8 @@ impl Sqlite {
     ///   layout that no release has stored. `Unsupported` is also returned if programs could use
     ///   the file without excluding each other, that is, if the file has a hard link, is mounted
     ///   without its folder, or is on a network file system. Finally, `Unsupported` is returned in
-    ///   a [forked child](self#forks) whose parent had the database open.
+    ///   a [forked child](self#forks) whose parent had the database open, and in a program whose
+    ///   SQLite has the [WAL-reset bug](self#what-bounds-its-safety).
     /// - `Other` if the thread for the database cannot be started.
     ///
     /// Most errors say what to do.

@@ -59,6 +59,9 @@ const BASE: &str = "SELECT base FROM lockset_schema";
 
 impl Database {
     pub(super) fn open(path: PathBuf) -> Result<Self, DatabaseError> {
+        if has_wal_reset_bug(rusqlite::version_number()) {
+            return Err(DatabaseError::new(&path, Problem::WalReset));
+        }
         if fork::has_interrupted_sqlite() {
             return Err(DatabaseError::new(&path, Problem::Interrupted));
         }
@@ -294,6 +297,13 @@ impl Drop for Open<'_> {
             drop(self.0.prepare_cached("ROLLBACK").and_then(|mut undo| undo.execute([])));
         }
     }
+}
+
+/// Returns whether this version of SQLite can lose a commit that coincides with another connection's
+/// checkpoint. The fix is in 3.51.3, and in patches of two older branches:
+/// <https://sqlite.org/wal.html#walresetbug>.
+const fn has_wal_reset_bug(version: i32) -> bool {
+    !matches!(version, 3_044_006..3_045_000 | 3_050_007..3_051_000 | 3_051_003..)
 }
 
 /// Fails if the database's write-ahead log is read-only. If another connection is writing, the log

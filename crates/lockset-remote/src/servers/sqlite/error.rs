@@ -1,6 +1,7 @@
 //! Errors of SQLite and the file system, with advice.
 
 use core::fmt;
+use std::borrow::Cow;
 use std::path::Path;
 
 use lockset_api::{Error, ErrorKind, ErrorReason};
@@ -58,6 +59,7 @@ impl DatabaseError {
             | Problem::Unreleased
             | Problem::Linked
             | Problem::MountedAlone
+            | Problem::WalReset
             | Problem::Network => ErrorKind::Unsupported,
             _ => ErrorKind::Unavailable,
         };
@@ -107,6 +109,7 @@ pub(super) enum Problem {
     Newer,
     Unreleased,
     NoWal,
+    WalReset,
     NoBoot,
     NoOffset,
     Other,
@@ -128,8 +131,8 @@ impl Problem {
     }
 
     /// Returns the problem, and what to do about it.
-    fn advice(self) -> &'static str {
-        match self {
+    fn advice(self) -> Cow<'static, str> {
+        Cow::Borrowed(match self {
             Self::Busy => {
                 "another program keeps the database locked with an open transaction; end \
                  that transaction (`fuser` lists the processes that have the file open)"
@@ -186,6 +189,15 @@ impl Problem {
                 "it cannot have a write-ahead log; put it on a file system of this machine, and \
                  end all programs that have it open in another journal mode"
             }
+            Self::WalReset => {
+                return Cow::Owned(format!(
+                    "this program has SQLite {}, whose WAL-reset bug can lose a grant and so give \
+                     a lock two holders; build it with SQLite 3.51.3 or later, which comes with \
+                     rusqlite 0.39 (`cargo tree -i libsqlite3-sys` shows the crates that keep it \
+                     older), or use a lock file or a server",
+                    rusqlite::version()
+                ));
+            }
             Self::NoBoot => {
                 "the system does not report an id of the machine's latest start, so the times in \
                  the file have no meaning; let this process read /proc/sys/kernel/random/boot_id"
@@ -195,7 +207,7 @@ impl Problem {
                  start it in the namespace that it has created, or outside all time namespaces"
             }
             Self::Other => "SQLite failed",
-        }
+        })
     }
 }
 

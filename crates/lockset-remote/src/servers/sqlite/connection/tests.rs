@@ -396,3 +396,14 @@ fn each_grant_is_synced_if_restarts_cannot_be_detected() {
         assert_eq!(machine.syncs, grants, "a release was synced");
     }
 }
+
+/// `cargo xtask prove --only lowest` sees a real SQLite of such a version refused.
+#[test]
+fn versions_with_the_wal_reset_bug_are_known() {
+    for version in [3_041_002, 3_044_005, 3_045_000, 3_050_002, 3_050_006, 3_051_000, 3_051_002] {
+        assert!(super::has_wal_reset_bug(version), "{version}");
+    }
+    for version in [3_044_006, 3_050_007, 3_051_003, 3_052_000, 4_000_000] {
+        assert!(!super::has_wal_reset_bug(version), "{version}");
+    }
+}
