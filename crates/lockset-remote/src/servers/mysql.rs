@@ -87,9 +87,12 @@
 //!
 //! At the limit, further requests wait in the process until their deadlines, in order of arrival,
 //! and send nothing. A try, or a wait whose deadline passes there, fails with
-//! [`ErrorKind::Unavailable`], unless this store holds the lock itself. A program that takes one
-//! lock while it holds another needs a limit above the number of locks that it holds and awaits at
-//! once.
+//! [`ErrorKind::Unavailable`], unless this store holds the lock itself.
+//!
+//! Callers that each hold one lock and wait for another can use up the limit, and then wait for each
+//! other. So if no connection comes free for 20 s, requests for free locks fail in the same way, the
+//! newest first, and all within 30 s. Usually a few such errors let the other callers finish. To
+//! avoid them, set a limit above the number of locks that the program holds and awaits at once.
 //!
 //! After a clean release, the connection is kept for a minute for the next attempt. At most 16 such
 //! connections are kept. A connection is closed if an answer was lost, if its wait was ended with
@@ -371,7 +374,7 @@ impl LeaseStore for Mysql {
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
         let on_server = wait::wait(self, request, round, held);
-        Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
+        Box::pin(self.lines.wait(request, self.server.pool.wait(self, request, on_server)))
     }
 
     fn obstacle(&self, request: &Request) -> Option<StoreError> {

@@ -11,7 +11,8 @@
 //! So some permits are always free or in short use. A renewal, a release, a cancellation or a check
 //! gets one of these, however many requests hold or wait. A request without a seat waits in this
 //! process, in order of arrival, and sends nothing. If its deadline passes there, it fails, unless
-//! the store knows that the lock is taken.
+//! the store knows that the lock is taken. It also fails if no seat comes free for long: [`mod@seats`]
+//! has the rules.
 //!
 //! # How a store uses a pool
 //!
@@ -32,18 +33,24 @@
 //! One rule prevents deadlocks: code that has a permit but no seat must not wait for a second
 //! permit. It closes its connection first. Only the future of `start` may use two.
 
+mod seats;
+
+use core::future::ready;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::request::{Request, RequestId};
 use crate::servers::holdings::Holdings;
 use crate::servers::net::{Connection, Idle};
-use crate::store::{Attempt, StoreError, Wake};
+use crate::store::{Attempt, LeaseStore, StoreError, Wake};
+pub(crate) use seats::Seat;
+use seats::Seats;
 
 /// The least limit: one connection for a lock, and one to cancel or check its wait.
 const LEAST: usize = 2;
@@ -54,6 +61,9 @@ const MOST: usize = 1 << 20;
 /// How long a request that only tries the lock waits for a seat. In a burst of such requests, most
 /// seats are free again after one round trip.
 const GRACE: Duration = Duration::from_millis(250);
+
+/// How long the server has to say that a lock is taken, before its waiter is refused a seat.
+const CHECK: Duration = Duration::from_secs(5);
 
 /// The connections of one store.
 pub(crate) struct Pool<C> {
@@ -67,11 +77,19 @@ pub(crate) struct Pool<C> {
     /// Held while [`Need::Ordinary`] waits for a permit. So at most one such caller is ahead of an
     /// urgent one.
     ordinary: AsyncMutex<()>,
-    seats: Arc<Semaphore>,
+    seats: Seats,
     /// The requests that wait for a seat, or have got one and not yet made their next attempt.
-    standing: Mutex<HashMap<RequestId, Option<Seat>>>,
+    standing: Mutex<HashMap<RequestId, Standing>>,
     idle: Idle<C>,
     pub(crate) holdings: Holdings,
+}
+
+/// A request that has found no seat.
+struct Standing {
+    /// When the request began to wait.
+    since: Instant,
+    /// The seat for its next attempt.
+    reserved: Option<Seat>,
 }
 
 /// A session that a [`Pool`] can keep.
@@ -116,7 +134,7 @@ impl<C: Pooled> Pool<C> {
             limit: OnceCell::new(),
             permits: Arc::new(Semaphore::new(LEAST)),
             ordinary: AsyncMutex::default(),
-            seats: Arc::new(Semaphore::new(0)),
+            seats: Seats::default(),
             standing: Mutex::default(),
             idle: Idle::default(),
             holdings: Holdings::default(),
@@ -142,7 +160,7 @@ impl<C: Pooled> Pool<C> {
         let start = || async {
             let limit = self.limit_if_allowed(first().await?);
             self.permits.add_permits(limit - LEAST);
-            self.seats.add_permits(seats(limit));
+            self.seats.add(seats(limit));
             Ok(limit)
         };
         // Boxed, so that it does not enlarge the future of every attempt.
@@ -155,7 +173,7 @@ impl<C: Pooled> Pool<C> {
     }
 
     /// Returns a seat for an attempt. Returns `None` if the request has to [`wait`](Self::wait) for
-    /// one, or only tries a lock that this store holds.
+    /// one, or only tries a lock that this store holds. The request has been waiting since `since`.
     ///
     /// # Errors
     ///
@@ -163,10 +181,11 @@ impl<C: Pooled> Pool<C> {
     pub(crate) async fn admit(
         &self,
         request: &Request,
+        since: Instant,
         time_left: Duration,
     ) -> Result<Option<Seat>, StoreError> {
-        let reserved = self.standing.lock().remove(&request.id).flatten();
-        if let Some(seat) = reserved.or_else(|| self.free_seat()) {
+        let standing = self.standing.lock().remove(&request.id);
+        if let Some(seat) = standing.and_then(|it| it.reserved).or_else(|| self.free_seat()) {
             return Ok(Some(seat));
         }
         if time_left.is_zero() {
@@ -174,33 +193,42 @@ impl<C: Pooled> Pool<C> {
                 return Ok(None);
             }
             // This may be a waiter whose deadline has just come, so `lacks_seat` has to know it.
-            self.standing.lock().insert(request.id, None);
+            self.standing.lock().insert(request.id, Standing { since, reserved: None });
             let _leaving = Leaving { pool: self, id: request.id };
-            let seat = timeout(GRACE.min(request.ttl / 8), acquire(&self.seats)).await;
-            return seat.map(|seat| Some(Seat { _count: seat })).map_err(|_| self.full());
+            let seat = self.seats.take(now(), || ready(false));
+            let seat = timeout(GRACE.min(request.ttl / 8), seat).await.ok().flatten();
+            return seat.map(Some).ok_or_else(|| self.full());
         }
-        self.standing.lock().insert(request.id, None);
+        self.standing.lock().insert(request.id, Standing { since, reserved: None });
         Ok(None)
     }
 
     /// Returns a seat if one is free, and no request waits for it.
     pub(crate) fn free_seat(&self) -> Option<Seat> {
-        Arc::clone(&self.seats).try_acquire_owned().ok().map(|seat| Seat { _count: seat })
+        self.seats.try_take()
     }
 
     /// Waits for a seat, and reserves it for the request's next attempt. If the request does not
     /// lack a seat, awaits `on_server` instead.
+    ///
+    /// # Errors
+    ///
+    /// An error that [ends the wait](StoreError::ends_wait), if no seat comes free for long and
+    /// `store` does not show that the lock is taken.
     pub(crate) async fn wait(
         &self,
+        store: &dyn LeaseStore,
         request: &Request,
         on_server: impl Future<Output = Result<Wake, StoreError>>,
     ) -> Result<Wake, StoreError> {
-        let has_seat = self.standing.lock().get(&request.id).map(Option::is_some);
-        let Some(has_seat) = has_seat else { return on_server.await };
+        let standing =
+            self.standing.lock().get(&request.id).map(|it| (it.since, it.reserved.is_some()));
+        let Some((since, has_seat)) = standing else { return on_server.await };
         if !has_seat {
-            let seat = Seat { _count: acquire(&self.seats).await };
-            if let Some(reserved) = self.standing.lock().get_mut(&request.id) {
-                *reserved = Some(seat);
+            let seat = self.seats.take(since, || self.is_taken(store, request)).await;
+            let seat = seat.ok_or_else(|| self.stalled())?;
+            if let Some(standing) = self.standing.lock().get_mut(&request.id) {
+                standing.reserved = Some(seat);
             }
         }
         Ok(Wake::Retry)
@@ -208,7 +236,7 @@ impl<C: Pooled> Pool<C> {
 
     /// Returns whether all seats are taken.
     pub(crate) fn is_full(&self) -> bool {
-        self.has_started() && self.seats.available_permits() == 0
+        self.has_started() && self.seats.are_taken()
     }
 
     /// Returns whether the request's latest attempt has found no seat.
@@ -262,19 +290,43 @@ impl<C: Pooled> Pool<C> {
             Need::Urgent => None,
             Need::Ordinary => Some(self.ordinary.lock().await),
         };
-        acquire(&self.permits).await
+        Arc::clone(&self.permits).acquire_owned().await.expect("the semaphore is never closed")
     }
 
     fn limit_if_allowed(&self, allowed: usize) -> usize {
         self.wanted.unwrap_or_else(|| share(allowed)).clamp(LEAST, MOST)
     }
 
+    /// Returns whether the lock's holders are known to leave no room for `request`.
+    async fn is_taken(&self, store: &dyn LeaseStore, request: &Request) -> bool {
+        if self.holdings.exclude(request) {
+            return true;
+        }
+        let Ok(Ok(status)) = timeout(CHECK, store.inspect(&request.names[0])).await else {
+            return false;
+        };
+        let taken: u64 = status.holders.iter().map(|holder| u64::from(holder.weight)).sum();
+        taken + u64::from(request.mode.weight()) > u64::from(request.mode.limit())
+    }
+
     fn full(&self) -> StoreError {
+        self.not_tried("are all in use; wait longer")
+    }
+
+    fn stalled(&self) -> StoreError {
+        self.not_tried(
+            "all stay in use, as when each caller holds one lock and waits for another; hold fewer \
+             locks at once",
+        )
+        .ending_wait()
+    }
+
+    fn not_tried(&self, why: &str) -> StoreError {
         let limit = self.limit.get().copied().unwrap_or(LEAST);
         let seats = seats(limit);
         StoreError::not_now(format!(
             "the lock was not tried: this store may have {limit} connections, {seats} of them for \
-             locks, and these are all in use; wait longer, or {}",
+             locks, and these {why}, or {}",
             C::ADVICE
         ))
     }
@@ -328,11 +380,6 @@ impl Permit {
     }
 }
 
-/// The right to keep a connection while a lock is held or awaited.
-pub(crate) struct Seat {
-    _count: OwnedSemaphorePermit,
-}
-
 /// Parses the value of `connection_limit` in a URL. As in Prisma, 0 means that none is set.
 ///
 /// # Errors
@@ -355,19 +402,16 @@ const fn seats(limit: usize) -> usize {
     if limit < 16 { limit - 1 } else { limit - 2 }
 }
 
-async fn acquire(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
-    Arc::clone(semaphore).acquire_owned().await.expect("the semaphore is never closed")
-}
-
 #[cfg(test)]
 mod tests {
-    use core::future::{pending, ready};
+    use core::future::pending;
     use core::pin::{Pin, pin};
 
     use lockset_api::Name;
     use tokio::runtime::Builder;
 
     use super::*;
+    use crate::servers::in_memory::InMemory;
 
     const LONG: Duration = Duration::from_secs(60);
 
@@ -411,7 +455,7 @@ mod tests {
     }
 
     async fn is_stuck(future: Pin<&mut impl Future>) -> bool {
-        timeout(LONG, future).await.is_err()
+        timeout(Duration::from_secs(1), future).await.is_err()
     }
 
     #[test]
@@ -422,23 +466,24 @@ mod tests {
     #[test]
     fn requests_get_seats_in_order() {
         with_limit(2, async |pool| {
+            let store = InMemory::new();
             let [holder, first, second, late] = [(); 4].map(|()| request());
-            let seat = pool.admit(&holder, LONG).await.unwrap().unwrap();
-            assert!(pool.admit(&first, LONG).await.unwrap().is_none());
-            assert!(pool.admit(&second, LONG).await.unwrap().is_none());
-            let mut first_waits = pin!(pool.wait(&first, pending()));
-            let mut second_waits = pin!(pool.wait(&second, pending()));
+            let seat = pool.admit(&holder, now(), LONG).await.unwrap().unwrap();
+            assert!(pool.admit(&first, now(), LONG).await.unwrap().is_none());
+            assert!(pool.admit(&second, now(), LONG).await.unwrap().is_none());
+            let mut first_waits = pin!(pool.wait(&store, &first, pending()));
+            let mut second_waits = pin!(pool.wait(&store, &second, pending()));
             assert!(is_stuck(first_waits.as_mut()).await);
             assert!(is_stuck(second_waits.as_mut()).await);
             drop(seat);
-            let error = pool.admit(&late, Duration::ZERO).await.err().unwrap();
+            let error = pool.admit(&late, now(), Duration::ZERO).await.err().unwrap();
             assert!(error.is_not_now(), "{error}");
             assert!(is_stuck(second_waits.as_mut()).await);
             first_waits.await.unwrap();
             // The first request gives up before it has used its seat.
             assert!(pool.leave(first.id));
             second_waits.await.unwrap();
-            assert!(pool.admit(&second, LONG).await.unwrap().is_some());
+            assert!(pool.admit(&second, now(), LONG).await.unwrap().is_some());
             assert!(pool.standing.lock().is_empty());
         });
     }

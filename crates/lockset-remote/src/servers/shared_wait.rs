@@ -142,7 +142,10 @@ impl SharedWaits {
         let wake = on_server.await;
         match &wake {
             Ok(Wake::Granted(_)) => self.granted(request),
-            Err(error) if error.is_not_now() => self.answered(request, Some(error)),
+            // An error that ends the wait is for this request alone.
+            Err(error) if error.is_not_now() && !error.ends_wait() => {
+                self.answered(request, Some(error));
+            }
             _ => {}
         }
         wake
@@ -155,7 +158,9 @@ impl SharedWaits {
         request: &Request,
         time_left: Duration,
     ) -> Result<Option<Seat>, StoreError> {
-        let seat = pool.admit(request, time_left).await?;
+        // The time in the line counts, or each of its waiters would wait anew for a stalled pool.
+        let since = self.with_waiter(request, |waiter| waiter.since).unwrap_or_else(now);
+        let seat = pool.admit(request, since, time_left).await?;
         // Only the first waiter asks with time left.
         if !time_left.is_zero() {
             self.with_line(request, |line| line.lacks_seat = seat.is_none());

@@ -20,6 +20,7 @@ pub struct StoreError {
     reason: Option<ErrorReason>,
     /// Whether the error came before the store had sent the request.
     is_before_requests: bool,
+    ends_wait: bool,
     source: Box<dyn StdError + Send + Sync>,
 }
 
@@ -53,7 +54,7 @@ impl StoreError {
         let source = source.into();
         let is_timeout = fault != Fault::Refused && has_timed_out(&*source);
         let reason = is_timeout.then_some(ErrorReason::Timeout);
-        Self { fault, reason, is_before_requests: false, source }
+        Self { fault, reason, is_before_requests: false, ends_wait: false, source }
     }
 
     /// Marks the error as a timeout, which its source does not show.
@@ -92,6 +93,18 @@ impl StoreError {
     #[allow(dead_code, reason = "only servers with a login need it")]
     pub(crate) fn before_requests(self) -> Self {
         Self { is_before_requests: true, ..self }
+    }
+
+    /// Marks a temporary refusal that a waiter must not outlast, because its own wait may be the
+    /// cause.
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    pub(crate) fn ending_wait(self) -> Self {
+        Self { ends_wait: true, ..self }
+    }
+
+    /// Whether the request has to fail, even if its deadline has not passed.
+    pub(crate) const fn ends_wait(&self) -> bool {
+        self.ends_wait
     }
 
     pub(crate) const fn fault(&self) -> Fault {

@@ -1,5 +1,7 @@
 //! Neither a limit of the store nor a failed request makes a free lock look taken.
 
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use lockset_api::ErrorKind::Unavailable;
@@ -13,8 +15,8 @@ use testbed::{Direction, Etcd, EtcdCluster, MariaDb, Postgres, ZooKeeper, eventu
 #[cfg(feature = "postgres")]
 use crate::server::kinds::Rows;
 use crate::server::{
-    LONG, Server, behind, drain, granted, job, locks, refused, release, request, run, runtime,
-    soon, unique, until_waiting, wired,
+    HOUR, LONG, Server, behind, drain, granted, job, locks, refused, release, request, run,
+    runtime, soon, unique, until_waiting, wired,
 };
 
 #[cfg(feature = "postgres")]
@@ -29,6 +31,35 @@ fn postgres_names_its_limit() {
 fn mysql_names_its_limit() {
     let error = limit_is_named(&MariaDb::shared_url());
     assert!(!error.contains("leases"), "{error}");
+}
+
+#[cfg(feature = "postgres")]
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn postgres_ends_a_deadlock_of_its_connections() {
+    let error = deadlock_is_ended(&Postgres::shared_url());
+    assert!(error.contains("`leases=rows`"), "{error}");
+}
+
+#[cfg(feature = "mysql")]
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn mysql_ends_a_deadlock_of_its_connections() {
+    deadlock_is_ended(&MariaDb::shared_url());
+}
+
+#[cfg(feature = "postgres")]
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn postgres_fails_only_waits_for_free_locks_at_its_limit() {
+    only_waits_for_free_locks_fail(&Postgres::shared_url());
+}
+
+#[cfg(feature = "mysql")]
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn mysql_fails_only_waits_for_free_locks_at_its_limit() {
+    only_waits_for_free_locks_fail(&MariaDb::shared_url());
 }
 
 /// A request can reach its deadline while it waits for an earlier call about its lock.
@@ -200,6 +231,58 @@ fn limit_is_named(url: &str) -> String {
     release(granted(patient));
     drain(elsewhere, [queued]);
     error
+}
+
+/// Lets 60 callers take two locks each, with 22 seats. Returns one of their errors.
+fn deadlock_is_ended(url: &str) -> String {
+    const CALLERS: usize = 60;
+    const SEATS: usize = 22;
+    let locks = locks(&format!("{url}?connection_limit=24"));
+    let lock = || locks.mutex(&unique()).unwrap().with_ttl(LONG).unwrap();
+    let mut held: Vec<_> = (0..SEATS).map(|_| lock().lock().unwrap()).collect();
+    let queued: Vec<_> = (SEATS..CALLERS).map(|_| lock().request(Deadline::NEVER)).collect();
+    let firsts = held.drain(..).map(Ok).chain(queued.into_iter().map(Err));
+    let (send, ends) = mpsc::channel();
+    for (number, first) in firsts.enumerate() {
+        let second = lock();
+        let send = send.clone();
+        thread::spawn(move || {
+            let first = first.or_else(block_on).unwrap();
+            let second = match number % 3 {
+                0 => second.lock(),
+                1 => second.lock_until(Deadline::after(HOUR)).map_err(Into::into),
+                _ => block_on(second.lock_async()),
+            };
+            let outcome = second.map(release);
+            release(first);
+            send.send(outcome).unwrap();
+        });
+    }
+    let outcomes = (0..CALLERS).map(|_| ends.recv_timeout(LONG).expect("a request hangs"));
+    let errors = outcomes.filter(Result::is_err);
+    let mut errors: Vec<_> =
+        errors.map(|it| refused(it, Unavailable, "connection_limit")).collect();
+    assert!(errors.len() < CALLERS / 2, "{} have failed", errors.len());
+    errors.pop().expect("no caller can finish unless one fails")
+}
+
+fn only_waits_for_free_locks_fail(url: &str) {
+    let other = locks(url);
+    let locks = locks(&format!("{url}?connection_limit=2"));
+    let [own, foreign, free] =
+        [(); 3].map(|()| locks.mutex(&unique()).unwrap().with_ttl(LONG).unwrap());
+    let elsewhere = other.mutex(foreign.name().as_str()).unwrap().with_ttl(LONG).unwrap();
+    let elsewhere = elsewhere.lock().unwrap();
+    let held = own.lock().unwrap();
+    let [for_own, for_foreign] = [own, foreign].map(|lock| lock.request(Deadline::NEVER));
+    // In their line, they have no time to fail one after the other.
+    for waiter in [(); 8].map(|()| free.request(LONG.into())) {
+        refused(block_on(waiter).optional(), Unavailable, "all stay in use");
+    }
+    // The other waiters have been checked by the end of this wait.
+    assert_eq!(held.lost().wait(Deadline::after(Duration::from_secs(6))), None);
+    drain(held, [for_own]);
+    drain(elsewhere, [for_foreign]);
 }
 
 /// After `fail`, the next exchange gets no answer, and the server refuses the later ones for now.

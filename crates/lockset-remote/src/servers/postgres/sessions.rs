@@ -96,7 +96,7 @@ impl LeaseStore for SessionLeases {
 
     fn wait<'a>(&'a self, request: &'a Request, round: u32, held: Duration) -> Op<'a, Wake> {
         let on_server = wait::wait(self, request, round, held);
-        Box::pin(self.lines.wait(request, self.server.pool.wait(request, on_server)))
+        Box::pin(self.lines.wait(request, self.server.pool.wait(self, request, on_server)))
     }
 
     fn obstacle(&self, request: &Request) -> Option<StoreError> {
