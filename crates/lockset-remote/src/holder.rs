@@ -122,7 +122,8 @@ pub(crate) fn take_fence(details: &mut String) -> Option<Fence> {
     Some(Fence::new(fence))
 }
 
-fn with_detail(text: &str, key: &str, value: u64) -> Arc<str> {
+/// Adds a pair to the details, as the last one.
+pub(crate) fn with_detail(text: &str, key: &str, value: u64) -> Arc<str> {
     let (readable, details) = split(text);
     let details = details.unwrap_or_default();
     let comma = if details.is_empty() { "" } else { "," };

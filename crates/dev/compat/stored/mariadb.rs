@@ -46,6 +46,8 @@ pub(crate) fn check(dir: &Path) -> Result {
     let server = servers::mariadb()?;
     let mut db = Client::connect(&server)?;
     db.runtime.block_on(db.conn.query_drop(fs::read_to_string(dir.join(DUMP))?))?;
+    // With the record of another server, this one would hold back each lock for its TTL, a day.
+    db.write("UPDATE lockset_lease SET holder = NULL WHERE name = ''", &[])?;
     let locks = open_server(&server.url)?;
     locks::goes_on_from(&locks, locks::FREE, locks::AHEAD)?;
     slots::check(dir, &locks)?;

@@ -16,7 +16,8 @@
 //! | `name` | the lock's name |
 //! | `fence` | the latest grant's fence, a number that rises with each grant; 0 before the first grant |
 //! | `request` | the id of the request that holds the lock, or NULL after the release |
-//! | `holder`, `note` | who holds the lock and for what purpose, for people to read |
+//! | `holder` | who holds the lock or has held it last, and with which TTL |
+//! | `note` | for what purpose the lock is held, for people to read |
 //! | `granted` | when the lease was granted, by the server's clock (UTC) |
 //! | `expires` | when the lease expires unless it is renewed, by the same clock |
 //!
@@ -131,13 +132,33 @@
 //! The old primary must become read-only, or stay down. If it comes back and accepts writes, it
 //! serves the clients that still know only that server, and these get the same locks as the others.
 //!
+//! # Holding back
+//!
+//! A promoted replica may lack the latest grants and renewals. So may a server that has restarted,
+//! if `innodb_flush_log_at_trx_commit` is 0 or 2, or if it has a binary log without `sync_binlog=1`.
+//! Such a server *holds back* each lock that looks free, until a forgotten lease must have ended:
+//!
+//! - That lasts for the TTL of the request, or for the TTL in the lock's row if that is longer.
+//! - After a restart, the time counts from the server's start, plus up to a second.
+//! - After a promotion, it counts from the first attempt or renewal of any lock in the table, because
+//!   the server does not tell when it was promoted. So the first try fails even if it comes much
+//!   later. The server cannot tell a planned switchover from a failover either.
+//! - A holder goes on if its row has survived and has not expired. Once it has renewed its lease,
+//!   its release frees the lock at once.
+//! - A waiter tries again ten times a second, and waiters are not served in order. A try fails with
+//!   [`ErrorKind::Unavailable`], and says how long the lock is held back.
+//!
+//! The evidence is the server's `server_id` and start time, which the first attempt writes into the
+//! row with the empty name. That needs no further round trip. A table without this record counts as
+//! new: so does one that only Lockset 0.1.6 has used, and a replica that has missed the record.
+//!
 //! # What bounds its safety
 //!
 //! While the holder's session lives, no other request gets the named lock, and so no other request
 //! can take the row. After the session has ended, the lease depends on the server's time of day: if
-//! that clock is set forward by a TTL, another request gets the lock too early. A failover to a
-//! lagging replica may lose the latest grants. With `innodb_flush_log_at_trx_commit` set to 0 or 2,
-//! a power cut may lose the grants of the last second.
+//! that clock is set forward by a TTL, another request gets the lock too early. If the server has
+//! lost every record of a lease's TTL, a request with a shorter TTL is held back too briefly. So give
+//! all users of a lock the same TTL.
 //!
 //! A new fence is the lock's last fence plus one, or the server's time in microseconds if that is
 //! greater. So the fences rise even if the latest grants were lost, unless the server's clock was
@@ -169,7 +190,7 @@
 //!
 //! Each acquisition, renewal and release ends with a commit, which waits for the server's disk. If
 //! several servers accept writes (Galera, group replication), use only one of them, because they
-//! share no named locks.
+//! share no named locks. If their `server_id`s differ, each change between them counts as a promotion.
 //!
 //! `inspect` finds the holder in the row, and the waiters in the list of sessions. It sees only its
 //! own user's sessions, unless the user has the privilege `PROCESS`. It sorts the waiters by how
@@ -196,7 +217,8 @@
 //!
 //! The user needs `SELECT` and `UPDATE` on the table, and `INSERT` for a lock that has no row.
 //! Without `DELETE`, everything works, but this user's stores remove no rows. If any user has
-//! `DELETE`, all users need `INSERT`, because the row of any free lock may be removed.
+//! `DELETE`, all users need `INSERT`, because the row of any free lock may be removed. If no user
+//! has `INSERT`, add the row with the empty name and the fence 0, or the server holds back nothing.
 //! To create the table, the user needs `CREATE` in the database, once. An error about a missing
 //! privilege has the `GRANT` statements for both tables.
 
@@ -204,6 +226,7 @@ mod acquire;
 mod config;
 mod connection;
 mod error;
+mod hold_back;
 mod hosts;
 mod login;
 mod requests;
@@ -235,6 +258,7 @@ use crate::store::{
 use crate::{SlotNotes, Slots};
 use config::Config;
 use connection::Server;
+use hold_back::HoldBack;
 use requests::Requests;
 use sweep::Sweeps;
 
@@ -254,6 +278,7 @@ impl Mysql {
     /// The URL may list a primary and its replicas: `HOST:PORT,HOST:PORT`. See
     /// [Failovers](self#failovers), also for the parameter `allow_replica=true`. The parameter
     /// `connection_limit=N` sets how many [connections](self#sessions) the store may have.
+    /// `hold_back=off` is the same as [`without_hold_back`](Self::without_hold_back).
     ///
     /// `prefix=TEXT` stands in front of the names of the tables: with `shop_`, the leases are in
     /// `shop_lockset_lease`. A prefix has 1 to 30 of the characters `a` to `z`, `0` to `9` and `_`,
@@ -297,6 +322,14 @@ impl Mysql {
     pub fn with_password_file(self, path: impl AsRef<Path>) -> Result<Self, Error> {
         let password = credentials::password_in(path.as_ref())?;
         Ok(Self::of(Config { password: Some(password), ..self.config().clone() }))
+    }
+
+    /// Lets this store's requests take a lock that the server would [hold back](self#holding-back),
+    /// as `hold_back=off` in the URL does. A lock is then available at once after a failover or a
+    /// restart, but may have two holders.
+    #[must_use]
+    pub fn without_hold_back(self) -> Self {
+        Self::of(Config { hold_back: HoldBack::Off, ..self.config().clone() })
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the default ones. If the

@@ -40,6 +40,8 @@ struct Line {
     /// Whether the latest attempt of a first waiter has found no seat. This outlasts that waiter,
     /// because the next one may have the same deadline.
     lacks_seat: bool,
+    /// Why the server holds back the lock, according to its latest answer.
+    held_back: Option<StoreError>,
 }
 
 struct Waiter {
@@ -180,7 +182,16 @@ impl SharedWaits {
         if line_lacks_seat || pool.lacks_seat(request.id) {
             return pool.obstacle(request);
         }
-        self.failure(request)
+        self.failure(request).or_else(|| {
+            self.with_line(request, |line| line.held_back.as_ref().map(StoreError::copy))?
+        })
+    }
+
+    /// Records whether the server holds back the request's lock. Its waiters go on waiting, and get
+    /// `error` at their deadlines.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn hold_back(&self, request: &Request, error: Option<StoreError>) {
+        self.with_line(request, |line| line.held_back = error);
     }
 
     /// Returns the error of the latest attempt in the request's line, if that attempt has failed.

@@ -5,6 +5,7 @@ mod access;
 mod failover;
 mod fenced;
 mod growth;
+mod hold_back;
 mod library;
 mod list;
 mod logins;

@@ -7,6 +7,7 @@ use tokio::time::timeout;
 
 use super::Mysql;
 use super::connection::{Answer, Server};
+use super::hold_back;
 use super::session::{Session, Text, Token, first_number};
 use super::sql::{self, Start, Take, Taken};
 use super::wait::{End, PendingWait};
@@ -100,6 +101,7 @@ impl RequestSession {
         mut time_left: Duration,
     ) -> Result<Attempt, StoreError> {
         let server = &store.server;
+        let is_try = time_left.is_zero();
         self.until = Instant::now().checked_add(time_left);
         // A pending wait means that the previous attempt was given up before its answer.
         self.abandon_wait().await;
@@ -148,6 +150,7 @@ impl RequestSession {
                 answer => break answer.map_err(in_doubt)?,
             }
         };
+        store.lines.hold_back(request, taken.held_back.map(hold_back::error));
         // If the row is ours but the turn is not, an earlier session of this request took the lease.
         // Renewing shows whether the lease still lasts.
         if taken.ours && (taken.turn || self.renew(server, request).await? == Renewed::Yes) {
@@ -160,7 +163,10 @@ impl RequestSession {
         if let Some(session) = self.session.take().filter(|_| !taken.ours) {
             server.pool.keep(session);
         }
-        Ok(Attempt::Busy { held: taken.left })
+        match taken.held_back {
+            Some(time) if is_try => Err(hold_back::error(time)),
+            held_back => Ok(Attempt::Busy { held: held_back.unwrap_or(taken.left) }),
+        }
     }
 
     /// Whether the request has nothing left on the server.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind};
 use mysql_async::{Opts, OptsBuilder, SslOpts, UrlError};
 
+use super::hold_back::HoldBack;
 use super::session::KEPT;
 use super::tables::Tables;
 use super::tls::{self, Tls};
@@ -37,6 +38,7 @@ pub(super) struct Config {
     pub(super) hosts: Vec<Opts>,
     pub(super) connection_limit: Option<usize>,
     pub(super) replicas: Replicas,
+    pub(super) hold_back: HoldBack,
     pub(super) tables: Tables,
     pub(super) password: Option<Password>,
     pub(super) tls: Tls,
@@ -113,7 +115,7 @@ pub(super) fn parse(url: &str) -> Result<Config, Error> {
                     _ => return Err(refuse("`allow_replica` must be true or false")),
                 };
             }
-            "prefix" => {}
+            "hold_back" | "prefix" => {}
             key if credentials::is_parameter(key) || is_in(IGNORED, key) => {}
             key => query += &format!("&{}={}", encode(key), encode(value)),
         }
@@ -124,12 +126,27 @@ pub(super) fn parse(url: &str) -> Result<Config, Error> {
     let prefix = url.only("prefix").map_err(|why| refuse(&why))?;
     let prefix = prefix.map(prefix::of_tables).transpose()?.unwrap_or_default();
     let tables = Tables::new(hosts[0].db_name().unwrap_or_default(), prefix);
+    let hold_back = match url.only("hold_back").map_err(|why| refuse(&why))? {
+        None | Some("on") => HoldBack::On,
+        Some("off") => HoldBack::Off,
+        Some(_) => return Err(refuse("`hold_back` must be `on` or `off`")),
+    };
     let tls = Tls::of(&url, &hosts[0])?;
     let (user, password) = credentials::login(&url)?;
     let ssl = tls.secure(&hosts[0])?;
     let with_user = |opts| OptsBuilder::from_opts(opts).user(user.clone()).into();
     let hosts = hosts.into_iter().map(with_user).collect();
-    Ok(Config { hosts, connection_limit, replicas, tables, password, tls, ssl, addresses })
+    Ok(Config {
+        hosts,
+        connection_limit,
+        replicas,
+        hold_back,
+        tables,
+        password,
+        tls,
+        ssl,
+        addresses,
+    })
 }
 
 /// Returns the client's settings for one `address` of `url`. `plain` is the URL of that host in the

@@ -202,7 +202,7 @@ impl Server {
         let mut inserts = self.may_insert.load(Ordering::Relaxed);
         let mut lacks_row = false;
         loop {
-            match run(session, self.tables(), &take.text(self.tables(), inserts)).await {
+            match run(session, self.tables(), &take.text(&self.hosts.config, inserts)).await {
                 Err(error) if lacks_right(&error) && inserts && !lacks_row => inserts = false,
                 // Either there was no `INSERT`, or a sweep has just removed the row.
                 Ok(rows) if Taken::lacks_row(&rows) && !lacks_row => {

@@ -13,6 +13,7 @@ use tokio::task::unconstrained;
 
 use super::config::Replicas;
 use super::error::is_broken;
+use super::hold_back::{READ_ID, READ_START};
 use super::login::{self, HAS_RANDOM_NONCES, Nonces};
 use crate::RequestId;
 use crate::servers::net::Connection;
@@ -131,7 +132,8 @@ impl Session {
              @@max_connections), {HAS_RANDOM_NONCES}",
             token.lock()
         )));
-        if let Some(row) = session.send(&format!("{SETUP}; {facts}")).await?.first() {
+        let setup = [SETUP, READ_START, &facts].join("; ");
+        if let Some(row) = session.send(&setup).await?.first() {
             session.identity = text(row, 1).unwrap_or_default();
             session.allowed = number(row, 2).unwrap_or(0).try_into().unwrap_or(usize::MAX);
             if number(row, 3) == Some(0) {
@@ -168,7 +170,7 @@ impl Session {
         );
         let guard = format!("SET {REFUSES} = {refuses}; SET SESSION {read_only} = {REFUSES}");
         let is_replica = if self.replicas == Replicas::Allowed { "0" } else { IS_REPLICA };
-        let role = format!("SET @lockset_replica = {is_replica}");
+        let role = format!("{READ_ID}, @lockset_replica = {is_replica}");
         let mut statements = vec![&role];
         if let Some(wait) = &text.wait {
             statements.extend([&guard, wait, &role]);

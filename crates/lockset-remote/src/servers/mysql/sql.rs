@@ -13,6 +13,8 @@ use std::time::Duration;
 use lockset_api::Fence;
 use mysql_async::Row;
 
+use super::config::Config;
+use super::hold_back::{self, HELD_BACK, HoldBack};
 use super::session::{KEPT, REFUSES, Text, first_number};
 use super::tables::Tables;
 use crate::holder::{MOVED, UNMOVED};
@@ -52,13 +54,24 @@ pub(super) enum Start {
 impl Take {
     /// Returns the statements. With `inserts`, they add the lock's row if it is missing.
     #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
-    pub(super) fn text(&self, tables: &Tables, inserts: bool) -> Text {
+    pub(super) fn text(&self, config: &Config, inserts: bool) -> Text {
+        let tables = &config.tables;
         let request = &self.request;
         let leases = &tables.leases;
         let lock = tables.user_lock(&request.names[0]);
         let name = name_of(request);
         let id = id_of(request);
-        let holder = text(&request.holder);
+        let holder = text(&hold_back::holder_with_ttl(request));
+        let (holder, may_grant) = match config.hold_back {
+            HoldBack::On => (holder, format!("{HELD_BACK} = 0")),
+            // Without a TTL, an early grant does not make the row count as up to date.
+            HoldBack::Off => {
+                (format!("IF({HELD_BACK} = 0, {holder}, {})", text(&request.holder)), "1".into())
+            }
+        };
+        let note_promotion = hold_back::note_promotion(tables);
+        let held_back = hold_back::time_left(request.ttl);
+        let add_marker = hold_back::add_marker(tables, "@lockset_mark IS NULL");
         let note = optional(request.note.as_deref());
         let expires = expiry_of(request);
         let seconds = whole_seconds(request.ttl);
@@ -66,29 +79,39 @@ impl Take {
         // Only the session that has `GET_LOCK` inserts a row. A sweep raises the high-water mark
         // before it removes a row, so a read that misses the row sees the raised mark.
         let insert = format!(
-            "INSERT INTO {leases} (name, fence, request, holder, note, granted, expires) \
-             SELECT {name}, GREATEST(@lockset_mark + 1, {CLOCK}), {id}, {holder}, {note}, \
-             UTC_TIMESTAMP(6), {expires} FROM DUAL WHERE {GOT} = 1 AND NOT @lockset_has_row; \
+            "{add_marker}; \
+             INSERT INTO {leases} (name, fence, request, holder, note, granted, expires) \
+             SELECT {name}, GREATEST({MARK} + 1, {CLOCK}), {id}, {holder}, {note}, \
+             UTC_TIMESTAMP(6), {expires} FROM DUAL \
+             WHERE {GOT} = 1 AND NOT @lockset_has_row AND {may_grant}; \
              SET {TOOK} = {TOOK} + ROW_COUNT(); "
         );
         let insert = if inserts { &*insert } else { "" };
-        // A request that does not wait must not keep `GET_LOCK`, unless it has taken the row.
-        let stays = if self.time_left.is_zero() { TOOK } else { GOT };
+        // A lease that has survived makes the lock busy, not held back.
+        let is_held_back = format!("NOT ({may_grant} OR @lockset_is_leased OR {TOOK})");
+        // A request must not keep `GET_LOCK` unless it has taken the row, or waits for its holder.
+        let turn = format!("{GOT} AND NOT ({is_held_back})");
+        let stays = if self.time_left.is_zero() { TOOK } else { &turn };
         // MySQL assigns the columns from left to right. `FREE` depends on `request` and `expires`,
         // so the columns that use `FREE` are assigned before `request` and `expires`.
         let body = format!(
-            "SELECT COALESCE(MAX(name <> ''), 0), COALESCE(MAX(IF(name = '', fence, 0)), 0) \
-             INTO @lockset_has_row, @lockset_mark FROM {leases} WHERE name IN ('', {name}); \
+            "{note_promotion}; \
+             SELECT COALESCE(MAX(name <> ''), 0), MAX(IF(name = '', fence, NULL)), \
+             COALESCE(MAX(NOT {FREE}), 0), {held_back} \
+             INTO @lockset_has_row, @lockset_mark, @lockset_is_leased, {HELD_BACK} \
+             FROM {leases} WHERE name IN ('', {name}); \
              UPDATE {leases} SET fence = \
-             IF({FREE}, GREATEST(IF(fence = 0, @lockset_mark, fence) + 1, {CLOCK}), fence), \
+             IF({FREE}, GREATEST(IF(fence = 0, {MARK}, fence) + 1, {CLOCK}), fence), \
+             holder = IF({FREE}, {holder}, holder), \
              granted = IF({FREE}, UTC_TIMESTAMP(6), granted), \
-             request = {id}, holder = {holder}, note = {note}, expires = {expires} \
-             WHERE name = {name} AND {GOT} = 1 AND ({FREE} OR request = {id}); \
+             request = {id}, note = {note}, expires = {expires} \
+             WHERE name = {name} AND {GOT} = 1 AND IF({FREE}, {may_grant}, request = {id}); \
              SET {TOOK} = ROW_COUNT(); \
              {insert}\
              SET SESSION wait_timeout = IF({stays}, {seconds}, {kept}), \
              @lockset_left = IF({GOT} AND NOT ({stays}), RELEASE_LOCK({lock}), 0); \
-             SELECT {GOT}, request <=> {id}, fence, {LEFT} \
+             SELECT {turn}, request <=> {id} AND ({TOOK} OR NOT {GOT}), fence, {LEFT}, \
+             IF({is_held_back}, {HELD_BACK}, NULL) \
              FROM (SELECT 1) AS always LEFT JOIN {leases} ON name = {name}"
         );
         Text { wait: Some(self.wait(tables, &lock)), ..Text::write(body) }
@@ -144,6 +167,8 @@ pub(super) struct Taken {
     pub(super) fence: Fence,
     /// The remaining time of the lease, whichever request holds it.
     pub(super) left: Duration,
+    /// For how long the server holds back the lock, if it does.
+    pub(super) held_back: Option<Duration>,
 }
 
 impl Taken {
@@ -159,6 +184,7 @@ impl Taken {
             ours: number(1) == Some(1),
             fence: Fence::new(number(2).unwrap_or(0)),
             left: Duration::from_micros(number(3).unwrap_or(0)),
+            held_back: number(4).map(Duration::from_micros),
         }
     }
 }
@@ -173,8 +199,9 @@ pub(super) fn renew(tables: &Tables, request: &Request, keeps_session: bool) -> 
     let name = name_of(request);
     let id = id_of(request);
     let expires = expiry_of(request);
+    let note_promotion = hold_back::note_promotion(tables);
     let update = format!(
-        "UPDATE {leases} SET expires = {expires} \
+        "{note_promotion}; UPDATE {leases} SET expires = {expires} \
          WHERE name = {name} AND request = {id} AND expires > UTC_TIMESTAMP(6)"
     );
     if !keeps_session {
@@ -209,7 +236,7 @@ pub(super) fn release(tables: &Tables, request: &Request) -> Text {
     let lock = tables.user_lock(&request.names[0]);
     let kept = KEPT.as_secs();
     Text::write(format!(
-        "UPDATE {leases} SET request = NULL, holder = NULL, note = NULL \
+        "UPDATE {leases} SET request = NULL, note = NULL \
          WHERE name = {name} AND request = {id}; \
          SET SESSION wait_timeout = {kept}, {GOT} = ROW_COUNT(); \
          SELECT {GOT}, RELEASE_LOCK({lock})"
@@ -227,6 +254,9 @@ pub(super) const FREE: &str = "(request IS NULL OR expires <= UTC_TIMESTAMP(6))"
 
 /// The server's time in microseconds.
 pub(super) const CLOCK: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
+
+/// The high-water mark that an attempt has read.
+const MARK: &str = "COALESCE(@lockset_mark, 0)";
 
 /// The user variable that passes a statement's result to the later statements.
 const GOT: &str = "@lockset_got";

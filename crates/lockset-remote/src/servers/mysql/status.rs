@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::Mysql;
 use super::connection::Answer;
+use super::hold_back;
 use super::session::{SESSION, Text, first_number, number, text};
 use super::sql::{FREE, LEFT, hex};
 use super::tables::Tables;
@@ -69,7 +70,7 @@ pub(super) async fn revoke(
     let name = hex(name.as_str().as_bytes());
     let text = Text::write(format!(
         "SET {SESSION} = IS_USED_LOCK({lock}); \
-         UPDATE {leases} SET request = NULL, holder = NULL, note = NULL \
+         UPDATE {leases} SET request = NULL, note = NULL \
          WHERE name = {name} AND request = X'{holder}'; \
          SELECT ROW_COUNT(), {SESSION}"
     ));
@@ -150,7 +151,9 @@ fn holder(row: &Row) -> Option<Party> {
     let [since, left] =
         [4, 5].map(|column| Duration::from_micros(number(row, column).unwrap_or(0)));
     let holder = text(row, 2).unwrap_or_default();
-    Some(Party::new(id, holder, Mode::Exclusive.weight(), since, left).with_note(text(row, 3)))
+    let mut party = Party::new(id, holder, Mode::Exclusive.weight(), since, left);
+    hold_back::remove_ttl(&mut party.details);
+    Some(party.with_note(text(row, 3)))
 }
 
 /// Parses the comment in a waiter's statement: `/* lockset ID WORD WHO */`. Returns WORD, which

@@ -10,8 +10,9 @@ use tokio::time::timeout;
 use super::Mysql;
 use super::acquire::RequestSession;
 use super::connection::{Answer, Server};
+use super::hold_back;
 use super::session::{REFUSES, SESSION, Session, Text, Token, first_number};
-use super::sql::{Start, Take, mark};
+use super::sql::{Start, Take, Taken, mark};
 use crate::mutex::Mutex;
 use crate::request::{Request, RequestId};
 use crate::servers::pool::Need;
@@ -56,7 +57,7 @@ pub(super) async fn wait(
     let session = store.requests.get_or_insert(request);
     let mut session = session.lock().await;
     if session.is_queued() {
-        return session.wait(&store.server, request).await;
+        return session.wait(store, request).await;
     }
     Pauses::COMMON.wait(round, held).await
 }
@@ -68,7 +69,8 @@ impl RequestSession {
 
     /// Waits for the answer to the attempt. Makes another attempt if the request has acquired
     /// `GET_LOCK` while another request still holds the lease.
-    async fn wait(&mut self, server: &Arc<Server>, request: &Request) -> Result<Wake, StoreError> {
+    async fn wait(&mut self, store: &Mysql, request: &Request) -> Result<Wake, StoreError> {
+        let server = &store.server;
         loop {
             let pending = match &mut self.pending {
                 Some(pending) => pending,
@@ -87,12 +89,19 @@ impl RequestSession {
                 }
             };
             let sent = pending.sent;
-            match self.finish(answer) {
+            let taken = self.finish(answer);
+            if let Ok(taken) = &taken {
+                store.lines.hold_back(request, taken.held_back.map(hold_back::error));
+            }
+            match taken {
                 Ok(taken) if taken.ours && taken.turn => {
                     // The lease began at an unknown time after `sent`.
                     return Ok(Wake::Granted(Grant::new(taken.fence, sent)));
                 }
                 Ok(taken) if taken.turn => {}
+                Ok(Taken { held_back: Some(time), .. }) => {
+                    return Pauses::COMMON.wait(u32::MAX, time).await;
+                }
                 Ok(_) => return Ok(Wake::Retry),
                 Err(error) if error.is_refusal() || error.is_not_now() => return Err(error),
                 // If the error persists, the next attempt returns it.

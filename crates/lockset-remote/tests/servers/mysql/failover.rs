@@ -7,6 +7,7 @@ use lockset_api::{Deadline, ErrorKind, Optional, block_on};
 use mysql_async::Row;
 use testbed::{MariaDb, eventually};
 
+use super::hold_back::is_held_back;
 use super::{ask, rows, server};
 use crate::failovers::survives;
 use crate::server::{
@@ -49,11 +50,29 @@ fn planned_switchover_keeps_lease_and_waiter() {
     release(other.lock().unwrap());
     pair.switch_over();
     held.renew().unwrap();
-    release(other.try_lock().expect("it is free"));
+    is_held_back(&other);
     assert!(job(&pair.url(), LONG).try_lock().optional().unwrap().is_none());
     let fence = held.fence();
     release(held);
     assert!(granted(waiter).fence() > fence);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask prove"]
+fn lagging_replica_holds_back_a_forgotten_lease() {
+    for format in ["ROW", "STATEMENT"] {
+        let mut pair = Pair::start(format);
+        release(named(&pair.url(), "first", LONG).lock().unwrap());
+        pair.catch_up();
+        ask(pair.replica(), "STOP SLAVE; RESET SLAVE ALL");
+        ask(pair.primary(), "SET GLOBAL rpl_semi_sync_master_enabled = 0");
+        let held = job(&pair.primary().url(), BRIEF).lock().unwrap();
+        pair.servers[0].kill().unwrap();
+        ask(pair.replica(), "SET GLOBAL read_only = 0");
+        let next = job(&pair.url(), BRIEF).lock_until(soon()).unwrap();
+        assert!(held.lost().is_lost(), "two holders");
+        assert!(next.fence() > held.fence());
+    }
 }
 
 /// The holder's URL names only the old primary, and its user may write to a read-only server.
@@ -63,7 +82,7 @@ fn holder_on_deposed_server_is_told_first() {
     let mut pair = Pair::start("ROW");
     let held = job(&pair.primary().url_of("root"), BRIEF).lock().unwrap();
     pair.switch_over();
-    let next = job(&pair.primary().url(), LONG).lock_until(soon()).unwrap();
+    let next = job(&pair.primary().url(), BRIEF).lock_until(soon()).unwrap();
     assert!(held.lost().is_lost(), "two holders");
     assert!(next.fence() > held.fence());
 }
@@ -101,7 +120,7 @@ fn workers_survive_ten_failovers() {
             _ => pair.servers[old].pause().unwrap(),
         }
         let start = pair.promote();
-        release(named(&pair.url(), "probe", LONG).lock_until(soon()).unwrap());
+        release(named(&pair.url(), "probe", BRIEF).lock_until(soon()).unwrap());
         pair.servers[old].restart().unwrap();
         pair.follow(&start);
     });
@@ -117,7 +136,7 @@ fn writable_replica_grants_nothing() {
     refused(job(&url, LONG).try_lock().optional(), ErrorKind::Unavailable, "replica");
     release(job(&pair.url(), LONG).lock().unwrap());
     pair.catch_up();
-    release(job(&format!("{url}?allow_replica=true"), LONG).lock().unwrap());
+    release(job(&format!("{url}?allow_replica=true&hold_back=off"), LONG).lock().unwrap());
 }
 
 /// Bug to avoid: the waiter would rely on the role that the server had before the wait.
