@@ -46,8 +46,8 @@ fn etcd_is_asked_once() {
 #[test]
 fn mariadb_is_asked_twice_with_a_password() {
     let server = MariaDb::start().unwrap();
-    each_call_logs_in(2, "mysql://lockset:wrong@ADDRESS/lockset", server.addr());
-    each_call_logs_in(1, "mysql://lockset@ADDRESS/lockset", server.addr());
+    each_call_logs_in(2, "mysql://lockset:wrong@ADDRESS/lockset?ssl-mode=DISABLED", server.addr());
+    each_call_logs_in(1, "mysql://lockset@ADDRESS/lockset?ssl-mode=DISABLED", server.addr());
 }
 
 fn each_call_logs_in(times: usize, url: &str, server: SocketAddr) {

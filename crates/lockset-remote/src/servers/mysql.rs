@@ -286,7 +286,13 @@ impl Mysql {
     /// each other. [Locks in a transaction](crate::transaction) lock rows of your own tables and use
     /// no store, so no prefix applies to them.
     ///
-    /// With the parameter `?require_ssl=true`, connections use TLS (feature `mysql-tls`). Such
+    /// The default is `ssl-mode=PREFERRED`. With the feature `mysql-tls`, connections then use TLS if
+    /// the server offers it, except on a Unix socket. As in MySQL's own clients, they trust any
+    /// server, and a failed handshake is an error. Finding out that a server offers no TLS costs a
+    /// connection, at most once a minute; the server counts it as aborted. `ssl-mode=DISABLED` saves
+    /// that.
+    ///
+    /// With the parameter `?require_ssl=true`, connections need TLS (feature `mysql-tls`). Such
     /// connections trust the public certificate authorities that Mozilla trusts, unless
     /// `with_root_certificates` sets other roots. `?ssl-mode=VERIFY_IDENTITY` means the same as
     /// `?require_ssl=true`. The other values of `ssl-mode` that MySQL's own clients accept also
@@ -301,9 +307,9 @@ impl Mysql {
     /// This call reads the files, and so does each new connection. If a file is unusable by then, its
     /// last value stays.
     ///
-    /// As in MySQL's own clients, certificates turn TLS on if the URL has no `ssl-mode` or only
-    /// `PREFERRED`. Root certificates then mean `VERIFY_CA`. A client certificate alone means
-    /// `REQUIRED`, which trusts any server.
+    /// As in MySQL's own clients, certificates make TLS necessary even with `PREFERRED`. Root
+    /// certificates then mean `VERIFY_CA`. A client certificate alone means `REQUIRED`, which trusts
+    /// any server.
     ///
     /// # Errors
     ///

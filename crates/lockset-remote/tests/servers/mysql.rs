@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use lockset_api::{Deadline, End, Loss, Name, Optional};
 use lockset_remote::{Renewal, SlotNotes, SlotState, Slots, mysql::Mysql};
 use mysql_async::{Conn, Opts, Row, prelude::Queryable};
-use testbed::{MariaDb, eventually};
+use testbed::{MariaDb, Proxy, eventually};
 
 use crate::common::{loss_of, store};
 use crate::server::{
@@ -164,7 +164,7 @@ fn fences_rise_after_clock_goes_back() {
 /// must keep the session for longer, so that the client can reuse the session.
 #[test]
 fn session_is_reused_after_failed_try() {
-    let (proxy, url) = behind(*SERVER);
+    let (proxy, url) = counted();
     let held = named(&SERVER.url(), "sessions/vain", LONG).lock().unwrap();
     let short = named(&url, "sessions/vain", Duration::from_secs(3));
     assert!(short.try_lock().optional().unwrap().is_none());
@@ -177,7 +177,7 @@ fn session_is_reused_after_failed_try() {
 
 #[test]
 fn released_session_is_reused() {
-    let (proxy, url) = behind(*SERVER);
+    let (proxy, url) = counted();
     let lock = named(&url, "sessions/kept", LONG);
     for _ in 0..20 {
         release(lock.lock().unwrap());
@@ -299,6 +299,12 @@ fn notes_are_returned_unchanged() {
 
 fn server() -> MariaDb {
     Server::own()
+}
+
+/// A proxy to the shared server, and a URL whose clients open no connection to ask for TLS.
+fn counted() -> (Proxy, String) {
+    let (proxy, url) = behind(*SERVER);
+    (proxy, url + "?ssl-mode=DISABLED")
 }
 
 fn until_waiting(name: &str, count: usize) {

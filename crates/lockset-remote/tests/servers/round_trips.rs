@@ -139,7 +139,7 @@ fn etcd_waiters_need_two_messages_each() {
 #[test]
 fn mysql_acquire_and_release_are_one_round_trip_each() {
     let (proxy, url) = far_away::<MariaDb>();
-    let lock = named(&url, &unique(), LONG);
+    let lock = named(&format!("{url}?ssl-mode=DISABLED"), &unique(), LONG);
     // The first acquire connects.
     release(lock.lock().unwrap());
     for _ in 0..5 {

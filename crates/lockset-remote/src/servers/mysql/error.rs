@@ -1,7 +1,9 @@
 //! Classifies errors. There are three cases: the server has not acted on the request, the server
 //! may have acted on it, or the server has refused it.
 
-use mysql_async::{DriverError, Error, ServerError};
+use std::io;
+
+use mysql_async::{DriverError, Error, IoError, ServerError};
 
 use super::config::Config;
 use super::login;
@@ -68,10 +70,22 @@ pub(super) fn not_connected(error: Error, config: &Config) -> StoreError {
     if let Some(why) = login::explain(&error) {
         return StoreError::refused(why);
     }
-    let has_tls = config.hosts[0].ssl_opts().is_some() || !config.tls.certificates.is_empty();
+    let has_tls = config.ssl.current().is_some();
     match &error {
         Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),
         _ if is_passing(&error) => StoreError::not_now(error),
+        // This is the kind of all errors of rustls.
+        Error::Io(IoError::Io(cause))
+            if cause.kind() == io::ErrorKind::InvalidData
+                && has_tls
+                && config.tls.is_optional() =>
+        {
+            StoreError::unreachable(format!(
+                "the server offers TLS, but the handshake has failed ({cause}); it needs TLS 1.2 \
+                 and a certificate of X.509 version 3; to do without TLS, add ?ssl-mode=DISABLED \
+                 to the URL"
+            ))
+        }
         Error::Io(_) | Error::Driver(DriverError::ConnectionClosed) => {
             rejected_certificate(&error, "ssl-ca=FILE")
                 .unwrap_or_else(|| StoreError::unreachable(error))

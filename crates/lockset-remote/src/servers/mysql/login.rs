@@ -6,7 +6,7 @@ use core::task::Poll;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use mysql_async::{Conn, DriverError, Error, Opts};
+use mysql_async::{Conn, DriverError, Error, Opts, OptsBuilder};
 
 use super::config::Config;
 use super::error::not_connected;
@@ -39,6 +39,10 @@ pub(super) const HAS_RANDOM_NONCES: &str = "0 /*M! OR EXISTS (SELECT 1 FROM \
 /// The longest time for which a denial stands in for further logins.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
+/// For how long a host that has offered no TLS is not asked for it again. Asking costs a connection
+/// that ends before its login, and a server may block a machine after many of these in a row.
+const PLAIN_FOR: Duration = Duration::from_secs(60);
+
 /// What a store has learnt from its logins on one host. A server may block an account after a few
 /// denials, so the store causes as few as it can.
 #[derive(Default)]
@@ -49,6 +53,7 @@ struct Known {
     /// `None` until a login has succeeded.
     nonces: Option<Nonces>,
     denial: Option<Denial>,
+    plain_until: Option<Instant>,
 }
 
 /// Whether the server has the method `ed25519` or `parsec`.
@@ -87,9 +92,11 @@ impl Logins {
             }
             known.nonces.unwrap_or(Nonces::MayBeRandom)
         };
-        match Session::open(opts, nonces, config.replicas).await {
+        match self.open_as_offered(opts, nonces, config).await {
             Ok(session) => {
-                *self.0.lock() = Known { nonces: Some(session.nonces), denial: None };
+                let mut known = self.0.lock();
+                known.nonces = Some(session.nonces);
+                known.denial = None;
                 Ok(session)
             }
             Err(error) => {
@@ -100,6 +107,29 @@ impl Logins {
                     known.denial = Some(Denial { password, at: now(), error: error.copy() });
                 }
                 Err(error)
+            }
+        }
+    }
+
+    /// Opens a session. Does without TLS only if the URL allows that and the server offers none, so
+    /// not after a failed handshake.
+    async fn open_as_offered(
+        &self,
+        mut opts: Opts,
+        nonces: Nonces,
+        config: &Config,
+    ) -> Result<Session, Error> {
+        loop {
+            if self.0.lock().plain_until.is_some_and(|until| now() < until) {
+                opts = OptsBuilder::from_opts(opts).ssl_opts(None).into();
+            }
+            match Session::open(opts.clone(), nonces, config.replicas).await {
+                Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
+                    if config.tls.is_optional() =>
+                {
+                    self.0.lock().plain_until = Some(now() + PLAIN_FOR);
+                }
+                opened => return opened,
             }
         }
     }

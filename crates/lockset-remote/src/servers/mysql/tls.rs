@@ -17,8 +17,9 @@ pub(super) struct Tls {
 enum Mode {
     Off,
     On(SslOpts),
-    /// The URL leaves the choice to the certificates. It may still say what to check.
-    Open {
+    /// `PREFERRED`: TLS if the server offers it, and always with certificates. The URL may still say
+    /// what to check.
+    Preferred {
         verify_ca: Option<bool>,
         verify_identity: Option<bool>,
     },
@@ -31,7 +32,7 @@ pub(super) const MODES: &[&str] = &["ssl-mode", "ssl_mode", "sslmode", "sslMode"
 /// `strict`, the value of Prisma's equivalent parameter `sslaccept`.
 pub(super) fn parameters(mode: &str) -> Option<&'static str> {
     Some(match &*mode.to_lowercase().replace('-', "_") {
-        // `PREFERRED` allows a connection without TLS, so only certificates turn TLS on.
+        // The client has no parameter for `PREFERRED`.
         "disable" | "disabled" | "prefer" | "preferred" => "",
         "require" | "required" => "&require_ssl=true&verify_ca=false&verify_identity=false",
         "verify_ca" => "&require_ssl=true&verify_identity=false",
@@ -64,12 +65,17 @@ impl Tls {
             Some(ssl) => Mode::On(ssl.clone()),
             None if flag("require_ssl").is_some() => Mode::Off,
             None if url.parameter(MODES).is_some_and(is_disabled) => Mode::Off,
-            None => Mode::Open {
+            None => Mode::Preferred {
                 verify_ca: flag("verify_ca"),
                 verify_identity: flag("verify_identity"),
             },
         };
         Ok(Self { mode, certificates: Certificates::of(url)? })
+    }
+
+    /// Returns whether a server that offers no TLS is used without it.
+    pub(super) const fn is_optional(&self) -> bool {
+        matches!(self.mode, Mode::Preferred { .. }) && self.certificates.is_empty()
     }
 
     /// Returns [`settings`](Self::settings) that follow the files of the certificates.
@@ -88,6 +94,7 @@ impl Tls {
         if opts.socket().is_some() && !self.certificates.is_empty() {
             return Err(refuse("certificates need TLS, which is not used with `socket`"));
         }
+        let can_use_tls = cfg!(feature = "mysql-tls") && opts.socket().is_none();
         let ssl = match &self.mode {
             Mode::On(_) if opts.socket().is_some() => {
                 return Err(refuse(
@@ -96,13 +103,14 @@ impl Tls {
                 ));
             }
             Mode::On(ssl) => ssl.clone(),
-            _ if self.certificates.is_empty() => return Ok(None),
+            _ if self.certificates.is_empty() && !can_use_tls => return Ok(None),
+            Mode::Off if self.certificates.is_empty() => return Ok(None),
             Mode::Off => {
                 return Err(refuse(
                     "certificates need TLS, but the URL turns it off; use ?ssl-mode=VERIFY_IDENTITY",
                 ));
             }
-            Mode::Open { verify_ca, verify_identity } => {
+            Mode::Preferred { verify_ca, verify_identity } => {
                 let verify_identity = verify_identity.unwrap_or(false);
                 SslOpts::default()
                     .with_danger_accept_invalid_certs(

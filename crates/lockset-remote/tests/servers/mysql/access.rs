@@ -128,12 +128,13 @@ fn denied(server: &MariaDb, user: &str, part: &str) {
 #[cfg(feature = "mysql-tls")]
 mod tls {
     use std::fs;
+    use std::process::Command;
 
     use lockset_remote::Locks;
     use testbed::MariaDbTls;
 
     use super::*;
-    use crate::server::release;
+    use crate::server::{behind, release};
 
     /// The server accepts this user's sessions only with TLS. So the test passes only if every
     /// session uses TLS.
@@ -143,8 +144,38 @@ mod tls {
         ask(server.server(), "CREATE USER us IDENTIFIED BY 'hunter2' REQUIRE SSL");
         ask(server.server(), "GRANT ALL ON lockset.* TO us");
         let plain = server.server().url_of("us:hunter2");
-        refused(job(&plain, LONG).lock(), ErrorKind::Denied, "Access denied");
+        let disabled = format!("{plain}?ssl-mode=DISABLED");
+        refused(job(&disabled, LONG).lock(), ErrorKind::Denied, "Access denied");
+        use_every_operation(&locks(&plain));
+        use_every_operation(&locks(&format!("{plain}?ssl-mode=PREFERRED")));
         use_every_operation(&trusting(&format!("{plain}?require_ssl=true"), &server));
+    }
+
+    #[test]
+    fn default_needs_no_tls_on_a_socket_or_if_none_is_offered() {
+        let server = tls();
+        let socket = value(server.server().dir().join("socket"));
+        release(job(&format!("{}?socket={socket}", server.server().url()), LONG).lock().unwrap());
+
+        let (proxy, url) = behind(*SERVER);
+        let locks = locks(&url);
+        let held = ["plain/1", "plain/2"].map(|name| locks.mutex(name).unwrap().lock().unwrap());
+        assert_eq!(proxy.traffic().len(), held.len() + 1, "only one connection asks for TLS");
+    }
+
+    #[test]
+    fn failed_handshake_does_not_lead_to_plain_text() {
+        let mut server = tls();
+        let dir = server.server().dir();
+        // rustls has no signatures with this curve.
+        let mut openssl = Command::new("openssl");
+        openssl.args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp256k1"]);
+        openssl.args(["-nodes", "-subj", "/CN=db", "-keyout", "server.key", "-out", "server.crt"]);
+        assert!(openssl.current_dir(dir).output().unwrap().status.success());
+        server.server_mut().restart().unwrap();
+        let url = server.server().url();
+        refused(job(&url, LONG).lock(), ErrorKind::Unavailable, "?ssl-mode=DISABLED");
+        release(job(&format!("{url}?ssl-mode=DISABLED"), LONG).lock().unwrap());
     }
 
     #[test]
@@ -226,7 +257,9 @@ mod tls {
         let server = tls();
         ask(server.server(), "SET GLOBAL require_secure_transport = ON");
         let plain = server.server().url();
-        refused(job(&plain, LONG).lock(), ErrorKind::Denied, "?ssl-mode=VERIFY_IDENTITY");
+        release(job(&plain, LONG).lock().unwrap());
+        let disabled = format!("{plain}?ssl-mode=DISABLED");
+        refused(job(&disabled, LONG).lock(), ErrorKind::Denied, "?ssl-mode=VERIFY_IDENTITY");
         // In this mode, Lockset trusts any server, as MySQL's own clients do.
         release(job(&format!("{plain}?ssl-mode=REQUIRED"), LONG).lock().unwrap());
         let strict = job(&format!("{plain}?ssl-mode=VERIFY_CA"), LONG);

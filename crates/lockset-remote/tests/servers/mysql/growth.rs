@@ -7,10 +7,10 @@ use lockset_remote::{Locks, Renewal};
 use mysql_async::prelude::Queryable as _;
 use testbed::{MariaDb, eventually};
 
-use super::{SERVER, ask, counter, rows, server, until_next};
+use super::{SERVER, ask, counted, counter, rows, server, until_next};
 use crate::common::queue::in_line;
 use crate::server::{
-    LONG, behind, drain, granted, job, locks, named, refused, release, runtime, soon,
+    LONG, drain, granted, job, locks, named, refused, release, runtime, soon,
     until_waiting, wired,
 };
 
@@ -72,8 +72,8 @@ fn user_who_may_only_update_keeps_working() {
 
 #[test]
 fn requests_wait_in_order_at_the_limit() {
-    let (proxy, url) = behind(*SERVER);
-    let locks = locks(&format!("{url}?connection_limit=3"));
+    let (proxy, url) = counted();
+    let locks = locks(&format!("{url}&connection_limit=3"));
     let lock = |n| locks.mutex(&format!("growth/limit/{n}")).unwrap().with_ttl(LONG).unwrap();
     let first = lock(0).lock().unwrap();
     let second = lock(1).lock().unwrap();

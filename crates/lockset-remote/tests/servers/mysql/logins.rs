@@ -34,7 +34,7 @@ fn supported_methods_log_in() {
 fn password_that_has_worked_is_denied_once() {
     let server = server();
     let wire = Proxy::start(server.addr()).unwrap();
-    let lock = job(&MariaDb::url_at(&[wire.addr()]), LONG);
+    let lock = job(&(MariaDb::url_at(&[wire.addr()]) + "?ssl-mode=DISABLED"), LONG);
     release(lock.lock().unwrap());
     ask(&server, "ALTER USER lockset IDENTIFIED BY 'changed'");
     for session in
@@ -56,7 +56,7 @@ fn nonce_that_ends_with_a_zero_denies_no_login() {
     let server = with_plugins();
     identify(&server, ED25519);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("mysql://app:hunter2@{}/lockset", listener.local_addr().unwrap());
+    let url = format!("mysql://app:hunter2@{}/lockset?ssl-mode=DISABLED", listener.local_addr().unwrap());
     let upstream = server.addr();
     thread::spawn(move || {
         for (nth, client) in listener.incoming().enumerate() {
@@ -93,7 +93,7 @@ fn methods_of_other_servers_are_answered_or_named() {
         ("app:hunter2", "mysql_clear_password", &[], "enable_cleartext_plugin=true"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("mysql://{user}@{}/app", listener.local_addr().unwrap());
+        let url = format!("mysql://{user}@{}/app?ssl-mode=DISABLED", listener.local_addr().unwrap());
         thread::spawn(move || {
             listener.incoming().for_each(|client| ask_for(method, [1; 32], then, client.unwrap()));
         });
@@ -105,7 +105,7 @@ fn methods_of_other_servers_are_answered_or_named() {
 fn parsec_answers_another_nonce_if_one_ends_with_a_zero() {
     const WAS_ANSWERED: &[u8] = b"\xff\x51\x04#HY000The nonce was answered";
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("mysql://app:hunter2@{}/app", listener.local_addr().unwrap());
+    let url = format!("mysql://app:hunter2@{}/app?ssl-mode=DISABLED", listener.local_addr().unwrap());
     thread::spawn(move || {
         ask_for("parsec", [0; 32], &[SALT], listener.accept().unwrap().0);
         ask_for("parsec", [1; 32], &[SALT, WAS_ANSWERED], listener.accept().unwrap().0);
