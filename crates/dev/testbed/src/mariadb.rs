@@ -34,7 +34,7 @@ impl MariaDb {
     /// Starts a server, and returns once it answers.
     ///
     /// Changes that the server has confirmed survive a kill, but not a power cut, because the
-    /// server does not wait for the disk.
+    /// server does not wait for the disk until its first restart.
     ///
     /// # Errors
     ///
@@ -252,7 +252,12 @@ const GREETING: Duration = Duration::from_secs(1);
 
 /// The SQL that the server runs at each start. It creates a database and a user. The user has all
 /// permissions in that database, and no permissions elsewhere.
+///
+/// After a restart, the server waits for the disk. Otherwise Lockset would hold back its locks,
+/// although a kill loses no commit.
 const INIT: &str = "
+SET @is_restart = (SELECT COUNT(*) FROM information_schema.schemata WHERE schema_name = 'lockset');
+SET GLOBAL innodb_flush_log_at_trx_commit = IF(@is_restart, 1, 2);
 CREATE DATABASE IF NOT EXISTS lockset;
 CREATE USER IF NOT EXISTS 'lockset'@'%' IDENTIFIED BY 'secret';
 GRANT ALL ON lockset.* TO 'lockset'@'%';

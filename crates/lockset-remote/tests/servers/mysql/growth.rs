@@ -10,8 +10,7 @@ use testbed::{MariaDb, eventually};
 use super::{SERVER, ask, counted, counter, rows, server, until_next};
 use crate::common::queue::in_line;
 use crate::server::{
-    LONG, drain, granted, job, locks, named, refused, release, runtime, soon,
-    until_waiting, wired,
+    LONG, drain, granted, job, locks, named, refused, release, runtime, soon, until_waiting, wired,
 };
 
 /// The most rows that one store leaves: 64 that were used last, 31 since its last sweep, and the

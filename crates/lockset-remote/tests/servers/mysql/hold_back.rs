@@ -11,7 +11,7 @@ use lockset_remote::mysql::Mysql;
 use lockset_remote::{Locks, RemoteLock, Renewal};
 use testbed::{MariaDb, eventually};
 
-use super::{ask, counter, server};
+use super::{ask, rows, server};
 use crate::server::{BRIEF, HOUR, LONG, behind, drain, job, locks, named, refused};
 use crate::server::{release, soon, until_waiting};
 
@@ -98,13 +98,13 @@ fn restart_counts_if_commits_may_be_lost() {
     let mut server = server();
     release(job(&server.url(), HOUR).lock().unwrap());
     // The server reports its start in seconds.
-    eventually("a second has passed", || ask(&server, &counter("Uptime"))[0] > 0);
+    eventually("a second has passed", || uptime(&server) > 0);
     server.restart().unwrap();
+    release(named(&server.url(), "durable", HOUR).try_lock().unwrap());
+    ask(&server, "SET GLOBAL innodb_flush_log_at_trx_commit = 2");
     is_held_back(&job(&server.url(), HOUR));
     // A new table has forgotten nothing.
     release(job(&format!("{}?prefix=new_", server.url()), HOUR).try_lock().unwrap());
-    ask(&server, "SET GLOBAL innodb_flush_log_at_trx_commit = 1");
-    release(job(&server.url(), HOUR).try_lock().unwrap());
 }
 
 /// An administrator, or a sweep of Lockset 0.1.6, has added the row with the empty name.
@@ -144,7 +144,11 @@ fn promote(server: &MariaDb) {
                     WHERE user IN ('lockset', 'updater')";
     for session in ask(server, sessions) {
         // The session may have ended meanwhile.
-        drop(super::rows(&server.url_of("root"), &format!("KILL {session}")));
+        drop(rows(&server.url_of("root"), &format!("KILL {session}")));
     }
     eventually("the sessions have ended", || ask(server, sessions).is_empty());
+}
+
+fn uptime(server: &MariaDb) -> u64 {
+    rows(&server.url(), "SHOW GLOBAL STATUS LIKE 'Uptime'").unwrap()[0].get(1).unwrap()
 }

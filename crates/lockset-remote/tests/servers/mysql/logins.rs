@@ -56,7 +56,8 @@ fn nonce_that_ends_with_a_zero_denies_no_login() {
     let server = with_plugins();
     identify(&server, ED25519);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("mysql://app:hunter2@{}/lockset?ssl-mode=DISABLED", listener.local_addr().unwrap());
+    let url =
+        format!("mysql://app:hunter2@{}/lockset?ssl-mode=DISABLED", listener.local_addr().unwrap());
     let upstream = server.addr();
     thread::spawn(move || {
         for (nth, client) in listener.incoming().enumerate() {
@@ -93,7 +94,8 @@ fn methods_of_other_servers_are_answered_or_named() {
         ("app:hunter2", "mysql_clear_password", &[], "enable_cleartext_plugin=true"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("mysql://{user}@{}/app?ssl-mode=DISABLED", listener.local_addr().unwrap());
+        let url =
+            format!("mysql://{user}@{}/app?ssl-mode=DISABLED", listener.local_addr().unwrap());
         thread::spawn(move || {
             listener.incoming().for_each(|client| ask_for(method, [1; 32], then, client.unwrap()));
         });
@@ -105,7 +107,8 @@ fn methods_of_other_servers_are_answered_or_named() {
 fn parsec_answers_another_nonce_if_one_ends_with_a_zero() {
     const WAS_ANSWERED: &[u8] = b"\xff\x51\x04#HY000The nonce was answered";
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("mysql://app:hunter2@{}/app?ssl-mode=DISABLED", listener.local_addr().unwrap());
+    let url =
+        format!("mysql://app:hunter2@{}/app?ssl-mode=DISABLED", listener.local_addr().unwrap());
     thread::spawn(move || {
         ask_for("parsec", [0; 32], &[SALT], listener.accept().unwrap().0);
         ask_for("parsec", [1; 32], &[SALT, WAS_ANSWERED], listener.accept().unwrap().0);

@@ -187,7 +187,7 @@ fn next_waiter_does_not_block_renewals() {
 /// the wait, and can reuse the session that waited.
 #[test]
 fn timed_out_waits_need_no_connection() {
-    let (proxy, url) = behind(*SERVER);
+    let (proxy, url) = super::counted();
     let held = named(&SERVER.url(), "sessions/timed", LONG).lock().unwrap();
     let lock = named(&url, "sessions/timed", LONG);
     for _ in 0..5 {
