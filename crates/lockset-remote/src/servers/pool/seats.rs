@@ -66,7 +66,8 @@ enum Standing {
     Ordinary,
     /// The waiter is to be refused, unless its lock is taken.
     Chosen,
-    /// The waiter's lock was taken at `since`, so only [`LIMIT`] applies to it.
+    /// The waiter's lock was taken at `since`, so only [`LIMIT`] applies to it, and it overtakes no
+    /// other waiter.
     Excused,
 }
 
@@ -174,9 +175,9 @@ impl State {
         self.turns += 1;
         self.freed = Some(now());
         let is_for_newest = self.jam().is_some() && !self.turns.is_multiple_of(FAIR_TURN);
-        let mut numbers = self.queue.keys().copied();
-        let Some(number) = (if is_for_newest { numbers.next_back() } else { numbers.next() })
-        else {
+        let mut unexcused = self.queue.iter().filter(|(_, it)| it.standing != Standing::Excused);
+        let newest = if is_for_newest { unexcused.next_back() } else { None };
+        let Some((&number, _)) = newest.or_else(|| self.queue.first_key_value()) else {
             self.free += 1;
             self.jam = None;
             return None;
