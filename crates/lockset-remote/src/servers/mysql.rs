@@ -90,10 +90,11 @@
 //! and send nothing. A try, or a wait whose deadline passes there, fails with
 //! [`ErrorKind::Unavailable`], unless this store holds the lock itself.
 //!
-//! Callers that each hold one lock and wait for another can use up the limit, and then wait for each
-//! other. So if no connection comes free for 20 s, requests for free locks fail in the same way, the
-//! newest first, and all within 30 s. Usually a few such errors let the other callers finish. To
-//! avoid them, set a limit above the number of locks that the program holds and awaits at once.
+//! Callers that each hold one lock and wait for another can use up the limit, and then wait for
+//! each other. So if no connection comes free for 20 s, requests for free locks fail in the same
+//! way, the newest first, and all within 30 s. Usually a few such errors let the other callers
+//! finish. To avoid them, set a limit above the number of locks that the program holds and awaits
+//! at once.
 //!
 //! After a clean release, the connection is kept for a minute for the next attempt. At most 16 such
 //! connections are kept. A connection is closed if an answer was lost, if its wait was ended with
@@ -135,14 +136,15 @@
 //! # Holding back
 //!
 //! A promoted replica may lack the latest grants and renewals. So may a server that has restarted,
-//! if `innodb_flush_log_at_trx_commit` is 0 or 2, or if it has a binary log without `sync_binlog=1`.
-//! Such a server *holds back* each lock that looks free, until a forgotten lease must have ended:
+//! if `innodb_flush_log_at_trx_commit` is 0 or 2, or if it has a binary log without
+//! `sync_binlog=1`. Such a server *holds back* each lock that looks free, until a forgotten lease
+//! must have ended:
 //!
 //! - That lasts for the TTL of the request, or for the TTL in the lock's row if that is longer.
 //! - After a restart, the time counts from the server's start, plus up to a second.
-//! - After a promotion, it counts from the first attempt or renewal of any lock in the table, because
-//!   the server does not tell when it was promoted. So the first try fails even if it comes much
-//!   later. The server cannot tell a planned switchover from a failover either.
+//! - After a promotion, it counts from the first attempt or renewal of any lock in the table,
+//!   because the server does not tell when it was promoted. So the first try fails even if it comes
+//!   much later. The server cannot tell a planned switchover from a failover either.
 //! - A holder goes on if its row has survived and has not expired. Once it has renewed its lease,
 //!   its release frees the lock at once.
 //! - A waiter tries again ten times a second, and waiters are not served in order. A try fails with
@@ -157,8 +159,8 @@
 //! While the holder's session lives, no other request gets the named lock, and so no other request
 //! can take the row. After the session has ended, the lease depends on the server's time of day: if
 //! that clock is set forward by a TTL, another request gets the lock too early. If the server has
-//! lost every record of a lease's TTL, a request with a shorter TTL is held back too briefly. So give
-//! all users of a lock the same TTL.
+//! lost every record of a lease's TTL, a request with a shorter TTL is held back too briefly. So
+//! give all users of a lock the same TTL.
 //!
 //! A new fence is the lock's last fence plus one, or the server's time in microseconds if that is
 //! greater. So the fences rise even if the latest grants were lost, unless the server's clock was
@@ -190,7 +192,8 @@
 //!
 //! Each acquisition, renewal and release ends with a commit, which waits for the server's disk. If
 //! several servers accept writes (Galera, group replication), use only one of them, because they
-//! share no named locks. If their `server_id`s differ, each change between them counts as a promotion.
+//! share no named locks. If their `server_id`s differ, each change between them counts as a
+//! promotion.
 //!
 //! `inspect` finds the holder in the row, and the waiters in the list of sessions. It sees only its
 //! own user's sessions, unless the user has the privilege `PROCESS`. It sorts the waiters by how
@@ -286,11 +289,11 @@ impl Mysql {
     /// each other. [Locks in a transaction](crate::transaction) lock rows of your own tables and use
     /// no store, so no prefix applies to them.
     ///
-    /// The default is `ssl-mode=PREFERRED`. With the feature `mysql-tls`, connections then use TLS if
-    /// the server offers it, except on a Unix socket. As in MySQL's own clients, they trust any
+    /// The default is `ssl-mode=PREFERRED`. With the feature `mysql-tls`, connections then use TLS
+    /// if the server offers it, except on a Unix socket. As in MySQL's own clients, they trust any
     /// server, and a failed handshake is an error. Finding out that a server offers no TLS costs a
-    /// connection, at most once a minute; the server counts it as aborted. `ssl-mode=DISABLED` saves
-    /// that.
+    /// connection, at most once a minute; the server counts it as aborted. `ssl-mode=DISABLED`
+    /// saves that.
     ///
     /// With the parameter `?require_ssl=true`, connections need TLS (feature `mysql-tls`). Such
     /// connections trust the public certificate authorities that Mozilla trusts, unless
@@ -308,8 +311,8 @@ impl Mysql {
     /// last value stays.
     ///
     /// As in MySQL's own clients, certificates make TLS necessary even with `PREFERRED`. Root
-    /// certificates then mean `VERIFY_CA`. A client certificate alone means `REQUIRED`, which trusts
-    /// any server.
+    /// certificates then mean `VERIFY_CA`. A client certificate alone means `REQUIRED`, which
+    /// trusts any server.
     ///
     /// # Errors
     ///

@@ -11,8 +11,8 @@
 //! So some permits are always free or in short use. A renewal, a release, a cancellation or a check
 //! gets one of these, however many requests hold or wait. A request without a seat waits in this
 //! process, in order of arrival, and sends nothing. If its deadline passes there, it fails, unless
-//! the store knows that the lock is taken. It also fails if no seat comes free for long: [`mod@seats`]
-//! has the rules.
+//! the store knows that the lock is taken. It also fails if no seat comes free for long:
+//! [`mod@seats`] has the rules.
 //!
 //! # How a store uses a pool
 //!

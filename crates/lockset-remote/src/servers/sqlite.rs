@@ -121,8 +121,8 @@
 //! from another process.
 //!
 //! SQLite before 3.51.3, which comes with rusqlite before 0.39, can lose commits in rare cases (the
-//! WAL-reset bug). So [`Sqlite::open`] refuses such a version, except the patches 3.44.6 and 3.50.7.
-//! It cannot check the SQLite of other programs that write to the file.
+//! WAL-reset bug). So [`Sqlite::open`] refuses such a version, except the patches 3.44.6 and
+//! 3.50.7. It cannot check the SQLite of other programs that write to the file.
 //!
 //! Fences rise as long as the file exists. While the machine runs, the file must not lose written
 //! data, as it would on a disk that is unplugged, or if a backup were restored. If the file or its

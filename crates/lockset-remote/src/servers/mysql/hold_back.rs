@@ -12,9 +12,9 @@
 //! A replica cannot have the `server_id` of its primary, so another id shows a promotion. No server
 //! tells when it was promoted, so the first attempt or renewal afterwards counts as that time.
 //!
-//! A lock's row has the TTL of its latest lease, as the last detail of `holder`. That also gives the
-//! time of its latest grant or renewal. If that is later than the promotion or restart, the row is
-//! up to date, and its lock is not held back.
+//! A lock's row has the TTL of its latest lease, as the last detail of `holder`. That also gives
+//! the time of its latest grant or renewal. If that is later than the promotion or restart, the row
+//! is up to date, and its lock is not held back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +32,8 @@ pub(super) enum HoldBack {
     Off,
 }
 
-/// Reads the second of the server's start, once in each session. `UUID_SHORT` contains it, and MySQL
-/// shows it in no other expression that every user may read.
+/// Reads the second of the server's start, once in each session. `UUID_SHORT` contains it, and
+/// MySQL shows it in no other expression that every user may read.
 pub(super) const READ_START: &str = "SET @lockset_started = (UUID_SHORT() >> 24) & 4294967295";
 
 /// Reads the server's id, which may change during a session. A binary log of statements records a

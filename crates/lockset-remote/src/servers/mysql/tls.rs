@@ -17,8 +17,8 @@ pub(super) struct Tls {
 enum Mode {
     Off,
     On(SslOpts),
-    /// `PREFERRED`: TLS if the server offers it, and always with certificates. The URL may still say
-    /// what to check.
+    /// `PREFERRED`: TLS if the server offers it, and always with certificates. The URL may still
+    /// say what to check.
     Preferred {
         verify_ca: Option<bool>,
         verify_identity: Option<bool>,

@@ -4,13 +4,14 @@
 //! A store cannot tell which caller has made a request, so it goes by time:
 //!
 //! 1. Seats are given in order of arrival.
-//! 2. If no seat has come free for [`PATIENCE`], the newest waiter is refused. Its caller most likely
-//!    holds a seat, and frees it because of the error.
+//! 2. If no seat has come free for [`PATIENCE`], the newest waiter is refused. Its caller most
+//!    likely holds a seat, and frees it because of the error.
 //! 3. That begins a *jam*. Seats go to the newest waiters, whose callers can then finish. The older
 //!    waiters will fill the seats in the same way, so a waiter that arrives in the jam is refused
 //!    as soon as no seat has come free for a [`STEP`].
 //! 4. A jam ends when a seat is left over, or [`PATIENCE`] after its latest refusal.
-//! 5. Refusals are a [`STEP`] apart, until a seat comes free. At [`LIMIT`], all waiters are refused.
+//! 5. Refusals are a [`STEP`] apart, until a seat comes free. At [`LIMIT`], all waiters are
+//!    refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -299,8 +299,8 @@ impl Drop for Open<'_> {
     }
 }
 
-/// Returns whether this version of SQLite can lose a commit that coincides with another connection's
-/// checkpoint. The fix is in 3.51.3, and in patches of two older branches:
+/// Returns whether this version of SQLite can lose a commit that coincides with another
+/// connection's checkpoint. The fix is in 3.51.3, and in patches of two older branches:
 /// <https://sqlite.org/wal.html#walresetbug>.
 const fn has_wal_reset_bug(version: i32) -> bool {
     !matches!(version, 3_044_006..3_045_000 | 3_050_007..3_051_000 | 3_051_003..)

@@ -1,7 +1,7 @@
 //! A server that may have forgotten a lease holds back its lock.
 //!
-//! Most tests stage the loss on a single server, and then give it another `server_id`. `failover.rs`
-//! has a replica that really lags.
+//! Most tests stage the loss on a single server, and then give it another `server_id`.
+//! `failover.rs` has a replica that really lags.
 
 use std::time::{Duration, Instant};
 
