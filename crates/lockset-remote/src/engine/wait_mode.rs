@@ -108,6 +108,9 @@ impl Failures {
     /// A silent server gets the same time from every store, although a store may give up a single
     /// connection sooner.
     pub(super) fn judge(&mut self, error: &StoreError) -> Verdict {
+        if error.ends_wait() {
+            return Verdict::GiveUp;
+        }
         let verdict = self.judge_fault(error.fault());
         let has_time_left = now() + GRACE_PAUSE < self.began + self.time_limit;
         self.is_in_grace = verdict == Verdict::GiveUp && error.is_timeout() && has_time_left;
