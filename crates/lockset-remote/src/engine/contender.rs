@@ -141,16 +141,16 @@ impl Contender {
         let asked = now();
         let attempt = self.attempt(permit, began, asked).await?;
         drop(entry);
-        let mut held_back = None;
-        match attempt {
-            Attempt::Queued { .. } => self.on_server = ServerState::Possible,
+        let held_back = match attempt {
             Attempt::HeldBack(HoldBack { left, cause }) if !self.wait_mode.is_try() => {
-                self.on_server = ServerState::Possible;
-                held_back = Some((now() + left, cause));
+                Some((now() + left, cause))
             }
-            _ => {}
-        }
+            _ => None,
+        };
         *progress.held_back.lock() = held_back;
+        if held_back.is_some() || matches!(attempt, Attempt::Queued { .. }) {
+            self.on_server = ServerState::Possible;
+        }
         let grant = match attempt {
             Attempt::Granted(fence) => Grant::new(fence, asked),
             Attempt::GrantedAs(fence, id) => Grant::new(fence, asked).held_as(id),

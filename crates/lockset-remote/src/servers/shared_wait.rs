@@ -126,7 +126,7 @@ impl SharedWaits {
                 self.granted(request);
                 Ok(answer)
             }
-            Attempt::Stranger | Attempt::VotedFor { .. } => Ok(answer),
+            Attempt::HeldBack(_) | Attempt::Stranger | Attempt::VotedFor { .. } => Ok(answer),
         }
     }
 
