@@ -167,6 +167,12 @@ impl Unfinished {
         Self(state)
     }
 
+    /// Begins work if this is the driver's thread. Another runtime may have stopped by the exit.
+    #[cfg(any(feature = "postgres", feature = "redlock"))]
+    pub(crate) fn on_driver() -> Option<Self> {
+        IS_DRIVER.get().then(Self::begin)
+    }
+
     pub(crate) async fn process_ends(&self) {
         // Relaxed: see `ProcessState::finish`.
         if self.0.is_over.load(Ordering::Relaxed) {
@@ -193,7 +199,7 @@ impl Drop for Unfinished {
 /// work before it exits.
 #[cfg(any(feature = "postgres", feature = "redlock"))]
 pub(crate) fn spawn_unfinished(work: impl Future<Output = ()> + Send + 'static) {
-    let unfinished = IS_DRIVER.get().then(Unfinished::begin);
+    let unfinished = Unfinished::on_driver();
     tokio::spawn(async move {
         work.await;
         drop(unfinished);

@@ -360,6 +360,7 @@
 mod config;
 mod environment;
 mod error;
+mod hold_back;
 mod hosts;
 mod password;
 mod rows;
@@ -438,6 +439,14 @@ impl Postgres {
     pub fn with_password_file(mut self, path: impl AsRef<Path>) -> Result<Self, Error> {
         self.settings.passwords = password::Passwords::One(password_in(path.as_ref())?);
         Ok(Self::of(self.settings))
+    }
+
+    /// Lets this store's requests take a lock that is [held back](self#holding-back), as
+    /// `hold_back=off` in the URL does. A lock is then available at once after a broken connection,
+    /// a crash or a failover, but **the earlier holder may still be working**.
+    #[must_use]
+    pub fn without_hold_back(self) -> Self {
+        Self::of(Settings { holds_back: false, ..self.settings })
     }
 
     /// Sets the root certificates (PEM, one or more) for TLS, in place of the system's.

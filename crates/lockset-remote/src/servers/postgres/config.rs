@@ -63,6 +63,8 @@ pub(super) struct Settings {
     pub(super) tls: TlsSettings,
     pub(super) transport: Secured<Transport>,
     pub(super) connection_limit: Option<usize>,
+    /// False with `hold_back=off`.
+    pub(super) holds_back: bool,
     pub(super) leases: Leases,
     pub(super) keys: Keys,
     pub(super) tables: Tables,
@@ -149,7 +151,7 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
             "sslrootcert" if value.is_empty() => {
                 return refuse("sslrootcert must be the path of a certificate file, or `system`");
             }
-            "keys" | "leases" | "lockset_schema" | "passfile" | "prefix" => {}
+            "hold_back" | "keys" | "leases" | "lockset_schema" | "passfile" | "prefix" => {}
             "ssl_min_protocol_version" => {
                 if !is_in("tlsv1 tlsv1.1 tlsv1.2 tlsv1.3", &value.to_lowercase()) {
                     return refuse("ssl_min_protocol_version must be TLSv1.2 or TLSv1.3");
@@ -224,6 +226,11 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
         Some("number") => Keys::Numbers,
         Some(_) => return refuse("for PostgreSQL, `keys` can only be `number`"),
     };
+    let holds_back = match only("hold_back")? {
+        None | Some("on") => true,
+        Some("off") => false,
+        Some(_) => return refuse("`hold_back` must be `on` or `off`"),
+    };
     let mut tables = Tables::default();
     if let Some(schema) = only("lockset_schema")? {
         tables = tables.with_schema(schema)?;
@@ -238,6 +245,7 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
         #[cfg(feature = "postgres-tls")]
         tls,
         connection_limit,
+        holds_back,
         leases,
         keys,
         tables,

@@ -12,7 +12,7 @@ use tokio_postgres::{Client, Config};
 use super::config::{self, Settings};
 use super::error::{NO_SESSION, ReadOnly};
 use super::password::Passwords;
-use super::server_checks::{FACTS, FIRST_ANSWER, Facts};
+use super::server_checks::{FIRST_ANSWER, Facts, RECOVERED, facts};
 use super::transport::{Link, Task, Transport, number, one};
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -301,15 +301,20 @@ const TIMELINE: &str =
 /// Asks a new connection about its server. A pooler may allow no transaction, and without one,
 /// statements must not be sent together: see `sessions/pipeline.rs`.
 async fn examine(client: &Client) -> Result<(Facts, Lineage), StoreError> {
-    let all = format!("{FACTS}, ({SYSTEM}) AS system, ({TIMELINE}) AS timeline");
+    let facts = facts();
+    let all = format!(
+        "{facts}, ({SYSTEM}) AS system, ({TIMELINE}) AS timeline, ({RECOVERED}) AS recovered"
+    );
     match one(client.query_typed(&all, &[]).await) {
         Ok(row) => {
-            let [system, timeline] = ["system", "timeline"].map(|it| row.try_get(it).ok());
-            Ok((Facts::read(&row)?, Lineage { system, timeline }))
+            let [system, timeline, recovered] =
+                ["system", "timeline", "recovered"].map(|it| row.try_get(it).ok());
+            Ok((Facts::read(&row, recovered)?, Lineage { system, timeline }))
         }
         // Managed servers lack some of these functions, or forbid them.
         Err(error) if error.is_refusal() => {
-            let facts = Facts::read(&one(client.query_typed(FACTS, &[]).await)?)?;
+            let recovered = number(client, RECOVERED).await?;
+            let facts = Facts::read(&one(client.query_typed(&facts, &[]).await)?, recovered)?;
             Ok((facts, Lineage::ask(client).await?))
         }
         Err(error) => Err(error),

@@ -5,6 +5,7 @@
 
 mod acquire;
 mod connection;
+mod promotion;
 mod renew;
 mod setup;
 mod status;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use lockset_api::{Error, Name};
 
 use super::config::Settings;
+use super::hold_back::HeldBack;
 use super::slots::Statement;
 use super::tables::literal;
 use crate::request::{Mode, Request, RequestId};
@@ -69,6 +71,10 @@ impl LeaseStore for RowLeases {
 
     fn let_pass<'a>(&'a self, request: &'a Request) -> Op<'a, Passed> {
         Box::pin(acquire::let_pass(self, request))
+    }
+
+    fn obstacle(&self, request: &Request) -> Option<StoreError> {
+        self.server.known.held_back(request).map(HeldBack::error)
     }
 
     fn limits(&self) -> Option<&dyn Limits> {

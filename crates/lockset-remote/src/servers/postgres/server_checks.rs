@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio_postgres::Row;
 
+use super::hold_back::{Age, CLOCK};
 use crate::store::StoreError;
 
 /// The time limit for the first answer in a new session. It is shorter than an attempt's time
@@ -20,17 +21,25 @@ pub(super) struct Facts {
     pub(super) process: i32,
     /// How many connections the server, the database and the role allow.
     pub(super) connections: usize,
+    /// The value of [`STARTED`].
+    pub(super) started: i64,
+    /// The time since the server's start or its latest recovery from a crash.
+    pub(super) since_crash: Age,
 }
 
 impl Facts {
-    /// Reads the answer to [`FACTS`].
-    pub(super) fn read(row: &Row) -> Result<Self, StoreError> {
+    /// Reads the answer to [`facts`]. `recovered` is the answer to [`RECOVERED`].
+    pub(super) fn read(row: &Row, recovered: Option<i64>) -> Result<Self, StoreError> {
         refuse_other_servers(row)?;
-        Self::of(row).map_err(StoreError::refused)
+        Self::of(row, recovered).map_err(StoreError::refused)
     }
 
-    fn of(row: &Row) -> Result<Self, tokio_postgres::Error> {
+    fn of(row: &Row, recovered: Option<i64>) -> Result<Self, tokio_postgres::Error> {
+        let started: i64 = row.try_get("started")?;
+        let clock: i64 = row.try_get("clock")?;
         Ok(Self {
+            started,
+            since_crash: Age::new(clock - started.max(recovered.unwrap_or(0))),
             is_standby: row.try_get("is_standby")?,
             is_read_only: row.try_get("is_read_only")?,
             process: row.try_get("process")?,
@@ -43,7 +52,21 @@ impl Facts {
 /// during a wait.
 const OLDEST: i32 = 140_000;
 
-pub(super) const FACTS: &str = "SELECT version() AS version,
+/// SQL for the start of the server, in microseconds. No two runs of any servers have the same.
+pub(super) const STARTED: &str =
+    "(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint";
+
+/// Returns a time at or after the latest crash, in microseconds. If only one of its processes has
+/// crashed, the server recovers without a new start, but it resets its statistics.
+pub(super) const RECOVERED: &str =
+    "SELECT (extract(epoch FROM stats_reset) * 1000000)::bigint FROM pg_stat_archiver";
+
+/// Returns the query for what every user may ask.
+pub(super) fn facts() -> String {
+    format!("{FACTS}, {STARTED} AS started, {CLOCK} AS clock")
+}
+
+const FACTS: &str = "SELECT version() AS version,
         current_setting('server_version_num')::int AS number,
         pg_is_in_recovery() AS is_standby,
         pg_backend_pid() AS process,

@@ -3,8 +3,10 @@
 mod acquire;
 mod closed;
 mod connection;
+mod count;
 mod pipeline;
-mod promotion;
+mod records;
+mod recovery;
 mod requests;
 mod reserved;
 mod setup;
@@ -19,6 +21,7 @@ use std::time::Duration;
 use lockset_api::{Error, ErrorKind, Name};
 
 use super::config::Settings;
+use super::hold_back::HeldBack;
 use super::slots::{Call, Statement};
 use super::tables::Keys;
 use crate::request::{Mode, Request, RequestId};
@@ -29,7 +32,7 @@ use crate::store::{
     Wake, Withdrawn,
 };
 use crate::{SlotNotes, Slots};
-use connection::{Server, Session};
+use connection::{Server, Session, Watched};
 use requests::Requests;
 
 pub(super) use reserved::LAST_SPECIAL;
@@ -38,6 +41,7 @@ pub(super) use setup::grants;
 pub(super) struct SessionLeases {
     server: Arc<Server>,
     keys: Keys,
+    holds_back: bool,
     requests: Arc<Requests>,
     lines: SharedWaits,
 }
@@ -47,6 +51,7 @@ impl SessionLeases {
         Self {
             server: Server::new(settings),
             keys: settings.keys,
+            holds_back: settings.holds_back,
             requests: Arc::default(),
             lines: SharedWaits::default(),
         }
@@ -100,7 +105,8 @@ impl LeaseStore for SessionLeases {
     }
 
     fn obstacle(&self, request: &Request) -> Option<StoreError> {
-        self.lines.obstacle(&self.server.pool, request)
+        let held_back = self.requests.held_back(self.key(&request.names[0]).ok()?);
+        held_back.map(HeldBack::error).or_else(|| self.lines.obstacle(&self.server.pool, request))
     }
 
     fn renew<'a>(&'a self, request: &'a Request) -> Op<'a, Renewed> {
@@ -113,9 +119,9 @@ impl LeaseStore for SessionLeases {
 
     fn watch(&self, request: &Request, notice: LossNotice) {
         self.server.pool.holdings.add(request, &notice);
-        match self.requests.held(request.id) {
-            Some(session) => session.watch(notice),
-            None => notice.tell(),
+        match (self.requests.held(request.id), self.key(&request.names[0])) {
+            (Some(session), Ok(key)) => session.watch(Watched { key, id: request.id, notice }),
+            _ => notice.tell(),
         }
     }
 

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use lockset_api::Fence;
 
-use super::connection::column;
+use super::connection::{Answer, column};
 use super::{RowLeases, array, interval, literal};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::request::{Request, RequestId};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
+use crate::servers::postgres::hold_back::HeldBack;
 use crate::store::{Attempt, Passed, StoreError, Withdrawn};
 
 /// How long a waiter keeps its place after an attempt.
@@ -52,25 +53,18 @@ pub(super) async fn attempt(
         literal(&waiter.channel),
     ];
     let arguments = arguments.join(", ");
-    let tables = &server.tables;
-    let mut was_in_doubt = None;
-    let statement = || {
-        let (serial, voids_earlier) = store.unacked.send(request.id);
-        was_in_doubt.get_or_insert(voids_earlier);
-        format!("SELECT * FROM {tables}lease_attempt({arguments}, {serial}, {voids_earlier})")
-    };
-    let answer = server.ask(Need::Ordinary, request.ttl, statement).await;
-    let is_settled = match &answer {
-        Ok(_) => true,
-        Err(error) => !error.may_have_acted() && was_in_doubt == Some(false),
-    };
-    if is_settled {
-        store.unacked.settle(request.id);
+    let mut reply = ask(store, request, &arguments).await?;
+    if matches!(reply, Reply::OtherServer) {
+        reply = ask(store, request, &arguments).await?;
     }
-
-    let answer = match answer {
-        Err(error) if was_in_doubt.is_none() => return Err(error.before_requests()),
-        answer => answer?,
+    let answer = match reply {
+        Reply::Attempted(answer) => answer,
+        Reply::HeldBack(held_back) if stay.is_zero() => return Err(held_back.error()),
+        Reply::HeldBack(held_back) => {
+            waiter.keep();
+            return Ok(Attempt::Queued { held: held_back.left().min(REFRESH) });
+        }
+        Reply::OtherServer => return Err(StoreError::not_now("it has just restarted")),
     };
     let row = answer.row()?;
     if let Some(fence) = column(row, 0)? {
@@ -82,6 +76,51 @@ pub(super) async fn attempt(
     }
     waiter.keep();
     Ok(Attempt::Queued { held })
+}
+
+enum Reply {
+    Attempted(Answer),
+    HeldBack(HeldBack),
+    /// The connection leads to another server than before. A new one finds out about it.
+    OtherServer,
+}
+
+/// Calls `lease_attempt`, unless the lock may be held back.
+async fn ask(store: &RowLeases, request: &Request, arguments: &str) -> Result<Reply, StoreError> {
+    let server = &store.server;
+    let tables = &server.tables;
+    let mut was_in_doubt = None;
+    let mut held_back = None;
+    let statement = || {
+        let (serial, voids_earlier) = store.unacked.send(request.id);
+        was_in_doubt.get_or_insert(voids_earlier);
+        let condition;
+        (condition, held_back) = server.known.condition(request);
+        // The server evaluates such a condition first, and then does not call the function.
+        format!(
+            "SELECT * FROM {tables}lease_attempt({arguments}, {serial}, {voids_earlier})
+            WHERE {condition}"
+        )
+    };
+    let answer = server.ask(Need::Ordinary, request.ttl, statement).await;
+    let is_settled = match &answer {
+        Ok(answer) if answer.rows.is_empty() => !answer.is_repeated && was_in_doubt == Some(false),
+        Ok(_) => true,
+        Err(error) => !error.may_have_acted() && was_in_doubt == Some(false),
+    };
+    if is_settled {
+        store.unacked.settle(request.id);
+    }
+    match (answer, held_back) {
+        (Err(error), _) if was_in_doubt.is_none() => Err(error.before_requests()),
+        (Err(error), _) => Err(error),
+        (Ok(_), Some(held_back)) => Ok(Reply::HeldBack(held_back)),
+        (Ok(answer), None) if answer.rows.is_empty() => {
+            server.pool.clear();
+            Ok(Reply::OtherServer)
+        }
+        (Ok(answer), None) => Ok(Reply::Attempted(answer)),
+    }
 }
 
 pub(super) async fn let_pass(store: &RowLeases, request: &Request) -> Result<Passed, StoreError> {

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
+use super::promotion::Known;
 use super::setup::{Route, prepare};
 use super::wait::Waiters;
 use crate::Slots;
@@ -50,6 +51,8 @@ pub(super) struct Server {
     pub(super) tables: Tables,
     pub(super) pool: Arc<Pool<Connection>>,
     pub(super) waiters: Arc<Waiters>,
+    pub(super) known: Known,
+    holds_back: bool,
 }
 
 /// The rows that a statement has returned.
@@ -66,6 +69,8 @@ impl Server {
             tables: settings.tables.clone(),
             pool: Arc::new(Pool::new(settings.connection_limit)),
             waiters: Arc::default(),
+            known: Known::default(),
+            holds_back: settings.holds_back,
         })
     }
 
@@ -234,6 +239,9 @@ impl Connection {
         let primary = server.hosts.primary().await?;
         let deposed = server.hosts.deposed(primary.lineage);
         let route = prepare(&primary, &server.tables, server.hosts.application()).await?;
+        if server.holds_back {
+            server.known.learn(&primary, &server.tables, route).await?;
+        }
         let Link { client, wire, mut notifications } = primary.link;
         let waiters = Arc::clone(&server.waiters);
         let wire = Task::spawn(async move {

@@ -31,7 +31,8 @@ CREATE TABLE IF NOT EXISTS lockset.leases (
 CREATE INDEX IF NOT EXISTS {stem}lease_queues ON lockset.leases (name, place);
 CREATE INDEX IF NOT EXISTS {stem}lease_calls ON lockset.leases (client) WHERE is_called;
 
--- The latest grant among the names whose hashes end in the same ten bits.
+-- The latest grant among the names whose hashes end in the same ten bits. The negative buckets
+-- record the latest promotion: see promotion.rs.
 CREATE TABLE IF NOT EXISTS lockset.lease_fences (
     bucket int PRIMARY KEY,
     name text COLLATE "C" NOT NULL,

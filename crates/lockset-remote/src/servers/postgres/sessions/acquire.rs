@@ -6,24 +6,23 @@ use std::time::Duration;
 use lockset_api::Fence;
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Error, Row};
 
 use super::connection::{SIDE_TIMEOUT, Session};
-use super::promotion::held_back;
+use super::count::{Count, Counted};
 use super::requests::State;
-use super::statements::{FORGET_TTL, RENEW, Statements};
+use super::statements::{self, FORGET_TTL};
 use super::wait::Place;
 use super::{SessionLeases, closed, pipeline, reserved, status, sweep};
 use crate::clock::now;
 use crate::request::{Mode, Request};
 use crate::servers::pool::{Need, Pooled, unseated};
 use crate::servers::postgres::error::{ReadOnly, failed};
-use crate::servers::postgres::transport::{Pending, one, send};
+use crate::servers::postgres::transport::{one, send};
 use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 use crate::transaction::Strength;
 
 /// The release of an exclusive lease with a longer TTL removes that TTL from the lock's row, so that
-/// a later failover does not delay the free lock. For shorter TTLs that is not worth its cost: the
+/// a later failover or crash does not delay the free lock. For shorter TTLs that is not worth its cost: the
 /// next grant has to wait for the disk.
 const LONG_TTL: Duration = Duration::from_secs(60);
 
@@ -62,7 +61,7 @@ pub(super) async fn attempt(
             Attempt::Granted(fence)
         }
         Outcome::Queued(place) => {
-            place.session.permit().occupy(seat);
+            place.session().permit().occupy(seat);
             store.requests.insert(request.id, State::Waits(Arc::new(place)));
             Attempt::Queued { held }
         }
@@ -87,17 +86,13 @@ async fn attempt_in(
     request: &Request,
     time_left: Duration,
 ) -> Result<Outcome, StoreError> {
+    let key = store.key(&request.names[0])?;
     if let Some(known_as) = store.requests.abandon(request.id) {
-        closed::end_from(&session, known_as).await?;
-    }
-    if let Err(error) = session.promotion.check() {
-        store.server.keep(session);
-        return Err(error);
+        closed::end_from(&session, key, known_as).await?;
     }
     let statements = session.statements(strength(request)).await?;
     store.requests.doubt(request.id, request.id);
     let since = now();
-    let key = store.key(&request.names[0])?;
     let id = request.id.to_string();
     let application = status::application(request);
     let ttl = request.ttl.as_millis().to_string();
@@ -115,9 +110,10 @@ async fn attempt_in(
     });
     if waited.is_some() {
         // Only a new transaction notices that the server has become read-only during the wait.
-        pipeline::separate(&session.client, request.ttl);
+        drop(pipeline::separate(&session.client, request.ttl));
     }
-    let counted = count(&session, statements, request, key);
+    let count = Count::new(store, &session, statements, request, key);
+    let counted = count.send();
     let got: Option<bool> = one(tried.await)?.try_get(0).map_err(StoreError::refused)?;
     match (got, waited) {
         (None, _) => Err(StoreError::not_now(ReadOnly)),
@@ -127,71 +123,44 @@ async fn attempt_in(
         }
         (Some(false), Some(waited)) => {
             let answer = Box::pin(async { waited.await.and(counted.await) });
-            Ok(Outcome::Queued(Place::new(session, request.id, since, answer)))
+            Ok(Outcome::Queued(Place::new(count, request.id, since, answer, None)))
         }
         (Some(true), waited) => {
             drop(waited);
-            match fence_of(store, &one(counted.await)?) {
-                Ok(fence) => Ok(Outcome::Granted(session, fence)),
-                Err(error) => {
-                    // The request is repeated until the lock can be granted, so keep the session.
+            match count.read(store, &one(counted.await)?)? {
+                Counted::Granted(fence) => Ok(Outcome::Granted(session, fence)),
+                Counted::HeldBack(held_back) if time_left.is_zero() => {
                     if unlock(store, &session, request).await? == Withdrawn::Freed {
                         store.server.keep(session);
                     }
-                    Err(error)
+                    Err(held_back.error())
+                }
+                Counted::HeldBack(held_back) => {
+                    let answer = count.repeat(0, held_back);
+                    let place = Place::new(count, request.id, since, answer, Some(held_back));
+                    Ok(Outcome::Queued(place))
                 }
             }
         }
     }
 }
 
-/// Sends the statement that computes the fence, and commits the attempt.
-fn count(
-    session: &Arc<Session>,
-    statements: &Statements,
-    request: &Request,
-    key: i64,
-) -> Pending<'static, Result<Vec<Row>, Error>> {
-    let session = Arc::clone(session);
-    let statement = statements.count.clone();
-    let id = request.id.to_string();
-    let name = request.names[0].as_str().to_owned();
-    let who = [&request.holder, "\n", request.note.as_deref().unwrap_or_default()].concat();
-    let ttl = reserved::tenths(request.ttl);
-    let age = session.promotion.age();
-    send(async move {
-        let parameters: [Parameter<'_>; 6] = [&key, &id, &name, &who, &ttl, &age];
-        let counted = send(session.client.query(&statement, &parameters));
-        let committed = pipeline::commit(&session.client);
-        let rows = counted.await?;
-        committed.await.map(|()| rows)
-    })
-}
-
-/// Reads the answer to the statement that computes the fence.
-pub(super) fn fence_of(store: &SessionLeases, row: &Row) -> Result<Fence, StoreError> {
-    let fence: Option<i64> = row.try_get("fence").map_err(StoreError::refused)?;
-    let Some(fence) = fence else {
-        return Err(held_back(row.try_get("delay").map_err(StoreError::refused)?));
-    };
-    if row.try_get("is_new").map_err(StoreError::refused)? {
-        store.server.sweeper.row_added();
-    }
-    Ok(Fence::new(fence.cast_unsigned()))
-}
-
 pub(super) async fn renew(store: &SessionLeases, request: &Request) -> Result<Renewed, StoreError> {
     let Some(session) = store.requests.held(request.id) else { return Ok(Renewed::Gone) };
-    let answer = one(session.client.query_typed(RENEW, &[]).await);
-    // The lock ends with the session.
-    if session.has_ended() {
-        return Ok(Renewed::Gone);
+    let renew = session.tables.qualify(&statements::renew());
+    let parameters: [(Parameter<'_>, _); 3] = [
+        (&store.key(&request.names[0])?, Type::INT8),
+        (&request.id.to_string(), Type::TEXT),
+        (&reserved::tenths(request.ttl), Type::INT8),
+    ];
+    match session.client.query_typed(&renew, &parameters).await.map_err(failed) {
+        // The lock ends with the session.
+        _ if session.has_ended() => Ok(Renewed::Gone),
+        Ok(rows) => Ok(if rows.is_empty() { Renewed::Gone } else { Renewed::Yes }),
+        // Another server may have taken over already, so the lease must not last until it expires.
+        Err(error) if ReadOnly::is_cause_of(&error) => Ok(Renewed::Gone),
+        Err(error) => Err(error),
     }
-    let row = answer?;
-    let holder: &str = row.try_get(0).map_err(StoreError::refused)?;
-    // Another server may have taken over already, so the lease must not even last until it expires.
-    let is_read_only: bool = row.try_get(1).map_err(StoreError::refused)?;
-    Ok(if holder == request.id.to_string() && !is_read_only { Renewed::Yes } else { Renewed::Gone })
 }
 
 pub(super) async fn release(
@@ -200,33 +169,44 @@ pub(super) async fn release(
 ) -> Result<Withdrawn, StoreError> {
     store.server.pool.leave(request.id);
     store.lines.leave(request, |next| store.requests.pass(request.id, next.id));
-    let withdrawn = match store.requests.remove(request.id) {
-        // If the request had a session, that session has ended, or holds nothing.
-        None => return Ok(Withdrawn::NotHeld),
-        Some(State::Waits(place)) => {
+    // If the request had a session, that session has ended, or holds nothing.
+    let Some(state) = store.requests.remove(request.id) else { return Ok(Withdrawn::NotHeld) };
+    let key = store.key(&request.names[0])?;
+    // A server that is gone must not delay an exit for long.
+    let end_briefly = async |id| {
+        let ended = timeout(SIDE_TIMEOUT, closed::end(store, key, id)).await;
+        ended.map_err(StoreError::interrupted)?.map(|()| Withdrawn::NotHeld)
+    };
+    let withdrawn = match state {
+        State::Waits(place) => {
             let known_as = place.id;
             store.requests.doubt(request.id, known_as);
             let _watch = store.server.hosts.keep_watching();
             // This closes the waiter's connection.
             drop(place);
-            closed::end(store, known_as).await?;
+            closed::end(store, key, known_as).await?;
             Withdrawn::NotHeld
         }
-        Some(State::Holds(session)) => {
-            store.requests.doubt(request.id, request.id);
+        State::Holds(session) if !session.has_ended() => {
+            store.requests.insert(request.id, State::Unreleased(now()));
             session.unwatch();
-            let withdrawn = unlock_and_tidy(store, &session, request).await?;
-            if withdrawn == Withdrawn::Freed {
-                store.server.keep(session);
+            match unlock_and_tidy(store, &session, request).await {
+                Ok(Withdrawn::Freed) => {
+                    store.server.keep(session);
+                    Withdrawn::Freed
+                }
+                // The record cannot be ended, but closing the session frees the advisory lock.
+                Err(error) if ReadOnly::is_cause_of(&error) => Withdrawn::Freed,
+                other => other?,
             }
-            withdrawn
         }
-        // This is tried only once, and briefly, so that a server that is gone delays no exit.
-        Some(State::InDoubt(known_as, _)) => {
-            let ended = closed::end(store, known_as);
-            timeout(SIDE_TIMEOUT, ended).await.map_err(StoreError::interrupted)??;
-            Withdrawn::NotHeld
+        State::Holds(_) | State::Unreleased(_) => {
+            drop(state);
+            store.requests.insert(request.id, State::Unreleased(now()));
+            end_briefly(request.id).await?
         }
+        // This is tried only once, because the request has most likely left nothing.
+        State::InDoubt(known_as, _) => end_briefly(known_as).await?,
     };
     store.requests.remove(request.id);
     Ok(withdrawn)
@@ -247,16 +227,18 @@ async fn unlock_and_tidy(
     pipeline::begin(&session.client, request.ttl);
     if forgets {
         forget_ttl(session, request, key);
-        pipeline::separate(&session.client, request.ttl);
+        drop(pipeline::separate(&session.client, request.ttl));
     }
     let unlocked = send(unlock(store, session, request));
-    if sweeps {
-        pipeline::separate(&session.client, request.ttl);
+    let committed = if sweeps {
+        let committed = pipeline::separate(&session.client, request.ttl);
         sweep::and_commit(&store.server, session);
+        committed
     } else {
-        drop(pipeline::commit(&session.client));
-    }
-    unlocked.await
+        pipeline::commit(&session.client)
+    };
+    let withdrawn = unlocked.await?;
+    committed.await.map(|()| withdrawn).map_err(failed)
 }
 
 /// Releases the lock that `session` holds. If it was freed, the caller can keep the session.

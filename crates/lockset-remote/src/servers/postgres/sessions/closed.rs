@@ -1,4 +1,5 @@
-//! Ends the sessions that the client has closed, but that still hold or wait for a lock.
+//! Ends the sessions that the client has closed, but that still hold or wait for a lock, and the
+//! records of their leases.
 //!
 //! A waiter gives up by closing its connection. It sends no cancel request, because a pooler may
 //! lose that request, or crash at it. Closing also frees a session of a full pooler.
@@ -9,8 +10,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_postgres::types::{ToSql, Type};
 
-use super::SessionLeases;
 use super::connection::{SIDE_TIMEOUT, Session};
+use super::{SessionLeases, records};
 use crate::RequestId;
 use crate::clock::now;
 use crate::servers::pool::Need;
@@ -36,9 +37,16 @@ const GRACE: Duration = Duration::from_millis(200);
 /// Most sessions have ended after the first pause.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(1), longest: GRACE };
 
-/// Returns when the server has no session of the request `id`. If the server does not allow the user
-/// to end a session, returns at once. That session then ends after its TTL at the latest.
-pub(super) async fn end_from(session: &Session, id: RequestId) -> Result<(), StoreError> {
+/// Returns when the server has neither a session nor a record of the request `id` for the lock
+/// `key`. If the server does not allow the user to end a session, that session ends after its TTL at
+/// the latest.
+pub(super) async fn end_from(session: &Session, key: i64, id: RequestId) -> Result<(), StoreError> {
+    end_sessions(session, id).await?;
+    // Until its end, the session could be granted the lock.
+    records::end(&session.client, &session.tables, key, id).await.map(drop)
+}
+
+async fn end_sessions(session: &Session, id: RequestId) -> Result<(), StoreError> {
     let id = id.to_string();
     let overdue_at = now() + GRACE;
     for round in 1.. {
@@ -55,9 +63,9 @@ pub(super) async fn end_from(session: &Session, id: RequestId) -> Result<(), Sto
 }
 
 /// Like [`end_from`], in any session. The store keeps that session for the next request.
-pub(super) async fn end(store: &SessionLeases, id: RequestId) -> Result<(), StoreError> {
+pub(super) async fn end(store: &SessionLeases, key: i64, id: RequestId) -> Result<(), StoreError> {
     let exchange = |session: Arc<Session>| async move {
-        end_from(&session, id).await?;
+        end_from(&session, key, id).await?;
         store.server.keep(session);
         Ok(())
     };

@@ -1,6 +1,7 @@
 //! Opens sessions, each on a connection of its own, and keeps idle sessions for reuse.
 
-use std::sync::Arc;
+use core::future::pending;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{OnceCell, oneshot};
@@ -8,13 +9,15 @@ use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
-use super::SessionLeases;
-use super::promotion::Promotion;
+use super::recovery::Recovery;
 use super::setup::prepare;
 use super::statements::Statements;
 use super::sweep::{Rights, Sweeper};
+use super::{SessionLeases, records};
+use crate::RequestId;
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::process::Unfinished;
 use crate::servers::net::{Connection, longest_silence};
 use crate::servers::pool::{Found, Need, Permit, Pool, Pooled};
 use crate::servers::postgres::config::Settings;
@@ -177,7 +180,7 @@ impl Server {
 /// A session. Dropping it closes its connection, even during a statement. The server then ends the
 /// session.
 pub(super) struct Session {
-    pub(super) client: Client,
+    pub(super) client: Arc<Client>,
     /// Owns the connection, and reports its end.
     _wire: Task,
     life: Arc<Life>,
@@ -186,7 +189,7 @@ pub(super) struct Session {
     /// The id of the server process that runs the session.
     pub(super) process: i32,
     allowed_connections: usize,
-    pub(super) promotion: Promotion,
+    pub(super) recovery: Recovery,
     pub(super) rights: Rights,
     pub(super) tables: Tables,
     exclusive: OnceCell<Statements>,
@@ -199,11 +202,18 @@ struct Life {
     end: Mutex<End>,
 }
 
-/// Whether a session has ended, and the notice that reports it.
+/// Whether a session has ended, and the lease that ends with it.
 #[derive(Default)]
 struct End {
     has_ended: bool,
-    notice: Option<LossNotice>,
+    lease: Option<Watched>,
+}
+
+/// The lease that a session holds.
+pub(super) struct Watched {
+    pub(super) key: i64,
+    pub(super) id: RequestId,
+    pub(super) notice: LossNotice,
 }
 
 impl Session {
@@ -212,15 +222,18 @@ impl Session {
         let primary = server.hosts.primary().await?;
         let deposed = server.hosts.deposed(primary.lineage);
         prepare(&primary, server).await?;
+        let recovery = Recovery::of(&primary, &server.tables).await?;
         let Link { client, mut wire, .. } = primary.link;
-        let promotion = Promotion::of(&client, &server.tables, primary.lineage.timeline).await?;
+        let client = Arc::new(client);
         let rights = Rights::ask(&client, &server.tables).await?;
         let life = Arc::new(Life { permit, end: Mutex::default() });
         let to_end = Arc::clone(&life);
+        let at_exit = end_record_at_exit(Arc::downgrade(&client), server.tables.clone(), &life);
         let wire = Task::spawn(async move {
             tokio::select! {
                 () = wire.ended() => {}
                 () = deposed => {}
+                () = at_exit => {}
             }
             // The holder is told before the connection closes.
             to_end.end();
@@ -232,7 +245,7 @@ impl Session {
             host: primary.host,
             process: primary.facts.process,
             allowed_connections: primary.facts.connections,
-            promotion,
+            recovery,
             rights,
             tables: server.tables.clone(),
             exclusive: OnceCell::new(),
@@ -244,19 +257,19 @@ impl Session {
         self.client.is_closed() || self.life.end.lock().has_ended
     }
 
-    /// Uses `notice` to report the session's end. If the session has ended already, reports that at
-    /// once. Replaces an earlier notice.
-    pub(super) fn watch(&self, notice: LossNotice) {
+    /// Uses the lease's notice to report the session's end. If the session has ended already,
+    /// reports that at once. Replaces an earlier notice.
+    pub(super) fn watch(&self, lease: Watched) {
         let mut end = self.life.end.lock();
         if end.has_ended {
             drop(end);
-            return notice.tell();
+            return lease.notice.tell();
         }
-        end.notice = Some(notice);
+        end.lease = Some(lease);
     }
 
     pub(super) fn unwatch(&self) {
-        self.life.end.lock().notice = None;
+        self.life.end.lock().lease = None;
     }
 
     /// Returns the statements for locks of this strength. The first call prepares them.
@@ -289,12 +302,34 @@ impl Life {
     fn end(&self) {
         let mut end = self.end.lock();
         end.has_ended = true;
-        let notice = end.notice.take();
+        let lease = end.lease.take();
         drop(end);
-        if let Some(notice) = notice {
-            notice.tell();
+        if let Some(lease) = lease {
+            lease.notice.tell();
         }
         // The session may never be dropped, for example if its lease has become a ticket.
         self.permit.give_back();
+    }
+}
+
+/// When the process exits with a lease that it has not dropped, ends the lease's record. The session
+/// keeps the advisory lock for the other threads, so the lock is free as soon as the process is
+/// gone. The future never resolves.
+fn end_record_at_exit(
+    client: Weak<Client>,
+    tables: Tables,
+    life: &Arc<Life>,
+) -> impl Future<Output = ()> + use<> {
+    let unfinished = Unfinished::on_driver();
+    let life = Arc::clone(life);
+    async move {
+        if let Some(unfinished) = unfinished {
+            unfinished.process_ends().await;
+            let lease = life.end.lock().lease.as_ref().map(|lease| (lease.key, lease.id));
+            if let Some(((key, id), client)) = lease.zip(client.upgrade()) {
+                drop(records::end(&client, &tables, key, id).await);
+            }
+        }
+        pending().await
     }
 }

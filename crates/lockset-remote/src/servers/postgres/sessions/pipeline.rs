@@ -16,8 +16,8 @@ pub(super) fn begin(client: &Client, ttl: Duration) {
 }
 
 /// Comes between two statements that need transactions of their own.
-pub(super) fn separate(client: &Client, ttl: Duration) {
-    drop(send(client.batch_execute(&format!("COMMIT; {}", beginning(ttl)))));
+pub(super) fn separate(client: &Client, ttl: Duration) -> Pending<'_, Result<(), Error>> {
+    send(async move { client.batch_execute(&format!("COMMIT; {}", beginning(ttl))).await })
 }
 
 /// Comes after the last statement.

@@ -1,5 +1,6 @@
 //! Remembers the session of each request that holds or waits for a lock.
 
+use core::mem;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use super::wait::Place;
 use crate::RequestId;
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::servers::postgres::hold_back::HeldBack;
 
 /// How long a doubt is kept if its request is neither repeated nor released.
 const LONGEST_UNACKED: Duration = Duration::from_secs(60);
@@ -22,6 +24,8 @@ pub(super) enum State {
     /// A session was closed without an answer. If the server has not noticed, that session still
     /// holds or waits for the lock, under this id.
     InDoubt(RequestId, Instant),
+    /// The session of a lease was closed, and the lease's record still holds the lock back.
+    Unreleased(Instant),
 }
 
 impl Requests {
@@ -44,7 +48,7 @@ impl Requests {
     pub(super) fn abandon(&self, id: RequestId) -> Option<RequestId> {
         let known_as = match self.remove(id)? {
             State::Waits(place) => place.id,
-            State::Holds(_) => id,
+            State::Holds(_) | State::Unreleased(_) => id,
             State::InDoubt(known_as, _) => known_as,
         };
         self.doubt(id, known_as);
@@ -67,6 +71,14 @@ impl Requests {
         }
     }
 
+    /// Returns why the lock with this key is held back, if a waiter has found that it is.
+    pub(super) fn held_back(&self, key: i64) -> Option<HeldBack> {
+        self.0.lock().values().find_map(|state| match state {
+            State::Waits(place) => place.held_back(key),
+            _ => None,
+        })
+    }
+
     /// If the request `id` has a place in the server's queue, passes that place to the request
     /// `next`.
     pub(super) fn pass(&self, id: RequestId, next: RequestId) {
@@ -77,18 +89,24 @@ impl Requests {
         }
     }
 
-    /// Removes requests whose sessions have ended. This is needed for a lease that was turned into
-    /// a ticket, in order to pass it to another holder. If the ticket is never used, nothing else
-    /// removes the lease's request.
+    /// Drops the sessions that have ended, and removes their requests a while later. This is needed
+    /// for a lease that was turned into a ticket, in order to pass it to another holder. If the
+    /// ticket is never used, nothing else removes the lease's request.
     pub(super) fn forget_ended(&self) {
-        let mut states = self.0.lock();
-        let has_ended = |state: &State| match state {
-            State::Waits(place) => place.session.has_ended(),
-            State::Holds(session) => session.has_ended(),
-            State::InDoubt(_, since) => *since + LONGEST_UNACKED < now(),
-        };
-        let ended: Vec<_> = states.extract_if(|_, state| has_ended(state)).collect();
-        drop(states);
+        let now = now();
+        let mut ended = Vec::new();
+        self.0.lock().retain(|_, state| {
+            let next = match state {
+                State::Waits(it) if it.session().has_ended() => State::InDoubt(it.id, now),
+                State::Holds(session) if session.has_ended() => State::Unreleased(now),
+                State::Waits(_) | State::Holds(_) => return true,
+                State::InDoubt(_, since) | State::Unreleased(since) => {
+                    return now <= *since + LONGEST_UNACKED;
+                }
+            };
+            ended.push(mem::replace(state, next));
+            true
+        });
         drop(ended);
     }
 }

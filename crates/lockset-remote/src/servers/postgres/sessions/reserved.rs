@@ -27,9 +27,6 @@ pub(in crate::servers::postgres) const LAST_SPECIAL: i64 = i64::MIN + 15;
 /// SQL for the TTL in the row `r`, in tenths of a second.
 pub(super) const TENTHS: &str = "coalesce(nullif(r.below % 1000000, 0), 100)";
 
-/// SQL for the server's clock, in microseconds.
-pub(super) const CLOCK: &str = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
-
 /// Returns a TTL in tenths of a second, rounded up.
 pub(super) fn tenths(ttl: Duration) -> i64 {
     ttl.as_millis().div_ceil(100).clamp(1, 999_999) as i64

@@ -101,7 +101,8 @@ async fn detect_lost_clients(client: &Client) -> Result<(), StoreError> {
 }
 
 /// The last grant of each lock. The table is unlogged, so a crash empties it. `before` is the
-/// previous fence. The columns after `before` are only for display.
+/// previous fence. The columns after `before` are only for display. The table also has the rows
+/// that `records.rs` describes.
 const GRANTED: &str = "CREATE UNLOGGED TABLE IF NOT EXISTS lockset.granted (
         key bigint PRIMARY KEY,
         fence bigint NOT NULL,

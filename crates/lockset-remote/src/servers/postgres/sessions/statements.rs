@@ -11,8 +11,10 @@
 use tokio_postgres::{Client, Error, Statement};
 
 use super::connection::{KEEP, OPEN_TIMEOUT};
-use super::pipeline;
+use super::records::{self, FIRST_KEY};
 use super::reserved::{FLOOR, TENTHS};
+use super::pipeline;
+use crate::servers::postgres::hold_back::CLOCK;
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::send;
 use crate::transaction::Strength;
@@ -34,7 +36,7 @@ impl Statements {
     ) -> Result<Self, Error> {
         let suffix = suffix(strength);
         let texts =
-            [attempt(suffix), wait(suffix), tables.qualify(&count(strength)), unlock(suffix)];
+            [attempt(suffix), wait(suffix), count(strength), unlock(suffix)].map(|sql| tables.qualify(&sql));
         pipeline::begin(client, OPEN_TIMEOUT);
         let [attempt, wait, count, unlock] = texts.each_ref().map(|sql| send(client.prepare(sql)));
         let committed = pipeline::commit(client);
@@ -48,10 +50,16 @@ impl Statements {
     }
 }
 
-/// Returns the request whose lock the session holds, and whether the server is read-only. Like any
-/// query, this renews the lease, because the server then counts the session's idle time anew.
-pub(super) const RENEW: &str = "SELECT coalesce(current_setting('lockset.request', true), ''),
-    current_setting('transaction_read_only')::bool";
+/// Renews the lease of the request `$2` on the lock `$1` for `$3` tenths of a second, and returns a
+/// row if the request still holds the lock. The statement extends the record, and after any query
+/// the server counts the session's idle time anew.
+pub(super) fn renew() -> String {
+    format!(
+        "UPDATE lockset.granted SET fence = {CLOCK} + $3 * 100000
+        WHERE {} AND current_setting('lockset.request', true) = $2 RETURNING key",
+        records::of_request(),
+    )
+}
 
 /// Removes the TTL from the row of the lock `$1`, which the request `$2` is about to release. The
 /// commit does not wait for the disk: if it is lost, the TTL only stays.
@@ -107,38 +115,49 @@ fn wait(suffix: &str) -> String {
 }
 
 /// Computes and stores the next fence, if the request has the lock: see "Fences" in `postgres.rs`.
-/// Returns the fence, and whether the lock had no row. If a lease of a former primary may still
-/// last, the fence is NULL, and `delay` says for how many milliseconds.
+/// Also writes the lease's record. Returns the fence, and whether the lock had no row.
+///
+/// If the lock is held back, nothing is written. `forgotten` is then the milliseconds for which a
+/// lease from before a promotion or a crash may last, and `unreleased` those of a conflicting record.
 ///
 /// Parameters: `$1` key, `$2` request, `$3` name, `$4` holder and note, `$5` TTL in tenths of a
-/// second, `$6` milliseconds since the promotion.
+/// second, `$6` milliseconds since the promotion or the crash, `$7` milliseconds for which no lock
+/// is granted, `$8` whether to hold back.
 ///
-/// A lock that has a row in `lockset.granted` has been granted since the promotion, which has
-/// emptied that table. A reader must not shorten the recorded TTL, because other readers may still
-/// hold the lock.
+/// A lock that has a row in `lockset.granted` has been granted since the promotion or the crash,
+/// which has emptied that table. A reader must not shorten the recorded TTL, because other readers
+/// may still hold the lock.
 ///
 /// All statements lock the rows in the same order. Otherwise two readers that get the lock at once
 /// could deadlock. `ON CONFLICT` updates the latest committed row, even if that row is newer than
 /// the statement's snapshot.
 fn count(strength: Strength) -> String {
-    let ttl = match strength {
-        Strength::Exclusive => "$5".to_owned(),
-        Strength::Shared => format!("greatest($5, {TENTHS})"),
+    let (ttl, conflicts) = match strength {
+        Strength::Exclusive => ("$5".to_owned(), "true".to_owned()),
+        Strength::Shared => (
+            format!("greatest($5, {TENTHS})"),
+            format!("starts_with(request, '{}')", records::mode(Strength::Exclusive)),
+        ),
     };
+    let of_lock = records::of_lock();
+    let mode = records::mode(strength);
     format!(
         "WITH ours AS MATERIALIZED (
-            SELECT coalesce((
+            SELECT greatest(CASE WHEN $8::bool THEN $7::bigint END, (
                 SELECT {TENTHS} * 100 - $6::bigint FROM lockset.reserved AS r
-                WHERE key = $1::bigint AND {TENTHS} * 100 > $6::bigint
+                WHERE $8 AND key = $1::bigint AND {TENTHS} * 100 > $6::bigint
                     AND NOT EXISTS (SELECT FROM lockset.granted WHERE key = $1::bigint)
-            ), 0) AS delay, clock_timestamp() AS now
+            ), 0) AS forgotten, greatest((
+                SELECT (fence - {CLOCK} + 999) / 1000 FROM lockset.granted
+                WHERE $8 AND {of_lock} AND fence > 0 AND {conflicts} ORDER BY fence DESC LIMIT 1
+            ), 0) AS unreleased, clock_timestamp() AS now
             WHERE current_setting('lockset.request', true) = $2::text
         ), counted AS (
             INSERT INTO lockset.granted AS g (key, fence, before, name, request, who, granted)
             SELECT $1, greatest((extract(epoch FROM now) * 1000000)::bigint,
                     (SELECT max(below) FROM lockset.reserved WHERE key IN ($1, {FLOOR}))),
                 NULL, $3::text, $2, $4::text, now
-            FROM ours WHERE delay = 0
+            FROM ours WHERE forgotten = 0 AND unreleased = 0
             ON CONFLICT (key) DO UPDATE SET before = g.fence,
                 fence = greatest(g.fence + 1,
                     (extract(epoch FROM excluded.granted) * 1000000)::bigint),
@@ -154,18 +173,35 @@ fn count(strength: Strength) -> String {
             ) IS NOT true
             ON CONFLICT (key) DO UPDATE
                 SET below = greatest(r.below, excluded.below) / 1000000 * 1000000 + {ttl}
+        ), recorded AS (
+            INSERT INTO lockset.granted (key, fence, before, name, request, who, granted)
+            SELECT coalesce((
+                    SELECT key FROM lockset.granted WHERE {of_lock} AND fence < {CLOCK}
+                    LIMIT 1 FOR UPDATE SKIP LOCKED
+                ), {FIRST_KEY} | (random() * 4294967295)::bigint),
+                {CLOCK} + $5 * 100000, $1, '', '{mode} ' || $2, $4, clock_timestamp()
+            FROM counted
+            ON CONFLICT (key) DO UPDATE SET fence = excluded.fence, request = excluded.request,
+                who = excluded.who, granted = excluded.granted
         )
-        SELECT fence, before IS NULL AS is_new, delay FROM ours LEFT JOIN counted ON true"
+        SELECT fence, before IS NULL AS is_new, forgotten, unreleased
+        FROM ours LEFT JOIN counted ON true"
     )
 }
 
 /// Releases the lock `$1` if the request `$2` still holds it, and returns whether it did.
+///
+/// The lock passes from the session to the transaction. So it is free only after the commit, and
+/// the next holder finds the record ended.
 fn unlock(suffix: &str) -> String {
+    let end_record = records::end_sql();
     format!(
-        "WITH ours AS MATERIALIZED (
-            SELECT pg_advisory_unlock{suffix}($1) AS held
+        "WITH passed AS MATERIALIZED (
+            SELECT pg_try_advisory_xact_lock{suffix}($1) AS got
             WHERE current_setting('lockset.request', true) = $2::text
-        )
+        ), ours AS MATERIALIZED (
+            SELECT pg_advisory_unlock{suffix}($1) AS held FROM passed WHERE got IS NOT NULL
+        ), ended AS ({end_record})
         SELECT held, set_config('lockset.request', '', false),
             set_config('application_name', 'lockset', false),
             set_config('idle_session_timeout', '{KEEP}', false)

@@ -1,5 +1,5 @@
 //! Lists the holders and waiters of a lock, and revokes leases. The lists come from PostgreSQL's
-//! system views.
+//! system views, and from the records of holders whose sessions have ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +10,17 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use super::SessionLeases;
 use super::connection::Session;
+use super::{SessionLeases, records};
 use crate::holder;
 use crate::request::{Mode, Request, RequestId};
 use crate::servers::net::withdrawn;
 use crate::servers::pool::Need;
 use crate::servers::postgres::error::failed;
+use crate::servers::postgres::hold_back::CLOCK;
 use crate::servers::postgres::tables::Keys;
 use crate::store::{Listed, Page, Party, Status, StoreError, Withdrawn};
+use crate::transaction::Strength;
 
 pub(super) async fn inspect(store: &SessionLeases, name: &Name) -> Result<Status, StoreError> {
     if let Some(rows) = parties_without_tables(store, Some(store.key(name)?)).await? {
@@ -38,7 +40,7 @@ async fn inspect_in(
 ) -> Result<Status, StoreError> {
     let key = [(&store.key(name)? as _, Type::INT8)];
     let client = &session.client;
-    let [parties, fence] = [PARTIES, FENCE].map(|sql| session.tables.qualify(sql));
+    let [parties, fence] = [&parties(store), FENCE].map(|sql| session.tables.qualify(sql));
     let (parties, fence) =
         tokio::try_join!(client.query_typed(&parties, &key), client.query_typed(&fence, &key))
             .map_err(failed)?;
@@ -56,7 +58,7 @@ async fn inspect_in(
 /// Lists all locks on one page. The server can only read its table of locks as a whole, and that
 /// table has a fixed size.
 pub(super) async fn list(store: &SessionLeases) -> Result<Page, StoreError> {
-    let parties = &store.server.tables.qualify(PARTIES);
+    let parties = &store.server.tables.qualify(&parties(store));
     let exchange = |session: Arc<Session>| async move {
         let every_key = [(&None::<i64> as _, Type::INT8)];
         let rows = session.client.query_typed(parties, &every_key).await.map_err(failed)?;
@@ -89,7 +91,7 @@ pub(super) async fn list(store: &SessionLeases) -> Result<Page, StoreError> {
     Ok(Page::new(locks.into_iter().map(listed).collect(), None))
 }
 
-/// Returns the rows of [`PARTIES`] if the database lacks Lockset's tables, and does not create them.
+/// Returns the rows of [`SESSIONS`] if the database lacks Lockset's tables, and does not create them.
 /// Other programs and transactions hold advisory locks without these tables.
 async fn parties_without_tables(
     store: &SessionLeases,
@@ -104,13 +106,13 @@ async fn parties_without_tables(
     }
     let table = format!("{}granted", server.tables);
     let Some(primary) = server.hosts.primary_without(&table).await? else { return Ok(None) };
-    let parties = PARTIES.replace("lockset.granted", NO_GRANTS);
+    let parties = SESSIONS.replace("lockset.granted", NO_GRANTS);
     let rows = primary.link.client.query_typed(&parties, &[(&key, Type::INT8)]).await;
     rows.map(Some).map_err(failed)
 }
 
-/// Ends the session of a holder, and waits for up to 1.5 s until the server has released that
-/// session's locks.
+/// Ends the session of a holder, waits for up to 1.5 s until the server has released that session's
+/// locks, and ends the holder's record.
 pub(super) async fn revoke(
     store: &SessionLeases,
     name: &Name,
@@ -119,7 +121,7 @@ pub(super) async fn revoke(
     // A single statement both finds and ends the session. Between two statements, the session could
     // begin to serve another request. For a session of the same user, it leaves the role as which
     // the user acts: see `END_SESSIONS`.
-    let parties = store.server.tables.qualify(PARTIES);
+    let parties = store.server.tables.qualify(SESSIONS);
     let end = format!(
         "SELECT pg_terminate_backend(CASE
             WHEN pid NOT IN (SELECT pid FROM pg_stat_activity WHERE usename = session_user) THEN pid
@@ -127,7 +129,8 @@ pub(super) async fn revoke(
          FROM ({parties}) AS parties
          WHERE granted AND (starts_with(application, $2) OR lpad(to_hex(pid), 32, '0') = $2)"
     );
-    let parameters = [(&store.key(name)? as _, Type::INT8), (&holder.to_string() as _, Type::TEXT)];
+    let key = store.key(name)?;
+    let parameters = [(&key as _, Type::INT8), (&holder.to_string() as _, Type::TEXT)];
     let mut tries = 0;
     let exchange = |session: Arc<Session>| {
         tries += 1;
@@ -137,16 +140,51 @@ pub(super) async fn revoke(
                 Some(&SqlState::INSUFFICIENT_PRIVILEGE) => StoreError::refused(error),
                 _ => failed(error),
             })?;
+            if ended.iter().any(|row| row.try_get(0).ok() != Some(true)) {
+                return Err(StoreError::interrupted(
+                    "the holder's session was told to end, but has not ended yet; inspect the lock",
+                ));
+            }
+            let has_lasted = records::end(&session.client, &session.tables, key, holder).await?;
             store.server.keep(session);
-            Ok(ended)
+            Ok(has_lasted || !ended.is_empty())
         }
     };
-    let ended = store.in_session(Need::Ordinary, Duration::MAX, exchange).await?;
-    if ended.iter().any(|row| row.try_get(0).ok() != Some(true)) {
-        let why = "the holder's session was told to end, but has not ended yet; inspect the lock";
-        return Err(StoreError::interrupted(why));
+    let was_held = store.in_session(Need::Ordinary, Duration::MAX, exchange).await?;
+    withdrawn(was_held, tries > 1)
+}
+
+/// Returns a query like [`SESSIONS`] that also has the leases that hold a lock back. A session that
+/// has the advisory lock beside such a lease, but no grant, is a waiter.
+fn parties(store: &SessionLeases) -> String {
+    if !store.holds_back {
+        return SESSIONS.to_owned();
     }
-    withdrawn(!ended.is_empty(), tries > 1)
+    let lasts = records::lasts();
+    let alone = records::mode(Strength::Exclusive);
+    format!(
+        "WITH sessions AS MATERIALIZED (
+            SELECT *, row_number() OVER () AS place FROM ({SESSIONS}) AS sessions
+        ), records AS MATERIALIZED (
+            SELECT before AS key, split_part(request, ' ', 2) AS id, who, granted,
+                starts_with(request, '{alone}') AS alone, (fence - {CLOCK}) / 1000 AS remaining
+            FROM lockset.granted WHERE {lasts} AND (before = $1 OR $1 IS NULL)
+        ), unreleased AS MATERIALIZED (
+            SELECT * FROM records AS r
+            WHERE id NOT IN (SELECT left(application, 32) FROM sessions WHERE granted)
+        )
+        SELECT pid, alone, granted AND NOT (
+                who IS NULL AND application ~ '^[0-9a-f]{{32}} '
+                AND left(application, 32) NOT IN (SELECT id FROM records)
+                AND EXISTS (SELECT FROM unreleased AS u WHERE u.key = s.key AND (u.alone OR s.alone))
+            ) AS granted, application, key, name, fence, who, since, silent, place
+        FROM sessions AS s
+        UNION ALL
+        SELECT NULL, alone, true, id || ' ' || greatest(remaining, 0), key, g.name, g.fence, u.who,
+            extract(epoch FROM clock_timestamp() - u.granted)::float8, 0, 0
+        FROM unreleased AS u LEFT JOIN lockset.granted AS g USING (key)
+        ORDER BY place"
+    )
 }
 
 /// The sessions that hold or wait for the advisory lock `$1`, or for any if that is NULL. The waiters
@@ -154,7 +192,7 @@ pub(super) async fn revoke(
 ///
 /// `silent` is the time since the session's latest statement. A holder sends nothing but renewals,
 /// so for a holder this is the time since the grant or the latest renewal.
-const PARTIES: &str = "SELECT l.pid, l.mode = 'ExclusiveLock' AS alone, l.granted,
+const SESSIONS: &str = "SELECT l.pid, l.mode = 'ExclusiveLock' AS alone, l.granted,
         coalesce(a.application_name, '') AS application, k.key, g.name, g.fence, f.who,
         extract(epoch FROM now.at - coalesce(f.granted, l.waitstart, a.state_change))::float8
             AS since,

@@ -8,8 +8,9 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use super::connection::{SIDE_TIMEOUT, Server, Session};
-use super::pipeline;
-use super::reserved::{CLOCK, FLOOR, LAST_SPECIAL, TENTHS, value};
+use super::{pipeline, records};
+use crate::servers::postgres::hold_back::CLOCK;
+use super::reserved::{FLOOR, LAST_SPECIAL, TENTHS, value};
 use crate::mutex::Mutex;
 use crate::process::spawn_unfinished;
 use crate::servers::pool::Need;
@@ -134,14 +135,14 @@ async fn go_on(server: &Weak<Server>, mut count: i64) -> Option<()> {
 fn sweep(session: Arc<Session>) -> Pending<'static, Option<i64>> {
     send(async move {
         let sql = session.tables.qualify(&sweep_sql());
-        let parameters = [(&session.promotion.age() as _, Type::INT8)];
+        let parameters = [(&session.recovery.age() as _, Type::INT8)];
         let rows = timeout(SIDE_TIMEOUT, session.client.query_typed(&sql, &parameters)).await;
         one(rows.ok()?).ok()?.try_get(0).ok()
     })
 }
 
 /// Removes rows of free locks, and raises the floor above their fences. `$1` is the time since the
-/// promotion, in milliseconds.
+/// promotion or the crash, in milliseconds. A record that has ended counts as a free lock.
 ///
 /// The statement takes no advisory lock, which would make a free lock look taken. It skips a row
 /// that a grant has changed meanwhile. A grant that comes later finds either the lock's row in
@@ -152,10 +153,11 @@ fn sweep(session: Arc<Session>) -> Pending<'static, Option<i64>> {
 /// all new fences are ahead.
 ///
 /// `orphans` are the locks that have not been granted since a crash or a promotion. Their rows stay
-/// while a lease of the former primary may last.
+/// while an earlier lease may last.
 fn sweep_sql() -> String {
     let floor = value(FLOOR);
     let highest = i64::MAX;
+    let lasts = records::lasts();
     format!(
         "WITH bound AS MATERIALIZED (
             SELECT CASE WHEN {floor} > {CLOCK} THEN {highest} ELSE {CLOCK} END AS fence
@@ -164,6 +166,7 @@ fn sweep_sql() -> String {
             WHERE fence < (SELECT fence FROM bound) AND key NOT IN (
                 SELECT classid::bigint << 32 | objid::bigint FROM pg_locks
                 WHERE locktype = 'advisory' AND objsubid = 1
+                UNION ALL SELECT unnest(ARRAY[key, before]) FROM lockset.granted WHERE {lasts}
             )
             ORDER BY key LIMIT {BATCH}
         ), old AS MATERIALIZED (

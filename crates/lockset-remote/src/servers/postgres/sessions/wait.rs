@@ -1,39 +1,42 @@
 //! Waits for a lock, and checks that the server still has the waiter in its queue.
+//!
+//! If the lock is held back, the first waiter keeps the advisory lock meanwhile. So the waiters stay
+//! in order, and only one of them asks the server.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use lockset_api::Fence;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Error, Row};
 
 use super::SessionLeases;
-use super::acquire::fence_of;
 use super::connection::{SIDE_TIMEOUT, Session};
+use super::count::{Count, Counted, PendingCount};
 use super::requests::State;
+use crate::mutex::Mutex;
 use crate::request::{Request, RequestId};
 use crate::servers::postgres::error::is_end_of_wait;
-use crate::servers::postgres::transport::{Pending, one};
+use crate::servers::postgres::hold_back::HeldBack;
+use crate::servers::postgres::transport::one;
 use crate::store::{Grant, Pauses, StoreError, Wake};
 
 /// How often a waiter checks that it is still in the server's queue. Each time, the waiter also
 /// checks that its statement does not delay `CREATE INDEX CONCURRENTLY` in another session.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A place in the server's queue: a session in which a statement waits for the lock.
+/// A place in the server's queue: a session that waits for the lock.
 pub(super) struct Place {
-    pub(super) session: Arc<Session>,
+    count: Arc<Count>,
     /// The request for which the statement was sent. If the caller of that request has given up, a
     /// later request may have inherited the place.
     pub(super) id: RequestId,
     /// The server starts to count the lease after this instant.
     since: Instant,
-    answer: AsyncMutex<PendingAnswer>,
+    answer: AsyncMutex<PendingCount>,
+    held_back: Mutex<Option<HeldBack>>,
 }
-
-/// The answer to the statement that computes the fence once the wait is over.
-pub(super) type PendingAnswer = Pending<'static, Result<Vec<Row>, Error>>;
 
 /// Waits until the lock is granted, or until the waiter has lost its place in the queue.
 pub(super) async fn wait(
@@ -45,45 +48,70 @@ pub(super) async fn wait(
     let Some(place) = store.requests.place(request.id) else {
         return Pauses::COMMON.wait(round, held).await;
     };
-    let answer = place.answer(store).await;
-    let Some(rows) = answer.filter(|rows| !rows.as_ref().is_err_and(|error| error.is_closed()))
-    else {
-        store.requests.abandon(request.id);
-        return Ok(Wake::Retry);
-    };
-    drop(store.requests.remove(request.id));
-    if rows.as_ref().is_err_and(is_end_of_wait) {
-        return Ok(Wake::Retry);
-    }
-    match one(rows).and_then(|row| fence_of(store, &row)) {
-        Ok(fence) => {
-            store.requests.insert(place.id, State::Holds(Arc::clone(&place.session)));
+    match place.answer(store).await {
+        Ok(Some(fence)) => {
+            drop(store.requests.remove(request.id));
+            store.requests.insert(place.id, State::Holds(Arc::clone(place.session())));
             let grant = Grant::new(fence, place.since);
             Ok(Wake::Granted(if place.id == request.id { grant } else { grant.held_as(place.id) }))
         }
-        Err(error) if error.is_refusal() => Err(error),
-        Err(_) => Ok(Wake::Retry),
+        Err(error) if error.may_have_acted() => {
+            store.requests.abandon(request.id);
+            Ok(Wake::Retry)
+        }
+        ended => {
+            drop(store.requests.remove(request.id));
+            ended.err().filter(StoreError::is_refusal).map_or(Ok(Wake::Retry), Err)
+        }
     }
 }
 
 impl Place {
+    /// `answer` is the next answer to `count`.
     pub(super) fn new(
-        session: Arc<Session>,
+        count: Arc<Count>,
         id: RequestId,
         since: Instant,
-        answer: PendingAnswer,
+        answer: PendingCount,
+        held_back: Option<HeldBack>,
     ) -> Self {
-        Self { session, id, since, answer: AsyncMutex::new(answer) }
+        Self { count, id, since, answer: AsyncMutex::new(answer), held_back: Mutex::new(held_back) }
     }
 
-    /// Waits for the server's answer. Returns `None` if the place is lost. Cancel-safe: a later
+    pub(super) fn session(&self) -> &Arc<Session> {
+        &self.count.session
+    }
+
+    /// Returns why the lock is held back, if this is a place for the lock `key`.
+    pub(super) fn held_back(&self, key: i64) -> Option<HeldBack> {
+        self.held_back.lock().filter(|_| self.count.key == key)
+    }
+
+    /// Waits for the grant. Returns `None` if the server has ended the wait. Cancel-safe: a later
     /// waiter can call this method again.
-    async fn answer(&self, store: &SessionLeases) -> Option<Result<Vec<Row>, Error>> {
-        let mut answer = self.answer.lock().await;
+    async fn answer(&self, store: &SessionLeases) -> Result<Option<Fence>, StoreError> {
         tokio::select! {
             biased;
-            rows = &mut *answer => Some(rows),
-            () = self.lost(store) => None,
+            granted = self.granted(store) => granted,
+            () = self.lost(store) => Err(StoreError::interrupted("the waiter has lost its place")),
+        }
+    }
+
+    async fn granted(&self, store: &SessionLeases) -> Result<Option<Fence>, StoreError> {
+        let mut answer = self.answer.lock().await;
+        let mut round = 0_u32;
+        loop {
+            let rows = (&mut *answer).await;
+            if rows.as_ref().is_err_and(is_end_of_wait) {
+                return Ok(None);
+            }
+            let held_back = match self.count.read(store, &one(rows)?)? {
+                Counted::Granted(fence) => return Ok(Some(fence)),
+                Counted::HeldBack(held_back) => held_back,
+            };
+            *self.held_back.lock() = Some(held_back);
+            round = round.saturating_add(1);
+            *answer = self.count.repeat(round, held_back);
         }
     }
 
@@ -92,7 +120,7 @@ impl Place {
         let mut has_failed = false;
         loop {
             sleep(if has_failed { SIDE_TIMEOUT } else { CHECK_INTERVAL }).await;
-            match check(store, &self.session).await {
+            match check(store, self.session()).await {
                 Check::Stay => has_failed = false,
                 Check::Unknown if !has_failed => has_failed = true,
                 Check::Leave | Check::Unknown => return,
