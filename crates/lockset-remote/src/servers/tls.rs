@@ -14,6 +14,15 @@ use super::credentials::Identity;
 /// `ring`. Without an installed provider, rustls would panic in a program that has several
 /// providers built in.
 pub(crate) fn choose_cryptography() -> Arc<CryptoProvider> {
+    let provider = cryptography();
+    // This fails if a provider is installed. That does no harm, because any provider works.
+    drop(CryptoProvider::clone(&provider).install_default());
+    provider
+}
+
+/// Like [`choose_cryptography`], but leaves the program its own choice. This suffices for a client
+/// that can be given a provider.
+pub(crate) fn cryptography() -> Arc<CryptoProvider> {
     if let Some(chosen) = CryptoProvider::get_default() {
         return Arc::clone(chosen);
     }
@@ -23,9 +32,6 @@ pub(crate) fn choose_cryptography() -> Arc<CryptoProvider> {
                   that needs its post-quantum algorithms can install it before it opens a lock"
     )]
     let ring = rustls::crypto::ring::default_provider();
-    // This fails if another thread has just installed a provider. That does no harm, because either
-    // provider works.
-    drop(ring.clone().install_default());
     Arc::new(ring)
 }
 

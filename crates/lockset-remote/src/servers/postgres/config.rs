@@ -330,6 +330,8 @@ pub(super) fn label(config: &Config) -> String {
 #[derive(Clone)]
 pub(super) struct TlsSettings {
     pub(super) mode: TlsMode,
+    /// Whether the mode is only the default, `prefer`.
+    is_default: bool,
     pub(super) roots: Roots,
     pub(super) certificates: Certificates,
     /// Whether TLS 1.2 is refused.
@@ -349,14 +351,12 @@ impl TlsSettings {
         if certificates.identity.is_some() || !matches!(roots, Roots::Unspecified) {
             require_feature()?;
         }
-        let mode = mode.unwrap_or(match roots {
-            // Anyone can get a certificate from a public authority, so the server's name has to be
-            // checked.
-            Roots::System => TlsMode::VerifyFull,
-            _ => TlsMode::Disable,
-        });
+        // Anyone can get a certificate from a public authority, so the server's name has to be
+        // checked.
+        let mode = mode.or(matches!(roots, Roots::System).then_some(TlsMode::VerifyFull));
         let settings = Self {
-            mode,
+            mode: mode.unwrap_or(TlsMode::Prefer),
+            is_default: mode.is_none(),
             roots,
             certificates,
             #[cfg(feature = "postgres-tls")]
@@ -384,7 +384,11 @@ impl TlsSettings {
             (Roots::System, mode) if mode < TlsMode::VerifyFull => {
                 refuse("sslrootcert=system requires sslmode=verify-full")
             }
-            (_, TlsMode::Disable) if !self.certificates.is_empty() => {
+            // With the default mode, any server could avoid the check by offering no TLS.
+            (_, mode)
+                if (mode == TlsMode::Disable || self.is_default)
+                    && !self.certificates.is_empty() =>
+            {
                 refuse("certificates need TLS: add ?sslmode=verify-full to the URL")
             }
             _ => Ok(self),

@@ -40,9 +40,12 @@ pub(super) fn not_connected(error: Error) -> StoreError {
         } else if let Some(rejected) = rejected_certificate(&error, "`sslrootcert=FILE`") {
             StoreError::unreachable(format!(
                 "{}; besides the URL, PGSSLMODE, PGSSLROOTCERT and ~/.postgresql/root.crt decide \
-                 what is checked",
+                 what is checked; {WITHOUT_TLS}",
                 with_causes(String::new(), core::error::Error::source(&rejected))
             ))
+        } else if is_handshake(&error) && causes(&error).any(is_invalid_data) {
+            let said = with_causes(String::new(), Some(&error));
+            StoreError::unreachable(format!("{said}; {WITHOUT_TLS}"))
         } else if error.is_closed() || is_connection_error(&error) {
             StoreError::unreachable(error)
         } else {
@@ -58,6 +61,13 @@ pub(super) fn not_connected(error: Error) -> StoreError {
         return StoreError::not_now(error);
     }
     if is_end_of_session(state) { StoreError::unreachable(error) } else { refused(error) }
+}
+
+const WITHOUT_TLS: &str = "`sslmode=disable` sends everything in plain text";
+
+/// Whether TLS could not be set up. The error has no code of its own.
+pub(super) fn is_handshake(error: &Error) -> bool {
+    error.to_string().starts_with("error performing TLS handshake")
 }
 
 /// The server accepts no writes. Another server may have taken over from it.
@@ -221,6 +231,11 @@ pub(super) fn described(error: &Error) -> String {
 
 pub(super) fn is_connection_error(error: &Error) -> bool {
     causes(error).any(<dyn StdError>::is::<io::Error>)
+}
+
+/// Whether the cause is an error of TLS itself, and not of the connection below it.
+fn is_invalid_data(cause: &(dyn StdError + 'static)) -> bool {
+    cause.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::InvalidData)
 }
 
 fn has_cause(error: &Error, text: &str) -> bool {

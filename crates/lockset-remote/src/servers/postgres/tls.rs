@@ -12,13 +12,13 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::config::{Roots, TlsMode, TlsSettings};
-use crate::servers::tls::{choose_cryptography, identity, native_roots};
+use crate::servers::tls::{cryptography, identity, native_roots};
 
 /// The protocol's name for ALPN. Servers with direct TLS connections require it.
 const PROTOCOL: &[u8] = b"postgresql";
 
 pub(super) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Error> {
-    let cryptography = choose_cryptography();
+    let cryptography = cryptography();
     let roots = match (&settings.certificates.roots, &settings.roots) {
         (Some(pem), _) => Some(crate::servers::tls::roots(pem)?),
         (None, Roots::Unspecified) if settings.mode < TlsMode::VerifyFull => None,

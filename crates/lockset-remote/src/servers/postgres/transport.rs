@@ -139,7 +139,8 @@ pub(super) async fn number(client: &Client, query: &str) -> Result<Option<i64>, 
     }
 }
 
-/// Connects without TLS, if TLS is only preferred and either side has refused it with `error`.
+/// Connects without TLS, if TLS is only preferred and either side has refused it with `error`. A
+/// server that offers this user TLS gets no password without it, even if the handshake has failed.
 #[cfg(feature = "postgres-tls")]
 async fn fall_back(
     config: &Config,
@@ -148,10 +149,10 @@ async fn fall_back(
     use tokio_postgres::config::SslMode;
     use tokio_postgres::error::SqlState;
 
-    use crate::servers::credentials::rejected_certificate;
+    use super::error::is_handshake;
 
     let is_refused = error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
-        || rejected_certificate(&error, "").is_some();
+        || is_handshake(&error) && config.get_password().is_none();
     if !is_refused || config.get_ssl_mode() != SslMode::Prefer {
         return Err(error);
     }

@@ -115,7 +115,8 @@ fn transaction_pooler_is_refused() {
 fn server_may_forbid_the_functions_that_show_a_failover() {
     let server = server();
     let rights = "CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO app; \
-        REVOKE EXECUTE ON FUNCTION pg_control_system, pg_walfile_name FROM PUBLIC";
+        REVOKE EXECUTE ON FUNCTION pg_control_system, pg_walfile_name FROM PUBLIC; \
+        REVOKE SELECT ON pg_stat_archiver FROM PUBLIC";
     server.query(rights).unwrap();
     release(job(&server.url().replace("postgres@", "app@"), LONG).lock().unwrap());
 }
@@ -225,14 +226,15 @@ mod tls {
             let _lease = job(&format!("{}{mode}", server.url()), LONG).lock().unwrap();
             with_and_without(server)
         };
-        assert_eq!(asking(&plain, "?sslmode=prefer"), (0, 1));
+        assert_eq!(asking(&plain, ""), (0, 1));
         let required = job(&format!("{}?sslmode=require", plain.url()), LONG);
         refused(required.lock(), ErrorKind::Denied, "not support TLS");
         for (mode, sessions) in [
             ("?sslmode=disable", (0, 1)),
             ("?sslmode=prefer", (1, 0)),
             ("?sslmode=require", (1, 0)),
-            ("", (0, 1)),
+            ("", (1, 0)),
+            ("?leases=rows", (1, 0)),
         ] {
             assert_eq!(asking(secured.server(), mode), sessions, "{mode:?}");
             eventually("the session is closed", || with_and_without(secured.server()) == (0, 0));
@@ -249,9 +251,25 @@ mod tls {
         server.server().query("CREATE DATABASE app").unwrap();
         server.server().query("SELECT pg_reload_conf()").unwrap();
         let url = format!("postgres://postgres@{}/app", server.server().addr());
-        eventually("the rules are in force", || job(&url, LONG).lock().is_err());
-        refused(job(&url, LONG).lock(), ErrorKind::Denied, "?sslmode=require");
-        takes_and_releases(&format!("{url}?sslmode=require"));
+        let plain = format!("{url}?sslmode=disable");
+        eventually("the rules are in force", || job(&plain, LONG).lock().is_err());
+        refused(job(&plain, LONG).lock(), ErrorKind::Denied, "?sslmode=require");
+        takes_and_releases(&url);
+    }
+
+    /// The server offers TLS, but none of its ciphers suits the client.
+    #[test]
+    fn failed_handshake_sends_no_password() {
+        let tls = tls();
+        let server = tls.server();
+        server.query("ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'").unwrap();
+        server.query("ALTER SYSTEM SET ssl_ciphers = 'AES128-SHA:ECDHE-ECDSA-AES128-SHA'").unwrap();
+        server.query("SELECT pg_reload_conf()").unwrap();
+        eventually("the settings are in force", || job(&tls.url(), LONG).lock().is_err());
+        takes_and_releases(&server.url());
+        let url = server.url().replace("postgres@", "postgres:hunter2@");
+        refused(job(&url, LONG).lock(), ErrorKind::Unavailable, "sslmode=disable");
+        takes_and_releases(&format!("{url}?sslmode=disable"));
     }
 
     #[test]

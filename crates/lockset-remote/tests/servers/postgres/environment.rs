@@ -93,13 +93,17 @@ fn certificates_are_found_where_psql_looks() {
     fs::copy(tls.client_certificate(), folder.join("root.crt")).unwrap();
     check(home, &url, "PGSSLMODE=require", "UnknownIssuer");
     check(home, &url, "PGSSLMODE=require", "root.crt");
-    // As in psql, a preference for TLS is no demand.
-    let foreign = "PGSSLROOTCERT=~/client.crt";
+    // As in psql, a preference for TLS is no demand. But a password is not sent without TLS then.
+    check(home, &server.url(), "PGSSLROOTCERT=~/client.crt", "sslmode=disable");
+    let foreign = "PGSSLROOTCERT=~/client.crt PGPASSWORD=";
     check(home, &server.url(), foreign, "granted");
     check(home, &server.url(), &format!("{foreign} PGSSLMODE=prefer"), "granted");
     check(home, &server.url(), &format!("{foreign} PGSSLMODE=require"), "UnknownIssuer");
     check(home, &server.url(), &format!("{foreign} PGCHANNELBINDING=require"), "UnknownIssuer");
     check(home, &url, foreign, "UnknownIssuer");
+    check(home, &url, "", "granted");
+    check(home, &url, "PGSSLMODE=disable", "no encryption");
+    check(home, &format!("{url}?user=plain"), "", "granted");
     check(home, &format!("{url}?user=plain"), "PGSSLMODE=prefer", "granted");
     for query in ["sslmode=prefer", "cacert=~/client.crt"] {
         check(home, &format!("{}?{query}", server.url()), foreign, "UnknownIssuer");
@@ -122,7 +126,8 @@ const HASH: &str = "SCRAM-SHA-256$1:c2FsdA==$D6pBNk/fZ+AdWR2RVdRNcpUTyVhFR0RLzhP
 #[track_caller]
 fn check(home: &Path, url: &str, variables: &str, expected: &str) {
     let expand = |text: &str| text.replace('~', home.to_str().unwrap());
-    let all: Vec<_> = variables.split(' ').chain(["PGPASSWORD=hunter2"]).map(expand).collect();
+    let all: Vec<_> =
+        ["PGPASSWORD=hunter2"].into_iter().chain(variables.split(' ')).map(expand).collect();
     let all: Vec<_> = all.iter().filter_map(|pair| pair.split_once('=')).collect();
     let said = outcome(home, &expand(url), &all);
     assert!(said.contains(expected), "{url} with {variables}: {said}");

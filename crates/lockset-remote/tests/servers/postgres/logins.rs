@@ -41,7 +41,8 @@ fn methods_of_other_servers_are_named() {
         [("app", SSPI, "`sspi`"), ("app", OAUTH, "`oauth`"), ("app:hunter2", OAUTH, "`oauth`")]
     {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("postgres://{user}@{}/app", listener.local_addr().unwrap());
+        let url =
+            format!("postgres://{user}@{}/app?sslmode=disable", listener.local_addr().unwrap());
         thread::spawn(move || {
             let (mut client, _) = listener.accept()?;
             client.write_all(demand)?;

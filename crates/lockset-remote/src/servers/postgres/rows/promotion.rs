@@ -39,9 +39,13 @@ impl Known {
         let promotion = match primary.lineage.timeline {
             None | Some(1) => None,
             timeline => {
-                let value = |it| format!("(SELECT fence FROM {tables}lease_fences WHERE bucket = {it})");
+                let value =
+                    |it| format!("(SELECT fence FROM {tables}lease_fences WHERE bucket = {it})");
                 let write = |timeline, promoted: &str| record(tables, route, timeline, promoted);
-                Some(Promotion::of(&primary.link.client, timeline, BUCKETS.map(value), write).await?)
+                Some(
+                    Promotion::of(&primary.link.client, timeline, BUCKETS.map(value), write)
+                        .await?,
+                )
             }
         };
         *self.0.lock() = Some(Run { started, promotion });

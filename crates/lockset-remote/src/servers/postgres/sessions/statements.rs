@@ -11,9 +11,9 @@
 use tokio_postgres::{Client, Error, Statement};
 
 use super::connection::{KEEP, OPEN_TIMEOUT};
+use super::pipeline;
 use super::records::{self, FIRST_KEY};
 use super::reserved::{FLOOR, TENTHS};
-use super::pipeline;
 use crate::servers::postgres::hold_back::CLOCK;
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::send;
@@ -35,8 +35,8 @@ impl Statements {
         strength: Strength,
     ) -> Result<Self, Error> {
         let suffix = suffix(strength);
-        let texts =
-            [attempt(suffix), wait(suffix), count(strength), unlock(suffix)].map(|sql| tables.qualify(&sql));
+        let texts = [attempt(suffix), wait(suffix), count(strength), unlock(suffix)]
+            .map(|sql| tables.qualify(&sql));
         pipeline::begin(client, OPEN_TIMEOUT);
         let [attempt, wait, count, unlock] = texts.each_ref().map(|sql| send(client.prepare(sql)));
         let committed = pipeline::commit(client);

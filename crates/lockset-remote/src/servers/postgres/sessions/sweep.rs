@@ -8,12 +8,12 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use super::connection::{SIDE_TIMEOUT, Server, Session};
-use super::{pipeline, records};
-use crate::servers::postgres::hold_back::CLOCK;
 use super::reserved::{FLOOR, LAST_SPECIAL, TENTHS, value};
+use super::{pipeline, records};
 use crate::mutex::Mutex;
 use crate::process::spawn_unfinished;
 use crate::servers::pool::Need;
+use crate::servers::postgres::hold_back::CLOCK;
 use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::{Pending, one, send};
 use crate::store::StoreError;
