@@ -52,7 +52,10 @@ pub fn a_cut_connection_costs_no_lease<S: FaultSubject>(subject: &S) -> Result<(
         subject.cut();
         broken::<S>(&lease, TTL / 4, "a cut connection")?;
     }
-    if !S::ENDS_WITH_CONNECTION {
+    if S::ENDS_WITH_CONNECTION {
+        // The store may keep the lock for a holder that has not given its lease up.
+        drop(lease);
+    } else {
         ensure(try_elsewhere(subject)?.is_none(), "two leases at once")?;
         released(lease)?;
     }

@@ -344,6 +344,25 @@ impl PgBouncer {
         })
     }
 
+    /// Sends later transactions to another server, as after a failover. The clients stay connected.
+    ///
+    /// # Errors
+    ///
+    /// If the pooler has ended, or does not reach that server within 30 seconds.
+    pub fn lead_to(&self, server: &Postgres) -> io::Result<()> {
+        let config = self.dir().join("config.ini");
+        let text = fs::read_to_string(&config)?;
+        let rest = text.find("[pgbouncer]").map_or("", |start| &text[start..]);
+        let port = server.addr().port();
+        fs::write(&config, format!("[databases]\n* = host=127.0.0.1 port={port}\n{rest}"))?;
+        kill_process(self.process.pid(), Signal::HUP)?;
+        let is_there = |rows: Vec<Vec<String>>| rows == [[port.to_string()]];
+        match poll(|| ask(self.addr, "SHOW port").is_ok_and(is_there)) {
+            true => Ok(()),
+            false => Err(io::Error::new(io::ErrorKind::TimedOut, "the pooler did not follow")),
+        }
+    }
+
     /// Returns the pooler's directory, which has its log.
     #[must_use]
     pub fn dir(&self) -> &Path {

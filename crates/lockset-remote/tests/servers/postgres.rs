@@ -8,7 +8,9 @@ mod access;
 mod environment;
 mod failover;
 mod fenced;
+mod fleet;
 mod growth;
+mod hold_back;
 mod library;
 mod limit;
 mod logins;
@@ -41,7 +43,8 @@ fn ended_session_is_reported_lost() {
     let terminate = "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'";
     server.query(terminate).unwrap();
     assert_eq!(lease.lost().wait(soon()), Some(End::Lost(Loss::Revoked)));
-    let next = lock.lock_until(soon()).expect("the lock should be free");
+    let hasty = job(&without_hold_back(&server.url()), HOUR);
+    let next = hasty.lock_until(soon()).expect("the lock should be free");
     assert!(next.fence() > lease.fence());
     assert_eq!(loss_of(lease.release()), Loss::Revoked);
     assert!(
@@ -127,7 +130,9 @@ fn fences_rise_after_clock_goes_back() {
     release(lock.lock().unwrap());
     // Set the last fence as if the clock had been a century ahead at the last grant.
     let ahead = 4_900_000_000_000_000_u64;
-    server.query(&format!("UPDATE lockset.granted SET fence = {ahead}")).unwrap();
+    server
+        .query(&format!("UPDATE lockset.granted SET fence = {ahead} WHERE name = 'job'"))
+        .unwrap();
     for next in 1..=3 {
         let lease = lock.lock().unwrap();
         assert_eq!(lease.fence().value(), ahead + next);
@@ -139,14 +144,14 @@ fn fences_rise_after_clock_goes_back() {
 #[test]
 fn fences_rise_after_crash() {
     let mut server = server();
-    let lock = job(&server.url(), LONG);
+    let lock = job(&without_hold_back(&server.url()), LONG);
     release(lock.lock().unwrap());
     // Fences are times in microseconds. Here, the last fence is set to a time a century from now.
     // That time is two microseconds before the end of a second. So the next grants cross into a new
     // second. The fences of each second must be reserved on disk before they are used.
     let ahead = 4_900_000_000_000_000_u64;
-    server.query(&format!("UPDATE lockset.granted SET fence = {}", ahead - 2)).unwrap();
     let mut last = ahead - 2;
+    server.query(&format!("UPDATE lockset.granted SET fence = {last} WHERE name = 'job'")).unwrap();
     for _ in 0..3 {
         for _ in 0..3 {
             let lease = lock.lock().unwrap();
@@ -238,6 +243,10 @@ fn server_settings_do_not_break_locks() {
 
 fn server() -> Server {
     crate::server::Server::own()
+}
+
+fn without_hold_back(url: &str) -> String {
+    format!("{url}{}hold_back=off", if url.contains('?') { '&' } else { '?' })
 }
 
 /// How many advisory locks are granted, and how many are waited for.

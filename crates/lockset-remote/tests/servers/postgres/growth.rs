@@ -38,10 +38,10 @@ fn names_used_once_are_forgotten() {
 fn rows_of_earlier_version_and_of_crash_go() {
     let server = server();
     release(job(&server.url(), LONG).lock().unwrap());
-    // After a crash, a name has only its row in `lockset.reserved`.
+    // After a crash, a name has only its row in `lockset.reserved`, here with a short TTL.
     let fill = "INSERT INTO lockset.granted
             SELECT n, n, NULL, n, '', '', now() FROM generate_series(1, 1500) AS n;
-        INSERT INTO lockset.reserved SELECT n, 1000000 FROM generate_series(1, 3000) AS n;
+        INSERT INTO lockset.reserved SELECT n, 1000001 FROM generate_series(1, 3000) AS n;
         CREATE ROLE worker LOGIN; GRANT USAGE ON SCHEMA lockset TO worker;
         GRANT SELECT, INSERT, UPDATE ON lockset.granted, lockset.reserved TO worker";
     server.query(fill).unwrap();
@@ -81,9 +81,10 @@ fn use_once(locks: &Locks, numbers: impl Iterator<Item = u32>) {
     }
 }
 
-/// Returns the number of rows in the longer table.
+/// Returns the number of locks' rows in the longer table, or that of the holders' records.
 fn rows(server: &Server) -> u64 {
-    let count = "SELECT greatest((SELECT count(*) FROM lockset.granted),
-        (SELECT count(*) FROM lockset.reserved))";
+    let count = "SELECT greatest(count(*) FILTER (WHERE name <> ''),
+        count(*) FILTER (WHERE name = ''), (SELECT count(*) FROM lockset.reserved))
+        FROM lockset.granted";
     server.query(count).unwrap()[0][0].parse().unwrap()
 }

@@ -26,7 +26,8 @@ fn server_that_has_become_read_only_grants_nothing_to_a_waiter() {
     let fence = held.fence().value().to_string();
     release(held);
     eventually("the waiter has let go", || granted_and_awaited(&server) == (0, 0));
-    assert_eq!(server.query("SELECT fence FROM lockset.granted").unwrap(), [[fence]]);
+    let latest = server.query("SELECT fence FROM lockset.granted WHERE name = 'job'").unwrap();
+    assert_eq!(latest, [[fence]]);
 }
 
 #[test]

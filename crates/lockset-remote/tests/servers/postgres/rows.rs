@@ -334,9 +334,11 @@ fn lease_survives_failover() {
     new.catch_up(&old).unwrap();
     old.make_read_only().unwrap();
     new.promote().unwrap();
-    assert!(job(&url, LONG).try_lock().optional().unwrap().is_none());
+    refused(job(&url, LONG).try_lock().optional(), ErrorKind::Unavailable, "promoted");
+    let hasty = job(&super::without_hold_back(&url), LONG);
+    assert!(hasty.try_lock().optional().unwrap().is_none());
     lease.renew().unwrap();
-    drain(lease, [job(&url, LONG).request(soon())]);
+    drain(lease, [hasty.request(soon())]);
 }
 
 /// The server's synchronous standby is missing, so a commit that waits for it does not return.
