@@ -240,8 +240,8 @@ def file_lock_is_that_of_flock(b):
 @case(KIND != "file")
 def killed_wrapper_takes_its_command_along(b):
     wrapper = b.hold(LONG_TTL, STUBBORN)
-    # These two servers end the lease together with the wrapper, so the guard has no head start.
-    waiter = b.successor([0] if KIND in ("sqlite", "postgres") else wrapper.pids)
+    # SQLite ends the lease together with the wrapper, so the guard has no head start.
+    waiter = b.successor([0] if KIND == "sqlite" else wrapper.pids)
     os.killpg(wrapper.pid, SIGKILL)
     eventually("the group has ended", lambda: have_ended(wrapper.pids))
     wrapper.wait(PATIENCE)

@@ -15,8 +15,8 @@ from bench import CONTAINER, NAMESPACES, ROOT, case, end, equal, eventually, hav
 
 NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
 IS_LEASE = KIND != "file"
-# These servers end a lease together with its wrapper.
-OUTLASTS_WRAPPER = KIND not in ("file", "sqlite", "postgres")
+# SQLite ends a lease together with its wrapper.
+OUTLASTS_WRAPPER = KIND not in ("file", "sqlite")
 HAS_PERMITS = KIND in ("sqlite", "redis")
 # At TERM, this command prints a line, and ends when it has read one.
 SLOW_TO_END = ["sh", "-c", "trap 'echo TERM; read line; exit' TERM; echo $$; while :; do sleep 0.1; done"]

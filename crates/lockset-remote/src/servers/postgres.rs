@@ -10,8 +10,7 @@
 //! | behind a pooler in transaction mode | refused | works |
 //! | connections | one for each lease | a few for any number of leases |
 //! | kinds of locks | exclusive and shared | also permits, and several names at once |
-//! | a broken connection, a restart, a failover | ends the lease | the lease stays |
-//! | the lock of a killed process is free | at once | after its TTL |
+//! | a broken connection, a restart, a failover | ends the lease, and the lock is [held back](#holding-back) | the lease stays |
 //! | a grant, a renewal and a release | rarely wait for the disk | each wait for the disk |
 //! | excludes advisory locks and [locks in a transaction](#locks-in-a-transaction) | yes | no |
 //!
@@ -23,18 +22,20 @@
 //! This section and the following ones, up to [Leases in rows](#leases-in-rows), are about the default.
 //!
 //! Each lease has a session, on a connection of its own. When the session ends, for whatever
-//! reason, the server releases the lock. Waiters share a session if they use the same [`Postgres`]
-//! value and wait for the same lock. The number of [connections](#connections) is limited.
+//! reason, the server releases the advisory lock, and the lease is lost. Waiters share a session if
+//! they use the same [`Postgres`] value and wait for the same lock. The number of
+//! [connections](#connections) is limited.
 //!
 //! | what | where |
 //! |---|---|
 //! | the lock | the advisory lock with the name's [`key`], exclusive or shared |
 //! | the fence | the row of `lockset.granted` with that key, which also records the latest holder and the time |
+//! | the end of each lease | a *record*: a row of `lockset.granted` with an empty name |
 //! | the value from which fences continue after a crash, and the TTL | the row of `lockset.reserved` with that key |
 //! | a bound on the fences of forgotten locks, and the latest promotion | four rows of `lockset.reserved` with the lowest keys |
 //! | the [slots](crate::Locks::record_slot) of a job | two rows of `lockset.slots` for each; the table is created for its first row |
 //! | the [notes](crate::Slots::notes) on them | rows of the same table, whose names begin with the byte 2 |
-//! | holders and waiters | `pg_locks`, and the sessions' `application_name` |
+//! | holders and waiters | `pg_locks`, the sessions' `application_name`, and the records |
 //! | the TTL | the session's `idle_session_timeout` |
 //!
 //! The schema and the tables are created if they are missing and the user may create them.
@@ -57,12 +58,41 @@
 //!   the holder's own clock, the lease ends before the server ends the session.
 //! - **at once when the connection breaks**, when the server restarts, or when an administrator
 //!   ends the session. The holder gets a [notice](crate::backend::LossNotice) when its own end of the
-//!   connection closes. By then, the next holder may already have the lock. So an unreliable
-//!   network can end a lease. As with any lock that can be lost, the fence protects the resource.
+//!   connection closes. So an unreliable network can end a lease. The holder has the rest of the
+//!   lease's time to stop, because the lock is [held back](#holding-back).
 //! - in a [failover](#failovers).
 //!
 //! A lease can be turned into a [ticket](crate::Ticket), and resumed from it later. Only the
 //! [`Postgres`] value that acquired the lease can resume it, because that value has the session.
+//!
+//! # Holding back
+//!
+//! A server that may have forgotten a lease *holds back* its lock until the lease must have ended.
+//!
+//! | after | the lock is held back |
+//! |---|---|
+//! | the end of a holder's session without a release: a broken connection, a killed process, `pg_terminate_backend`, an orderly restart | until a TTL after the latest renewal, or until the holder releases or drops its lease, or it is [revoked](crate::Locks::revoke) |
+//! | a crash of the server, which empties `lockset.granted` | for its recorded TTL from the start of the recovery, even if it was free |
+//! | a [failover](#failovers) | for its recorded TTL from the promotion, even if it was free |
+//!
+//! The recorded TTL is that of the lock's latest leases, or 10 s once an exclusive lease with a TTL
+//! of over a minute has been released. A reader whose session has ended holds back only writers.
+//!
+//! Waiters keep their order, and the first one asks the server up to ten times a second. A try
+//! fails with `Unavailable`, and says why and for how long. So does the first waiter at its
+//! deadline. A request that comes behind another store's waiter finds the lock busy. The status
+//! shows the lease of an ended session as a holder.
+//!
+//! A release frees the lock at once. So does the exit of the process, even if it has not dropped the
+//! lease, unless the store runs on [a runtime of yours](crate::Locks::on).
+//!
+//! With `hold_back=off` in the URL, or [`Postgres::without_hold_back`], a store's requests take a
+//! lock that is held back, and **the earlier holder may still be working**. Other stores still
+//! respect that store's leases. Lockset 0.1.6, other programs and
+//! [transactions](#locks-in-a-transaction) use only the advisory lock. They do not wait for the
+//! lease of an ended session, and the end of their own sessions holds nothing back.
+//!
+//! The server's clock counts these times. If it is set forward, they end early.
 //!
 //! # Exchanges
 //!
@@ -131,9 +161,9 @@
 //! (`pg_read_all_stats`). Otherwise it counts from the latest checkpoint or from the first
 //! connection of any client, whichever is earlier.
 //!
-//! A promotion shows in the timeline. So there is no delay after a restart, after a switch by
-//! logical replication or shared storage, or on a server that lacks `pg_walfile_name` or
-//! `pg_current_wal_lsn`, such as Amazon Aurora. If the
+//! A promotion shows in the timeline. A switch by shared storage does not, nor does a promotion of a
+//! server that lacks `pg_walfile_name` or `pg_current_wal_lsn`, such as Amazon Aurora. These count
+//! as a crash at the new server's start. A switch by logical replication goes unnoticed. If the
 //! server's machine vanishes, TCP tells the holders after 11 s, or within a second of its return.
 //!
 //! A standby grants nothing. Nor does a server with `default_transaction_read_only = on` in its own
@@ -150,8 +180,9 @@
 //!
 //! The rows of the 100 free locks that were granted last are kept. A store removes the others at its
 //! first release, and whenever it has added 32 rows. So each table has the rows of the locks in use,
-//! 104 more, and up to 32 for each store. The rows that earlier versions have left go too, up to
-//! 1,000 at a time. If the user owns the tables, the store also vacuums them after every 1,000 rows.
+//! 104 more, and up to 32 for each store. Each of these locks also has a record, or one for each of
+//! its concurrent readers. The rows that earlier versions have left go too, up to 1,000 at a time.
+//! If the user owns the tables, the store also vacuums them after every 1,000 rows.
 //!
 //! A user without the right to `DELETE` removes nothing. An index does not shrink, so after millions
 //! of old rows have gone, `VACUUM FULL` frees more space. While any statement runs, such as that of
@@ -168,14 +199,15 @@
 //!
 //! When a client dies, the server notices within 0.5 s, even while the client waits for a lock
 //! (`client_connection_check_interval`). When the client's whole machine vanishes, TCP reports that
-//! within 11 s. If the client is granted a lock in the meantime, the server releases the lock as
-//! soon as it fails to send the answer, and at the latest after the TTL. So **nothing stays locked
-//! for longer than the TTL plus 12 s** after the server last heard from the holder or waiter.
+//! within 11 s. If the client is granted a lock in the meantime, that lease ends after its TTL at
+//! the latest. So **nothing stays locked for longer than the TTL plus 12 s** after the server last
+//! heard from the holder or waiter.
 //!
 //! # Waiters, indexes and `VACUUM`
 //!
 //! Neither holders nor waiters lock a table, so they do not block `VACUUM FULL`, `CLUSTER` or
-//! `ALTER TABLE`.
+//! `ALTER TABLE`. But a renewal and a release write to `lockset.granted`, and fail while another
+//! session locks that table. If that lasts for the rest of its TTL, a lease expires.
 //!
 //! But each wait is a running statement. `CREATE INDEX CONCURRENTLY` and `REINDEX CONCURRENTLY` wait
 //! for all statements that were running when they began. So if a lock's holder builds an index, as
@@ -230,7 +262,7 @@
 //! | table | has a row for |
 //! |---|---|
 //! | `lockset.leases` | each name of each holder and each waiter |
-//! | `lockset.lease_fences` | the latest grant among a group of names; at most 1,024 rows |
+//! | `lockset.lease_fences` | the latest grant among a group of names, at most 1,024 rows; and three about the latest promotion |
 //! | `lockset.lease_voids` | a request whose lost attempt may still arrive, for ten minutes |
 //! | `lockset.slots` | each slot, as for leases in sessions |
 //!
@@ -261,10 +293,15 @@
 //!
 //! **Failovers.** Each grant and renewal is committed durably, even if `synchronous_commit` is
 //! `off` or `local`. So a lease survives a restart, and a failover as far as its row was
-//! replicated. With a synchronous standby, no grant is lost. A standby that lags may lack the
-//! latest grants and renewals when it is promoted, and then only the fence protects the resource.
-//! The store finds the primary as described under [Failovers](#failovers), but a promoted server
-//! grants at once.
+//! replicated. The store finds the primary as described under [Failovers](#failovers).
+//!
+//! A standby that lags may lack the latest grants and renewals, and cannot tell of which locks. So a
+//! promoted server **holds back each request until the request's own TTL has passed** since the
+//! promotion, and for at least 2 s. This relies on all users of a lock having the same TTL. Holders
+//! whose rows have survived go on renewing. Waiters keep waiting, but may lose their order. A try
+//! fails with `Unavailable`. Tables that have never had a lease hold nothing back, nor does a server
+//! that does not show its timeline. With a synchronous standby, no grant is lost, and
+//! `hold_back=off` in the URL avoids the delay.
 //!
 //! **Fences** are the server's clock in microseconds, or one more than the last fence if that is
 //! greater. So they continue those of leases in sessions, unless the clock is set back. A status may
@@ -308,7 +345,7 @@
 //!
 //! | setting | effect |
 //! |---|---|
-//! | `PGSSLMODE`, `PGSSLROOTCERT`, `PGSSLCERT`, `PGSSLKEY`, `PGCHANNELBINDING`, `PGSSLMINPROTOCOLVERSION` | as the parameter in the URL; if it needs TLS and no mode is set, the mode is `prefer` |
+//! | `PGSSLMODE`, `PGSSLROOTCERT`, `PGSSLCERT`, `PGSSLKEY`, `PGCHANNELBINDING`, `PGSSLMINPROTOCOLVERSION` | as the parameter in the URL |
 //! | `PGSSLMODE=allow` | no TLS |
 //! | `~/.postgresql/postgresql.key` | the default key of `PGSSLCERT` |
 //! | `PGREQUIRESSL=1` | `sslmode=require`, unless a mode is set |
@@ -317,9 +354,7 @@
 //! | `PGREQUIREAUTH` | refused, unless it allows SCRAM and `channel_binding` is `require` |
 //! | `PGGSSENCMODE=require`, `PGSSLCERTMODE=require`; on a socket, `PGREQUIREPEER` | refused |
 //!
-//! If these settings only prefer TLS, and the URL names neither a mode nor a certificate, the store
-//! falls back to plain text after a refusal of TLS, as `psql` does. A missing file in
-//! `PGSSLROOTCERT` is an error only with `verify-ca` and `verify-full`.
+//! A missing file in `PGSSLROOTCERT` is an error only with `verify-ca` and `verify-full`.
 //!
 //! A client certificate has to be named: `~/.postgresql/postgresql.crt` is no default. Other settings,
 //! such as `PGHOST`, `PGDATABASE` and a service's `host`, are not read, because they could change
@@ -332,8 +367,8 @@
 //!
 //! | `sslmode` | TLS | accepted servers |
 //! |---|---|---|
-//! | `disable`, or not set | no | any |
-//! | `prefer`, `allow` | if the server supports it | any |
+//! | `disable` | no | any |
+//! | `prefer` (the default), `allow` | if the server supports it | any |
 //! | `require` | yes | any |
 //! | `verify-ca` | yes | those whose certificate is signed by a trusted authority |
 //! | `verify-full` | yes | those whose certificate is signed by a trusted authority and matches the host's name: **use this** |
@@ -350,9 +385,9 @@
 //! `ssl_min_protocol_version=TLSv1.3` refuses TLS 1.2. Prisma's `sslaccept=strict` means
 //! `verify-full`, unless the mode is `disable`. A Unix socket uses no TLS, whatever the mode.
 //!
-//! If neither `sslmode` nor `sslrootcert` is set, PostgreSQL's own client tries TLS (`prefer`), but
-//! Lockset does not. So a URL without these parameters behaves the same, whether or not another
-//! part of the program enables the feature `postgres-tls`.
+//! If TLS is only preferred, and the URL names neither a mode nor a certificate, the store falls back
+//! to plain text when `pg_hba.conf` refuses the user with TLS. After a failed handshake, it falls
+//! back only if it has no password. Without the feature `postgres-tls`, `prefer` means no TLS.
 //!
 //! With `channel_binding=require`, an attacker between client and server cannot use the password.
 //! Without that parameter, any accepted server may ask for the plain password.
@@ -416,9 +451,10 @@ impl Postgres {
     /// | `keys=number` | takes each name for the [number of an advisory lock](self#leases-in-sessions); not with `leases=rows` |
     /// | `prefix=TEXT`, `lockset_schema=NAME` | [tables of one's own](self#tables-of-ones-own) |
     /// | `connection_limit=N` | the most [connections](self#connections) of this store |
+    /// | `hold_back=off` | as [`without_hold_back`](Self::without_hold_back) |
     ///
-    /// [TLS](self#tls) is used if the URL or the [settings for `psql`](self#settings-for-psql) ask for
-    /// it (feature `postgres-tls`). If the URL has no
+    /// With the feature `postgres-tls`, [TLS](self#tls) is used if the server offers it, unless the
+    /// URL or the [settings for `psql`](self#settings-for-psql) say otherwise. If the URL has no
     /// password, the store [looks for one](self#passwords) as `psql` does.
     ///
     /// # Errors
@@ -457,8 +493,8 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// [`Config`](lockset_api::ErrorKind::Config) if the URL does not use TLS, or if `roots` contains
-    /// no valid certificates.
+    /// [`Config`](lockset_api::ErrorKind::Config) if the URL does not ask for TLS, or if `roots`
+    /// contains no valid certificates.
     #[cfg(feature = "postgres-tls")]
     pub fn with_root_certificates(self, roots: &[u8]) -> Result<Self, Error> {
         let mut tls = self.settings.tls.clone();
@@ -472,8 +508,8 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// [`Config`](lockset_api::ErrorKind::Config) if the URL does not use TLS, or if the key does not
-    /// belong to the certificate.
+    /// [`Config`](lockset_api::ErrorKind::Config) if the URL does not ask for TLS, or if the key
+    /// does not belong to the certificate.
     #[cfg(feature = "postgres-tls")]
     pub fn with_client_certificate(self, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let mut tls = self.settings.tls.clone();

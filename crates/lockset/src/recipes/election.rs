@@ -10,9 +10,9 @@ use lockset_remote::{Observer, RemoteLease, RemoteLock, Status};
 /// If the server keeps a queue of waiters, candidates usually lead in the order in which they have
 /// campaigned. If the leader resigns, the next candidate leads at once. If the leader dies, the
 /// next candidate has to wait until the leader's lease ends. With SQLite on Linux and Windows, the
-/// lease ends with the leader's process. With PostgreSQL, the lease ends when the connection
-/// breaks. With other servers, the lease lasts until it expires. Candidates that die together with
-/// the leader can prolong the gap: a server may hand the lock to one of them, for one more TTL.
+/// lease ends with the leader's process. With other servers, the lease lasts until it expires.
+/// Candidates that die together with the leader can prolong the gap: a server may hand the lock to
+/// one of them, for one more TTL.
 ///
 /// A leader has to stop *before* its lease can end. Otherwise there are two leaders for a moment.
 /// So the [`Leadership`] ends earlier than the lease, by the *margin*: a fifth of the TTL, which is

@@ -182,7 +182,8 @@ fn maintenance_passes_waiter() {
     drain(held, [waiting]);
 }
 
-/// While maintenance has locked Lockset's tables, holders renew and release, and new requests wait.
+/// While maintenance has locked Lockset's tables, renewals fail but lose no lease, and new
+/// requests wait.
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn requests_outlast_maintenance() {
@@ -193,13 +194,14 @@ fn requests_outlast_maintenance() {
     let client = runtime.block_on(client(&server.url()));
     let begin = "BEGIN; LOCK TABLE lockset.granted, lockset.reserved";
     runtime.block_on(client.batch_execute(begin)).unwrap();
-    held.renew().unwrap();
-    release(held);
-    refused(lock.try_lock().optional(), ErrorKind::Unavailable, "maintenance");
-    let waiting = lock.request(Deadline::NEVER);
+    refused(held.renew(), ErrorKind::Unavailable, "maintenance");
+    let other = lock.locks().mutex("other").unwrap();
+    refused(other.try_lock().optional(), ErrorKind::Unavailable, "maintenance");
+    let waiting = other.request(Deadline::NEVER);
     eventually("four statements have timed out", || said(&server, "due to lock timeout") > 3);
     runtime.block_on(client.batch_execute("COMMIT")).unwrap();
-    release(granted(waiting));
+    held.renew().unwrap();
+    [held, granted(waiting)].into_iter().for_each(release);
 }
 
 /// A waiter asks whether it is still in the queue, but gets no answer, because the

@@ -90,6 +90,12 @@ fn redis(client: &mut TcpStream, said: &str) -> io::Result<()> {
 }
 
 fn postgres(client: &mut TcpStream, said: &str) -> io::Result<()> {
+    // The client may first ask for TLS, in a message of eight bytes.
+    let mut start = [0; 8];
+    client.read_exact(&mut start)?;
+    if start[..4] == 8_u32.to_be_bytes() {
+        client.write_all(b"N")?;
+    }
     let fields = format!("SFATAL\0C28P01\0M{said}\0\0");
     let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
     client.write_all(&[b"E", &length[..], fields.as_bytes()].concat())
