@@ -103,6 +103,7 @@ fn wait_counts_from_promotion_and_happens_once() {
     new.promote().unwrap();
     new.query("SELECT pg_sleep(3.5)").unwrap();
     release(job(&url, ttl).try_lock().unwrap());
+    new.shut_down().unwrap();
     new.restart().unwrap();
     release(job(&url, ttl).try_lock().unwrap());
 }

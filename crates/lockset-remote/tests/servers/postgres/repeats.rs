@@ -118,6 +118,27 @@ fn repeated_release_ends_silent_session() {
     });
 }
 
+/// Bug to avoid: the closed session would be granted the lock, and hold it back for the TTL.
+#[test]
+fn attempt_that_arrives_after_its_release_holds_nothing_back() {
+    let (server, proxy, url) = wired::<Server>();
+    let store = Postgres::new(&url).unwrap();
+    let [first, late] = [(); 2].map(|()| request(Mode::Exclusive));
+    run(async {
+        store.attempt(&first, LONG).await?;
+        store.release(&first).await?;
+        // The release has also swept, on the same connection.
+        store.inspect(&first.names[0]).await?;
+        proxy.hold_message(0, Direction::Requests);
+        timeout(Duration::from_millis(200), store.attempt(&late, LONG)).await.unwrap_err();
+        store.release(&late).await?;
+        assert!(proxy.let_go());
+        assert_eq!(granted_and_awaited(&server), (0, 0));
+        assert_eq!(store.inspect(&first.names[0]).await?.holders, []);
+        Ok(())
+    });
+}
+
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn revocation_fails_while_session_goes_on() {

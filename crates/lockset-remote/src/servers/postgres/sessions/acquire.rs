@@ -87,11 +87,11 @@ async fn attempt_in(
     time_left: Duration,
 ) -> Result<Outcome, StoreError> {
     let key = store.key(&request.names[0])?;
-    if let Some(known_as) = store.requests.abandon(request.id) {
-        closed::end_from(&session, key, known_as).await?;
+    if let Some(trace) = store.requests.abandon(request.id) {
+        closed::end_from(&session, key, trace).await?;
     }
     let statements = session.statements(strength(request)).await?;
-    store.requests.doubt(request.id, request.id);
+    store.requests.doubt(request.id, session.trace(request.id));
     let since = now();
     let id = request.id.to_string();
     let application = status::application(request);
@@ -172,23 +172,23 @@ pub(super) async fn release(
     // If the request had a session, that session has ended, or holds nothing.
     let Some(state) = store.requests.remove(request.id) else { return Ok(Withdrawn::NotHeld) };
     let key = store.key(&request.names[0])?;
+    let trace = state.trace(request.id);
     // A server that is gone must not delay an exit for long.
-    let end_briefly = async |id| {
-        let ended = timeout(SIDE_TIMEOUT, closed::end(store, key, id)).await;
+    let end_briefly = async || {
+        let ended = timeout(SIDE_TIMEOUT, closed::end(store, key, trace)).await;
         ended.map_err(StoreError::interrupted)?.map(|()| Withdrawn::NotHeld)
     };
     let withdrawn = match state {
         State::Waits(place) => {
-            let known_as = place.id;
-            store.requests.doubt(request.id, known_as);
+            store.requests.doubt(request.id, trace);
             let _watch = store.server.hosts.keep_watching();
             // This closes the waiter's connection.
             drop(place);
-            closed::end(store, key, known_as).await?;
+            closed::end(store, key, trace).await?;
             Withdrawn::NotHeld
         }
         State::Holds(session) if !session.has_ended() => {
-            store.requests.insert(request.id, State::Unreleased(now()));
+            store.requests.insert(request.id, State::Unreleased(trace, now()));
             session.unwatch();
             match unlock_and_tidy(store, &session, request).await {
                 Ok(Withdrawn::Freed) => {
@@ -200,13 +200,13 @@ pub(super) async fn release(
                 other => other?,
             }
         }
-        State::Holds(_) | State::Unreleased(_) => {
+        State::Holds(_) | State::Unreleased(..) => {
             drop(state);
-            store.requests.insert(request.id, State::Unreleased(now()));
-            end_briefly(request.id).await?
+            store.requests.insert(request.id, State::Unreleased(trace, now()));
+            end_briefly().await?
         }
         // This is tried only once, because the request has most likely left nothing.
-        State::InDoubt(known_as, _) => end_briefly(known_as).await?,
+        State::InDoubt(..) => end_briefly().await?,
     };
     store.requests.remove(request.id);
     Ok(withdrawn)

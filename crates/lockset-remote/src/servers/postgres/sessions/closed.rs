@@ -11,15 +11,16 @@ use tokio::time::sleep;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::connection::{SIDE_TIMEOUT, Session};
+use super::requests::Trace;
 use super::{SessionLeases, records};
-use crate::RequestId;
 use crate::clock::now;
 use crate::servers::pool::Need;
 use crate::servers::postgres::error::failed;
 use crate::store::{Pauses, StoreError};
 
 /// Returns a row for each session of the request `$1`, and ends those that wait for a lock. If `$2`
-/// is true, ends all of them, and waits for their end.
+/// is true, ends all of them, and waits for their end. The session `$3` counts too: an attempt
+/// may still be on its way there, and would leave a record.
 ///
 /// The user may end its own sessions, but a role as which it acts may not. So the statement first
 /// leaves that role.
@@ -28,7 +29,8 @@ const END_SESSIONS: &str = "SELECT CASE
         WHEN $2 THEN pg_terminate_backend(pid, 1000)
         WHEN cardinality(pg_blocking_pids(pid)) > 0 THEN pg_terminate_backend(pid) END
     FROM pg_stat_activity
-    WHERE starts_with(application_name, $1) AND usename = session_user";
+    WHERE (starts_with(application_name, $1) OR application_name = 'lockset ' || $3)
+        AND usename = session_user";
 
 /// How long a session that does not wait has to end by itself. A pooler resets such a session, and
 /// gives it to the application, so it must not be ended at that moment.
@@ -37,22 +39,22 @@ const GRACE: Duration = Duration::from_millis(200);
 /// Most sessions have ended after the first pause.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(1), longest: GRACE };
 
-/// Returns when the server has neither a session nor a record of the request `id` for the lock
+/// Returns when the server has neither a session nor a record of a request for the lock
 /// `key`. If the server does not allow the user to end a session, that session ends after its TTL at
 /// the latest.
-pub(super) async fn end_from(session: &Session, key: i64, id: RequestId) -> Result<(), StoreError> {
-    end_sessions(session, id).await?;
+pub(super) async fn end_from(session: &Session, key: i64, trace: Trace) -> Result<(), StoreError> {
+    end_sessions(session, trace).await?;
     // Until its end, the session could be granted the lock.
-    records::end(&session.client, &session.tables, key, id).await.map(drop)
+    records::end(&session.client, &session.tables, key, trace.id).await.map(drop)
 }
 
-async fn end_sessions(session: &Session, id: RequestId) -> Result<(), StoreError> {
-    let id = id.to_string();
+async fn end_sessions(session: &Session, trace: Trace) -> Result<(), StoreError> {
+    let [id, name] = [trace.id, trace.session].map(|it| it.to_string());
     let overdue_at = now() + GRACE;
     for round in 1.. {
         let is_overdue = now() >= overdue_at;
-        let parameters: [(&(dyn ToSql + Sync), _); 2] =
-            [(&id, Type::TEXT), (&is_overdue, Type::BOOL)];
+        let parameters: [(&(dyn ToSql + Sync), _); 3] =
+            [(&id, Type::TEXT), (&is_overdue, Type::BOOL), (&name, Type::TEXT)];
         match session.client.query_typed(END_SESSIONS, &parameters).await.map_err(failed) {
             Ok(left) if !left.is_empty() && !is_overdue => sleep(PAUSES.pause(round)).await,
             Err(error) if !error.is_refusal() => return Err(error),
@@ -63,9 +65,9 @@ async fn end_sessions(session: &Session, id: RequestId) -> Result<(), StoreError
 }
 
 /// Like [`end_from`], in any session. The store keeps that session for the next request.
-pub(super) async fn end(store: &SessionLeases, key: i64, id: RequestId) -> Result<(), StoreError> {
+pub(super) async fn end(store: &SessionLeases, key: i64, trace: Trace) -> Result<(), StoreError> {
     let exchange = |session: Arc<Session>| async move {
-        end_from(&session, key, id).await?;
+        end_from(&session, key, trace).await?;
         store.server.keep(session);
         Ok(())
     };

@@ -10,6 +10,7 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use super::recovery::Recovery;
+use super::requests::Trace;
 use super::setup::prepare;
 use super::statements::Statements;
 use super::sweep::{Rights, Sweeper};
@@ -184,6 +185,8 @@ pub(super) struct Session {
     /// Owns the connection, and reports its end.
     _wire: Task,
     life: Arc<Life>,
+    /// Unique. The server shows it in the application name while the session has no request.
+    name: RequestId,
     /// The position of the server in the URL.
     host: usize,
     /// The id of the server process that runs the session.
@@ -221,7 +224,7 @@ impl Session {
     async fn open(server: &Server, permit: Permit) -> Result<Self, StoreError> {
         let primary = server.hosts.primary().await?;
         let deposed = server.hosts.deposed(primary.lineage);
-        prepare(&primary, server).await?;
+        let name = prepare(&primary, server).await?;
         let recovery = Recovery::of(&primary, &server.tables).await?;
         let Link { client, mut wire, .. } = primary.link;
         let client = Arc::new(client);
@@ -242,6 +245,7 @@ impl Session {
             client,
             _wire: wire,
             life,
+            name,
             host: primary.host,
             process: primary.facts.process,
             allowed_connections: primary.facts.connections,
@@ -251,6 +255,11 @@ impl Session {
             exclusive: OnceCell::new(),
             shared: OnceCell::new(),
         })
+    }
+
+    /// Returns the trace of the request `id` in this session.
+    pub(super) const fn trace(&self, id: RequestId) -> Trace {
+        Trace { id, session: self.name }
     }
 
     pub(super) fn has_ended(&self) -> bool {

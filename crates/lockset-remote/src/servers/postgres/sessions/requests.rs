@@ -22,10 +22,30 @@ pub(super) enum State {
     Waits(Arc<Place>),
     Holds(Arc<Session>),
     /// A session was closed without an answer. If the server has not noticed, that session still
-    /// holds or waits for the lock, under this id.
-    InDoubt(RequestId, Instant),
+    /// holds or waits for the lock, or may yet receive the attempt.
+    InDoubt(Trace, Instant),
     /// The session of a lease was closed, and the lease's record still holds the lock back.
-    Unreleased(Instant),
+    Unreleased(Trace, Instant),
+}
+
+/// How to find on the server what a request has left there.
+#[derive(Clone, Copy)]
+pub(super) struct Trace {
+    /// The id under which the server knows the request.
+    pub(super) id: RequestId,
+    /// The name of its session.
+    pub(super) session: RequestId,
+}
+
+impl State {
+    /// Returns the trace of the request `id`, which is in this state.
+    pub(super) fn trace(&self, id: RequestId) -> Trace {
+        match self {
+            Self::Waits(place) => place.session().trace(place.id),
+            Self::Holds(session) => session.trace(id),
+            Self::InDoubt(trace, _) | Self::Unreleased(trace, _) => *trace,
+        }
+    }
 }
 
 impl Requests {
@@ -38,21 +58,16 @@ impl Requests {
         self.0.lock().remove(&id)
     }
 
-    /// Records that the request `id` may have a session on the server, under the id `known_as`.
-    pub(super) fn doubt(&self, id: RequestId, known_as: RequestId) {
-        self.insert(id, State::InDoubt(known_as, now()));
+    /// Records that the request `id` may have a session on the server.
+    pub(super) fn doubt(&self, id: RequestId, trace: Trace) {
+        self.insert(id, State::InDoubt(trace, now()));
     }
 
-    /// Closes the request's session, if it has one. Returns the id under which the server may still
-    /// have a session of the request.
-    pub(super) fn abandon(&self, id: RequestId) -> Option<RequestId> {
-        let known_as = match self.remove(id)? {
-            State::Waits(place) => place.id,
-            State::Holds(_) | State::Unreleased(_) => id,
-            State::InDoubt(known_as, _) => known_as,
-        };
-        self.doubt(id, known_as);
-        Some(known_as)
+    /// Closes the request's session, if it has one. Returns what the server may still have of it.
+    pub(super) fn abandon(&self, id: RequestId) -> Option<Trace> {
+        let trace = self.remove(id)?.trace(id);
+        self.doubt(id, trace);
+        Some(trace)
     }
 
     /// Returns the session of a request that holds the lock.
@@ -95,12 +110,13 @@ impl Requests {
     pub(super) fn forget_ended(&self) {
         let now = now();
         let mut ended = Vec::new();
-        self.0.lock().retain(|_, state| {
+        self.0.lock().retain(|id, state| {
+            let trace = state.trace(*id);
             let next = match state {
-                State::Waits(it) if it.session().has_ended() => State::InDoubt(it.id, now),
-                State::Holds(session) if session.has_ended() => State::Unreleased(now),
+                State::Waits(it) if it.session().has_ended() => State::InDoubt(trace, now),
+                State::Holds(session) if session.has_ended() => State::Unreleased(trace, now),
                 State::Waits(_) | State::Holds(_) => return true,
-                State::InDoubt(_, since) | State::Unreleased(since) => {
+                State::InDoubt(_, since) | State::Unreleased(_, since) => {
                     return now <= *since + LONGEST_UNACKED;
                 }
             };

@@ -15,10 +15,11 @@ use crate::servers::postgres::tables::Tables;
 use crate::servers::postgres::transport::one;
 use crate::store::StoreError;
 
-/// Prepares a session, and checks that the connection keeps that session.
-pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), StoreError> {
+/// Prepares a session, and checks that the connection keeps that session. Returns its name.
+pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<RequestId, StoreError> {
     let client = &primary.link.client;
-    let name = RequestId::random().map_err(StoreError::refused)?.to_string();
+    let id = RequestId::random().map_err(StoreError::refused)?;
+    let name = id.to_string();
     let texts = [&*name, KEEP];
     let tables = &server.tables;
     let set_and_find = format!(
@@ -36,7 +37,7 @@ pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), St
     if session_name(client).await? != name {
         return Err(StoreError::refused(POOLED));
     }
-    Ok(())
+    Ok(id)
 }
 
 /// Gives the session the unique name `$1`, and sets everything that a lock relies on, because the
@@ -57,7 +58,7 @@ pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<(), St
 /// session that sets this parameter does not notice when the whole server becomes read-only.
 const SETTINGS: &str = "SELECT set_config('lockset.session', $1, false),
         set_config('lockset.request', '', false),
-        set_config('application_name', 'lockset', false),
+        set_config('application_name', 'lockset ' || $1, false),
         set_config('idle_session_timeout', $2, false),
         set_config('statement_timeout', '0', false),
         CASE WHEN current_setting('transaction_timeout', true) IS NOT NULL

@@ -203,7 +203,7 @@ fn unlock(suffix: &str) -> String {
             SELECT pg_advisory_unlock{suffix}($1) AS held FROM passed WHERE got IS NOT NULL
         ), ended AS ({end_record})
         SELECT held, set_config('lockset.request', '', false),
-            set_config('application_name', 'lockset', false),
+            set_config('application_name', 'lockset ' || current_setting('lockset.session'), false),
             set_config('idle_session_timeout', '{KEEP}', false)
         FROM ours"
     )
