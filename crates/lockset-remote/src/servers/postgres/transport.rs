@@ -149,10 +149,12 @@ async fn fall_back(
     use tokio_postgres::config::SslMode;
     use tokio_postgres::error::SqlState;
 
-    use super::error::is_handshake;
+    use super::error::{described, is_handshake};
 
-    let is_refused = error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
-        || is_handshake(&error) && config.get_password().is_none();
+    // A wrong password for LDAP or PAM has the same code as a refusal before the login.
+    let is_before_login = error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+        && ["pg_hba.conf", "client certificate"].iter().any(|it| described(&error).contains(it));
+    let is_refused = is_before_login || is_handshake(&error) && config.get_password().is_none();
     if !is_refused || config.get_ssl_mode() != SslMode::Prefer {
         return Err(error);
     }
