@@ -83,8 +83,8 @@
 //! deadline. A request that comes behind another store's waiter finds the lock busy. The status
 //! shows the lease of an ended session as a holder.
 //!
-//! A release frees the lock at once. So does the exit of the process, even if it has not dropped the
-//! lease, unless the store runs on [a runtime of yours](crate::Locks::on).
+//! A release frees the lock at once. So does the exit of the process, even if it has not dropped
+//! the lease, unless the store runs on [a runtime of yours](crate::Locks::on).
 //!
 //! With `hold_back=off` in the URL, or [`Postgres::without_hold_back`], a store's requests take a
 //! lock that is held back, and **the earlier holder may still be working**. Other stores still
@@ -161,10 +161,11 @@
 //! (`pg_read_all_stats`). Otherwise it counts from the latest checkpoint or from the first
 //! connection of any client, whichever is earlier.
 //!
-//! A promotion shows in the timeline. A switch by shared storage does not, nor does a promotion of a
-//! server that lacks `pg_walfile_name` or `pg_current_wal_lsn`, such as Amazon Aurora. These count
-//! as a crash at the new server's start. A switch by logical replication goes unnoticed. If the
-//! server's machine vanishes, TCP tells the holders after 11 s, or within a second of its return.
+//! A promotion shows in the timeline. A switch by shared storage does not, nor does a promotion of
+//! a server that lacks `pg_walfile_name` or `pg_current_wal_lsn`, such as Amazon Aurora. These
+//! count as a crash at the new server's start. A switch by logical replication goes unnoticed. If
+//! the server's machine vanishes, TCP tells the holders after 11 s, or within a second of its
+//! return.
 //!
 //! A standby grants nothing. Nor does a server with `default_transaction_read_only = on` in its own
 //! settings, even to a superuser. With a single host in the URL, the same default of a database or a
@@ -295,12 +296,12 @@
 //! `off` or `local`. So a lease survives a restart, and a failover as far as its row was
 //! replicated. The store finds the primary as described under [Failovers](#failovers).
 //!
-//! A standby that lags may lack the latest grants and renewals, and cannot tell of which locks. So a
-//! promoted server **holds back each request until the request's own TTL has passed** since the
+//! A standby that lags may lack the latest grants and renewals, and cannot tell of which locks. So
+//! a promoted server **holds back each request until the request's own TTL has passed** since the
 //! promotion, and for at least 2 s. This relies on all users of a lock having the same TTL. Holders
 //! whose rows have survived go on renewing. Waiters keep waiting, but may lose their order. A try
-//! fails with `Unavailable`. Tables that have never had a lease hold nothing back, nor does a server
-//! that does not show its timeline. With a synchronous standby, no grant is lost, and
+//! fails with `Unavailable`. Tables that have never had a lease hold nothing back, nor does a
+//! server that does not show its timeline. With a synchronous standby, no grant is lost, and
 //! `hold_back=off` in the URL avoids the delay.
 //!
 //! **Fences** are the server's clock in microseconds, or one more than the last fence if that is
@@ -385,9 +386,10 @@
 //! `ssl_min_protocol_version=TLSv1.3` refuses TLS 1.2. Prisma's `sslaccept=strict` means
 //! `verify-full`, unless the mode is `disable`. A Unix socket uses no TLS, whatever the mode.
 //!
-//! If TLS is only preferred, and the URL names neither a mode nor a certificate, the store falls back
-//! to plain text when `pg_hba.conf` refuses the user with TLS. After a failed handshake, it falls
-//! back only if it has no password. Without the feature `postgres-tls`, `prefer` means no TLS.
+//! If TLS is only preferred, and the URL names neither a mode nor a certificate, the store falls
+//! back to plain text when `pg_hba.conf` refuses the user with TLS. After a failed handshake, it
+//! falls back only if it has no password. Without the feature `postgres-tls`, `prefer` means no
+//! TLS.
 //!
 //! With `channel_binding=require`, an attacker between client and server cannot use the password.
 //! Without that parameter, any accepted server may ask for the plain password.

@@ -83,7 +83,8 @@ pub(super) struct Promotion {
 }
 
 impl Promotion {
-    /// Reads the record of the promotion. The first connection on a new timeline writes that record.
+    /// Reads the record of the promotion. The first connection on a new timeline writes that
+    /// record.
     ///
     /// `recorded` has SQL for the three values of the record, or for NULL: the timeline, the time
     /// of the promotion in microseconds, and the pause in milliseconds. `write` gets the timeline

@@ -1,6 +1,7 @@
 //! Holds locks back after a promotion. A standby that lagged lacks the latest grants and renewals,
 //! and cannot tell which locks they were for. So no request attempts until its own TTL has passed
-//! since the promotion. Every grant reaches its holder by an attempt, even one that was handed over.
+//! since the promotion. Every grant reaches its holder by an attempt, even one that was handed
+//! over.
 
 use super::setup::Route;
 use crate::mutex::Mutex;

@@ -22,8 +22,8 @@ use crate::store::{Attempt, Renewed, StoreError, Withdrawn};
 use crate::transaction::Strength;
 
 /// The release of an exclusive lease with a longer TTL removes that TTL from the lock's row, so that
-/// a later failover or crash does not delay the free lock. For shorter TTLs that is not worth its cost: the
-/// next grant has to wait for the disk.
+/// a later failover or crash does not delay the free lock. For shorter TTLs that is not worth its
+/// cost: the next grant has to wait for the disk.
 const LONG_TTL: Duration = Duration::from_secs(60);
 
 pub(super) async fn attempt(

@@ -40,8 +40,8 @@ const GRACE: Duration = Duration::from_millis(200);
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(1), longest: GRACE };
 
 /// Returns when the server has neither a session nor a record of a request for the lock
-/// `key`. If the server does not allow the user to end a session, that session ends after its TTL at
-/// the latest.
+/// `key`. If the server does not allow the user to end a session, that session ends after its TTL
+/// at the latest.
 pub(super) async fn end_from(session: &Session, key: i64, trace: Trace) -> Result<(), StoreError> {
     end_sessions(session, trace).await?;
     // Until its end, the session could be granted the lock.

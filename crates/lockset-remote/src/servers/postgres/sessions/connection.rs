@@ -321,9 +321,9 @@ impl Life {
     }
 }
 
-/// When the process exits with a lease that it has not dropped, ends the lease's record. The session
-/// keeps the advisory lock for the other threads, so the lock is free as soon as the process is
-/// gone. The future never resolves.
+/// When the process exits with a lease that it has not dropped, ends the lease's record. The
+/// session keeps the advisory lock for the other threads, so the lock is free as soon as the
+/// process is gone. The future never resolves.
 fn end_record_at_exit(
     client: Weak<Client>,
     tables: Tables,

@@ -31,8 +31,8 @@ use crate::servers::postgres::tables::Tables;
 use crate::store::StoreError;
 use crate::transaction::Strength;
 
-/// SQL for the lowest key of a record of the lock `$1`. The constant keeps the records away from the
-/// small keys that users choose with `keys=number`.
+/// SQL for the lowest key of a record of the lock `$1`. The constant keeps the records away from
+/// the small keys that users choose with `keys=number`.
 pub(super) const FIRST_KEY: &str = "((($1::bigint >> 32) # $1::bigint # 1819239275) << 32)";
 
 /// Returns the condition for the records of the lock `$1`.

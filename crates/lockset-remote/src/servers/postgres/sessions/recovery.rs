@@ -10,8 +10,9 @@ use crate::servers::postgres::hosts::Primary;
 use crate::servers::postgres::tables::Tables;
 use crate::store::StoreError;
 
-/// After a promotion, no lock is granted for the longest recorded TTL, up to this limit. That covers
-/// the leases whose TTLs have not reached the standby. A longer TTL delays only its own lock.
+/// After a promotion, no lock is granted for the longest recorded TTL, up to this limit. That
+/// covers the leases whose TTLs have not reached the standby. A longer TTL delays only its own
+/// lock.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct Recovery {

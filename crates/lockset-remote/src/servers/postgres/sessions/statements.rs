@@ -118,7 +118,8 @@ fn wait(suffix: &str) -> String {
 /// Also writes the lease's record. Returns the fence, and whether the lock had no row.
 ///
 /// If the lock is held back, nothing is written. `forgotten` is then the milliseconds for which a
-/// lease from before a promotion or a crash may last, and `unreleased` those of a conflicting record.
+/// lease from before a promotion or a crash may last, and `unreleased` those of a conflicting
+/// record.
 ///
 /// Parameters: `$1` key, `$2` request, `$3` name, `$4` holder and note, `$5` TTL in tenths of a
 /// second, `$6` milliseconds since the promotion or the crash, `$7` milliseconds for which no lock

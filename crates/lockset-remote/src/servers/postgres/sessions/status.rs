@@ -91,8 +91,8 @@ pub(super) async fn list(store: &SessionLeases) -> Result<Page, StoreError> {
     Ok(Page::new(locks.into_iter().map(listed).collect(), None))
 }
 
-/// Returns the rows of [`SESSIONS`] if the database lacks Lockset's tables, and does not create them.
-/// Other programs and transactions hold advisory locks without these tables.
+/// Returns the rows of [`SESSIONS`] if the database lacks Lockset's tables, and does not create
+/// them. Other programs and transactions hold advisory locks without these tables.
 async fn parties_without_tables(
     store: &SessionLeases,
     key: Option<i64>,
@@ -176,7 +176,7 @@ fn parties(store: &SessionLeases) -> String {
         SELECT pid, alone, granted AND NOT (
                 who IS NULL AND application ~ '^[0-9a-f]{{32}} '
                 AND left(application, 32) NOT IN (SELECT id FROM records)
-                AND EXISTS (SELECT FROM unreleased AS u WHERE u.key = s.key AND (u.alone OR s.alone))
+                AND key IN (SELECT key FROM unreleased AS u WHERE u.alone OR s.alone)
             ) AS granted, application, key, name, fence, who, since, silent, place
         FROM sessions AS s
         UNION ALL

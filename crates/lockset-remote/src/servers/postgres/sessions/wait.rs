@@ -1,7 +1,7 @@
 //! Waits for a lock, and checks that the server still has the waiter in its queue.
 //!
-//! If the lock is held back, the first waiter keeps the advisory lock meanwhile. So the waiters stay
-//! in order, and only one of them asks the server.
+//! If the lock is held back, the first waiter keeps the advisory lock meanwhile. So the waiters
+//! stay in order, and only one of them asks the server.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
