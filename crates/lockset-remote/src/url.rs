@@ -219,6 +219,19 @@ impl Url {
         Ok(first)
     }
 
+    /// Returns whether a store waits for leases that its server may have forgotten.
+    ///
+    /// # Errors
+    ///
+    /// The reason, if the parameter `hold_back` is invalid.
+    pub(crate) fn holds_back(&self) -> Result<bool, String> {
+        match self.only("hold_back")? {
+            None | Some("on") => Ok(true),
+            Some("off") => Ok(false),
+            Some(_) => Err("write `hold_back=off`, or leave `hold_back` out".into()),
+        }
+    }
+
     /// Returns the message for an unknown parameter. If a password contains an unencoded `&`, the
     /// rest of the password looks like another parameter. So the message omits a `key` that comes
     /// after a password.

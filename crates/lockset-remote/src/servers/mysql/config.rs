@@ -126,11 +126,8 @@ pub(super) fn parse(url: &str) -> Result<Config, Error> {
     let prefix = url.only("prefix").map_err(|why| refuse(&why))?;
     let prefix = prefix.map(prefix::of_tables).transpose()?.unwrap_or_default();
     let tables = Tables::new(hosts[0].db_name().unwrap_or_default(), prefix);
-    let hold_back = match url.only("hold_back").map_err(|why| refuse(&why))? {
-        None | Some("on") => HoldBack::On,
-        Some("off") => HoldBack::Off,
-        Some(_) => return Err(refuse("`hold_back` must be `on` or `off`")),
-    };
+    let holds_back = url.holds_back().map_err(|why| refuse(&why))?;
+    let hold_back = if holds_back { HoldBack::On } else { HoldBack::Off };
     let tls = Tls::of(&url, &hosts[0])?;
     let (user, password) = credentials::login(&url)?;
     let ssl = tls.secure(&hosts[0])?;

@@ -226,11 +226,7 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
         Some("number") => Keys::Numbers,
         Some(_) => return refuse("for PostgreSQL, `keys` can only be `number`"),
     };
-    let holds_back = match only("hold_back")? {
-        None | Some("on") => true,
-        Some("off") => false,
-        Some(_) => return refuse("`hold_back` must be `on` or `off`"),
-    };
+    let holds_back = url.holds_back().map_err(|why| not_a_url(&why))?;
     let mut tables = Tables::default();
     if let Some(schema) = only("lockset_schema")? {
         tables = tables.with_schema(schema)?;

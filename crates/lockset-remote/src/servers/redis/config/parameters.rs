@@ -53,11 +53,7 @@ impl Options {
                 ));
             }
         };
-        let holds_back = match all.only("hold_back").map_err(refuse)? {
-            None | Some("on") => true,
-            Some("off") => false,
-            Some(_) => return Err(refuse("write `hold_back=off`, or leave `hold_back` out")),
-        };
+        let holds_back = all.holds_back().map_err(refuse)?;
         Ok(Self { allows_eviction, holds_back, keys })
     }
 }
