@@ -36,6 +36,7 @@ use crate::opened::{Opened, no_fence};
 /// | `keys=number` | in PostgreSQL, NAME is the number of an advisory lock |
 /// | `leases=rows` | PostgreSQL keeps the leases in rows, which works behind any pooler |
 /// | `prefix=TEXT` | stands before the keys of Redis and etcd, and the tables of PostgreSQL and MySQL |
+/// | `hold_back=off` | grants a lock at once, even if the server may have forgotten a lease on it |
 /// | `password_file=FILE` | the password |
 /// | `sslrootcert=FILE`, `sslcert=FILE`, `sslkey=FILE` | a private authority, a client certificate and its key |
 ///

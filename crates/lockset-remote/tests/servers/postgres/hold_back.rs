@@ -28,7 +28,7 @@ fn waiter_in_the_queue_outlasts_the_renewed_lease_of_a_cut_holder() {
     let waiting = job(&server.url(), HOUR).request(Deadline::NEVER);
     until_waiting(&locks(&server.url()), "job", 1);
     // Only a renewal can have promised the time after this wait.
-    lease.lost().wait(Deadline::after(SHORT / 2));
+    let _ = lease.lost().wait(Deadline::after(SHORT / 2));
     let promised = end_of(&lease);
     proxy.sever();
     let next = granted(waiting);
