@@ -73,7 +73,7 @@
 //! |---|---|
 //! | the end of a holder's session without a release: a broken connection, a killed process, `pg_terminate_backend`, an orderly restart | until a TTL after the latest renewal, or until the holder releases or drops its lease, or it is [revoked](crate::Locks::revoke) |
 //! | a crash of the server, which empties `lockset.granted` | for its recorded TTL from the start of the recovery, even if it was free |
-//! | a [failover](#failovers) | for its recorded TTL from the promotion, even if it was free |
+//! | a [failover](#failovers) | for the request's TTL or the recorded one, from the promotion, even if it was free |
 //!
 //! The recorded TTL is that of the lock's latest leases, or 10 s once an exclusive lease with a TTL
 //! of over a minute has been released. A reader whose session has ended holds back only writers.
@@ -133,8 +133,9 @@
 //! connections, or one if the limit is below 16, are left for cancellations, checks, slots and
 //! inspections. Further requests wait in the process until their deadline, in order of arrival, and
 //! send nothing. A try, or a wait whose deadline passes there, fails with `Unavailable`, unless
-//! this store holds the lock itself. So the limit must exceed the number of leases that a program
-//! needs at once in order to make progress.
+//! this store holds the lock itself. If no connection comes free for 20 s, waits for free
+//! locks fail too, the newest first, and all within 30 s. So the limit should exceed the number of
+//! leases that a program needs at once in order to make progress.
 //!
 //! A session that holds nothing is reused for half a minute. At most 16 such sessions are kept.
 //!
@@ -151,11 +152,10 @@
 //! | still accepts writes | within about a second, **but only if the URL lists the new primary too** |
 //!
 //! After its promotion, a server grants no lock for the longest recorded TTL, but at least for 2 s
-//! and at most for 10 s. A lock with a longer TTL is not granted until that TTL has passed. This
-//! may also delay a free lock, unless its last lease was exclusive and had a TTL of over a minute.
-//! If the promoted server crashes within that TTL, its own grants count like the old primary's.
-//! A lock without a recorded TTL counts with 10 s. A standby lacks the record of a longer TTL if it
-//! lags, or if the session that wrote the record was ended while it waited for the standby.
+//! and at most for 10 s. A request with a longer TTL is not granted until that TTL has passed, and
+//! neither is a lock with a longer recorded TTL. If the promoted server crashes within that TTL,
+//! its own grants count like the old primary's. A standby lacks the record of a TTL if it lags, or
+//! if the session that wrote the record was ended while it waited for the standby.
 //!
 //! The time counts from the promotion if the user may see the server's own processes
 //! (`pg_read_all_stats`). Otherwise it counts from the latest checkpoint or from the first
@@ -300,9 +300,8 @@
 //! a promoted server **holds back each request until the request's own TTL has passed** since the
 //! promotion, and for at least 2 s. This relies on all users of a lock having the same TTL. Holders
 //! whose rows have survived go on renewing. Waiters keep waiting, but may lose their order. A try
-//! fails with `Unavailable`. Tables that have never had a lease hold nothing back, nor does a
-//! server that does not show its timeline. With a synchronous standby, no grant is lost, and
-//! `hold_back=off` in the URL avoids the delay.
+//! fails with `Unavailable`. A server that does not show its timeline holds nothing back. With a
+//! synchronous standby, no grant is lost, and `hold_back=off` in the URL avoids the delay.
 //!
 //! **Fences** are the server's clock in microseconds, or one more than the last fence if that is
 //! greater. So they continue those of leases in sessions, unless the clock is set back. A status may

@@ -52,7 +52,8 @@ impl HeldBack {
         };
         let seconds = self.left().as_millis().div_ceil(1000).max(1);
         StoreError::not_now(format!(
-            "the lock is held back: {why} may last for another {seconds} s"
+            "the lock is held back: {why} may last for another {seconds} s; wait for the lock, or \
+             accept a second holder with hold_back=off in the URL"
         ))
     }
 }

@@ -19,10 +19,10 @@ fn promoted_standby_waits_for_holder_on_hung_primary() {
     new.catch_up(&old).unwrap();
     old.pause().unwrap();
     new.promote().unwrap();
-    let waiting = job(&new.url(), LONG).request(soon());
+    let waiting = job(&new.url(), BRIEF).request(soon());
     succeeds(&lease, granted(waiting));
     // The host that hangs is the first in the URL.
-    release(named(&url, "other", LONG).lock().unwrap());
+    release(named(&url, "other", BRIEF).lock().unwrap());
 }
 
 #[test]
@@ -86,8 +86,8 @@ fn long_lease_delays_only_its_own_lock() {
         ErrorKind::Unavailable,
         "promoted",
     );
-    release(granted(named(&url(&new), "released", LONG).request(soon())));
-    refused(job(&url(&new), LONG).try_lock().optional(), ErrorKind::Unavailable, "promoted");
+    release(granted(named(&url(&new), "released", BRIEF).request(soon())));
+    refused(job(&url(&new), BRIEF).try_lock().optional(), ErrorKind::Unavailable, "promoted");
 }
 
 /// Bug to avoid: the wait would begin with the first request, and a nightly job that only tries its

@@ -156,7 +156,7 @@ fn store_may_choose_availability() {
     let _second = hasty.mutex("other").unwrap().with_ttl(HOUR).unwrap().lock().unwrap();
     end_holders(&server);
     is_held_back(&named(&format!("{}?hold_back=on", server.url()), "other", LONG), "release");
-    refused(Postgres::new("postgres://db?hold_back=no"), ErrorKind::Config, "`on` or `off`");
+    refused(Postgres::new("postgres://db?hold_back=no"), ErrorKind::Config, "`hold_back=off`");
 }
 
 #[test]
@@ -236,6 +236,16 @@ fn crash_of_one_process_holds_locks_back() {
     eventually("the server has recovered", is_empty);
     release(job(&server.url(), LONG).lock_until(soon()).unwrap());
     assert!(Instant::now() >= promised, "two holders");
+}
+
+#[test]
+fn session_outlasts_a_grant_that_the_standby_lacks() {
+    let (old, new) = lagging_pair();
+    let _lease = job(&old.url(), HOUR).lock().unwrap();
+    old.pause().unwrap();
+    new.promote().unwrap();
+    release(named(&new.url(), "other", SHORT).lock_until(soon()).unwrap());
+    is_held_back(&job(&new.url(), HOUR), "promoted");
 }
 
 #[test]

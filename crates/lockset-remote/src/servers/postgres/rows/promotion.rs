@@ -76,16 +76,14 @@ impl Run {
     }
 }
 
-/// Returns the statements that record a promotion. Tables that have never had a lease are taken
-/// for new ones, and hold nothing back.
+/// Returns the statements that record a promotion.
 fn record(tables: &Tables, route: Route, timeline: i64, promoted: &str) -> String {
     let [of_timeline, of_time, of_pause] = BUCKETS;
     format!(
         "{}SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         INSERT INTO {tables}lease_fences (bucket, name, fence) VALUES
             ({of_timeline}, '', {timeline}),
-            ({of_time}, '', CASE WHEN EXISTS (SELECT FROM {tables}lease_fences WHERE bucket >= 0)
-                THEN {promoted} ELSE 0 END),
+            ({of_time}, '', {promoted}),
             ({of_pause}, '', {})
         ON CONFLICT (bucket) DO UPDATE SET fence = excluded.fence",
         route.access(),

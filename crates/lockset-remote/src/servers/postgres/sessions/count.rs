@@ -63,7 +63,7 @@ impl Count {
                 &[&request.holder, "\n", note].concat(),
                 &reserved::tenths(request.ttl),
                 &session.recovery.age(),
-                &session.recovery.pause(),
+                &session.recovery.pause(request.ttl),
                 holds_back,
             ];
             let counted = send(session.client.query(statement, &parameters));
@@ -91,7 +91,7 @@ impl Count {
         let number = |column| row.try_get::<_, i64>(column).map_err(StoreError::refused);
         let (delay, cause) = match (number("forgotten")?, number("unreleased")?) {
             (forgotten, unreleased) if unreleased > forgotten => (unreleased, Cause::Connection),
-            (forgotten, _) => (forgotten, self.session.recovery.cause()),
+            (forgotten, _) => (forgotten, self.session.recovery.cause(self.request.ttl)),
         };
         let delay = Duration::from_millis(delay.cast_unsigned());
         if let Some(held_back) = HeldBack::new(cause, delay) {

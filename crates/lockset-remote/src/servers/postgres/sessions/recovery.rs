@@ -34,13 +34,14 @@ impl Recovery {
         self.promotion.age.get().min(self.since_crash.get()).as_millis() as i64
     }
 
-    /// Returns for how many more milliseconds no lock at all is granted.
-    pub(super) fn pause(&self) -> i64 {
-        self.promotion.delay(Duration::ZERO).as_micros().div_ceil(1000) as i64
+    /// Returns for how many more milliseconds no request with this TTL is granted. The standby may
+    /// have missed a lease altogether, which is taken to have the same TTL.
+    pub(super) fn pause(&self, ttl: Duration) -> i64 {
+        self.promotion.delay(ttl).as_micros().div_ceil(1000) as i64
     }
 
-    pub(super) fn cause(&self) -> Cause {
-        let is_promotion = self.pause() > 0 || self.promotion.age.get() < self.since_crash.get();
+    pub(super) fn cause(&self, ttl: Duration) -> Cause {
+        let is_promotion = self.pause(ttl) > 0 || self.promotion.age.get() < self.since_crash.get();
         if is_promotion { Cause::Promotion } else { Cause::Crash }
     }
 }

@@ -122,8 +122,8 @@ fn wait(suffix: &str) -> String {
 /// record.
 ///
 /// Parameters: `$1` key, `$2` request, `$3` name, `$4` holder and note, `$5` TTL in tenths of a
-/// second, `$6` milliseconds since the promotion or the crash, `$7` milliseconds for which no lock
-/// is granted, `$8` whether to hold back.
+/// second, `$6` milliseconds since the promotion or the crash, `$7` milliseconds for which no
+/// request with this TTL is granted, `$8` whether to hold back.
 ///
 /// A lock that has a row in `lockset.granted` has been granted since the promotion or the crash,
 /// which has emptied that table. A reader must not shorten the recorded TTL, because other readers
