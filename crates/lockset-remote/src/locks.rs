@@ -549,6 +549,16 @@ impl Locks {
         self.engine.driver.block_on(self.record_slot_since_async(name, slot, start))
     }
 
+    /// For `lockset once`, whose jobs share the record of a slot: fails like
+    /// [`record_slot_since`](Self::record_slot_since) if the server has lost writes since `start`.
+    #[doc(hidden)]
+    pub fn check_writes_since(&self, name: &str, start: SystemTime) -> Result<(), Error> {
+        let engine = self.engine.for_this_process()?;
+        let name = Name::new(name)?;
+        let check = async move { engine.check_writes_since(&name, start).await };
+        self.engine.driver.block_on(self.engine.on_driver(check))
+    }
+
     /// Like [`record_slot_since`](Self::record_slot_since), for async code.
     #[doc(hidden)]
     pub async fn record_slot_since_async(

@@ -306,7 +306,7 @@ pub trait LeaseStore: Send + Sync + 'static {
         self.record_slot(name, slot)
     }
 
-    /// In a quorum: returns the error of [`record_slot_since`](Self::record_slot_since), or whether
+    /// Returns the error of [`record_slot_since`](Self::record_slot_since), or whether
     /// the slot is new, but records nothing. The default is for servers that cannot lose their data.
     #[doc(hidden)]
     fn check_slot<'a>(

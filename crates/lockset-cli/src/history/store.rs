@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use lockset::file::FencedFile;
 use lockset::recipes::{Recorded, Slot, SlotFile, SlotRecord, SlotStore};
@@ -63,6 +63,14 @@ impl Store {
         match self {
             Self::Server(lock) => SlotStore::of(lock).record(slot, FENCE),
             Self::Files(path) => SlotFile::open(beside(path, "slots"))?.record(slot, FENCE),
+        }
+    }
+
+    /// Fails if the server may have lost notes that were written after `start`.
+    pub(crate) fn check_since(&self, start: SystemTime) -> Result<(), Error> {
+        match self {
+            Self::Server(lock) => lock.locks().check_writes_since(lock.name().as_str(), start),
+            Self::Files(_) => Ok(()),
         }
     }
 

@@ -36,8 +36,14 @@ impl Wrapper<'_> {
             && !has_waited
             && !options.wait_for_server
             && !self.lock.label().starts_with("sqlite:");
-        let advice =
-            if would_help { "; to wait for the server, add --wait-for-server" } else { "" };
+        let advice = match would_help {
+            // Such a server may answer all questions, and only hold the lock back.
+            true if options.is_try() && error.reason() == Some(ErrorReason::Temporary) => {
+                "; to wait, write -w TIME in place of -n"
+            }
+            true => "; to wait for the server, add --wait-for-server",
+            false => "",
+        };
         fail_with_advice(self.job, &self.signals, error, advice)
     }
 

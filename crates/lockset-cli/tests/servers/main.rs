@@ -92,29 +92,37 @@ fn lease_that_is_lost_to_a_refused_login_names_it() {
     assert!(!said.contains("hunter2"), "{said}");
 }
 
-/// The server goes back to a snapshot from before the run.
+/// The server goes back to a snapshot from before the runs of two jobs, which share their lock.
 #[test]
 fn once_fails_for_a_slot_that_redis_may_have_lost() {
     let _shared = PROCESSORS.acquire(1).unwrap();
     let mut redis = Redis::start().unwrap();
     redis.command(&["SAVE"]).unwrap();
-    let url = redis.url();
-    let once = |query: &str| {
-        let lock = format!("{url}{query}#job");
-        lockset(&["once", "--every", "52w", "-w", "60", "--ttl", "5", &lock, "echo", "ran"])
+    let lock = format!("{}#job", redis.url());
+    let eager = format!("{}?hold_back=off#job", redis.url());
+    let once = |job: &str, lock: &str| {
+        lockset(&["once", "--every=52w", "-w60", "--ttl=5", "--job", job, lock, "echo", "ran"])
     };
-    assert_eq!(once("").stdout, b"ran\n");
+    for job in ["a", "b"] {
+        assert_eq!(once(job, &lock).stdout, b"ran\n");
+    }
     redis.restart().unwrap();
-    for _ in 0..2 {
-        let done = once("");
+    let tried = lockset(&["run", "-n", "--ttl=1h", &lock, "true"]);
+    assert_eq!(tried.status.code(), Some(69), "{tried:?}");
+    assert!(String::from_utf8(tried.stderr).unwrap().contains("write -w"));
+    for job in ["a", "b"] {
+        let done = once(job, &lock);
         assert_eq!(done.status.code(), Some(78), "{done:?}");
         assert_eq!(done.stdout, b"");
         assert!(String::from_utf8(done.stderr).unwrap().contains("hold_back=off"));
+        let status = String::from_utf8(lockset(&["status", &lock]).stdout).unwrap();
+        assert!(!status.contains("could not start"), "{status}");
+
+        assert_eq!(once(job, &eager).stdout, b"ran\n");
+        let done = once(job, &lock);
+        assert_eq!(done.status.code(), Some(0), "{done:?}");
+        assert_eq!(done.stdout, b"");
     }
-    assert_eq!(once("?hold_back=off").stdout, b"ran\n");
-    let done = once("");
-    assert_eq!(done.status.code(), Some(0), "{done:?}");
-    assert_eq!(done.stdout, b"");
 }
 
 #[test]

@@ -155,8 +155,9 @@ use quorum::{Quorum, Verdict};
 ///   may be two holders. Fences rise only if the clients' clocks are right.
 /// - *A job's slot* is recorded only while a majority of the nodes vote. It stays recorded as long
 ///   as one node that remembers it answers within 4 s. If all those nodes are down or have
-///   forgotten the slot, the slot is unknown, and recording it fails. Hold the job's lock while you record its slot, as
-///   `OncePerSlot` does. Otherwise simultaneous calls may split the nodes, so that none gets it.
+///   forgotten the slot, the slot is unknown, and recording it fails. Hold the job's lock while you
+///   record its slot, as `OncePerSlot` does. Otherwise simultaneous calls may split the nodes, so
+///   that none gets it.
 /// - *A node restarts empty*, and the lease had a bare majority: the status shows no holder, and
 ///   tries fail, until the holder's next renewal.
 /// - *A revocation* can miss a lease whose holder is just winning back votes, or reaches other
@@ -348,6 +349,15 @@ impl LeaseStore for Redlock {
         start: Option<SystemTime>,
     ) -> Op<'a, SlotState> {
         Box::pin(slots::record(&self.quorum, name, slot, start))
+    }
+
+    fn check_slot<'a>(
+        &'a self,
+        name: &'a Name,
+        slot: u64,
+        start: Option<SystemTime>,
+    ) -> Op<'a, SlotState> {
+        Box::pin(slots::check(&self.quorum, name, slot, start))
     }
 
     fn slots<'a>(&'a self, name: &'a Name) -> Op<'a, Slots> {

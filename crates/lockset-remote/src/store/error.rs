@@ -71,7 +71,7 @@ impl StoreError {
     /// Creates the error for a slot that a server may have forgotten.
     #[cfg(feature = "redis")]
     pub(crate) fn unknown_slot() -> Self {
-        let why = "it has lost writes in a restart, a failover or a flush, perhaps since the slot \
+        let why = "a restart, a failover or a flush may have lost its writes since the slot \
                    began; to run the job all the same, add hold_back=off to the URL for one call";
         Self { reason: Some(ErrorReason::Forgotten), ..Self::refused(why) }
     }

@@ -20,7 +20,7 @@ use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use lockset::recipes::{Recorded, Slot};
-use lockset::{Error, ErrorKind, block_on};
+use lockset::{Error, ErrorKind, ErrorReason, block_on};
 
 use crate::history::History;
 use crate::history::note::{Note, Run, Stage};
@@ -30,6 +30,9 @@ use crate::run::supervise::{Observer, Outcome};
 /// How long each step is repeated while the server does not answer. With the default TTL, the lease
 /// is lost by then.
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// A store removes a note only as it adds another. The history leaves this one out.
+const NO_NOTE: &str = "-";
 
 pub(super) struct Turn<'s> {
     store: &'s Store,
@@ -52,6 +55,10 @@ impl<'s> Turn<'s> {
         run: Run,
         start: SystemTime,
     ) -> Result<Option<Self>, Error> {
+        // The record cannot refuse a slot that it has for another job, or for an earlier attempt.
+        if history.is_recorded(run.slot) {
+            persist(RETRY_TIMEOUT, || store.check_since(start))?;
+        }
         let is_explained = history.is_recorded(run.slot) && history.explains(run.slot);
         let turn = Self {
             store,
@@ -68,7 +75,12 @@ impl<'s> Turn<'s> {
             return Ok(Some(turn));
         }
         // The caller reports the first error.
-        turn.finish(Stage::Unrecorded);
+        if recorded.as_ref().is_err_and(|error| error.reason() == Some(ErrorReason::Forgotten)) {
+            // A run that has not started would hide that the job may have run.
+            drop(store.note(NO_NOTE, &[&turn.text(Stage::Claimed)]));
+        } else {
+            turn.finish(Stage::Unrecorded);
+        }
         recorded.map(|_| None)
     }
 

@@ -127,12 +127,12 @@ async fn ask_all<T: Send + 'static>(
 /// Fails if a node has lost writes since the slot began, and the others cannot vouch for the slot.
 ///
 /// A recorded slot was on a majority. So it is new if a majority lacks it and has lost nothing.
-async fn check(
+pub(super) async fn check(
     quorum: &Quorum,
     name: &Name,
     slot: u64,
     start: Option<SystemTime>,
-) -> Result<(), StoreError> {
+) -> Result<SlotState, StoreError> {
     let until = now() + READ_TIME_LIMIT;
     let mut round = Round::new();
     for (number, node) in quorum.nodes.iter().enumerate() {
@@ -147,16 +147,16 @@ async fn check(
     while let Some((_, answer)) = round.next().await {
         match answer {
             Ok(SlotState::New) if new + 1 < quorum.majority() => new += 1,
-            Ok(_) => {
+            Ok(state) => {
                 round.finish_in_background();
-                return Ok(());
+                return Ok(state);
             }
             Err(error) if error.is_unknown_slot() => unknown = Some(error),
             // The votes report any other failure.
             Err(_) => {}
         }
     }
-    unknown.map_or(Ok(()), Err)
+    unknown.map_or(Ok(SlotState::New), Err)
 }
 
 /// Checks that a majority of the nodes are members, and enrolls nodes if that is needed.
