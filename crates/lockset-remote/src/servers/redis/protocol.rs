@@ -21,7 +21,6 @@ pub(crate) struct Protocol {
     pub(super) scripts: Scripts,
     pub(super) recent: Recent,
     pub(super) is_cluster: bool,
-    pub(super) holds_back: bool,
 }
 
 impl Protocol {
@@ -33,7 +32,6 @@ impl Protocol {
             recent: Recent::new(&keys),
             keys,
             is_cluster,
-            holds_back: config.options.holds_back,
         }
     }
 

@@ -108,7 +108,7 @@ impl Fleet {
             let ends = began + lease.remaining();
             // Relaxed: see the type.
             if self.lingers.swap(false, Ordering::Relaxed) {
-                // Like a job that is slow to stop, the holder uses all the time that it was promised.
+                // Like a job that is slow to stop, the holder uses all the time of its lease.
                 eventually("that time is over", || Instant::now() >= ends);
             }
             sections.push(Section { name, began, ended: ends.min(Instant::now()) });

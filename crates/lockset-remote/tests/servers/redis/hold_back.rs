@@ -81,7 +81,8 @@ fn each_kind_of_request_is_held_back() {
 
 #[test]
 fn holder_reports_to_an_empty_server() {
-    let mut kinds = vec![("", ""), ("", "?keys=plain"), ("", "?prefix=shop:")];
+    let mut kinds =
+        vec![("", ""), ("", "?hold_back=off"), ("", "?keys=plain"), ("", "?prefix=shop:")];
     kinds.extend(cfg!(feature = "redis-connection-manager").then_some(("manager+", "")));
     let faults: [fn(&mut Server); 2] = [flush, |server| server.restart().unwrap()];
     thread::scope(|scope| {
@@ -92,6 +93,8 @@ fn holder_reports_to_an_empty_server() {
                     let url = server.url() + query;
                     let _held = job(&format!("{scheme}{url}"), HOUR).lock().unwrap();
                     fault(&mut server);
+                    // Only the holder chooses availability.
+                    let url = url.replace("?hold_back=off", "");
                     assert_held_back(&job(&url, SHORT), "has lost its data");
                     release(named(&url, "other", SHORT).lock_until(soon()).unwrap());
                 });
@@ -339,7 +342,7 @@ fn assert_held_back(lock: &RemoteLock, event: &str) -> String {
 
 #[track_caller]
 fn assert_unknown(locks: &Locks, slot: u64) {
-    refused(locks.record_slot("job", slot), ErrorKind::Unknown, "has lost writes");
+    refused(locks.record_slot("job", slot), ErrorKind::Unknown, "may have lost its writes");
 }
 
 /// Returns a lease whose holder cannot reach the server any more.

@@ -349,7 +349,7 @@ fn restart_does_not_make_slot_new() {
 
     let far = masters.behind([Duration::ZERO; 5]);
     [0, 1].into_iter().for_each(|node| far.wires[node].sever());
-    refused(far.locks().record_slot("job", 7), ErrorKind::Unknown, "has lost writes");
+    refused(far.locks().record_slot("job", 7), ErrorKind::Unknown, "may have lost its writes");
 
     release(answered(|| far.lock_for(RESTARTS).lock()));
     let slow = Duration::from_millis(50);

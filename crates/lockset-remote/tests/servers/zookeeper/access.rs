@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use lockset_api::{ErrorKind, Optional};
+use lockset_api::ErrorKind;
 use lockset_remote::{Locks, zookeeper::ZooKeeper};
 use testbed::eventually;
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
@@ -142,7 +142,7 @@ mod tls {
         let [roots, certificate, key] = files.map(|file| fs::read(file).unwrap());
         let store = ZooKeeper::new(&url).unwrap().with_client_certificate(&certificate, &key);
         let locks = Locks::new(store.unwrap().with_root_certificates(&roots).unwrap());
-        assert!(locks.mutex("job").unwrap().try_lock().optional().unwrap().is_none());
+        assert!(locks.mutex("job").unwrap().try_lock().unwrap_err().is_busy());
     }
 
     #[test]

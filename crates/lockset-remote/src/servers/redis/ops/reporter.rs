@@ -41,9 +41,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(4);
 
 /// The leases of a store, and the task that reports them.
 pub(crate) struct Reporter {
-    /// `None` if the store does not hold back.
-    shared: Option<Arc<Shared>>,
-    alarms: watch::Sender<u64>,
+    shared: Arc<Shared>,
 }
 
 /// A point in time before a call, and the number of alarms until then.
@@ -66,47 +64,43 @@ impl Reporter {
         protocol: &Arc<Protocol>,
         alarms: &watch::Sender<u64>,
     ) -> Self {
-        let shared = protocol.holds_back.then(|| {
-            Arc::new(Shared {
-                topology: Arc::clone(topology),
-                protocol: Arc::clone(protocol),
-                alarms: alarms.clone(),
-                state: Mutex::default(),
-            })
-        });
-        Self { shared, alarms: alarms.clone() }
+        let shared = Shared {
+            topology: Arc::clone(topology),
+            protocol: Arc::clone(protocol),
+            alarms: alarms.clone(),
+            state: Mutex::default(),
+        };
+        Self { shared: Arc::new(shared) }
     }
 
     pub(crate) fn before_call(&self) -> Before {
-        Before { time: now(), alarms: *self.alarms.borrow() }
+        Before { time: now(), alarms: *self.shared.alarms.borrow() }
     }
 
     /// Records that a call has granted a lease.
     pub(crate) fn granted(&self, request: &Request, before: Before) {
-        let Some(shared) = &self.shared else { return };
         let lease = Lease {
             request: request.clone(),
             confirmed: before.time,
             checked: Some(before.alarms),
             is_lost: false,
         };
-        let mut state = shared.state.lock();
+        let mut state = self.shared.state.lock();
         state.first_grant.get_or_insert(before.time);
         state.leases.insert(request.id, lease);
         // The task also ends with its runtime.
         if state.task.as_ref().is_none_or(AbortHandle::is_finished) {
-            state.task = Some(tokio::spawn(Arc::clone(shared).run()).abort_handle());
+            state.task = Some(tokio::spawn(Arc::clone(&self.shared).run()).abort_handle());
         }
         drop(state);
-        if *self.alarms.borrow() != before.alarms {
+        if *self.shared.alarms.borrow() != before.alarms {
             self.wake();
         }
     }
 
     /// Records the answer to a renewal that was sent after `asked`.
     pub(crate) fn renewed(&self, id: RequestId, answer: Renewed, asked: Instant) {
-        let Some(shared) = &self.shared else { return };
-        let mut state = shared.state.lock();
+        let mut state = self.shared.state.lock();
         let Some(lease) = state.leases.get_mut(&id) else { return };
         if answer == Renewed::Yes {
             lease.confirmed = lease.confirmed.max(asked);
@@ -120,26 +114,24 @@ impl Reporter {
 
     /// Forgets a lease that is about to be released, or to leave this process.
     pub(crate) fn forget(&self, id: RequestId) {
-        if let Some(shared) = &self.shared {
-            shared.state.lock().leases.remove(&id);
-        }
+        self.shared.state.lock().leases.remove(&id);
     }
 
     /// Returns a point in time before the store's first grant.
     pub(crate) fn first_grant(&self) -> Option<Instant> {
-        self.shared.as_ref()?.state.lock().first_grant
+        self.shared.state.lock().first_grant
     }
 
     /// Wakes the task without an alarm.
     fn wake(&self) {
-        self.alarms.send_modify(|_| {});
+        self.shared.alarms.send_modify(|_| {});
     }
 }
 
 impl Drop for Reporter {
     /// Ends the task, which would keep the store's connections open.
     fn drop(&mut self) {
-        if let Some(task) = self.shared.as_ref().and_then(|it| it.state.lock().task.take()) {
+        if let Some(task) = self.shared.state.lock().task.take() {
             task.abort();
         }
     }

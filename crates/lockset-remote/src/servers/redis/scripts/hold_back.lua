@@ -6,7 +6,7 @@ local COPY = string.find(RECENT, '{', #PREFIX + 1, true) and RECENT .. ':server'
 
 -- The key with the end of a lease that the server is known to have forgotten.
 local function forgotten_of(lock) return lock .. ':forgotten' end
--- The key with the SINCE of a loss that an exclusive lease has survived. The lock had no other holder.
+-- The key with the SINCE of a loss that an exclusive lease has survived. So it had no other holder.
 local function survived_of(lock) return lock .. ':survived' end
 
 local known_server

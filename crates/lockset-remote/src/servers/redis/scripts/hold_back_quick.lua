@@ -2,7 +2,8 @@
 -- If not, hold_back.lua decides.
 local function holds_nothing_back(now, ttl)
     if not HOLDS_BACK then return true end
-    local state = replication and redis.pcall('HGET', IS_SINGLE and SERVER or RECENT .. ':server', 'state')
+    local key = IS_SINGLE and SERVER or RECENT .. ':server'
+    local state = replication and redis.pcall('HGET', key, 'state')
     if type(state) ~= 'string' then return false end
     local id, ready, since, noted = string.match(state, '^(%S+) (%d+) (%d+) (%d+)')
     return id and now >= ready + 0 and now >= since + ttl and now >= noted + 0

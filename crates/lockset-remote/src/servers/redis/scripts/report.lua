@@ -3,6 +3,9 @@
 -- AGE is the time since the server last confirmed the lease. KIND is `x` if the lease is exclusive
 -- and not known to be lost.
 
+-- Without INFO, the server keeps no marker.
+if not replication then return 0 end
+
 local first = 1
 for _, lease in ipairs(ARGV) do
     local id, count, age, ttl, kind = string.match(lease, '^(%x+) (%d+) (%d+) (%d+) (%a)')
@@ -20,7 +23,9 @@ for _, lease in ipairs(ARGV) do
         redis.call('HSET', marker.key, 'lost', digits(loss))
         for _, lock in ipairs(locks) do note_forgotten(lock, now + left) end
     elseif is_held and kind == 'x' and math.max(server.since + ttl, server.ready) > now then
-        for _, lock in ipairs(locks) do note(survived_of(lock), digits(server.since), ttl + GRACE) end
+        for _, lock in ipairs(locks) do
+            note(survived_of(lock), digits(server.since), ttl + GRACE)
+        end
     end
 end
 return 1

@@ -41,7 +41,7 @@ local function restart()
 end
 
 local function parse_state(state)
-    local id, ready, since, noted, cause = string.match(state or '', '^(%S+) (%d+) (%d+) (%d+) (%a+)')
+    local id, ready, since, noted, cause = (state or ''):match('^(%S+) (%d+) (%d+) (%d+) (%a+)')
     return id and { id = id, ready = ready + 0, since = since + 0, noted = noted + 0, cause = cause }
 end
 
@@ -99,7 +99,8 @@ local function read_marker(near)
         local cause = not server and cause_without_marker(near)
             or is_promoted() and 'promoted' or 'restarted'
         local since = cause == 'new' and 0 or cause == 'restarted' and restart() or now
-        server = { ready = now + GRACE, since = since, noted = server and server.noted or 0, cause = cause }
+        local noted = server and server.noted or 0
+        server = { ready = now + GRACE, since = since, noted = noted, cause = cause }
         redis.call('HSET', key, 'process', run_id())
         -- A log of all writes loses at most its last moments, in a power cut.
         if cause ~= 'restarted' or info('persistence', 'aof_enabled') ~= '1' then
