@@ -53,8 +53,8 @@ impl Slot {
     /// night.
     ///
     /// Longer slots have lower numbers. So if you change `every`, give the job a new name.
-    /// Otherwise [`begin`](super::OncePerSlot::begin) may fail, because the new slots are too old for the
-    /// record.
+    /// Otherwise [`begin`](super::OncePerSlot::begin) may fail, because the new slots are too old
+    /// for the record.
     ///
     /// # Errors
     ///

@@ -319,7 +319,7 @@ fn refusal_names_the_right_form() {
         ("postgres://h/db?sorcery=1#job", "`sorcery`"),
         ("mysql://a,b/db?connection_limit=many#job", "`connection_limit`"),
         ("mysql://h/db?ssl-mode=SOMETIMES#job", "VERIFY_IDENTITY"),
-        ("mysql://h/db?hold_back=false#job", "`on` or `off`"),
+        ("mysql://h/db?hold_back=false#job", "`hold_back=off`"),
         ("mysql://h/app/job#job", "%2F"),
         ("zk://h1/app,h2/app#job", "after the last host"),
         ("zk://h/a?b#job", "no `?`"),
