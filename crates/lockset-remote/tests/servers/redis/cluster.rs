@@ -225,8 +225,8 @@ fn lease_and_waiter_survive_planned_failover() {
     let waiting = in_line(&holder, &name, 0, || lock.request(Deadline::NEVER));
     let early = Deadline::after(SOON);
     replica.command(&["CLUSTER", "FAILOVER"]).unwrap();
-    eventually("the waiter listens on the new master", || {
-        replica.command(&["PUBSUB", "CHANNELS", "lockset:*"]).unwrap().starts_with("*1")
+    eventually("the holder and the waiter listen on the new master", || {
+        replica.command(&["PUBSUB", "NUMSUB", "lockset:push:all"]).unwrap().ends_with(":2\r\n")
     });
     assert!(!early.has_passed(), "the waiter stayed until its next regular attempt");
     held.renew().unwrap();
@@ -245,6 +245,8 @@ fn paused_master_grants_nothing_after_its_return() {
     replica.wait_following(cluster.node(0)).unwrap();
     cluster.node(0).pause().unwrap();
     eventually("the replica is promoted", || replica.is_master());
+    // No lease was lost, and the test is about the old master.
+    eventually("the replica accepts writes", || replica.settle().is_ok());
     let held = locks(&cluster).mutex(&name).unwrap().with_ttl(LONG).unwrap();
     let held = held.lock_until(soon()).unwrap();
     let late = early.request(Deadline::after(Duration::from_secs(2)));

@@ -95,7 +95,7 @@ fn idle_waiter_leaves_old_master() {
     servers.promote(servers.addr()).unwrap();
     let early = Deadline::after(Duration::from_secs(6));
     eventually("the waiter listens on the new master", || {
-        new.command(&["PUBSUB", "CHANNELS", "lockset:*"]).unwrap().starts_with("*1")
+        new.command(&["PUBSUB", "NUMSUB", "lockset:push:all"]).unwrap().ends_with(":1\r\n")
     });
     assert!(!early.has_passed(), "the waiter stayed until its next regular attempt");
 }

@@ -82,6 +82,7 @@ impl Reporter {
         let lease = Lease {
             request: request.clone(),
             confirmed: before.time,
+            added: now(),
             checked: Some(before.alarms),
             is_lost: false,
         };
@@ -156,6 +157,8 @@ struct Lease {
     request: Request,
     /// A point in time before the server last granted or renewed the lease.
     confirmed: Instant,
+    /// After a long wait, `confirmed` may be more than a TTL too early, until the first renewal.
+    added: Instant,
     /// The number of alarms before its grant or its latest report.
     checked: Option<u64>,
     is_lost: bool,
@@ -189,7 +192,7 @@ impl Shared {
     fn unchecked(&self, alarms: u64) -> Option<Vec<Lease>> {
         let mut state = self.state.lock();
         let now = now();
-        state.leases.retain(|_, lease| lease.confirmed + lease.request.ttl > now);
+        state.leases.retain(|_, lease| lease.confirmed.max(lease.added) + lease.request.ttl > now);
         if state.leases.is_empty() {
             state.task = None;
             state.leases.shrink_to_fit();
