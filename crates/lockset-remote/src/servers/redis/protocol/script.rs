@@ -33,18 +33,29 @@ impl Scripts {
         let script = |parts: &[&str]| Script::new(&[&*settings, &parts.join("\n")].concat());
         let keys = include_str!("../scripts/keys.lua");
         let basics = include_str!("../scripts/basics.lua");
+        let info = include_str!("../scripts/info.lua");
+        let member = &*[info, include_str!("../scripts/member.lua")].join("\n");
         let server = include_str!("../scripts/server.lua");
-        let member = &*[server, include_str!("../scripts/member.lua")].join("\n");
-        let hold_back = include_str!("../scripts/hold_back.lua");
+        let rule = include_str!("../scripts/hold_back.lua");
+        let is_open = include_str!("../scripts/hold_back_quick.lua");
+        let hold_back = [
+            "local function define_rule()",
+            server,
+            rule,
+            "return { held_back = held_back, note_expiry = note_expiry } end",
+            include_str!("../scripts/hold_back_lazy.lua"),
+        ];
+        let hold_back = &*hold_back.join("\n");
         let report = include_str!("../scripts/report.lua");
         let holders = include_str!("../scripts/holders.lua");
         let queue = include_str!("../scripts/queue.lua");
         let inspect = "return status_of(KEYS[1])";
         let list = include_str!("../scripts/list.lua");
         let of_member = |main| script(&[keys, basics, member, main]);
+        let of_marker = |main| script(&[keys, basics, member, server, main]);
         let recall = of_member(include_str!("../scripts/recall.lua"));
-        let enroll = of_member(include_str!("../scripts/enroll.lua"));
-        let slot = of_member(include_str!("../scripts/slot.lua"));
+        let enroll = of_marker(include_str!("../scripts/enroll.lua"));
+        let slot = of_marker(include_str!("../scripts/slot.lua"));
         let slot_notes = script(&[include_str!("../scripts/slot_notes.lua")]);
         let members = script(&["return redis.call('ZRANGE', KEYS[1], 0, -1)"]);
         let batch = |before: &[&str], attempt, release, main| {
@@ -62,9 +73,14 @@ impl Scripts {
             let together = include_str!("../scripts/plain/batch.lua");
             let confirm = include_str!("../scripts/plain/confirm.lua");
             return Self {
-                attempt: script(&[keys, basics, member, hold_back, key, attempt]),
-                batch: batch(&[keys, basics, member, hold_back, key], attempt, release, together),
-                report: script(&[keys, basics, server, hold_back, key, confirm, report]),
+                attempt: script(&[keys, is_open, basics, member, hold_back, key, attempt]),
+                batch: batch(
+                    &[keys, is_open, basics, member, hold_back, key],
+                    attempt,
+                    release,
+                    together,
+                ),
+                report: script(&[keys, basics, info, server, rule, key, confirm, report]),
                 renew: of_key(include_str!("../scripts/plain/renew.lua")),
                 release: of_key(release),
                 // There is no queue in which a waiter could pass.
@@ -83,23 +99,22 @@ impl Scripts {
             };
         }
         let status = include_str!("../scripts/status.lua");
-        let of_queue =
-            |quick, main| [keys, quick, basics, member, hold_back, holders, queue, main].join("\n");
+        // `first` has `is_open`, and a fast path that comes before or after it.
+        let of_queue = |first: &[&str], main| {
+            [&[keys], first, &[basics, member, hold_back, holders, queue, main]].concat().join("\n")
+        };
         let release = include_str!("../scripts/release.lua");
         let relay =
             ["local function release()", release, "end", include_str!("../scripts/relay.lua")];
         let relay = relay.join("\n");
-        let of_status =
-            |main| script(&[keys, basics, member, hold_back, holders, queue, status, main]);
+        let of_status = |main| script(&[&of_queue(&[is_open], status), main]);
         let attempt = include_str!("../scripts/attempt.lua");
-        let is_open = include_str!("../scripts/hold_back_quick.lua");
-        let quick = [is_open, include_str!("../scripts/attempt_quick.lua")].join("\n");
-        let attempt = of_queue(&quick, attempt);
+        let attempt = of_queue(&[is_open, include_str!("../scripts/attempt_quick.lua")], attempt);
         let confirm = include_str!("../scripts/confirm.lua");
-        let release = of_queue(include_str!("../scripts/release_quick.lua"), release);
+        let release = of_queue(&[include_str!("../scripts/release_quick.lua"), is_open], release);
         Self {
             attempt: script(&[&attempt]),
-            report: script(&[keys, basics, server, hold_back, confirm, report]),
+            report: script(&[keys, basics, info, server, rule, confirm, report]),
             batch: batch(
                 &[keys, is_open],
                 &attempt,
@@ -108,8 +123,8 @@ impl Scripts {
             ),
             renew: script(&[keys, basics, include_str!("../scripts/renew.lua")]),
             release: script(&[&release]),
-            relay: script(&[&of_queue("", &relay)]),
-            pass: script(&[&of_queue("", include_str!("../scripts/pass.lua"))]),
+            relay: script(&[&of_queue(&[is_open], &relay)]),
+            pass: script(&[&of_queue(&[is_open], include_str!("../scripts/pass.lua"))]),
             inspect: of_status(inspect),
             list: of_status(list),
             raise: of_member(include_str!("../scripts/raise.lua")),

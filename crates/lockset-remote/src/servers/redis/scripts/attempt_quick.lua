@@ -13,7 +13,8 @@ then
         local time = redis.call('TIME')
         local text = time[1] .. string.sub('00000' .. time[2], -6)
         local fence, now = tonumber(text), string.sub(text, 1, -4)
-        if fence > tonumber(latest) and holds_nothing_back(now + 0, ARGV[4]) then
+        local is_open = not HOLDS_BACK or holds_nothing_back(now + 0, ARGV[4])
+        if is_open and fence > tonumber(latest) then
             local ends = string.format('%.0f ', now + ARGV[4] + 1)
             redis.call('HSET', KEYS[1], 'fence', '0' .. text, ARGV[1],
                 ends .. ARGV[2] .. ' ' .. now .. ' ' .. text .. '/' .. ARGV[4] .. ' ' .. ARGV[7])

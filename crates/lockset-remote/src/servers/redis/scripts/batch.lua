@@ -44,7 +44,7 @@ local function begin_run(floor)
     local now = string.sub(clock, 1, -4)
     before_fence = string.format('%.0f %s %s ', now + TTL + 1, WHOLE, now)
     after_fence = '/' .. TTL .. ' ' .. HOLDER
-    is_open = holds_nothing_back(now + 0, TTL)
+    is_open = not HOLDS_BACK or holds_nothing_back(now + 0, TTL)
     lifetime = string.format('%d', TTL + LINGER)
     stored, fence, greatest = '0' .. clock, clock + 0, 0
     record = before_fence .. clock .. after_fence

@@ -38,6 +38,12 @@ local function note_forgotten(lock, ends)
     if COPY and COPY ~= known_server.key then redis.pcall('HDEL', COPY, 'state') end
 end
 
+-- Holds a lock back if its lease has expired only because the server has lost the renewals.
+local function note_expiry(lock, ttl)
+    local ends = server().since + ttl
+    if ends > now then note_forgotten(lock, ends) end
+end
+
 -- The answers to an attempt: see attempt.lua.
 local OUTCOMES = { new = 4, restarted = 5, promoted = 6, emptied = 7 }
 
@@ -45,10 +51,8 @@ local OUTCOMES = { new = 4, restarted = 5, promoted = 6, emptied = 7 }
 -- nil if it may be granted. A forgotten lease that no holder has reported is taken to have the
 -- request's own TTL.
 local function held_back(request)
-    if request.is_eager then return nil end
     local server = server()
     local ready, ends = 0, 0
-    if now >= math.max(server.ready, server.since + request.ttl, server.noted) then return nil end
     for _, lock in ipairs(request.locks) do
         ends = math.max(ends, noted(forgotten_of(lock)))
         if server.since == 0 or noted(survived_of(lock)) ~= server.since then

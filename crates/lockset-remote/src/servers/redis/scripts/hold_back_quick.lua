@@ -1,8 +1,8 @@
--- Returns whether the fast paths may grant a lease: the server holds back no lock with this TTL.
--- If not, hold_back.lua decides.
+-- Returns whether the server certainly holds back no lock with this TTL. If it returns false,
+-- hold_back.lua decides.
 local function holds_nothing_back(now, ttl)
-    if not HOLDS_BACK then return true end
-    local key = IS_SINGLE and SERVER or RECENT .. ':server'
+    local has_slots = not IS_SINGLE and string.find(RECENT, '{', #PREFIX + 1, true)
+    local key = has_slots and RECENT .. ':server' or SERVER
     local state = replication and redis.pcall('HGET', key, 'state')
     if type(state) ~= 'string' then return false end
     local id, ready, since, noted = string.match(state, '^(%S+) (%d+) (%d+) (%d+)')

@@ -47,14 +47,6 @@ local function note_lapse(lock, record)
     end
 end
 
--- Holds a lock back if its lease has expired only because the server has lost the renewals. A record
--- of Lockset 0.1.6 lacks the TTL.
-local function note_lost_renewals(lock, record)
-    local ttl = string.match(record, '^%d+ %d+ %d+ [^ /]+/(%d+)')
-    local ends = ttl and server().since + ttl
-    if ends and ends > now then note_forgotten(lock, ends) end
-end
-
 -- Returns a lock's state from all its holders. Removes expired leases, and the old sum.
 local function read_holders(lock)
     local state = { out = 0, count = 0, soonest = math.huge }
@@ -68,7 +60,9 @@ local function read_holders(lock)
             if tonumber(ends) <= now then
                 redis.call('HDEL', lock, field)
                 note_lapse(lock, value)
-                note_lost_renewals(lock, value)
+                -- A record of Lockset 0.1.6 lacks the TTL.
+                local ttl = string.match(value, '^%d+ %d+ %d+ [^ /]+/(%d+)')
+                if ttl and not holds_nothing_back(now, ttl) then rule().note_expiry(lock, ttl) end
             else
                 state.out = state.out + weight
                 state.count = state.count + 1

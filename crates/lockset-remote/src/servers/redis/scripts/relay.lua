@@ -11,9 +11,10 @@ local records = records_of(id, locks)
 if records and string.match(records[1], '^%d+ %d+ %d+ (%d+)') ~= latest then return { 3, 0 } end
 
 local last = redis.call('ZREVRANGE', queue_of(lock), 0, 0)[1]
--- The server may have forgotten that an earlier copy of this call has released the lease.
-local is_in_doubt = held_back({ ttl = ttl, locks = locks, is_eager = not HOLDS_BACK })
-if last or not records or successors == 0 or is_in_doubt then
+-- A server that holds back may have forgotten that an earlier copy of this call was a release.
+if last or not records or successors == 0
+    or held_back({ ttl = ttl, locks = locks, is_eager = not HOLDS_BACK })
+then
     local waiters = last and redis.call('ZRANK', queue_of(lock), last) + 1 or 0
     local held = release()
     -- A table is an error.
