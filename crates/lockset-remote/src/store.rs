@@ -412,8 +412,8 @@ pub trait Relay: Sync {
     ///    [`release`](LeaseStore::release), and answers [`Relayed::Released`].
     /// 2. If the fence of the lease on the server is not `latest`, the call is a late or repeated
     ///    copy. The server changes nothing, and answers [`Relayed::Outdated`].
-    /// 3. If the lock's queue is not empty, if `successors` is 0, or if the server holds the lock
-    ///    back, it acts as in case 1.
+    /// 3. If the lock's queue is not empty, if `successors` is 0, or if the server may hold the
+    ///    lock back, it acts as in case 1.
     /// 4. The server raises the fence of the lock and of the lease by at least `successors`, renews
     ///    the lease, and answers [`Relayed::Kept`].
     fn pass_on<'a>(

@@ -104,9 +104,16 @@ impl Scripts {
             [&[keys], first, &[basics, member, hold_back, holders, queue, main]].concat().join("\n")
         };
         let release = include_str!("../scripts/release.lua");
-        let relay =
-            ["local function release()", release, "end", include_str!("../scripts/relay.lua")];
-        let relay = relay.join("\n");
+        let relay = [
+            "local function release()",
+            member,
+            hold_back,
+            holders,
+            queue,
+            release,
+            "end",
+            include_str!("../scripts/relay.lua"),
+        ];
         let of_status = |main| script(&[&of_queue(&[is_open], status), main]);
         let attempt = include_str!("../scripts/attempt.lua");
         let attempt = of_queue(&[is_open, include_str!("../scripts/attempt_quick.lua")], attempt);
@@ -123,7 +130,7 @@ impl Scripts {
             ),
             renew: script(&[keys, basics, include_str!("../scripts/renew.lua")]),
             release: script(&[&release]),
-            relay: script(&[&of_queue(&[is_open], &relay)]),
+            relay: script(&[keys, is_open, basics, &relay.join("\n")]),
             pass: script(&[&of_queue(&[is_open], include_str!("../scripts/pass.lua"))]),
             inspect: of_status(inspect),
             list: of_status(list),

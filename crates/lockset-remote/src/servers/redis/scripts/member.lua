@@ -4,13 +4,20 @@
 -- member yet, there is `since`, the time at which it began to abstain. `intact` is a process id and
 -- a time: that process has forgotten nothing that happened after this time.
 
+-- Like `run_id`. If this process has written the marker, reading that is faster than INFO.
+local function process()
+    local marker = replication and redis.call('HMGET', SERVER, 'state', 'process') or {}
+    local id = marker[1] and string.match(marker[1], '^%S+')
+    return id and string.find(replication, id, 1, true) and marker[2] or run_id()
+end
+
 -- Returns the server's `base`, or nil if it is not a member. Also returns the id of the process.
 --
 -- A new process may have loaded an old snapshot, and a promoted replica may lack the latest writes.
 -- So only the process that was enrolled is a member, whatever the next one remembers. If the user
 -- has chosen to do without INFO, a restart goes unnoticed if the server has kept its `base`.
 local function base_of_member()
-    local known, run = redis.call('HMGET', MEMBER, 'base', 'run'), run_id()
+    local known, run = redis.call('HMGET', MEMBER, 'base', 'run'), process()
     if not run or known[2] == run then return tonumber(known[1]), run or '' end
     redis.call('HSET', MEMBER, 'run', run)
     -- A member in the stored data of Lockset 0.1.0 lacks `run`.

@@ -1,5 +1,5 @@
 -- Keeps a lease for further holders in its process, or releases it: see `Relay` in store.rs. The
--- function `release` is release.lua, which reads the first two arguments.
+-- function `release` is release.lua with all that it needs. It reads the first two arguments.
 --
 -- Returns {2, the lease's new fence}, {3, 0} for an outdated call, or {the result of the release,
 -- the length of the queue before it}.
@@ -10,12 +10,10 @@ local latest, successors, ttl = ARGV[3], tonumber(ARGV[4]), tonumber(ARGV[5])
 local records = records_of(id, locks)
 if records and string.match(records[1], '^%d+ %d+ %d+ (%d+)') ~= latest then return { 3, 0 } end
 
-local last = redis.call('ZREVRANGE', queue_of(lock), 0, 0)[1]
+local last = redis.call('ZREVRANGE', KEYS[2], 0, 0)[1]
 -- A server that holds back may have forgotten that an earlier copy of this call was a release.
-if last or not records or successors == 0
-    or held_back({ ttl = ttl, locks = locks, is_eager = not HOLDS_BACK })
-then
-    local waiters = last and redis.call('ZRANK', queue_of(lock), last) + 1 or 0
+if last or not records or successors == 0 or HOLDS_BACK and not holds_nothing_back(now, ttl) then
+    local waiters = last and redis.call('ZRANK', KEYS[2], last) + 1 or 0
     local held = release()
     -- A table is an error.
     return type(held) == 'table' and held or { held, waiters }
