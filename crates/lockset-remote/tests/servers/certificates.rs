@@ -12,7 +12,7 @@ use lockset_remote::{
 use testbed::{EtcdTls, MariaDbTls, PostgresTls, RedisTls, Tls};
 
 use crate::redis::hosted::take_all_slots;
-use crate::server::{LONG, Server, job, refused, release};
+use crate::server::{LONG, Server, job, named, refused, release};
 
 const ADDRESS: &str = "subjectAltName=IP:127.0.0.1";
 
@@ -120,7 +120,8 @@ fn work_or_are_explained<S: Server, T>(
         let roots = server.reissue("server", signer, extensions).unwrap();
         let roots = roots.with_file_name(format!("{signer}.crt"));
         server.server_mut().restart().unwrap();
-        job(&format!("{url}sslrootcert={}", roots.display()), LONG).lock()
+        // After its restart, a server may hold back the locks that it has known.
+        named(&format!("{url}sslrootcert={}", roots.display()), "unused", LONG).lock()
     };
     for (signer, extensions, advice) in [
         ("authority", "", "version 3"),

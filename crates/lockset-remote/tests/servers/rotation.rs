@@ -446,7 +446,7 @@ fn share_locks(running: &Locks, restarted: &Locks) {
 }
 
 fn use_name(locks: &Locks, name: &str, slot: u64) {
-    release(locks.mutex(name).unwrap().with_ttl(LONG).unwrap().lock().unwrap());
+    release(locks.mutex(name).unwrap().with_ttl(BRIEF).unwrap().lock().unwrap());
     assert_eq!(locks.record_slot(name, slot).unwrap(), SlotState::New);
 }
 
@@ -485,5 +485,6 @@ fn hold(locks: &Locks) -> RemoteLease {
 /// A renewal may fail until the client has noticed the end of its connection.
 fn goes_on(locks: &Locks, lease: &RemoteLease) {
     eventually("the lease is renewed", || lease.renew().is_ok());
-    release(locks.mutex("other").unwrap().with_ttl(LONG).unwrap().lock().unwrap());
+    // After a restart, Redis holds a lock back for its TTL.
+    release(locks.mutex("other").unwrap().with_ttl(BRIEF).unwrap().lock().unwrap());
 }

@@ -72,6 +72,8 @@ fn address_that_has_moved_is_followed() {
     let locks = locks(&format!("redis://{}", wire.addr()));
     locks.inspect("job").unwrap();
     new.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    // No lease was lost, and the test is about the old master.
+    new.settle().unwrap();
     endpoint.move_to(new.addr());
     let held = job(&new.url(), LONG).lock().unwrap();
     eventually("the store asks the new master", || {

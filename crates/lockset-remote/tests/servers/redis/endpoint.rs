@@ -42,6 +42,8 @@ fn master_that_runs_on_is_left() {
     release(lock.lock().unwrap());
     new.wait_following(&old).unwrap();
     new.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    // No lease was lost, and the test is about the old master.
+    new.settle().unwrap();
     endpoint.move_to(new.addr());
     let held = job(&endpoint.url(), LONG).lock().unwrap();
     // The store checks its master 20 times a second.
