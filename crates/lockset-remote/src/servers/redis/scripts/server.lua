@@ -16,6 +16,9 @@ local CANDIDATES = 256
 -- The channel to which all connections subscribe.
 local ALL = PREFIX .. 'lockset:push:all'
 
+-- Redis 6.2 cannot raise a table. `has_code` in error.rs finds the code in this text.
+local function fail(code, why) error('ERR -' .. code .. ' ' .. why, 0) end
+
 local function parse_state(state)
     local id, ready, since, noted, cause = (state or ''):match('^(%S+) (%d+) (%d+) (%d+) (%a+)')
     return id and { id = id, ready = ready + 0, since = since + 0, noted = noted + 0, cause = cause }
@@ -39,7 +42,7 @@ local function find_marker(near)
         end
         key = next > CANDIDATES and near .. ':server' or PREFIX .. 'lockset:{' .. next .. '}:server'
     end
-    error({ err = 'TRYAGAIN the slot is being migrated' })
+    fail('TRYAGAIN', 'the slot is being migrated')
 end
 
 -- Returns why a server has no marker. The statistics count the flushes of all databases, and keep
@@ -58,7 +61,7 @@ local function read_marker(near)
     local key, state = find_marker(near)
     local server = parse_state(state)
     if not replication then
-        if HOLDS_BACK then error({ err = 'NOINFO a script cannot call INFO' }) end
+        if HOLDS_BACK then fail('NOINFO', 'a script cannot call INFO') end
         return server or { ready = 0, since = 0, noted = 0 }
     end
     local id = string.match(replication, 'master_replid:%x+') or 'run_id:' .. run_id()
