@@ -30,7 +30,8 @@ fn connection_manager_leaves_demoted_master() {
     let (old, new, endpoint) = managed();
     let held = job(&format!("manager+{}", endpoint.url()), LONG).lock().unwrap();
     switch_over(&old, &new, &endpoint);
-    held.renew().unwrap();
+    // Only one of these calls closes the connection.
+    std::thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(|| held.renew().unwrap()))));
     release(held);
 }
 

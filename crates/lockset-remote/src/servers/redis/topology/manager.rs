@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use redis::aio::ConnectionManager;
 use redis::{FromRedisValue, RedisError};
+use tokio::sync::Mutex as AsyncMutex;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
@@ -26,8 +27,9 @@ pub(crate) struct Managed {
     options: Options,
     /// `None` until the server's eviction policy is accepted, and after the connection has broken.
     checked: Mutex<Option<Checked>>,
-    /// When the store last closed the manager's connection.
-    left: Mutex<Option<Instant>>,
+    /// When the store last closed the manager's connection. Locked while it does that, so that a
+    /// concurrent call is repeated on the new connection, too.
+    left: AsyncMutex<Option<Instant>>,
 }
 
 #[derive(Clone, Copy)]
@@ -38,7 +40,7 @@ struct Checked {
 impl Managed {
     pub(crate) fn new(manager: ConnectionManager, options: &Options) -> Self {
         let options = options.clone();
-        Self { manager, options, checked: Mutex::default(), left: Mutex::default() }
+        Self { manager, options, checked: Mutex::default(), left: AsyncMutex::default() }
     }
 
     /// Runs a script. A manager may notice a broken connection only when a command fails, and does
@@ -52,7 +54,7 @@ impl Managed {
         let mut tries = Tries::default();
         match self.run_once(&call).await {
             Err(error) if server_error(&error).is_some_and(is_broken) => tries.failed(error),
-            Err(error) if is_demoted(&error) && self.may_leave() => self.leave().await,
+            Err(error) if is_demoted(&error) => self.leave().await,
             answer => return answer,
         }
         *self.checked.lock() = None;
@@ -95,18 +97,14 @@ impl Managed {
         Ok(*self.checked.lock().insert(Checked { may_call_info: role.is_some() }))
     }
 
-    fn may_leave(&self) -> bool {
-        let mut left = self.left.lock();
-        let is_due = left.is_none_or(|left| left + LEAVING_PAUSE <= now());
-        if is_due {
-            *left = Some(now());
-        }
-        is_due
-    }
-
     /// Makes the manager open a new connection, which may lead to the new master. By itself, a
     /// manager stays with a server that has become a replica.
     async fn leave(&self) {
+        let mut left = self.left.lock().await;
+        if left.is_some_and(|left| now() < left + LEAVING_PAUSE) {
+            return;
+        }
+        *left = Some(now());
         let mut manager = self.manager.clone();
         // The manager notices the end of its connection only when the next command fails.
         for command in ["QUIT", "PING"] {
