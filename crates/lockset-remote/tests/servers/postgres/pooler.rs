@@ -8,7 +8,7 @@ use testbed::{Direction, PgBouncer, Proxy, eventually};
 use tokio::time::timeout;
 
 use super::{Server, client, granted_and_awaited, server};
-use crate::server::{HOUR, LONG, Server as _, held_and_waiting, job, release, runtime};
+use crate::server::{HOUR, LONG, Server as _, held_and_waiting, job, release, runtime, soon};
 
 /// Two holders and the waiter have all sessions of the pool.
 #[test]
@@ -47,13 +47,17 @@ fn killed_waiter_leaves_the_pooler_no_busy_session() {
 #[test]
 fn client_that_ends_at_any_moment_leaves_the_pooler_no_answer() {
     let server = server();
-    release(job(&server.url(), LONG).lock().unwrap());
+    let direct = job(&server.url(), LONG);
+    release(direct.lock().unwrap());
     let pooler = PgBouncer::start(&server, "session").unwrap();
     for bytes in (0..).step_by(60) {
         let wire = Proxy::start(pooler.addr()).unwrap();
         wire.cut_once_after(bytes, Direction::Replies);
         // With this TTL, the release has the most statements.
         drop(job(&Server::url_at(&[wire.addr()]), HOUR).lock().map(|lease| lease.release()));
+        // The client repeats a release that was cut, and needs its wire for that.
+        let next = direct.lock_until(soon());
+        release(next.unwrap_or_else(|error| panic!("after a cut at byte {bytes}: {error}")));
         if wire.is_cut_pending() {
             break;
         }
