@@ -11,6 +11,7 @@ use lockset_remote::backend::Attempt;
 use lockset_remote::{LeaseStore as _, Locks, redis::Redis};
 use redis::Client;
 use redis::aio::{ConnectionManager, ConnectionManagerConfig};
+use testbed::{Direction, eventually};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -65,6 +66,25 @@ fn broken_connection_goes_unnoticed() {
     proxy.cut();
     lease.renew().unwrap();
     release(lease);
+}
+
+/// The manager may move to another server right after it has loaded a script. To the store, that
+/// looks like this flush.
+#[test]
+fn script_is_loaded_into_the_next_server() {
+    let (server, proxy, url) = wired::<testbed::Redis>();
+    let locks = locks(&format!("manager+{url}"));
+    locks.inspect("job").unwrap();
+    server.command(&["SCRIPT", "FLUSH"]).unwrap();
+    proxy.hold_message(1, Direction::Replies);
+    let call = thread::spawn(move || locks.inspect("job"));
+    eventually("the script is loaded", || {
+        server.command(&["INFO", "memory"]).unwrap().contains("number_of_cached_scripts:1")
+    });
+    server.command(&["SCRIPT", "FLUSH"]).unwrap();
+    // If the proxy has not read the answer yet, it forwards that answer after the flush, too.
+    let _ = proxy.let_go();
+    call.join().unwrap().unwrap();
 }
 
 #[test]

@@ -45,7 +45,8 @@ impl Managed {
 
     /// Runs a script. A manager may notice a broken connection only when a command fails, and does
     /// not repeat that command. So the script is then run once more, on the manager's new
-    /// connection. The same happens if the server has become a replica.
+    /// connection. The same happens if the server has become a replica, or if the manager has moved
+    /// to another server right after it has loaded the script.
     pub(crate) async fn run<'s, T: FromRedisValue>(
         &self,
         call: &(impl Fn(&Arc<str>) -> Call<'s> + Send + Sync),
@@ -55,6 +56,7 @@ impl Managed {
         match self.run_once(&call).await {
             Err(error) if server_error(&error).is_some_and(is_broken) => tries.failed(error),
             Err(error) if is_demoted(&error) => self.leave().await,
+            Err(error) if server_error(&error).is_some_and(is_unknown_script) => {}
             answer => return answer,
         }
         *self.checked.lock() = None;
