@@ -148,6 +148,10 @@ fn one_of_simultaneous_tries_gets_the_lock() {
         let delays = [[0, 0, 15, 15, 15], [15, 15, 0, 0, 15], [15, 15, 15, 15, 0]];
         let ways = delays.map(|delays| masters.behind(delays.map(Duration::from_millis)));
         let clients = ways.each_ref().map(|way| locks(&way.url_with(keys)));
+        // On a busy machine, a try could spend its time on connecting and on loading scripts.
+        for locks in &clients {
+            release(locks.mutex("warm").unwrap().lock().unwrap());
+        }
         for round in 0..6 {
             if round == 3 {
                 masters.suffer(Outage::Dead, &[4]);
