@@ -103,9 +103,13 @@ impl Answers {
         for party in status.holders.into_iter().chain(status.waiters) {
             let known = self.parties.entry(party.id).or_insert_with(|| party.clone());
             let remaining = known.remaining.max(party.remaining);
+            // Only a majority is sure to know that the lease has left its first process.
+            let names_process = holder::detail(&known.details, holder::SPACE).is_some();
+            let details = if names_process { &party.details } else { &known.details }.clone();
             if party.since > known.since {
                 *known = party;
             }
+            known.details = details;
             known.remaining = remaining;
         }
     }
@@ -133,5 +137,29 @@ impl Answers {
 
     fn count(&self, vote: Option<Vote>) -> usize {
         self.votes.iter().filter(|other| **other == vote).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Answers, Duration, Party, RequestId, Status, holder};
+
+    /// Bug to avoid: `lockset unlock` would free the lease once its first process has ended.
+    #[test]
+    fn one_node_shows_that_a_lease_was_resumed() {
+        let id = RequestId::random().unwrap();
+        let status = |mark, seconds| {
+            let age = Duration::from_secs(seconds);
+            let party = Party::new(id, format!("job{mark}7]"), 1, age, Duration::MAX);
+            Status { fence: None, holders: vec![party], waiters: Vec::new() }
+        };
+        for marks in [[holder::UNMOVED, holder::MOVED], [holder::MOVED, holder::UNMOVED]] {
+            for ages in [[1, 2], [2, 1]] {
+                let mut answers = Answers::default();
+                answers.add(status(marks[0], ages[0]));
+                answers.add(status(marks[1], ages[1]));
+                assert_eq!(answers.parties[&id].details, "moved=7", "{marks:?} {ages:?}");
+            }
+        }
     }
 }
