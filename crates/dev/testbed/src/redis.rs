@@ -327,15 +327,15 @@ impl RedisMonitor {
     }
 }
 
-/// Writes the marker of Lockset's `server.lua`, into the first key that the server may write.
+/// Writes the marker of Lockset's `server.lua`, in a cluster into each key that the node may write.
 const SETTLE: &str = "
     local info = redis.call('INFO', 'everything')
     local state = string.match(info, 'master_replid:%x+') .. ' 0 0 0 new'
     local process = string.match(info, 'run_id:(%x+)')
     for n = 0, 256 do
         local key = n == 0 and 'lockset:server' or 'lockset:{' .. n .. '}:server'
-        local fields = redis.pcall('HSET', key, 'state', state, 'process', process, 'lost', 0)
-        if type(fields) == 'number' then return end
+        redis.pcall('HSET', key, 'state', state, 'process', process, 'lost', 0)
+        if not string.find(info, 'cluster_enabled:1') then return end
     end";
 
 const PROGRAM: Program = Program { name: "redis-server", package: "redis-server" };

@@ -254,6 +254,8 @@ pub(super) fn redirection(error: &StoreError) -> Option<Redirection> {
         ErrorKind::Server(ServerErrorKind::Moved) => node().map(Redirection::Moved),
         ErrorKind::Server(ServerErrorKind::Ask) => node().map(Redirection::Ask),
         ErrorKind::Server(ServerErrorKind::TryAgain) => Some(Redirection::TryAgain),
+        // The node checks each command of a script again, and a batch may have deleted a key by then.
+        _ if error.detail()?.contains("non local key") => Some(Redirection::TryAgain),
         _ => None,
     }
 }

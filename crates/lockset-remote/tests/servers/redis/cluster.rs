@@ -10,7 +10,7 @@ use testbed::{RedisCluster, eventually};
 
 use crate::common::queue::in_line;
 use crate::failovers::survives;
-use crate::server::{LONG, Server as _, drain, refused, release, soon};
+use crate::server::{HOUR, LONG, Server as _, drain, refused, release, soon};
 
 /// Without a notification, a waiter tries again after ten seconds, or earlier if the holder's lease
 /// could have expired. So if that lease is long, a waiter that gets the lock within this time was
@@ -183,6 +183,85 @@ fn lease_and_waiters_follow_slot() {
     assert_eq!(refusals(&cluster, "MOVED"), sent_on, "the client still asks the old node");
     notified(held, waiting);
     release(other.lock().unwrap());
+}
+
+/// The release empties the queue, whose keys the old node then refuses to read.
+#[test]
+fn release_serves_the_last_waiter_during_a_move() {
+    let cluster = RedisCluster::own();
+    let lock = locks(&cluster).mutex("job").unwrap().with_ttl(LONG).unwrap();
+    let other = locks(&cluster).mutex("job").unwrap();
+    let held = lock.lock().unwrap();
+    let waiting = in_line(lock.locks(), "job", 0, || other.request(soon()));
+    let moving = Move::begin(&cluster, "job");
+    release(held);
+    let next = block_on(waiting).unwrap();
+    moving.move_keys();
+    moving.end();
+    release(next);
+}
+
+/// The release and the next attempt share a script, or follow each other closely.
+#[test]
+fn loop_waits_for_the_end_of_a_move() {
+    let cluster = RedisCluster::own();
+    let ours = locks(&cluster);
+    let theirs = locks(&cluster);
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let lock = ours.mutex(name).unwrap().with_ttl(LONG).unwrap();
+        let other = theirs.mutex(name).unwrap();
+        let held = lock.lock_until(soon()).unwrap();
+        let waiting = in_line(&ours, name, 0, || other.request(soon()));
+        let moving = Move::begin(&cluster, name);
+        let refused = refusals(&cluster, "TRYAGAIN") + refusals(&cluster, "ERR");
+        drop(held);
+        let again = lock.request(soon());
+        let next = block_on(waiting).unwrap();
+        eventually("the attempt has met the move", || {
+            refusals(&cluster, "TRYAGAIN") + refusals(&cluster, "ERR") > refused
+        });
+        moving.move_keys();
+        moving.end();
+        release(next);
+        release(block_on(again).unwrap());
+    }
+}
+
+/// A lock without waiters lacks some of its keys, so no node runs its calls during the move.
+#[test]
+fn try_outlasts_many_refusals_of_a_move() {
+    let cluster = RedisCluster::own();
+    let lock = locks(&cluster).mutex("job").unwrap().with_ttl(LONG).unwrap();
+    release(lock.lock().unwrap());
+    let moving = Move::begin(&cluster, "job");
+    let trying = lock.request(Deadline::after(Duration::ZERO));
+    eventually("the try has been refused often", || refusals(&cluster, "TRYAGAIN") > 20);
+    moving.move_keys();
+    moving.end();
+    release(block_on(trying).unwrap());
+}
+
+/// The node that gets the marker of another must not take that for its own restart, and the other
+/// one must not take the lack of it for a flush.
+#[test]
+fn move_of_a_marker_holds_nothing_back() {
+    let cluster = RedisCluster::own();
+    everywhere(&cluster, &["FLUSHALL"]);
+    // On each node, the first request has to wait for the new marker.
+    let stores = [locks(&cluster), locks(&cluster)];
+    for store in &stores {
+        let first = [0, 1, 2].map(|node| store.mutex(&name_on(&cluster, node)).unwrap());
+        for request in first.map(|lock| lock.request(soon())) {
+            release(block_on(request).unwrap());
+        }
+    }
+    let moving = Move::of_key(&cluster, "lockset:server").start();
+    moving.move_keys();
+    moving.end();
+    // The slots of these names are unused, and so have no copy of a marker.
+    for name in (0..20).map(|n| format!("other-{n}")) {
+        release(stores[0].mutex(&name).unwrap().with_ttl(HOUR).unwrap().try_lock().unwrap());
+    }
 }
 
 /// Bug to avoid: two holders after a slot has moved. A node grants a waiter the lock by a message,
@@ -383,17 +462,25 @@ struct Move<'a> {
 
 impl<'a> Move<'a> {
     fn begin(cluster: &'a RedisCluster, name: &str) -> Self {
-        let to = (cluster.node_of(&key(name)).unwrap() + 1) % 3;
-        let begun = Self::of(cluster, name, to);
-        begun.set(to, &["IMPORTING", &begun.ids[begun.from]]);
-        begun.set(begun.from, &["MIGRATING", &begun.ids[to]]);
-        begun
+        Self::of_key(cluster, &key(name)).start()
+    }
+
+    fn start(self) -> Self {
+        self.set(self.to, &["IMPORTING", &self.ids[self.from]]);
+        self.set(self.from, &["MIGRATING", &self.ids[self.to]]);
+        self
     }
 
     /// A move that has not begun.
     fn of(cluster: &'a RedisCluster, name: &str, to: usize) -> Self {
-        let from = cluster.node_of(&key(name)).unwrap();
-        let reply = cluster.node(0).command(&["CLUSTER", "KEYSLOT", &key(name)]).unwrap();
+        Self { to, ..Self::of_key(cluster, &key(name)) }
+    }
+
+    /// A move of a key's slot to the next node, which has not begun.
+    fn of_key(cluster: &'a RedisCluster, key: &str) -> Self {
+        let from = cluster.node_of(key).unwrap();
+        let to = (from + 1) % 3;
+        let reply = cluster.node(0).command(&["CLUSTER", "KEYSLOT", key]).unwrap();
         let slot = reply.trim().trim_start_matches(':').to_owned();
         let ids = [0, 1, 2].map(|n| {
             let reply = cluster.node(n).command(&["CLUSTER", "MYID"]).unwrap();

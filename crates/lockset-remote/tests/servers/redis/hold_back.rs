@@ -230,8 +230,8 @@ fn holder_reports_to_the_new_master_of_a_cluster() {
     eventually("the holder has reported", || exists(&replica, "lockset:{job}:forgotten"));
     assert_held_back(&job(&replica.url(), SHORT), "has been promoted");
     // The node has one marker, so the time runs for all its hash slots at once.
-    let markers = replica.command(&["KEYS", "lockset:{*}:server"]).unwrap();
-    assert!(markers.starts_with("*1\r"), "{markers}");
+    let markers = replica.command(&["KEYS", "lockset:{*}:recent:server"]).unwrap();
+    assert!(markers.starts_with("*0\r"), "{markers}");
 }
 
 #[test]

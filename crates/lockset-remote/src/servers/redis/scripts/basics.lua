@@ -48,10 +48,14 @@ local function renew(id, locks, ttl)
     return tonumber(string.match(records[1], '^%d+ %d+ %d+ (%d+)'))
 end
 
--- Stores a value in a key of its own, which expires after `time`. The key does not belong to the
--- call, so it is not stored while its slot is being migrated.
+-- Returns whether a key that does not belong to the call may be written. While its slot is being
+-- migrated, a missing key may be on the other node, and a second copy would stop the migration. Both
+-- nodes refuse a command with two keys if one is missing.
+local function may_write(key) return type(redis.pcall('EXISTS', key, KEYS[1])) == 'number' end
+
+-- Stores a value in a key of its own, which expires after `time`, unless the slot is being migrated.
 local function note(key, value, time)
-    if type(redis.pcall('EXISTS', key)) ~= 'number' then return end
+    if not may_write(key) then return end
     -- For a server that is out of memory: see `renew`.
     redis.call('PEXPIRE', key, time)
     redis.call('HSET', key, 'value', value)

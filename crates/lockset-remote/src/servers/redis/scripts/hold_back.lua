@@ -20,8 +20,8 @@ local function server()
     end
     known_server = read_marker(RECENT)
     local is_local = COPY and replication and type(state) ~= 'table'
-    if is_local and known_server.key ~= COPY and known_server.ready <= now then
-        write_state(COPY, known_server)
+    if is_local and known_server.key ~= COPY and known_server.ready <= now and may_write(COPY) then
+        redis.call('HSET', COPY, 'state', text_of(known_server))
         redis.call('PEXPIRE', COPY, LINGER)
     end
     return known_server
@@ -34,7 +34,7 @@ local function note_forgotten(lock, ends)
     known_server = read_marker(RECENT)
     known_server.noted = math.max(known_server.noted, ends)
     if not known_server.key then return end
-    write_state(known_server.key, known_server)
+    write_state(known_server)
     if COPY and COPY ~= known_server.key then redis.pcall('HDEL', COPY, 'state') end
 end
 

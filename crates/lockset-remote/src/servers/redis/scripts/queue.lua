@@ -101,7 +101,7 @@ end
 
 -- Grants the locks to the first waiters, as long as each can have all its locks. Skips a waiter
 -- that has not repeated its attempt in time.
-local function serve(locks)
+local function serve_all(locks)
     -- `blocked` has the waiters without room. They get none later, because serving releases nothing.
     local todo, blocked = {}, {}
     for i, lock in ipairs(locks) do todo[i] = lock end
@@ -121,4 +121,12 @@ local function serve(locks)
             end
         end
     end
+end
+
+-- While the slot is being migrated, the node refuses each missing key, such as the queue that the last
+-- waiter has just left. Serving then stops there. Other waiters attempt again when the slot has moved.
+local function serve(locks)
+    local may_be_cluster = string.find(RECENT, '{', 1, true)
+    if may_be_cluster and not may_write(KEYS[1] .. ':missing') then return pcall(serve_all, locks) end
+    serve_all(locks)
 end

@@ -20,7 +20,7 @@ for _, lease in ipairs(ARGV) do
     if loss then
         local marker = read_marker(RECENT)
         mark_emptied(marker, loss)
-        redis.call('HSET', marker.key, 'lost', digits(loss))
+        write_field(marker.key, 'lost', digits(loss))
         for _, lock in ipairs(locks) do note_forgotten(lock, now + left) end
     elseif is_held and kind == 'x' and math.max(server.since + ttl, server.ready) > now then
         for _, lock in ipairs(locks) do

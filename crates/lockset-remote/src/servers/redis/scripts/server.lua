@@ -24,9 +24,55 @@ local function parse_state(state)
     return id and { id = id, ready = ready + 0, since = since + 0, noted = noted + 0, cause = cause }
 end
 
-local function write_state(key, server)
-    redis.call('HSET', key, 'state', string.format('%s %.0f %.0f %.0f %s', server.id, server.ready,
-        server.since, server.noted, server.cause))
+local function text_of(server)
+    return string.format('%s %.0f %.0f %.0f %s', server.id, server.ready, server.since, server.noted,
+        server.cause)
+end
+
+local function candidate(number)
+    return number == 0 and SERVER or PREFIX .. 'lockset:{' .. number .. '}:server'
+end
+
+-- Returns the candidates that a node of a cluster may read. Each has a spare copy of the marker, so
+-- that the node still knows itself when some of its hash slots have moved.
+local known_spares
+local function spares()
+    if known_spares then return known_spares end
+    known_spares = {}
+    if info('cluster', 'cluster_enabled') ~= '1' then return known_spares end
+    -- With a hash tag in the prefix, all candidates are in one hash slot.
+    for number = 0, string.find(PREFIX, '{', 1, true) and 0 or CANDIDATES do
+        local key = candidate(number)
+        if type(redis.pcall('EXISTS', key)) == 'number' then table.insert(known_spares, key) end
+    end
+    return known_spares
+end
+
+-- Sets a field of the marker with this key.
+local function write_field(key, field, value)
+    redis.call('HSET', key, field, value)
+    for _, spare in ipairs(spares()) do redis.call('HSET', spare, field, value) end
+end
+
+local function write_state(server) write_field(server.key, 'state', text_of(server)) end
+
+-- If this process has written a spare copy, makes it the marker with this key, and returns its state.
+local function restore_marker(key)
+    for _, spare in ipairs(spares()) do
+        local copy = redis.call('HMGET', spare, 'process', 'lost', 'state')
+        if copy[1] == run_id() and copy[3] then
+            write_field(key, 'process', copy[1])
+            write_field(key, 'lost', copy[2] or '0')
+            write_field(key, 'state', copy[3])
+            return parse_state(copy[3])
+        end
+    end
+end
+
+-- Returns whether all data of this node of a cluster was written or migrated since its start.
+local function has_started_empty()
+    return spares()[1] and not is_promoted() and info('persistence', 'aof_enabled') == '0'
+        and info('persistence', 'rdb_last_load_keys_loaded') == '0'
 end
 
 -- Returns the key of the marker, and its state. A node of a cluster has one marker for all its hash
@@ -40,7 +86,7 @@ local function find_marker(near)
         if not string.find(state.err, 'local') and not string.find(state.err, 'slot') then
             return key, redis.call('HGET', key, 'state')
         end
-        key = next > CANDIDATES and near .. ':server' or PREFIX .. 'lockset:{' .. next .. '}:server'
+        key = next > CANDIDATES and near .. ':server' or candidate(next)
     end
     fail('TRYAGAIN', 'the slot is being migrated')
 end
@@ -65,6 +111,10 @@ local function read_marker(near)
         return server or { ready = 0, since = 0, noted = 0 }
     end
     local id = string.match(replication, 'master_replid:%x+') or 'run_id:' .. run_id()
+    if not server or server.id ~= id then
+        -- A hash slot may have taken the marker away, or brought that of another node.
+        server = restore_marker(key) or not has_started_empty() and server or nil
+    end
     if server and server.id == id and server.ready <= now + GRACE then
         server.key = key
         return server
@@ -80,15 +130,15 @@ local function read_marker(near)
         local since = cause == 'new' and 0 or cause == 'restarted' and restart() or now
         local noted = server and server.noted or 0
         server = { ready = now + GRACE, since = since, noted = noted, cause = cause }
-        redis.call('HSET', key, 'process', run_id())
+        write_field(key, 'process', run_id())
         -- A log of all writes loses at most its last moments, in a power cut.
         if cause ~= 'restarted' or info('persistence', 'aof_enabled') ~= '1' then
-            redis.call('HSET', key, 'lost', digits(since))
+            write_field(key, 'lost', digits(since))
         end
         try('PUBLISH', ALL, 'report')
     end
     server.id, server.key = id, key
-    write_state(key, server)
+    write_state(server)
     return server
 end
 
@@ -107,6 +157,6 @@ end
 local function mark_emptied(server, since)
     if server.cause ~= 'new' then return end
     server.cause, server.since = 'emptied', since
-    redis.call('HSET', server.key, 'lost', digits(since))
-    write_state(server.key, server)
+    write_field(server.key, 'lost', digits(since))
+    write_state(server)
 end

@@ -21,7 +21,7 @@ local LONGEST = 31 * 24 * 60 * 60 * 1000
 local function is_unknown()
     local server = read_marker(slots)
     local loss = acquaintance and server.cause == 'new' and loss_within(server, acquaintance)
-    if loss then redis.call('HSET', server.key, 'lost', digits(loss)) end
+    if loss then write_field(server.key, 'lost', digits(loss)) end
     local lost = tonumber(redis.call('HGET', server.key, 'lost')) or 0
     if lost == 0 or lost < now - (age or LONGEST) then return false end
     if age then return true end

@@ -34,13 +34,17 @@ use crate::servers::redis::protocol::call::Call;
 use crate::servers::redis::protocol::hash_slots::Slots;
 use crate::store::{StoreError, Wake};
 
-/// The maximum number of tries for a call. More than two tries are needed only while slots move
+/// How often in a row a call follows a redirection. More than one is needed only while slots move
 /// between nodes.
-const MAX_CALLS: usize = 16;
+const MOST_REDIRECTIONS: usize = 16;
 
 /// How long to wait for keys that are being migrated. A lock has only a few keys, so the missing
 /// keys usually arrive soon.
 const MIGRATION_PAUSE: Duration = Duration::from_millis(20);
+
+/// How long a call waits for the end of a migration. This is less than the engine's time limit, so
+/// that the error names the cause.
+const LONGEST_MIGRATION: Duration = Duration::from_secs(4);
 
 /// The time limit for a node to list the slots on an open connection. A node gets two tries. All
 /// nodes are asked at the same time, so the limit matters only if no node answers.
@@ -93,7 +97,11 @@ impl Cluster {
         let mut node = self.owner_of(slot).await?;
         let mut mode = SendMode::Plain;
         let mut tries = Tries::default();
-        for _ in 0..MAX_CALLS {
+        let mut redirections = 0;
+        let mut migrating_since = None;
+        while redirections < MOST_REDIRECTIONS
+            && migrating_since.is_none_or(|since| now() < since + LONGEST_MIGRATION)
+        {
             let error = match self.run_on(slot, &node, mode, call).await {
                 Ok(answer) => {
                     let repeated = answer.repeated || tries.may_have_run();
@@ -104,6 +112,12 @@ impl Cluster {
             let Some(next) = self.next(slot, &node, &error).await else {
                 return Err(tries.error(error));
             };
+            if redirection(&error) == Some(Redirection::TryAgain) {
+                migrating_since.get_or_insert_with(now);
+                redirections = 0;
+            } else {
+                redirections += 1;
+            }
             tries.failed(error);
             (node, mode) = next;
         }
@@ -274,7 +288,7 @@ impl Cluster {
             Some(Redirection::Ask(to)) => Some((full(node, &to), SendMode::Asking)),
             Some(Redirection::TryAgain) => {
                 sleep(MIGRATION_PAUSE).await;
-                Some((Arc::clone(node), SendMode::Plain))
+                Some((self.known_owner_of(slot)?, SendMode::Plain))
             }
             None => {
                 // Another node may have taken over the slot.
