@@ -77,7 +77,7 @@ use crate::{SlotNotes, Slots};
 /// `Locks::on`. If the server is silent for the time above, a try fails, and a waiter goes ahead.
 ///
 /// On Redis, a waiter is usually sent right behind the release, so both share a round trip. It still
-/// comes after all others in the lock's queue. Every 13th waiter awaits the release, so that tries
+/// comes after all others in the lock's queue. One waiter in 13 awaits the release, so that tries
 /// of other processes can find the lock free.
 ///
 /// The waiters of one `Locks` join a lock's queue in the order of their calls, one round trip
