@@ -20,6 +20,12 @@ pub(crate) struct Process {
     pub(crate) is_zombie: bool,
     /// Bit N - 1 is set if the process ignores signal N.
     ignored: u64,
+    /// The same for the signals that it ignores, blocks or catches. A process whose last thread
+    /// exits has none.
+    handled: u64,
+    /// Whether its first thread has begun to exit.
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only Unix forwards signals"))]
+    pub(crate) is_ending: bool,
 }
 
 /// Whether a process runs.
@@ -88,6 +94,15 @@ impl Process {
         self.ignored & (1 << (signal - 1)) != 0
     }
 
+    /// Returns whether the process may do something else than the default for the signal with this
+    /// number, which is 1 to 31.
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only Unix forwards signals"))]
+    pub(crate) fn may_handle(&self, signal: u32) -> bool {
+        // While a thread is in sigwait(3), the signals that it awaits do not show as blocked.
+        self.handled & (1 << (signal - 1)) != 0
+            || read(self.pid, "wchan").is_some_and(|place| place.contains("sigtimedwait"))
+    }
+
     pub(crate) fn name(&self) -> Option<String> {
         read(self.pid, "comm").map(|name| name.trim_end().to_owned())
     }
@@ -150,8 +165,12 @@ impl Process {
         let start = field(22)?.parse().ok()?;
         // The ids are -1 while a process is being removed.
         let [parent, group, session] = [4, 5, 6].map(|number| id(number).unwrap_or(0));
-        let ignored = field(33)?.parse().ok()?;
-        Some(Self { pid, start, parent, group, session, is_zombie, ignored })
+        let bits = |number| field(number)?.parse::<u64>().ok();
+        let ignored = bits(33)?;
+        // Field 9 has the flag `PF_EXITING`.
+        let is_ending = bits(9)? & 4 != 0;
+        let handled = if is_ending && id(20)? <= 1 { 0 } else { bits(32)? | ignored | bits(34)? };
+        Some(Self { pid, start, parent, group, session, is_zombie, ignored, handled, is_ending })
     }
 }
 

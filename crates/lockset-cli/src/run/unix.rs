@@ -9,6 +9,7 @@ mod job;
 mod launch;
 #[cfg(target_os = "linux")]
 mod listener;
+mod progress;
 #[cfg(target_os = "linux")]
 mod relay;
 pub(super) mod signals;

@@ -5,7 +5,8 @@
 //! command. The wrapper then ends all processes of the job, and waits for them. If the command ends
 //! by itself, the wrapper waits for the processes that the command has left behind, and only a
 //! leader ends them. A lock file needs less care, because those processes have inherited its
-//! descriptor, which keeps the file locked.
+//! descriptor, which keeps the file locked. [`Progress`](super::progress::Progress) decides which of
+//! these has happened.
 
 use std::os::unix::process::ExitStatusExt;
 use std::pin::Pin;
@@ -21,7 +22,8 @@ use nix::unistd::{Pid, getpgrp};
 use super::guard::Guard;
 use super::job::Job;
 use super::launch::Launch;
-use super::signals::{ENDING, INTERRUPTING, Origin, STOPPING, Signals, discard, is_ignored};
+use super::progress::{Arrival, Reach};
+use super::signals::{ENDING, Origin, STOPPING, Signals, is_ignored, take};
 use super::terminal::{self, Lending, Loan};
 use super::tree::Process;
 use crate::run::options;
@@ -39,20 +41,22 @@ pub(in crate::run) fn run(
     let mut child = Child::start(command, options, lease, signals)?;
     report(Event::Started);
     let mut lost = lease.map(Lease::lost);
-    let status = loop {
+    let own_status = loop {
         // The check for a lost lease comes first, so that a stopped command does not continue
         // without its lease.
         if let Some(End::Lost(why)) = lost.as_mut().and_then(|lost| signals.poll(Pin::new(lost))) {
             lost = None;
             child.lose(why, &report);
         }
-        child.job.update();
-        let pause = match child.job.status {
+        if child.job.update() {
+            child.note_end();
+        }
+        let pause = match child.job.progress.end() {
             None => {
                 child.follow_stop();
                 child.hasten()
             }
-            Some(status) => match child.wind_up(status, &report) {
+            Some((status, ended_at)) => match child.wind_up(ended_at, &report) {
                 None => break status,
                 pause => pause,
             },
@@ -61,18 +65,21 @@ pub(in crate::run) fn run(
         let next_check = pause.map(|pause| Instant::now() + pause);
         let next_deadline = child.job.guard.as_mut().and_then(Guard::postpone);
         let wake_at = [next_check, next_deadline, child.job.kill_at].into_iter().flatten().min();
-        let (signal, origin) = signals.next(wake_at);
-        child.handle(signal, origin);
+        match signals.next(wake_at) {
+            (SIGCHLD, _) => {}
+            (signal, origin) => child.handle(signal, origin),
+        }
     };
-    if child.misses_ctrl_c() && status.signal() == Some(SIGINT as i32) {
+    // A signal to all processes of a service may have ended the rest of the job already.
+    child.handle_pending();
+    let progress = &child.job.progress;
+    if progress.misses_ctrl_c && own_status.signal() == Some(SIGINT as i32) {
         // Ctrl-C has reached only the command's group. A script that runs the wrapper has to
         // receive SIGINT too.
         let _ = killpg(getpgrp(), SIGINT);
     }
-    // A command's success does not count if a signal has ended the rest of its job.
-    let late_signal = child.fatal_late_signal().filter(|_| status.success());
-    let status = late_signal.map_or(status, |signal| ExitStatus::from_raw(signal as i32));
-    Ok(Ending { status, loss: child.loss, was_asked_to_end: child.was_asked_to_end })
+    let status = progress.final_status(Instant::now()).unwrap_or(own_status);
+    Ok(Ending { status, loss: progress.loss, was_asked_to_end: progress.was_asked_to_end })
 }
 
 /// Returns the wrapper's exit code for a command that has ended, and the signal that has ended it.
@@ -93,9 +100,6 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_
 const QUIET_AFTER_AN_END: Duration = Duration::from_secs(1);
 /// The same for a job that is cut short. Most shutdowns are quicker, and need no comment.
 const QUIET_IN_A_SHUTDOWN: Duration = Duration::from_secs(10);
-/// If a command fails within this time after HUP, INT or QUIT, that signal counts as the cause.
-/// So does any signal that the rest of a job outlives by less than this time.
-const REACTION: Duration = Duration::from_secs(1);
 /// The default time from TERM to KILL for what a leader's command leaves behind. No service runs
 /// meanwhile.
 const TAKEOVER: Duration = Duration::from_secs(10);
@@ -108,22 +112,14 @@ struct Child<'a> {
     options: &'a options::Job,
     signals: &'a Signals,
     has_lease: bool,
-    loss: Option<Loss>,
-    was_asked_to_end: bool,
-    /// The latest HUP, INT or QUIT.
-    interruption: Option<(Signal, Instant)>,
-    /// The latest signal that may end processes, and has arrived after the command's end.
-    late_signal: Option<(Signal, Instant)>,
-    /// Whether TSTP has arrived, and the wrapper has yet to stop.
-    is_asked_to_stop: bool,
+    /// What TSTP does to the command, if TSTP has arrived and the wrapper has yet to stop.
+    request_to_stop: Option<Reach>,
     shutdown_began: Option<Instant>,
-    ended_at: Option<Instant>,
     has_named_survivors: bool,
     /// The processes that outlive the command, as the wrapper has reported them.
     named: Option<Vec<Process>>,
     /// The terminal, while the command has it.
     loan: Option<Loan>,
-    had_terminal: bool,
     /// Whether another process of the wrapper's group has asked for the terminal.
     shares_terminal: bool,
 }
@@ -147,31 +143,26 @@ impl<'a> Child<'a> {
         if had_terminal && job.is_err() {
             terminal::take_back();
         }
-        let job = job?;
+        let mut job = job?;
+        job.progress.misses_ctrl_c = had_terminal && job.listener_id.is_none();
         Ok(Self {
             loan: had_terminal.then(|| Loan::to(job.command)).flatten(),
             job,
             options,
             signals,
             has_lease,
-            loss: None,
-            was_asked_to_end: false,
-            interruption: None,
-            late_signal: None,
-            is_asked_to_stop: false,
+            request_to_stop: None,
             shutdown_began: None,
-            ended_at: None,
             has_named_survivors: false,
             named: None,
-            had_terminal,
             shares_terminal: false,
         })
     }
 
     /// Handles the loss of the lease. The same round of the loop sends TERM, unless KILL is due.
     fn lose(&mut self, loss: Loss, report: impl Fn(Event)) {
-        self.loss = Some(loss);
-        if !self.must_end() {
+        self.job.progress.loss = Some(loss);
+        if !self.job.progress.must_end() {
             return report(Event::LossIgnored(loss));
         }
         let time_left = self.job.guard.as_ref().map_or(Duration::MAX, Guard::time_left);
@@ -179,15 +170,10 @@ impl<'a> Child<'a> {
         self.job.kill_within(grace);
     }
 
-    /// Returns whether the job has to end because its lease is lost.
-    fn must_end(&self) -> bool {
-        self.loss.is_some() && self.options.timing.on_lost != OnLost::Ignore
-    }
-
     /// While a command that has to end still runs, sends TERM to the orphans that its shutdown
     /// leaves. Returns the pause until the next call.
     fn hasten(&mut self) -> Option<Duration> {
-        if !self.was_asked_to_end && !self.must_end() {
+        if !self.job.progress.is_cut_short() {
             return self.job.killed_at.map(|_| PAUSES.1);
         }
         Some(pause_after(self.shut_down().elapsed()))
@@ -219,10 +205,9 @@ impl<'a> Child<'a> {
 
     /// Sees to the processes that outlive the command. Returns the pause until the next call, or
     /// `None` if the job is over.
-    fn wind_up(&mut self, status: ExitStatus, report: impl Fn(Event)) -> Option<Duration> {
-        let ended_at = self.ended_at.unwrap_or_else(|| self.note_end(status));
+    fn wind_up(&mut self, ended_at: Instant, report: impl Fn(Event)) -> Option<Duration> {
         let waited = ended_at.elapsed();
-        let is_cut_short = self.is_cut_short(status, ended_at);
+        let is_cut_short = self.job.progress.is_cut_short();
         let is_leader = self.options.is_leader;
         if !is_cut_short && self.options.close {
             return None;
@@ -237,6 +222,7 @@ impl<'a> Child<'a> {
             }
         }
         let leftovers = self.job.leftovers()?;
+        self.job.progress.record_rest();
         if self.job.killed_at.is_some() {
             return Some(pause_after(waited));
         }
@@ -263,62 +249,46 @@ impl<'a> Child<'a> {
         if is_cut_short || (is_leader && waited >= quiet) {
             self.shut_down();
             self.plan_kill();
-            let is_interrupted = matches!(self.interruption, Some((SIGINT, _)));
-            if is_leader && !self.was_asked_to_end && !is_interrupted {
+            let progress = &self.job.progress;
+            if is_leader && !progress.was_asked_to_end && !progress.is_interrupted() {
                 self.job.kill_within(self.options.timing.kill_after.unwrap_or(TAKEOVER));
             }
         }
         Some(pause_after(waited))
     }
 
-    /// Notes that the command has just ended, and returns the time.
-    fn note_end(&mut self, status: ExitStatus) -> Instant {
-        let now = Instant::now();
-        self.ended_at = Some(now);
+    /// Takes the steps that are due when the command has just ended.
+    fn note_end(&mut self) {
         self.loan = None;
         #[cfg(target_os = "linux")]
         self.job.stop_listening();
-        if self.had_terminal {
-            // The command may have ended before the listener could report the cause.
-            for signal in INTERRUPTING.into_iter().filter(|signal| discard(*signal)) {
-                self.interruption = Some((signal, now));
+        for signal in self.job.progress.take_missed() {
+            if self.is_for_the_command_alone(signal) {
+                self.job.forward_to_command(signal, Reach::Rest);
+            } else {
+                self.job.forward_to_other_groups(signal);
             }
         }
-        if !self.is_cut_short(status, now) {
-            self.job.forget_sessions();
+        // The command may have ended before the listener could report the cause.
+        self.handle_pending();
+        if self.job.progress.is_cut_short() {
+            return;
         }
-        now
+        self.job.forget_sessions();
+        // TSTP has stopped only the rest of the job. A wrapper that went on would wait for ever.
+        if self.request_to_stop.take() == Some(Reach::Unhandled) && self.job.leftovers().is_some() {
+            self.job.forward_to_other_groups(SIGTSTP);
+            self.stop(SIGTSTP, || raise(SIGTSTP));
+        }
     }
 
-    fn is_cut_short(&self, status: ExitStatus, ended_at: Instant) -> bool {
-        let awaits_the_rest = self.has_lease || self.options.is_leader;
-        self.was_asked_to_end
-            || self.must_end()
-            || (awaits_the_rest && self.is_due_to_a_signal(status, ended_at))
-    }
-
-    /// Returns whether a signal has ended the command, directly or through a handler.
-    fn is_due_to_a_signal(&self, status: ExitStatus, ended_at: Instant) -> bool {
-        let Some(code) = status.code() else { return true };
-        match self.interruption {
-            _ if self.misses_ctrl_c() && code == 128 + SIGINT as i32 => true,
-            Some((signal, at)) if at <= ended_at => {
-                code == 128 + signal as i32 || (code != 0 && ended_at - at < REACTION)
+    /// Handles the signals that have arrived and may end the job.
+    fn handle_pending(&mut self) {
+        for signal in ENDING {
+            if let Some(origin) = take(signal) {
+                self.handle(signal, origin);
             }
-            _ => false,
         }
-    }
-
-    /// Returns whether the wrapper has lent the terminal, and has no listener that reports Ctrl-C.
-    const fn misses_ctrl_c(&self) -> bool {
-        self.had_terminal && self.job.listener_id.is_none()
-    }
-
-    /// Returns the signal that has ended the processes which outlived the command. Call this when
-    /// the job is over.
-    fn fatal_late_signal(&self) -> Option<Signal> {
-        let (signal, at) = self.late_signal?;
-        (self.was_asked_to_end || at.elapsed() < REACTION).then_some(signal)
     }
 
     fn plan_kill(&mut self) {
@@ -332,21 +302,16 @@ impl<'a> Child<'a> {
         let is_from = |pid: Option<Pid>| pid.map(Origin::Process) == Some(origin);
         let is_from_guard = is_from(self.job.guard.as_ref().map(|guard| guard.pid));
         let is_from_listener = is_from(self.job.listener_id);
+        let has_ended = self.job.progress.has_ended();
         let may_end_the_job = ENDING.contains(&signal) && !is_ignored(signal);
-        // The listener reports only what has reached the command, perhaps a moment after its end.
-        let may_be_late = may_end_the_job && !is_from_listener && !self.was_asked_to_end;
-        if may_be_late && self.job.outlives_command() {
-            self.late_signal = Some((signal, Instant::now()));
-        }
-        if may_end_the_job && self.shutdown_began.is_none() {
-            self.job.note_sessions();
-        }
+        // The search of all processes takes long, so the look at the command comes after it.
+        let has_rest = may_end_the_job && self.shutdown_began.is_none() && self.job.note_sessions();
+        let reach = if is_from_listener { Reach::FromTerminal } else { self.job.reach(signal) };
         match signal {
-            SIGCHLD => return,
             // The sender has signalled both the wrapper and its guard.
-            SIGTERM if is_from_guard && self.was_asked_to_end => {}
+            SIGTERM if is_from_guard && self.job.progress.was_asked_to_end => {}
             SIGTTIN | SIGTTOU if is_from_listener => {
-                if self.job.status.is_none() && !self.has_lent_terminal() {
+                if !has_ended && !self.has_lent_terminal() {
                     self.stopped_by(signal);
                 }
             }
@@ -359,44 +324,38 @@ impl<'a> Child<'a> {
                 let _ = killpg(getpgrp(), SIGCONT);
             }
             SIGTTIN | SIGTTOU => self.job.send(SIGTSTP),
+            SIGTSTP if !is_ignored(signal) => {
+                self.job.forward(signal, reach);
+                self.request_to_stop = (reach != Reach::Rest).then(|| self.job.confirm(reach));
+                if reach == Reach::Rest {
+                    self.stop(signal, || raise(signal));
+                }
+            }
             SIGCONT => {
-                self.is_asked_to_stop = false;
-                if self.job.status.is_none()
-                    && !self.shares_terminal
-                    && Lending::choose() == Lending::AtOnce
-                {
+                self.request_to_stop = None;
+                if !has_ended && !self.shares_terminal && Lending::choose() == Lending::AtOnce {
                     self.lend_terminal();
                 }
                 self.job.send(SIGCONT);
             }
-            // These signals are meant for the command alone, and would kill its children.
-            SIGUSR1 | SIGUSR2 | SIGALRM => self.job.forward_to_command(signal),
-            SIGHUP if self.signals.is_reload(signal) => self.job.forward_to_command(signal),
-            _ => self.job.forward(signal),
+            _ if self.is_for_the_command_alone(signal) => {
+                self.job.forward_to_command(signal, reach)
+            }
+            _ => self.job.forward(signal, reach),
+        }
+        if may_end_the_job {
+            let reach = self.job.confirm(reach);
+            let at = Instant::now();
+            self.job.progress.record_signal(Arrival { signal, at, reach, has_rest });
         }
         if signal == SIGTERM {
             self.plan_kill();
         }
-        if !is_ignored(signal) {
-            self.interpret(signal);
-        }
     }
 
-    /// Notes what a signal that has been forwarded means for the wrapper itself.
-    fn interpret(&mut self, signal: Signal) {
-        let has_ended = self.job.status.is_some() || self.late_signal.is_some();
-        match signal {
-            SIGTERM => self.was_asked_to_end = true,
-            // A shell's background jobs ignore INT, so they need TERM. After a loss, the command
-            // ends anyway, and so cannot show what INT means to it.
-            SIGINT if has_ended || self.must_end() => self.was_asked_to_end = true,
-            SIGHUP | SIGINT | SIGQUIT if !has_ended => {
-                self.interruption = Some((signal, Instant::now()));
-            }
-            SIGTSTP if has_ended => self.stop(signal, || raise(signal)),
-            SIGTSTP => self.is_asked_to_stop = true,
-            _ => {}
-        }
+    /// Returns whether a signal is meant for the command alone, and would kill its children.
+    fn is_for_the_command_alone(&self, signal: Signal) -> bool {
+        matches!(signal, SIGUSR1 | SIGUSR2 | SIGALRM) || self.signals.is_reload(signal)
     }
 
     /// Stops the wrapper if the terminal has stopped the command, so that the shell sees a stopped
@@ -408,11 +367,11 @@ impl<'a> Child<'a> {
             Some(signal) => signal,
             // Some programs handle TSTP, and then stop themselves with STOP. The wrapper does not
             // see the Ctrl-Z of a terminal that it has lent.
-            None if self.is_asked_to_stop || self.has_lent_terminal() => SIGTSTP,
+            None if self.request_to_stop.is_some() || self.has_lent_terminal() => SIGTSTP,
             None => return,
         };
         self.job.stop = None;
-        self.is_asked_to_stop = false;
+        self.request_to_stop = None;
         self.stopped_by(signal);
     }
 
@@ -455,7 +414,7 @@ impl<'a> Child<'a> {
             self.loan = None;
             self.loan = Loan::to(self.job.command);
         }
-        self.had_terminal |= self.loan.is_some();
+        self.job.progress.misses_ctrl_c |= self.loan.is_some() && self.job.listener_id.is_none();
         self.loan.is_some()
     }
 }

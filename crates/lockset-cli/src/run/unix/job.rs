@@ -11,23 +11,25 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use lockset::RemoteLease;
+use nix::errno::Errno;
 use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM};
 use nix::sys::signal::{kill, killpg};
 use nix::unistd::{Pid, getpgid, getpgrp};
 
 use super::guard::{Guard, Report};
 use super::launch::Launch;
+use super::progress::{Progress, Reach, Rules};
 use super::signals::is_ignored;
 use super::tree::{self, Process, Tree};
 #[cfg(target_os = "linux")]
 use super::{helper::Helper, listener, relay, terminal};
-use crate::process::has_ended;
 use crate::run::options;
+use crate::run::timing::OnLost;
 
 pub(super) struct Job<'a> {
     pub(super) command: Pid,
-    /// How the command has ended. Other processes of the job may still run.
-    pub(super) status: Option<ExitStatus>,
+    /// The only record of whether the command has ended.
+    pub(super) progress: Progress,
     /// The number of the signal that has stopped the command, while it is stopped.
     pub(super) stop: Option<i32>,
     /// The command's parent under a lease. Without a guard, the wrapper is the parent.
@@ -39,8 +41,6 @@ pub(super) struct Job<'a> {
     tree: Tree,
     /// The groups that have been sent TERM.
     terminated: Vec<Pid>,
-    /// Whether the command is known to have ended. Its status may arrive later.
-    is_command_over: bool,
     /// Whether the guard has reported that it has no child left.
     is_childless: bool,
     /// The id of the listener, if the job has or has had one.
@@ -81,16 +81,19 @@ impl<'a> Job<'a> {
             (None, launch.start(command)?)
         };
         tree.group = Some(command);
+        let rules = Rules {
+            awaits_the_rest: lease.is_some() || options.is_leader,
+            ignores_loss: options.timing.on_lost == OnLost::Ignore,
+        };
         Ok(Self {
             command,
-            status: None,
+            progress: Progress::new(rules),
             stop: None,
             guard,
             kill_at: None,
             killed_at: None,
             tree,
             terminated: Vec::new(),
-            is_command_over: false,
             is_childless: false,
             listener_id,
             #[cfg(target_os = "linux")]
@@ -106,8 +109,10 @@ impl<'a> Job<'a> {
         self.listener = None;
     }
 
-    /// Sends KILL if that is due, reaps children, and updates the command's status.
-    pub(super) fn update(&mut self) {
+    /// Sends KILL if that is due, reaps children, and updates the command's status. Returns whether
+    /// the command has just ended.
+    pub(super) fn update(&mut self) -> bool {
+        let was_running = !self.progress.has_ended();
         let due = self.kill_at.take_if(|at| *at <= Instant::now());
         self.killed_at = self.killed_at.or(due.map(|_| Instant::now()));
         if self.killed_at.is_some() {
@@ -132,13 +137,15 @@ impl<'a> Job<'a> {
             }
         }
         self.tree.has_group();
+        was_running && self.progress.has_ended()
     }
 
     /// Keeps the present processes in the job, even if their parents end. Call this before any
-    /// signal that may begin a shutdown.
-    pub(super) fn note_sessions(&mut self) {
-        self.tree.note_sessions();
+    /// signal that may begin a shutdown. Returns whether the job has other processes than the command.
+    pub(super) fn note_sessions(&mut self) -> bool {
+        let found = self.tree.note_sessions();
         self.guard.iter().for_each(|guard| guard.set_sessions(&self.tree.sessions));
+        found.iter().any(|process| process.pid != self.command)
     }
 
     /// Undoes [`note_sessions`](Self::note_sessions), because no shutdown has followed.
@@ -167,16 +174,28 @@ impl<'a> Job<'a> {
         (self.guard.is_some() && self.tree.descendants().is_empty()).then(Vec::new)
     }
 
-    /// Returns whether the command has ended, and other processes keep the job going.
-    pub(super) fn outlives_command(&mut self) -> bool {
-        if self.status.is_some() {
-            return self.leftovers().is_some();
+    /// Returns what a signal would do to the command at this moment.
+    pub(super) fn reach(&self, signal: Signal) -> Reach {
+        match kill(self.command, None) {
+            _ if self.progress.has_ended() => Reach::Rest,
+            // The report of the command's end is still on its way.
+            Err(Errno::ESRCH) => Reach::Rest,
+            Ok(()) if tree::is_visible() => {
+                match Process::read(self.command).filter(|command| !command.stat.is_zombie) {
+                    None => Reach::Rest,
+                    Some(command) if command.stat.may_handle(signal as u32) => Reach::MayBeHandled,
+                    Some(_) => Reach::Unhandled,
+                }
+            }
+            _ => Reach::MayBeHandled,
         }
-        // The report of the command's end may still be on its way.
-        let outlives = has_ended(self.command.as_raw().cast_unsigned())
-            && self.leftovers().is_some_and(|left| !left.is_empty());
-        self.is_command_over |= outlives;
-        outlives
+    }
+
+    /// Corrects the [reach](Self::reach) of a signal that has just been sent. If the command has not
+    /// begun to exit even now, it has got the signal.
+    pub(super) fn confirm(&self, reach: Reach) -> Reach {
+        let runs = || Process::read(self.command).is_some_and(|command| !command.stat.is_ending);
+        if reach == Reach::Unhandled && runs() { Reach::MayBeHandled } else { reach }
     }
 
     /// Returns the processes of the job that the wrapper can see.
@@ -187,25 +206,25 @@ impl<'a> Job<'a> {
     /// Sends a signal to the command's process group. When the command has ended, sends it to the
     /// groups of the orphans too.
     pub(super) fn send(&self, signal: Signal) {
-        send_to(&self.groups(), signal);
+        send_to(&self.groups(self.reach(signal)), signal);
     }
 
     /// Like [`send`](Self::send), for a signal that the wrapper has received.
-    pub(super) fn forward(&mut self, signal: Signal) {
-        let groups = self.groups();
-        if signal == SIGTERM {
-            self.terminated.extend(&groups);
-        }
-        send_to(&groups, signal);
-        // A stopped process has to continue before a signal can end it.
-        if matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) && !is_ignored(signal) {
-            send_to(&groups, SIGCONT);
-        }
+    pub(super) fn forward(&mut self, signal: Signal, reach: Reach) {
+        self.forward_to(&self.groups(reach), signal);
+    }
+
+    /// Completes [`forward`](Self::forward) for a signal that has missed the command. Its group has
+    /// had the signal, but the groups of the orphans have not.
+    pub(super) fn forward_to_other_groups(&mut self, signal: Signal) {
+        let mut groups = self.groups(Reach::Rest);
+        groups.retain(|group| *group != self.command);
+        self.forward_to(&groups, signal);
     }
 
     /// Forwards a signal to the command alone. When it has ended, the orphans take its place.
-    pub(super) fn forward_to_command(&self, signal: Signal) {
-        let pids = if self.is_command_over {
+    pub(super) fn forward_to_command(&self, signal: Signal, reach: Reach) {
+        let pids = if reach == Reach::Rest {
             self.orphans().iter().map(|one| one.pid).collect()
         } else {
             vec![self.command]
@@ -231,12 +250,24 @@ impl<'a> Job<'a> {
         self.kill_at = Some(self.kill_at.map_or(at, |planned| planned.min(at)));
     }
 
+    fn forward_to(&mut self, groups: &[Pid], signal: Signal) {
+        if signal == SIGTERM {
+            self.terminated.extend(groups);
+        }
+        send_to(groups, signal);
+        // A stopped process has to continue before a signal can end it.
+        if matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) && !is_ignored(signal) {
+            send_to(groups, SIGCONT);
+        }
+    }
+
     fn note(&mut self, status: ExitStatus) {
         // After the command's end, an orphan may have the same id.
-        if self.status.is_none() {
+        if !self.progress.has_ended() {
             self.stop = status.stopped_signal();
-            self.status = is_end(status).then_some(status);
-            self.is_command_over |= is_end(status);
+        }
+        if is_end(status) {
+            self.progress.record_end(status, Instant::now());
         }
     }
 
@@ -245,7 +276,7 @@ impl<'a> Job<'a> {
     fn go_on_without_guard(&mut self) {
         self.guard = None;
         self.tree.root = Pid::this();
-        if self.status.is_none() {
+        if !self.progress.has_ended() {
             let _ = kill(self.command, SIGKILL);
             self.note(ExitStatus::from_raw(SIGKILL as i32));
         }
@@ -259,14 +290,16 @@ impl<'a> Job<'a> {
     }
 
     /// Returns the groups that get the signals which the wrapper forwards.
-    fn groups(&self) -> Vec<Pid> {
-        if self.is_command_over { self.groups_of(&self.orphans()) } else { self.groups_of(&[]) }
+    fn groups(&self, reach: Reach) -> Vec<Pid> {
+        let orphans = if reach == Reach::Rest { self.orphans() } else { Vec::new() };
+        self.groups_of(&orphans)
     }
 
     /// Returns the group in which the command has started, the group to which it has moved, and the
     /// groups of `others`.
     fn groups_of(&self, others: &[Process]) -> Vec<Pid> {
-        let current = self.status.is_none().then(|| getpgid(Some(self.command)).ok()).flatten();
+        let is_running = !self.progress.has_ended();
+        let current = is_running.then(|| getpgid(Some(self.command)).ok()).flatten();
         let others = others.iter().map(|process| process.group);
         let mut groups: Vec<_> = self.tree.group.into_iter().chain(current).chain(others).collect();
         groups.sort();

@@ -26,8 +26,6 @@ pub(super) const ENDING: [Signal; 7] =
     [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 /// Signals that ask a service to read its settings again, or to reopen its logs.
 const RELOADING: [Signal; 3] = [SIGHUP, SIGUSR1, SIGUSR2];
-/// Signals by which a terminal interrupts a job. Some commands end at them, and others go on.
-pub(super) const INTERRUPTING: [Signal; 3] = [SIGHUP, SIGINT, SIGQUIT];
 /// Signals that stop a process on behalf of its terminal.
 pub(super) const STOPPING: [Signal; 3] = [SIGTSTP, SIGTTIN, SIGTTOU];
 
@@ -291,8 +289,14 @@ pub(super) fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
 
 /// Discards a blocked signal. Returns whether it was pending.
 pub(super) fn discard(signal: Signal) -> bool {
+    take(signal).is_some()
+}
+
+/// Receives a blocked signal if it is pending, and returns who has sent it.
+pub(super) fn take(signal: Signal) -> Option<Origin> {
     // This does not block, because only this thread receives signals.
-    pending().contains(signal) && receive(&signal.into()).is_some()
+    let (_, origin) = pending().contains(signal).then(|| receive(&signal.into()))??;
+    Some(origin)
 }
 
 /// Returns the blocked signals that have arrived, and have not been received yet.

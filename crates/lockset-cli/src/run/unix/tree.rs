@@ -70,10 +70,11 @@ impl Tree {
         self.without_daemons(self.descendants())
     }
 
-    /// Adds the job's present sessions to [`sessions`](Self::sessions).
-    pub(super) fn note_sessions(&mut self) {
+    /// Adds the job's present sessions to [`sessions`](Self::sessions), and returns its processes.
+    pub(super) fn note_sessions(&mut self) -> Vec<Process> {
         let found = self.processes();
         self.sessions.extend(found.iter().map(|process| process.stat.session));
+        found
     }
 
     /// Like [`processes`](Self::processes), but with daemons.
