@@ -1,8 +1,12 @@
 //! Reads the command line, and reports wrong arguments in one line.
 
+mod passwords;
+
 use std::env;
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
@@ -12,10 +16,21 @@ use crate::error::{Result, complain};
 /// The usual exit code for wrong arguments.
 pub(crate) const WRONG: u8 = 2;
 
-/// Reads the command line. For `--help`, `--version` or an error, prints the corresponding text and
+/// Returns the arguments with which this process was started. After [`parse`], those of
+/// [`env::args_os`] lack their passwords.
+pub(crate) fn given() -> &'static [OsString] {
+    static GIVEN: LazyLock<Vec<OsString>> = LazyLock::new(|| env::args_os().collect());
+    &GIVEN
+}
+
+/// Reads the command line, and hides its passwords from other processes. Call this before a thread
+/// starts.
+///
+/// For `--help`, `--version` or an error, prints the corresponding text and
 /// returns the exit code. That is `usage_code` for wrong arguments.
 pub(crate) fn parse<P: Parser>(usage_code: u8) -> std::result::Result<P, ExitCode> {
-    P::try_parse().map_err(|error| match error.kind() {
+    passwords::hide(given());
+    P::try_parse_from(given()).map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => print_help(&error),
         _ => {
             complain(&explanation(error));

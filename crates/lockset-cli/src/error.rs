@@ -1,10 +1,11 @@
 //! The command's errors. Each error is printed as one line.
 
-use std::env;
 use std::error::Error;
 use std::fmt;
 use std::io::{self, Write};
 use std::iter::successors;
+
+use crate::arguments;
 
 /// Returns the exit code 0 on success. On an error, prints the error and returns 1.
 pub(crate) fn or_failure(done: Result<()>) -> u8 {
@@ -66,7 +67,7 @@ pub(crate) fn in_one_line(error: &(dyn Error + 'static)) -> String {
 /// password, the URL is left out.
 pub(crate) fn complain(line: &str) {
     let mut line = line.to_owned();
-    for argument in env::args_os() {
+    for argument in arguments::given() {
         let argument = argument.to_string_lossy();
         let value = argument.split_once('=').map_or(&*argument, |(_, value)| value);
         let may_have_password =

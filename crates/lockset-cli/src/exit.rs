@@ -1,7 +1,5 @@
 //! The exit codes of the verbs for scripts.
 
-use std::env;
-
 use lockset::{ErrorKind, ErrorReason};
 
 use crate::arguments;
@@ -50,7 +48,7 @@ pub(crate) fn code_of(error: &lockset::Error) -> u8 {
 /// The subcommands for scripts use the same code as flock(1). The usual code, 2, would be
 /// ambiguous: these subcommands run other programs, and many programs also exit with 2.
 pub(crate) fn usage_code() -> u8 {
-    match env::args_os().nth(1).as_ref().and_then(|name| name.to_str()) {
+    match arguments::given().get(1).and_then(|name| name.to_str()) {
         Some("run" | "once" | "lead" | "status" | "unlock" | "list") => USAGE,
         _ => arguments::WRONG,
     }
