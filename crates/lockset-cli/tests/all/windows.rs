@@ -14,7 +14,8 @@ use windows_sys::Win32::System::Console::{
     AttachConsole, CTRL_C_EVENT, FreeConsole, GenerateConsoleCtrlEvent, SetConsoleCtrlHandler,
 };
 use windows_sys::Win32::System::Threading::{
-    CREATE_NO_WINDOW, OpenProcess, PROCESS_SYNCHRONIZE, WaitForSingleObject,
+    CREATE_BREAKAWAY_FROM_JOB, CREATE_NO_WINDOW, OpenProcess, PROCESS_SYNCHRONIZE,
+    WaitForSingleObject,
 };
 
 use crate::common::lockset;
@@ -94,6 +95,13 @@ fn a_lost_lease_kills_the_command() {
 }
 
 #[test]
+fn a_command_may_start_a_daemon() {
+    let (_folder, [file, _]) = locks();
+    let done = wrapper(&[&file]).env(ROLE, "starter").output().unwrap();
+    assert!(done.status.success(), "{done:?}");
+}
+
+#[test]
 fn ctrl_c_leaves_the_lock_to_a_command_that_goes_on() {
     let (_folder, locks) = locks();
     for lock in &locks {
@@ -121,7 +129,7 @@ fn ctrl_c_ends_a_wait() {
 
 /// This is not a real test, but a program that the tests start. As a command, it survives Ctrl-C,
 /// and ends with the code that it reads. If [`ROLE`] is the id of a process, it presses Ctrl-C in
-/// that process's console.
+/// that process's console. If it is `starter`, it starts a daemon.
 #[test]
 #[ignore = "the entry point of a child process"]
 fn program_entry_point() {
@@ -130,6 +138,11 @@ fn program_entry_point() {
         1
     }
     let Ok(role) = env::var(ROLE) else { return };
+    if role == "starter" {
+        let mut daemon = Command::new("cmd.exe");
+        daemon.args(["/c", "exit 0"]).creation_flags(CREATE_BREAKAWAY_FROM_JOB);
+        process::exit(daemon.status().unwrap().code().unwrap());
+    }
     // SAFETY: the only pointer is the handler, which runs on a thread of its own.
     unsafe {
         if let Ok(pid) = role.parse() {
