@@ -21,7 +21,7 @@ impl AnyLock {
 /// Returns a lock's name as it stands after the `#`. Encodes a name that would look like a slip.
 pub(crate) fn of_name(name: &str) -> String {
     let text = url::of_name(name);
-    if slips::doubt_about(&format!("#{text}")).is_some() { url::encode(name) } else { text }
+    if slips::slip_in_name(&format!("#{text}")).is_some() { url::encode(name) } else { text }
 }
 
 /// Returns an absolute path as it is, or as a URL if it would not survive a terminal or `env:`.

@@ -26,6 +26,16 @@ type Reason = &'static str;
 /// The parameters of a URL, decoded.
 type Parameters = Vec<(String, String)>;
 
+/// The parameters that name a file which a client needs to connect.
+const FILES: &str = "cacert cert key passfile password-file password_file sentinel_password_file \
+    ssl-ca ssl-cert ssl-key ssl_ca ssl_ca_certs ssl_cert ssl_certfile ssl_key ssl_keyfile sslca \
+    sslcert sslkey sslrootcert";
+
+/// The other parameters that say how a client connects, except for its login.
+const SETTINGS: &str = "allow_replica channel_binding eviction hold_back require_ssl \
+    sentinel_username ssl-mode sslMode ssl_mode sslaccept sslmode sslnegotiation verify_ca \
+    verify_identity gssencmode ssl_min_protocol_version";
+
 /// Returns the scheme of a URL in lower case, or an empty text if there is none.
 ///
 /// # Errors
@@ -81,23 +91,34 @@ pub fn of_path(path: &Path) -> String {
 /// Returns a lock's name as it stands after the `#` of a URL. Encodes only a name that needs it.
 #[must_use]
 pub fn of_name(name: &str) -> String {
+    if has_parameter(name) {
+        return escape(name.as_bytes(), "%#?&");
+    }
     let is_plain = !name.contains('#')
         && !name.ends_with(is_blank)
         && decode(name).is_ok_and(|decoded| decoded == name);
     if is_plain { name.to_owned() } else { escape(name.as_bytes(), "%#") }
 }
 
+/// Why the name in a URL is refused if it [has a parameter](has_parameter).
+pub const PARAMETER_IN_NAME: Reason = "all that follows the `#` is the lock's name: write \
+    parameters before it; in a name, write `?` as %3F and `&` as %26";
+
+/// Returns whether a name, as it stands after the `#`, has one of the parameters of a server's URL.
+/// The store would ignore that parameter, and take another lock than is meant.
+#[must_use]
+pub fn has_parameter(name: &str) -> bool {
+    const OTHERS: &str = "connection_limit db dbname keys leases pass password prefix \
+        sentinel_password";
+
+    let mut pairs = name.split(['?', '&']).skip(1).filter_map(|pair| pair.split_once('='));
+    pairs.any(|(key, _)| [FILES, SETTINGS, OTHERS].iter().any(|keys| is_in(keys, key)))
+}
+
 /// Completes the `label` of the store that was opened by `url`. Adds the settings of `url` that
 /// another client needs to connect in the same way, except for passwords.
 #[must_use]
 pub fn with_access(label: &str, url: &str) -> String {
-    const FILES: &str = "cacert cert key passfile password-file password_file \
-        sentinel_password_file ssl-ca ssl-cert ssl-key ssl_ca ssl_ca_certs ssl_cert ssl_certfile \
-        ssl_key ssl_keyfile sslca sslcert sslkey sslrootcert";
-    const SETTINGS: &str = "allow_replica channel_binding eviction hold_back require_ssl \
-        sentinel_username ssl-mode sslMode ssl_mode sslaccept sslmode sslnegotiation verify_ca \
-        verify_identity gssencmode ssl_min_protocol_version";
-
     let (Some((scheme, rest)), Ok(url)) = (label.split_once("://"), Url::parse(url)) else {
         return label.to_owned();
     };

@@ -61,8 +61,9 @@ use crate::opened::{Opened, no_fence};
 ///
 /// # Errors
 ///
-/// [`ErrorKind::Config`] for a URL of another form, [`ErrorKind::Unsupported`] if the URL needs a
-/// feature that is not enabled, and the errors of opening the lock itself.
+/// [`ErrorKind::Config`] for a URL of another form, such as one with a parameter behind the `#`.
+/// [`ErrorKind::Unsupported`] if the URL needs a feature that is not enabled, and the errors of
+/// opening the lock itself.
 ///
 /// ```
 /// let error = lockset::open("ftp://host/lock").unwrap_err();
@@ -78,6 +79,9 @@ pub fn open(url: &str) -> Result<Opened, Error> {
                 let form = scheme.form;
                 return Err(refuse(format!("the URL does not say which lock: add #NAME ({form})")));
             };
+            if url::has_parameter(name) {
+                return Err(refuse(url::PARAMETER_IN_NAME));
+            }
             let name = url::decode(name).map_err(refuse)?;
             Ok(Opened::Lease(locks(connect(server)?, server).mutex(&name)?))
         }

@@ -9,10 +9,10 @@ use std::fs::File;
 use std::io::Read;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::sync::Once;
+
+use lockset::remote::url;
 
 use super::is_path;
-use crate::error::tell;
 
 const WAY_OUT: &str = "for a file of this name, write ./NAME or /./PATH";
 /// What templates and programs print for a missing value.
@@ -36,15 +36,12 @@ pub(super) fn check(text: &str) -> Result<(), String> {
     } else if is_address(text) {
         "LOCK looks like the address of a server: write a URL, such as redis://HOST#NAME".into()
     } else if is_name(text) && is_in_capitals(text) {
-        // Files such as `LOCK` are common, so this is no error.
-        warn(&format!("{text} is a local file: write ./{text}, or env:{text} for a variable"));
-        return Ok(());
+        format!("LOCK looks like the name of a variable: write env:{text}")
     } else if is_path(text) {
         return check_path(text);
     } else {
         check_url(before_name)?;
-        doubt_about(text).into_iter().for_each(warn);
-        return Ok(());
+        return slip_in_name(text).map_or(Ok(()), |why| Err(why.into()));
     };
     Err(format!("{why}; {WAY_OUT}"))
 }
@@ -105,33 +102,27 @@ fn check_url(url: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns a warning if a URL probably names another lock than is meant. A name and a prefix may
-/// contain anything, so this is no error.
-pub(crate) fn doubt_about(url: &str) -> Option<&'static str> {
+/// Returns what to write instead, if the name or the prefix in a URL is probably not the one that
+/// is meant.
+pub(crate) fn slip_in_name(url: &str) -> Option<&'static str> {
     let (server, name) = url.split_once('#').unwrap_or((url, ""));
     let is_parameter = |text: &str| text.split_once('=').is_some_and(|(key, _)| is_name(key));
     let mut prefixes = server.split(['?', '&']).filter_map(|pair| pair.strip_prefix("prefix="));
-    if name.split('?').skip(1).any(is_parameter) {
-        Some(
-            "all that follows the `#` is the lock's name: write parameters before it, or %3F for a `?`",
-        )
+    if name.split('?').skip(1).any(is_parameter) || url::has_parameter(name) {
+        Some(url::PARAMETER_IN_NAME)
     } else if has_placeholder(name) {
         Some(
-            "the lock's name has a variable that no shell has expanded: write its value, or %24 for a `$`",
+            "the lock's name has a variable that no shell has expanded: write its value, or \
+             percent-encode the sign, as in %24 for a `$`",
         )
     } else if prefixes.any(has_placeholder) {
         Some(
-            "the prefix has a variable that no shell has expanded: write its value, or %24 for a `$`",
+            "the prefix has a variable that no shell has expanded: write its value, or \
+             percent-encode the sign, as in %24 for a `$`",
         )
     } else {
         None
     }
-}
-
-/// Prints only the first warning, because LOCK may be parsed several times.
-fn warn(text: &str) {
-    static WARNING: Once = Once::new();
-    WARNING.call_once(|| tell(text));
 }
 
 /// Returns the name of a variable, if the text is nothing but that name or a reference to it.

@@ -329,21 +329,25 @@ fn bad_arguments_of_run_are_refused() {
 }
 
 #[test]
-fn doubtful_name_gets_a_warning() {
+fn slip_in_a_name_is_refused() {
     let (_port, address) = closed_port();
-    for (rest, warning) in [
+    for (rest, refusal) in [
         ("#a?prefix=shop:", Some("write parameters before it")),
+        ("#a?timeout=3", Some("write parameters before it")),
+        ("?db=1#a&keys=plain", Some("write parameters before it")),
         ("#${JOB}", Some("name has a variable")),
         ("?prefix=${APP}#a", Some("prefix has a variable")),
         ("?prefix=shop:#why?", None),
         ("#%24JOB%3Fa=b", None),
         ("#caf%C3%A9", None),
+        ("#a%26keys=plain", None),
     ] {
         let done = lockset(&["run", &format!("redis://{address}{rest}"), "true"]);
         let stderr = String::from_utf8(done.stderr).unwrap();
-        assert_eq!(done.status.code(), Some(69), "{rest}: {stderr}");
-        assert_eq!(stderr.lines().count(), 1 + usize::from(warning.is_some()), "{rest}: {stderr}");
-        assert!(stderr.contains(warning.unwrap_or_default()), "{rest}: {stderr}");
+        let code = if refusal.is_some() { 64 } else { 69 };
+        assert_eq!(done.status.code(), Some(code), "{rest}: {stderr}");
+        assert_eq!(stderr.lines().count(), 1, "{rest}: {stderr}");
+        assert!(stderr.contains(refusal.unwrap_or_default()), "{rest}: {stderr}");
     }
 }
 
@@ -368,6 +372,7 @@ fn slip_is_not_a_local_lock() {
         ("$SERVER#job", "write env:SERVER#NAME"),
         ("SERVER#job", "write env:SERVER#NAME"),
         ("UNSET_URL", "write env:UNSET_URL;"),
+        ("DEPLOY_LOCK", "write env:DEPLOY_LOCK;"),
         ("lock_url", "write env:lock_url;"),
         ("${{ secrets.LOCK }}", "expanded"),
         ("${LOCK:-job.lock}", "expanded"),
@@ -411,10 +416,6 @@ fn slip_is_not_a_local_lock() {
         let done = call(&["run", lock, "true"]);
         assert!(done.status.success(), "{lock}: {}", String::from_utf8_lossy(&done.stderr));
     }
-    fs::remove_file(dir.path().join("LOCK")).unwrap();
-    let done = call(&["run", "LOCK", "true"]);
-    assert!(done.status.success());
-    assert!(String::from_utf8_lossy(&done.stderr).contains("write ./LOCK, or env:LOCK"));
     // A password may contain anything, so this URL gets as far as its server.
     let (_port, address) = closed_port();
     let url = format!("redis://:a$b@{address}#job");

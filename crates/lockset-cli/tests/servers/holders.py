@@ -354,7 +354,7 @@ def printed_names_mean_the_same_lock(b):
         "sqlite": ["sqlite:relative.db#job", f"sqlite:{folder}/x.db#job"],
         "redis": [b.lock.replace("#", "/3#"), b.lock.replace("#", "/2?prefix=a%26b&keys=plain#")],
     }.get(KIND, [])
-    locks += [b.lock + end for end in ["", " a,b@c", "100%", "%2317", "%2541", "%20", "%24JOB", "%3Fa=b"]]
+    locks += [b.lock + end for end in ["", " a,b@c", "100%", "%2317", "%2541", "%20", "%24JOB", "%3Fa=b", "%26db=1"]]
     script = 'cd /; "$0" status --json "$LOCKSET_LOCK"; "$0" status --json env:LOCKSET_LOCK'
     # A printed name has no password, so the job takes it from a file.
     if login := re.search(":([^:/@]+)@", b.lock):
@@ -363,7 +363,6 @@ def printed_names_mean_the_same_lock(b):
         locks = [lock.replace(login[0], "@").replace("#", parameter) for lock in locks]
     for lock in locks:
         done = b.call([LOCKSET, "run", "--json", lock, "sh", "-c", script, LOCKSET])
-        # A warning about a printed name would be a line of plain text.
         events = [json.loads(line) for line in done.stderr.splitlines()]
         printed = events[0]["lock"]
         shown = [json.loads(text) for text in done.stdout.splitlines()]

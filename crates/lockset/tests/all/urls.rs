@@ -229,6 +229,8 @@ fn name_begins_at_first_hash() {
         ("100%25", "100%"),
         ("100%", "100%"),
         ("me@home", "me@home"),
+        ("page?id=1&size=2", "page?id=1&size=2"),
+        ("job%3Fkeys=plain", "job?keys=plain"),
     ] {
         for server in [
             "redis://h:6379",
@@ -247,6 +249,10 @@ fn name_begins_at_first_hash() {
     // The first `#` could also be part of a path or a password.
     let error = names("redis://h#order#17").unwrap_err();
     assert!(error.to_string().contains("%23"), "{error}");
+    for url in ["redis://h#a?keys=plain", "postgres://h/db?prefix=p#a&leases=rows"] {
+        let error = names(url).unwrap_err();
+        assert!(error.to_string().contains("write parameters before it"), "{error}");
+    }
 }
 
 #[test]
