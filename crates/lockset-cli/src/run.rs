@@ -82,9 +82,18 @@ impl<'j> Wrapper<'j> {
         // Signals are blocked first, because opening a lock may start threads, which must not
         // receive signals.
         let signals = Signals::block();
+        if job.is_leader {
+            signals.stand_by();
+        }
         let began = Instant::now();
         let is_temporary = |error: &Error| error.reason() == Some(ErrorReason::Temporary);
         let mut opened = job.check().and_then(|()| AnyLock::open(&job.lock, job.file_options()));
+        if let Err(error) = &opened
+            && is_temporary(error)
+            && wait == Duration::MAX
+        {
+            report(job, &signals, "retrying", &format!("trying again: {error}"));
+        }
         while opened.as_ref().is_err_and(is_temporary) && began.elapsed() < wait {
             if let Err(signal) = signals.pause(server::PAUSE) {
                 return signals.code_of(signal).into();
@@ -157,11 +166,15 @@ fn fail(job: &Job, signals: &Signals, error: &Error) -> u8 {
 
 /// Like [`fail`], and appends `advice` to the error's text.
 fn fail_with_advice(job: &Job, signals: &Signals, error: &Error, advice: &str) -> u8 {
-    let text = format!("{error}{advice}");
-    let line =
-        if job.json { json!({ "event": "error", "message": text }).to_string() } else { text };
-    signals.unblocked(|| print(&line, job.json));
+    report(job, signals, "error", &format!("{error}{advice}"));
     code_of(error)
+}
+
+/// Reports an event whose text names the lock, if that is known.
+fn report(job: &Job, signals: &Signals, event: &str, text: &str) {
+    let line =
+        if job.json { json!({ "event": event, "message": text }).to_string() } else { text.into() };
+    signals.unblocked(|| print(&line, job.json));
 }
 
 #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]

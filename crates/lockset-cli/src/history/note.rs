@@ -160,6 +160,9 @@ pub(crate) struct Skip {
     pub(crate) job: Job,
     pub(crate) slot: u64,
     pub(crate) skipped: i64,
+    /// Whether the call has failed, because it seemed to be meant for the next slot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) early: bool,
 }
 
 impl Skip {

@@ -14,6 +14,7 @@ use super::server::{unless_login_failed, within};
 use super::signals::Signal;
 use super::timing::OnLost;
 use super::{Run, Stop, Wrapper, leftovers};
+use crate::exit::BUSY;
 use crate::lock::{AnyLock, refuse};
 use crate::state::{State, roughly, seconds};
 
@@ -78,7 +79,11 @@ impl Wrapper<'_> {
             let cause = if is_left_over { leftovers::EXPLANATION } else { "" };
             self.warn("busy", &(text + more + cause), fields);
         }
-        options.busy_code()
+        // Leftovers may keep the lock for good, and then no later call would run either.
+        match options.busy_code() {
+            0 if is_left_over => BUSY,
+            code => code,
+        }
     }
 
     /// Returns whether the error means that the lock's server does not answer at the moment.

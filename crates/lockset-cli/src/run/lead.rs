@@ -12,8 +12,6 @@ use super::acquire::{Share, Waited};
 use super::options::Job;
 use super::server::pause;
 use super::supervise::Outcome;
-use super::timing::OnLost;
-use crate::lock::refuse;
 
 #[derive(Args)]
 #[command(override_usage = "lockset lead [OPTIONS] LOCK [--] COMMAND [ARG]...")]
@@ -24,13 +22,7 @@ pub(crate) struct Lead {
 
 pub(crate) fn lead(mut options: Lead) -> u32 {
     options.job.is_leader = true;
-    Wrapper::with(&options.job, Duration::ZERO, |wrapper| {
-        if wrapper.job.timing.on_lost == OnLost::Ignore {
-            return Err(refuse(
-                "a leader has to stop when it loses the lock: leave out --on-lost ignore",
-            ));
-        }
-        wrapper.signals.stand_by();
+    Wrapper::with(&options.job, Duration::MAX, |wrapper| {
         let mut failures = 0;
         loop {
             let waited =

@@ -2,9 +2,11 @@
 //!
 //! The wrapper marks its lock when the command has ended, and the mark ends together with the lock.
 //! For a lease, the mark is a second lease, which is named after the holder. For a lock file, it is
-//! the position of the descriptor that the leftovers have inherited. Only a message depends on the
-//! mark, so errors are ignored.
+//! the position of the descriptor that the leftovers have inherited. A call that finds the mark
+//! fails, even with `--skip-ok`.
 
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
 
 use lockset::{Error, RemoteLease, RemoteLock};
@@ -23,8 +25,24 @@ pub(super) const EXPLANATION: &str = "; the command that took the lock has ended
 #[cfg(unix)]
 const POSITION: u64 = 1_818_584_692;
 
-/// Marks the lease that this process has on `lock`, until the result is dropped.
-pub(super) fn mark_lease(lock: &RemoteLock, ttl: Duration) -> Option<RemoteLease> {
+/// The pause between two checks that a lease still has its mark.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Marks the lease that this process has on `lock`, until the result is dropped. Another thread
+/// takes the mark, and takes it again after a failure or a loss.
+pub(super) fn mark_lease(lock: RemoteLock, ttl: Duration) -> mpsc::Sender<()> {
+    let (marking, dropped) = mpsc::channel();
+    drop(thread::Builder::new().spawn(move || {
+        let mut mark = take_mark(&lock, ttl);
+        while dropped.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            mark = mark.filter(|mark| !mark.remaining().is_zero());
+            mark = mark.or_else(|| take_mark(&lock, ttl));
+        }
+    }));
+    marking
+}
+
+fn take_mark(lock: &RemoteLock, ttl: Duration) -> Option<RemoteLease> {
     let state = AnyLock::Lease(lock.clone()).state().ok()?;
     let is_own = |holder: &&User| holder.pid == Some(std::process::id());
     // A holder on another machine may have the same pid. It is not known to be alive.
@@ -32,9 +50,10 @@ pub(super) fn mark_lease(lock: &RemoteLock, ttl: Duration) -> Option<RemoteLease
     lock.locks().mutex(&mark_of(own)?).ok()?.with_ttl(ttl).ok()?.try_lock().ok()
 }
 
-/// Marks the descriptor of a lock file, and so all its copies.
+/// Marks the descriptor of a lock file, and so all its copies. The mark counts only when the
+/// process that has taken the lock has ended.
 #[cfg(unix)]
-pub(super) fn mark_file(descriptor: std::os::fd::OwnedFd) {
+pub(super) fn mark_file(descriptor: impl std::os::fd::AsFd) {
     let _ = rustix::fs::seek(descriptor, rustix::fs::SeekFrom::Start(POSITION));
 }
 

@@ -2,8 +2,7 @@
 //!
 //! A call finds its slot ([`schedule`]), and decides from the lock's [history](crate::history)
 //! whether it has to run it ([`verdict`]). If so, it waits for the lock, decides again, and runs the
-//! command ([`turn`]). Otherwise it [leaves](leave), in silence only if its own job has begun the
-//! slot.
+//! command ([`turn`]). Otherwise it [leaves](leave), and fails unless its own job has begun the slot.
 
 mod leave;
 mod origin;
@@ -42,10 +41,10 @@ A call that comes up to 45 seconds before a slot waits for that slot. LOCKSET_SL
 at which the slot began. `lockset status` shows the latest slots.
 
 If this job has begun this slot, the call prints nothing and exits with 0. With -w or --retry, it
-first waits for the job's end. If it leaves the job out for another reason, it says why, even with
---skip-ok. The exit code is as for `lockset run`, or:
-   78  a retry is refused, or it is unknown whether the job has begun; but with --skip-ok, a call
-       whose retries are used up exits with 0";
+first waits for the job's end, and exits with 0 only if the job has succeeded. The exit code is as
+for `lockset run`, or:
+   78  the job has failed in another call, or it is left out although it may not have run; but with
+       --skip-ok and without -w, a call whose retries are used up exits with 0";
 
 /// The most jobs of one lock. Each call reads the notes of all of them.
 const MOST_JOBS: usize = 100;
@@ -219,6 +218,9 @@ impl<'w> Call<'w> {
                 Verdict::Settled(why) => return Ok(self.leave(&history, &why)),
                 // A run has no noted end, and something else has the lock.
                 Verdict::Running(Settled::Begun(run)) if has_left(&run, &state) => claimed_by,
+                Verdict::Running(why) if self.other_job(&why).is_some() => {
+                    return Ok(self.leave(&history, &why));
+                }
                 Verdict::Running(_) if self.options.run.has_timeout() || is_left_over => {
                     return Ok(self.wrapper.report_busy(&self.options.run, began, "").into());
                 }

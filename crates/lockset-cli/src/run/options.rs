@@ -1,10 +1,10 @@
 //! The options that the subcommands `run`, `once` and `lead` share.
 
 use std::ffi::OsString;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use std::{env, io};
 
 use clap::Args;
 use clap::builder::Resettable;
@@ -14,7 +14,8 @@ use lockset::{Deadline, Error};
 
 use super::acquire::Share;
 use super::program;
-use super::timing::Timing;
+use super::timing::{OnLost, Timing};
+use crate::arguments;
 use crate::daemon::Daemons;
 use crate::exit::BUSY;
 use crate::lock::{self, refuse};
@@ -57,8 +58,8 @@ pub(crate) struct Run {
     conflict_exit_code: u8,
     /// If the lock is busy, exit with 0
     ///
-    /// The call prints nothing, unless only the processes that a command has left behind hold the
-    /// lock
+    /// The call prints nothing. But it fails with 75 if only the processes that a command has left
+    /// behind hold the lock
     #[arg(long, conflicts_with = "conflict_exit_code")]
     pub(super) skip_ok: bool,
     /// Share the lock with other commands that use -s
@@ -91,6 +92,11 @@ impl Run {
     /// Returns whether `-w` gives a time to wait for the lock.
     pub(super) const fn has_timeout(&self) -> bool {
         self.wait.is_some() && !self.nonblock
+    }
+
+    /// Returns whether `-n` is given.
+    pub(super) const fn never_waits(&self) -> bool {
+        self.nonblock
     }
 
     /// Returns for how long a database that refuses to be opened is tried again.
@@ -171,14 +177,19 @@ impl Job {
             return Err(refuse("a note has at most 200 characters"));
         }
         // In `lockset run -- nice job`, LOCK is missing, and `nice` must not be mistaken for LOCK.
-        let after_dashes: Vec<_> = env::args_os().skip_while(|word| word != "--").skip(1).collect();
-        if after_dashes.split_first() == Some((&self.lock, &self.command[..])) {
+        let after_dashes = arguments::given().iter().skip_while(|word| *word != "--").skip(1);
+        if after_dashes.eq([&self.lock].into_iter().chain(&self.command)) {
             return Err(refuse("LOCK is missing: it comes before the `--`"));
         }
         // The program's name appears in messages and on the server, so the name must not be a URL,
         // which may contain a password.
         if self.program().to_string_lossy().contains("://") {
             return Err(refuse("the command is a URL; write LOCK first, and then the command"));
+        }
+        if self.is_leader && self.timing.on_lost == OnLost::Ignore {
+            return Err(refuse(
+                "a leader has to stop when it loses the lock: leave out --on-lost ignore",
+            ));
         }
         Ok(())
     }

@@ -102,7 +102,6 @@ impl Wrapper<'_> {
             // to forward signals to the command.
             drop(thread::Builder::new().spawn(move || print(&line, is_json)));
         };
-        // The result of this thread is the mark, which lasts until the handle is dropped.
         let marking = Cell::new(None);
         let report = |event| match event {
             Event::Started => observer.started(),
@@ -114,9 +113,7 @@ impl Wrapper<'_> {
             Event::LeftBehind(text) => {
                 warn("lingering", &text);
                 if let AnyLock::Lease(lock) = self.lock.clone() {
-                    let ttl = self.job.timing.ttl();
-                    let mark = move || leftovers::mark_lease(&lock, ttl);
-                    marking.set(thread::Builder::new().spawn(mark).ok());
+                    marking.set(Some(leftovers::mark_lease(lock, self.job.timing.ttl())));
                 }
             }
         };

@@ -1,5 +1,6 @@
 """Tries what becomes of the daemons and background processes of a job. `bench.py` has the arguments."""
 
+import json
 import os
 import shlex
 from signal import SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR1
@@ -144,20 +145,38 @@ def reload_goes_to_the_leaders_command_alone(b):
 
 
 @case()
-def call_behind_leftovers_says_so(b):
+def call_behind_leftovers_fails(b):
     wrapper = b.hold([], ["sh", "-c", "env -i sleep 600 & echo $!; read line"])
     equal(b.run(SKIP, ["true"]).stderr, b"")
     wrapper.stdin.close()
     eventually("it says so", lambda: b"with -o" in b.run(SKIP, ["true"]).stderr)
-    for words, code in (["run", *SKIP], 0), (["run", "-w", "0.1"], BUSY), (["once", "--every", "366d", *SKIP], 0):
+    for words in ["run", *SKIP], ["run", "-w", "0.1"], ["run", "-n", "-E", "0"], ["once", "--every", "366d", *SKIP]:
         done = b.call([LOCKSET, *words, b.lock, "echo", "ran"])
-        equal((done.returncode, done.stdout), (code, b""))
+        equal((done.returncode, done.stdout), (BUSY, b""))
         assert b"with -o" in done.stderr, done
     if HAS_LEASE:
         assert b"leftovers" not in b.call([LOCKSET, "list", b.lock.split("#")[0]]).stdout
     os.kill(*wrapper.pids, SIGKILL)
     b.hold()
     equal(b.run(SKIP, ["true"]).stderr, b"")
+
+
+@case(KIND in ("sqlite", "redis"))
+def lost_mark_of_leftovers_comes_back(b):
+    b.hold(TTL, ["sh", "-c", "sleep 600 & echo $!"])
+    eventually("the call fails", lambda: b.run(SKIP, ["true"]).returncode == BUSY)
+    mark = f"{b.lock.split('#')[0]}#lockset-leftovers-{b.status()['holders'][0]['id']}"
+    fence = lambda: json.loads(b.call([LOCKSET, "status", "--json", mark]).stdout)["fence"]
+    first = fence()
+    assert b.call([LOCKSET, "unlock", "--force", mark]).stdout.count(b"freed from"), mark
+    eventually("the mark is back", lambda: (fence() or 0) > first)
+    equal(b.run(SKIP, ["true"]).returncode, BUSY)
+
+
+@case(KIND == "file")
+def call_behind_leftovers_of_a_command_without_a_wrapper_fails(b):
+    equal(b.hold(["-F"], ["sh", "-c", "sleep 600 & echo $!"]).wait(PATIENCE), 0)
+    equal(b.run(SKIP, ["true"]).returncode, BUSY)
 
 
 @case(KIND == "file")

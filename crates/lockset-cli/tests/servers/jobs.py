@@ -257,6 +257,38 @@ def signal_is_no_success_if_the_guard_reaps_the_command_meanwhile(b):
 
 
 @case(KIND == "sqlite")
+def signal_is_no_success_if_the_command_ends_just_before_it_is_forwarded(b):
+    for signal in SIGTERM, SIGHUP, SIGUSR1:
+        # The worker has a group of its own, so a signal for the command misses it.
+        text = "echo $$; setsid sh -c 'echo $$; exec sleep 600' & read line; exit 0"
+        wrapper = b.ready(b.start(["env", "--default-signal", *b.words(LONG_TTL, script(text))]))
+        [command] = wrapper.pids
+        b.ready(wrapper)
+        # strace stops the wrapper when it has seen the command alive for the last time. The first
+        # of these reads belongs to the search for the job's processes.
+        stop = ["-P", f"/proc/{command}/stat", "-e", "trace=close", "-e", "inject=close:signal=STOP:when=2"]
+        tracer = b.start(["strace", *stop, "-p", str(wrapper.pid)])
+        assert b"attached" in tracer.stderr.readline()
+        wrapper.send_signal(signal)
+        assert any(b"stopped by SIGSTOP" in said for said in tracer.stderr)
+        wrapper.stdin.close()
+        eventually("the command has ended", lambda: have_ended([command]))
+        wrapper.send_signal(SIGCONT)
+        equal(wrapper.wait(PATIENCE), 128 + signal)
+        assert have_ended(wrapper.pids)
+
+
+@case()
+def command_that_awaits_a_signal_decides_the_code(b):
+    waits = "import os, signal as s; s.pthread_sigmask(s.SIG_BLOCK, {15}); print(os.getpid()); s.sigwait({15}); os._exit(0)"
+    for _ in range(5):
+        wrapper = b.hold([], script(f"sleep 600 & exec {shlex.join([sys.executable, '-uISc', waits])}"))
+        eventually("the command waits", lambda: state(wrapper.pids[0]) == "S")
+        wrapper.terminate()
+        equal(wrapper.wait(PATIENCE), 0)
+
+
+@case(KIND == "sqlite")
 def background_worker_gets_signals_before_the_guard_reports_the_end(b):
     text = f"echo $$; setsid {shlex.join(LISTEN)} & read line; exit 0"
     wrapper = b.hold(LONG_TTL, script(text))
@@ -267,6 +299,23 @@ def background_worker_gets_signals_before_the_guard_reports_the_end(b):
         equal(line(wrapper)[0], signal.name)
     os.waitpid(command, 0)
     equal(wrapper.wait(PATIENCE), 128 + SIGTERM)
+
+
+@case()
+def passwords_leave_the_list_of_processes(b):
+    lock = b.lock.replace("redis://", "redis://default:hush@") if KIND == "redis" else b.lock
+    secrets = ["postgres://app:hush@db/shop", "--password=hush"]
+    job = ["sh", "-c", 'echo $$; echo "$@"; read line; exit 0', "sh", *secrets]
+    holder = b.ready(b.start([LOCKSET, "run", lock, *job]))
+    equal(line(holder), secrets)
+    waiter = b.start([LOCKSET, "lead", lock, "true", *secrets])
+    b.until_waiting(1)
+    watcher = b.start([LOCKSET, "status", "--watch", lock])
+    assert line(watcher)
+    for pid in {holder.pid, *children(holder.pid), waiter.pid, watcher.pid} - set(holder.pids):
+        shown = Path(f"/proc/{pid}/cmdline").read_text()
+        assert "lockset" in shown, shown
+        assert not any(secret in shown for secret in ("hush", *re.findall(r":([^:/@]+@)", lock))), shown
 
 
 @case()

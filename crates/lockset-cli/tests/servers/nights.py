@@ -4,7 +4,7 @@
 
 The processes and the server are real. The wall clocks are wrong, answers get lost, machines are cut
 off or down, and commands cannot start. Each night, the job has to run once, or a machine has to
-say why not. A machine that is minutes early may also make up for the night before. If such calls
+fail and say why. A machine that is minutes early may also make up for the night before. If such calls
 are the rule, `status` has to report the night.
 """
 
@@ -108,7 +108,7 @@ def fleet(name, folder):
         for call in hourly:
             equal(call.communicate(timeout=5 * PATIENCE), ("ran\n", ""))
         runs = sorted(slot for printed, *_ in ends for slot in printed.split())
-        is_reported = any(said for _, said, _ in ends)
+        is_reported = any(code for *_, code in ends)
         story = f"{name}, {night}: {ends}, skews {[round(skew) for _, _, skew, _ in machines]}"
 
         assert len(set(runs) - slots) == len(runs), f"a slot has run twice: {story}"

@@ -65,36 +65,51 @@ def early_call_waits_for_its_slot(b):
 
 
 @case()
-def call_that_misses_its_slot_says_so(b):
+def call_that_misses_its_slot_fails(b):
     equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
-    said(once(b, "2027-01-11 01:25:00"), 0, "the next slot begins in")
+    said(once(b, "2027-01-11 01:25:00"), LEFT_OUT, "the next slot begins in")
     equal(once(b, "2027-01-11 01:30:01"), ran("2027-01-11T01:30:00"))
-    equal(once(b, "2027-01-11 01:25:00"), SILENT)
     equal(once(b, "2027-01-12 01:30:01"), ran("2027-01-12T01:30:00"))
-    said(once(b, "2027-01-13 01:25:00"), 0, "the next slot begins in")
+    said(once(b, "2027-01-13 01:25:00"), LEFT_OUT, "the next slot begins in")
 
 
 @case()
-def fleet_that_is_spread_over_the_slot_does_not_fail(b):
+def fleet_that_is_spread_over_the_slot_fails_only_at_first(b):
     for hour in "01", "02", "03":
         assert once(b, f"2027-01-10 {hour}:03:00", ["--every", "1h"])[1]
         late = once(b, f"2027-01-10 {hour}:56:00", ["--every", "1h"])
         if hour == "01":
-            said(late, 0, "the job has run in it")
+            said(late, LEFT_OUT, "the job has run in it")
         else:
             equal(late, SILENT)
 
 
 @case()
-def summer_time_in_another_zone_is_no_silent_loss(b):
+def night_that_summer_time_swallows_fails_on_each_machine(b):
     equal(once(b, "2027-03-28 01:30:00", ["--every", "1d"]), ran("2027-03-28T00:00:00"))
-    said(once(b, "2027-03-29 01:30:00", ["--every", "1d"]), 0, "--zone")
+    for options in [], ["-w", "1h"], ["-n", "--skip-ok"]:
+        said(once(b, "2027-03-29 01:30:00", ["--every", "1d", *options]), LEFT_OUT, "--zone")
+    equal(once(b, "2027-03-30 01:30:00", ["--every", "1d"]), ran("2027-03-29T00:00:00"))
+
+
+@case()
+def call_by_hand_hides_no_swallowed_night(b):
+    equal(once(b, "2027-03-28 01:30:00", ["--every", "1d"]), ran("2027-03-28T00:00:00"))
+    equal(once(b, "2027-03-28 12:00:00", ["--every", "1d"]), SILENT)
+    said(once(b, "2027-03-29 01:30:00", ["--every", "1d"]), LEFT_OUT, "--zone")
+
+
+@case()
+def frequent_calls_are_silent_when_the_clocks_change(b):
+    equal(once(b, "2027-03-28 01:30:00", ["--every", "1d"]), ran("2027-03-28T00:00:00"))
+    for time in "28 21:30", "28 23:30", "29 01:30":
+        equal(once(b, f"2027-03-{time}:00", ["--every", "1d"]), SILENT)
 
 
 @case()
 def trial_by_hand_hides_no_wrong_zone(b):
     equal(once(b, "2027-07-05 16:00:00", NIGHTLY[:4]), ran("2027-07-05T01:30:00"))
-    said(once(b, "2027-07-06 01:30:01", NIGHTLY[:4]), 0, "the next slot begins in 119 min")
+    said(once(b, "2027-07-06 01:30:01", NIGHTLY[:4]), LEFT_OUT, "the next slot begins in 119 min")
     # A scheduler that always calls twice hears that only once.
     equal(once(b, "2027-07-06 16:00:00", NIGHTLY[:4]), ran("2027-07-06T01:30:00"))
     equal(once(b, "2027-07-07 01:30:01", NIGHTLY[:4]), SILENT)
@@ -156,10 +171,10 @@ def frequent_job_does_not_crowd_out_a_rare_one(b):
 
 
 @case()
-def second_job_without_a_name_is_skipped_aloud(b):
+def second_job_without_a_name_fails(b):
     equal(once(b, "2027-01-10 01:30:01"), ran("2027-01-10T01:30:00"))
-    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["echo", "other"]), 0, "from the next slot on, give each job its own --job NAME")
-    said(once(b, "2027-01-10 12:00:00", NIGHTLY[:4]), 0, "--zone")
+    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["echo", "other"]), LEFT_OUT, "from the next slot on, give each job its own --job NAME")
+    said(once(b, "2027-01-10 12:00:00", NIGHTLY[:4]), LEFT_OUT, "--zone")
     equal(once(b, "2027-01-10 01:30:02", NIGHTLY, ["/bin/sh", *ECHO[1:]]), SILENT)
     named = [*NIGHTLY, "--job", "report"]
     equal(once(b, "2027-01-10 01:30:03", named, ["echo", "web-1"]), ran("web-1"))
@@ -167,9 +182,34 @@ def second_job_without_a_name_is_skipped_aloud(b):
 
 
 @case()
+def second_job_fails_while_the_first_one_runs(b):
+    running(b, "2027-01-10 01:30:00")
+    for options in [], ["-n"], ["-w", "0.1"], ["-n", "--retry", "1"]:
+        said(once(b, "2027-01-10 01:30:01", [*NIGHTLY, "--skip-ok", *options]), LEFT_OUT, "--job NAME")
+
+
+@case()
+def call_that_waits_fails_unless_a_run_has_succeeded(b):
+    fail = ["sh", "-c", "echo $$; read line; exit 3"]
+    for day, is_killed, why in (10, False, "exit code 3"), (11, True, "no known end"):
+        time = f"2027-01-{day} 01:30:00"
+        first = b.ready(b.start(words(b, [*TTL, *NIGHTLY], fail), env=clock(time)))
+        # This call leaves as soon as the start is noted.
+        equal(once(b, time, NIGHTLY, fail), SILENT)
+        second = b.start(words(b, [*NIGHTLY, "-w", "1h"], fail), env=clock(time))
+        b.until_waiting(1)
+        if is_killed:
+            first.kill()
+        end(first)
+        equal((end(second), second.stdout.read()), (LEFT_OUT, b""))
+        assert why.encode() in second.stderr.read()
+        said(once(b, time, [*NIGHTLY, "-w", "1h", "--skip-ok"], fail), LEFT_OUT, why)
+
+
+@case()
 def arguments_that_are_not_unicode_are_told_apart(b):
     equal(once(b, "2027-01-10 01:30:01", NIGHTLY, ["true", b"\xff"]), SILENT)
-    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["true", b"\xfe"]), 0, "--job NAME")
+    said(once(b, "2027-01-10 01:30:02", NIGHTLY, ["true", b"\xfe"]), LEFT_OUT, "--job NAME")
 
 
 @case()
@@ -196,13 +236,13 @@ def once_in(b, folder, command, options=(), host=()):
 
 
 @case()
-def program_of_the_same_name_is_skipped_aloud(b):
+def program_of_the_same_name_fails(b):
     for folder in "shop", "blog":
         install(b, folder, "exit 3")
     equal(once_in(b, ".", [f"{b.dir}/shop/job"])[0], 3)
     equal(once_in(b, ".", ["./shop//job"]), SILENT)
-    said(once_in(b, ".", [f"{b.dir}/blog/job"]), 0, "another file")
-    said(once_in(b, "blog", ["./job"]), 0, "another file")
+    said(once_in(b, ".", [f"{b.dir}/blog/job"]), LEFT_OUT, "another file")
+    said(once_in(b, "blog", ["./job"]), LEFT_OUT, "another file")
 
 
 @case()
@@ -223,11 +263,11 @@ def retry_behind_leftovers_says_so(b):
 
 
 @case(needs=[NAMESPACES])
-def script_in_another_folder_is_skipped_aloud(b):
+def script_in_another_folder_fails(b):
     for folder in "shop", "blog":
         install(b, folder, f"echo {folder}")
     equal(once_in(b, "shop", ["-c", "./job"]), ran("shop"))
-    said(once_in(b, "blog", ["-c", "./job"]), 0, "another working folder")
+    said(once_in(b, "blog", ["-c", "./job"]), LEFT_OUT, "another working folder")
     equal(once_in(b, "blog", ["-c", "./job"], host=on_host("web-2")), SILENT)
 
 
@@ -237,7 +277,7 @@ def programs_of_two_hosts_differ_by_path_and_content(b):
         install(b, folder, f"echo {text}")
     equal(once_in(b, ".", ["shop/job"]), ran("shop"))
     equal(once_in(b, ".", ["copy/job"], host=on_host("web-2")), SILENT)
-    said(once_in(b, ".", ["blog/job"], host=on_host("web-2")), 0, "another file")
+    said(once_in(b, ".", ["blog/job"], host=on_host("web-2")), LEFT_OUT, "another file")
     install(b, "shop", "echo a later version")
     equal(once_in(b, ".", ["shop/job"], host=on_host("web-2")), SILENT)
 
@@ -341,6 +381,7 @@ def failed_slot_is_repeated_on_request(b):
     equal(attempt("--retry", "1"), (3, "ran", ""))
     said(attempt("--retry", "1"), LEFT_OUT, "the retries are used up")
     equal(attempt("--retry", "1", "-n", "--skip-ok"), SILENT)
+    said(attempt("--retry", "1", "-w", "1h", "--skip-ok"), LEFT_OUT, "the retries are used up")
     equal(slots(b, "result", "code", "attempt"), [("failed", 3, 2)])
     assert b"failed with exit code 3" in b.verb("status").stdout
     (b.dir / "code").write_text("0")
@@ -468,18 +509,20 @@ def record_without_notes_counts(b):
     for day in "09", "10":
         equal(once(b, f"2027-01-{day} 01:30:00")[0], 0)
     without_notes(b)
-    equal(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "--retry", "1"]), SILENT)
+    equal(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "-n", "--retry", "1"]), SILENT)
+    for options in ["-w", "1h"], ["--retry", "1"]:
+        said(once(b, "2027-01-10 01:30:05", [*NIGHTLY, *options]), LEFT_OUT, "records no result")
     equal(slots(b, "slot", "result")[0], ("2027-01-10T01:30:00", "unknown"))
     holder = b.hold()
     said(once(b, "2027-01-10 01:30:05", [*NIGHTLY, "-w", "0.3"]), BUSY, "gave up")
     end(holder)
     equal(once(b, "2027-01-11 01:30:00")[0], 0)
     without_notes(b)
-    said(once(b, "2027-01-12 00:30:00"), 0, "the next slot begins in")
+    said(once(b, "2027-01-12 00:30:00"), LEFT_OUT, "the next slot begins in")
     for hour in "00", "01":
         equal(once(b, f"2027-01-12 {hour}:00:00", ["--every", "1h"])[0], 0)
     without_notes(b)
-    said(once(b, "2027-01-12 01:00:05", ["--every", "1d"]), 0, "perhaps for another job")
+    said(once(b, "2027-01-12 01:00:05", ["--every", "1d"]), LEFT_OUT, "perhaps for another job")
 
 
 @case(KIND == "file")

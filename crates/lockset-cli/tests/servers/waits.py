@@ -12,7 +12,7 @@ import ssl
 import threading
 import time
 from contextlib import closing, suppress
-from signal import SIGTERM
+from signal import SIGHUP, SIGTERM
 
 from bench import BUSY, KIND, LOCKSET, PATIENCE, case, end, equal, line, main
 
@@ -240,6 +240,18 @@ def short_wait_reaches_a_server_that_is_too_slow_for_its_status(b):
     slow, _ = b.behind_a_wire(lambda data: b"WHERE to_regclass" in data and threading.Event().wait())
     equal(b.call([LOCKSET, "status", slow]).returncode, 69)
     equal(b.call([LOCKSET, "run", "-w", "0.5", "--wait-for-server", slow, "true"]).returncode, 0)
+
+
+@case(KIND == "sqlite")
+def leader_waits_for_a_database_that_is_locked_at_its_start(b):
+    assert b.is_free()
+    with closing(sqlite3.connect(b.dir / "locks.db", isolation_level=None)) as other:
+        other.executescript("PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; CREATE TABLE orders (id)")
+        leader = b.start(["env", "--default-signal", LOCKSET, "lead", "--json", b.lock, "echo", "ran"])
+        equal(json.loads(leader.stderr.readline())["event"], "retrying")
+        leader.send_signal(SIGHUP)
+    equal((line(leader), end(leader)), (["ran"], 0))
+    assert b"retrying" not in leader.stderr.read()
 
 
 @case(KIND == "sqlite")

@@ -1,7 +1,7 @@
 //! What a call says and notes when it leaves its job out.
 //!
 //! A slot that is taken is usually no news. If the call differs from the one that has taken the
-//! slot, it says how. Only the user knows whether another job or the next slot was meant.
+//! slot, it fails and says how. Only the user knows whether another job or the next slot was meant.
 
 use lockset::remote::holder::host;
 use serde_json::json;
@@ -27,23 +27,22 @@ impl Call<'_> {
             self.wrapper.warn("error", text, fields);
             return USAGE.into();
         }
-        self.note_skip(history);
+        let earliness = self.earliness(history);
+        self.note_skip(history, earliness.is_some());
         let skipped = |reason| format!("skipped the slot of {start}, because {reason}");
-        if let Some(reason) = refusal(why) {
-            // The last attempt has reported the failure, and cron may call many more times.
-            if self.options.run.skip_ok && matches!(why, Settled::Exhausted(_)) {
-                self.wrapper.inform("skipped", &skipped(reason), fields);
-                return 0;
-            }
+        let options = &self.options.run;
+        // The last attempt has reported the failure, and cron may call many more times.
+        let is_excused = matches!(why, Settled::Exhausted(_))
+            && options.skip_ok
+            && !options.has_timeout()
+            && earliness.is_none();
+        let reason = refusal(why).filter(|_| !is_excused).or_else(|| self.other_job(why));
+        if let Some(reason) = reason.or(earliness).or_else(|| self.missing_result(why)) {
             self.wrapper.warn("error", &skipped(reason), fields);
             return LEFT_OUT.into();
         }
-        if let Some(reason) = self.other_job(why).or_else(|| self.lateness(history)) {
-            self.wrapper.warn("skipped", &skipped(reason), fields);
-            return 0;
-        }
         let mut text = format!("skipped, because the job has already run in the slot of {start}");
-        if let Settled::Begun(run) = why {
+        if let Settled::Begun(run) | Settled::Exhausted(run) = why {
             text += &outcome(run);
         }
         // A person who types the command would take silence for a run.
@@ -59,9 +58,9 @@ impl Call<'_> {
     }
 
     /// Returns how the run of this slot differs from this call.
-    fn other_job(&self, why: &Settled) -> Option<String> {
+    pub(super) fn other_job(&self, why: &Settled) -> Option<String> {
         let run = match why {
-            Settled::Begun(run) => run,
+            Settled::Begun(run) | Settled::Exhausted(run) => run,
             Settled::Ambiguous => {
                 return Some(
                     "an older version of lockset has run it, perhaps for another job".into(),
@@ -84,20 +83,48 @@ impl Call<'_> {
         ))
     }
 
-    /// Returns how near the next slot is, if this call comes just before it, long after the run, and
-    /// no other call was skipped in this slot or the one before.
-    fn lateness(&self, history: &History) -> Option<String> {
+    /// Returns why the job has no result, if this call has waited for one.
+    fn missing_result(&self, why: &Settled) -> Option<String> {
+        if !self.wish.waits || self.options.run.never_waits() {
+            return None;
+        }
+        match why {
+            Settled::Begun(run) if run.stage != Stage::Exited(0) => {
+                Some(format!("the job has begun in it on {}{}", run.host, outcome(run)))
+            }
+            Settled::Foreign => Some(
+                "a program that records no result has begun it, so it is unknown whether the job \
+                 has succeeded; to accept that, leave out -w and --retry"
+                    .into(),
+            ),
+            _ => None,
+        }
+    }
+
+    /// Returns how near the next slot is, if this call seems to be meant for it.
+    ///
+    /// Such a call comes just before the next slot, and long after the last call. A skip in this slot
+    /// or the one before shows that the job is simply called often. That is no excuse on the day when
+    /// the clocks go forward.
+    fn earliness(&self, history: &History) -> Option<String> {
         let Wish { job, slot, .. } = &self.wish;
         let left = self.slot.end - self.time.as_second();
         let allowance = self.slot.allowance();
-        let is_late = left < allowance * 3 / 2
-            && self.pause(history).is_none_or(|pause| pause > allowance * 2);
-        let is_usual = history
-            .skips_of(job)
-            .any(|skip| skip.slot.saturating_add(job.every.longest()) >= *slot);
-        (is_late && !is_usual && self.slot.length >= SHORTEST_SCHEDULED).then(|| {
-            let left = roughly(left as f64);
-            format!("the job has run in it; by --at and --zone, the next slot begins in {left}")
+        if left >= allowance * 3 / 2 || self.slot.length < SHORTEST_SCHEDULED {
+            return None;
+        }
+        let skips = || history.skips_of(job);
+        let is_after_a_pause = self.pause(history).is_none_or(|pause| pause > allowance * 2);
+        let is_usual = skips().any(|skip| skip.slot.saturating_add(job.every.longest()) >= *slot)
+            && !self.options.schedule.has_fallen_behind(&self.slot, self.time);
+        // The other machines of a fleet fail as the first one has, and so does a repeated call.
+        let follows_another = skips().any(|skip| skip.slot == *slot && skip.early);
+        (is_after_a_pause && !is_usual || follows_another).then(|| {
+            format!(
+                "the job has run in it, and the next slot begins in {}; if this call is meant for \
+                 that slot, set --at and --zone to the scheduler's time and zone",
+                roughly(left as f64)
+            )
         })
     }
 
@@ -109,13 +136,14 @@ impl Call<'_> {
 
     /// Notes this call, so that later ones know that the job is called often. A few such notes in a
     /// slot are enough.
-    fn note_skip(&self, history: &History) {
+    #[expect(clippy::fn_params_excessive_bools, reason = "not a public function")]
+    fn note_skip(&self, history: &History, early: bool) {
         let is_due = self.pause(history).is_none_or(|pause| pause > self.slot.allowance() / 2);
         if is_due && self.slot.length >= SHORTEST_SCHEDULED && self.store.is_own() {
             let skipped = self.time.as_second();
-            let skip = Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped };
+            let skip = Skip { job: self.wish.job.clone(), slot: self.wish.slot, skipped, early };
             let note = Note::Skip(skip);
-            // Without the note, a later call may print a message.
+            // Without the note, a later call may fail.
             drop(self.store.note(&note.to_text(), &history.outdated_by(&note)));
         }
     }
@@ -154,7 +182,7 @@ fn outcome(run: &Run) -> String {
             )
         }
         Stage::Lost => ", and has lost its lease".into(),
-        Stage::Started | Stage::Claimed => ", and has no known end yet".into(),
+        Stage::Started | Stage::Claimed => ", and has no known end".into(),
         _ => String::new(),
     }
 }

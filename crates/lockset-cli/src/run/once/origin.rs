@@ -1,5 +1,5 @@
 //! Tells apart two jobs without a name whose commands read the same, such as `shop/backup.sh` and
-//! `blog/backup.sh`, or `make backup` in two folders. Only a message depends on that.
+//! `blog/backup.sh`, or `make backup` in two folders. The second of them fails.
 //!
 //! Machines may have one job in different folders. So paths decide only on the same host. Between
 //! hosts, two programs differ only if both their paths and their contents do.

@@ -133,6 +133,15 @@ impl Schedule {
         Ok(Slot { number, start, length, instant, end })
     }
 
+    /// Returns whether this machine's clocks have gone forward since the slot began, further than
+    /// those of `--zone`. Its scheduler then calls earlier in each slot than before.
+    pub(super) fn has_fallen_behind(&self, slot: &Slot, now: Timestamp) -> bool {
+        let start = Timestamp::from_second(slot.instant).unwrap_or(now);
+        let shift =
+            |zone: &TimeZone| zone.to_offset(now).seconds() - zone.to_offset(start).seconds();
+        shift(&TimeZone::system()) > shift(&self.zone)
+    }
+
     fn bounds_in_seconds(&self, local: DateTime, every: i64) -> Result<Bounds, jiff::Error> {
         let weekday =
             if let Some(Day::OfWeek(weekday)) = self.on { weekday } else { Weekday::Monday };

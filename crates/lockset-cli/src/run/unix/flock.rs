@@ -33,6 +33,8 @@ impl Wrapper<'_> {
     /// Replaces this process with the command, which inherits the lock. Returns only if that fails.
     pub(in crate::run) fn become_command(&self, guard: &FileGuard) -> Result<u32, Error> {
         let descriptor = guard.descriptor()?;
+        // No wrapper will be there to do this when the command ends.
+        leftovers::mark_file(&descriptor);
         self.note("acquired", "acquired", json!({ "fence": null }));
         let mut command = self.job.command();
         command.env("LOCKSET_LOCK", self.lock.label()).env_remove("LOCKSET_FENCE");
