@@ -73,12 +73,13 @@ fn cluster_keeps_three_keys_for_each_slot() {
     let locks = Locks::new(Redis::new(&RedisCluster::url_at(&cluster.addrs())).unwrap());
     let key = "lockset:{{pay}/first}";
     let node = cluster.node(cluster.node_of(key).unwrap());
+    let keys = || node.command(&["DBSIZE"]).unwrap()[1..].trim().parse::<u32>().unwrap();
+    let markers = keys();
     node.command(&["HSET", key, "fence", &AHEAD.to_string()]).unwrap();
     let first = locks.mutex("{pay}/first").unwrap();
     release(first.lock().unwrap());
     use_once(&locks, "{pay}/", 100);
-    // The fourth key is the node's marker.
-    assert_eq!(node.command(&["DBSIZE"]).unwrap(), ":4\r\n");
+    assert_eq!(keys(), markers + 3);
     assert!(first.lock().unwrap().fence().value() > AHEAD + 1);
     // Some hosted servers have one address, and still divide their keys into slots.
     let behind_one_address = self::locks(&node.url()).mutex("{pay}/other").unwrap();
