@@ -329,4 +329,11 @@ pub enum ErrorReason {
     /// The server has lost writes, and so does not know whether a job has run in its time slot.
     /// Another try does not help. The kind is [`Unknown`](ErrorKind::Unknown).
     Forgotten,
+    /// The client has rejected the server's certificate for TLS, or the server the client's. Waiting
+    /// does not help. A certificate that is not valid yet does not count, because a machine that has
+    /// just started may not have set its clock.
+    ///
+    /// The kind is [`Unavailable`](ErrorKind::Unavailable), or [`Denied`](ErrorKind::Denied) if the
+    /// server has said so after the handshake.
+    Certificate,
 }

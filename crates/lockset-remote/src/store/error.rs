@@ -21,6 +21,8 @@ pub struct StoreError {
     /// Whether the error came before the store had sent the request.
     is_before_requests: bool,
     ends_wait: bool,
+    /// The server that has failed, if the store has several.
+    server: Option<Box<str>>,
     source: Box<dyn StdError + Send + Sync>,
 }
 
@@ -54,7 +56,7 @@ impl StoreError {
         let source = source.into();
         let is_timeout = fault != Fault::Refused && has_timed_out(&*source);
         let reason = is_timeout.then_some(ErrorReason::Timeout);
-        Self { fault, reason, is_before_requests: false, ends_wait: false, source }
+        Self { fault, reason, is_before_requests: false, ends_wait: false, server: None, source }
     }
 
     /// Marks the error as a timeout, which its source does not show.
@@ -129,6 +131,17 @@ impl StoreError {
         self.reason == Some(ErrorReason::Timeout)
     }
 
+    /// Whether waiting does not mend the error.
+    pub(crate) fn is_final(&self) -> bool {
+        self.is_refusal() || self.reason == Some(ErrorReason::Certificate)
+    }
+
+    /// Whether the server has rejected the login, so that each further request is another try of it.
+    #[allow(dead_code, reason = "only servers with a login need it")]
+    pub(crate) fn is_of_login(&self) -> bool {
+        self.reason == Some(ErrorReason::Login)
+    }
+
     /// Whether the server refuses only temporarily.
     pub(crate) fn is_not_now(&self) -> bool {
         self.fault == Fault::NotNow
@@ -146,7 +159,7 @@ impl StoreError {
 
     /// Returns a copy of this error for a second request, which could not be sent because the first
     /// request failed.
-    #[cfg(any(feature = "mysql", feature = "postgres", feature = "redis", feature = "redlock"))]
+    #[allow(dead_code, reason = "only some stores need it")]
     pub(crate) fn for_another(&self) -> Self {
         let fault = if self.may_have_acted() { Fault::Unreachable } else { self.fault };
         Self { fault, ..self.copy() }
@@ -154,33 +167,75 @@ impl StoreError {
 
     /// Returns an error of the same kind, with the same text.
     pub(crate) fn copy(&self) -> Self {
-        Self::new(self.fault, with_causes(String::new(), Some(&*self.source))).caused_by([self])
+        let copy = Self::new(self.fault, with_causes(String::new(), self.source()));
+        Self { reason: self.reason, server: self.server.clone(), ..copy }
     }
 
-    /// Returns an error of the same kind, whose text names the one of several servers that failed.
-    #[cfg(feature = "redlock")]
-    pub(crate) fn at(self, server: &dyn LeaseStore) -> Self {
-        Self { source: with_causes(server.label().to_owned(), Some(&*self.source)).into(), ..self }
+    /// Returns the server that has failed, if it is known, and the causes.
+    pub(crate) fn text(&self) -> String {
+        let causes = with_causes(String::new(), self.source());
+        match &self.server {
+            Some(server) => format!("{server}: {causes}"),
+            None => causes,
+        }
     }
 
-    /// Combines the errors of several servers. If any of the errors is
-    /// [`interrupted`](Self::interrupted), so is the result.
-    #[cfg(feature = "redlock")]
-    pub(crate) fn of_many(errors: Vec<Self>, summary: &str) -> Self {
-        let any = |fault| errors.iter().any(|error| error.fault == fault);
-        let faults = [Fault::Interrupted, Fault::Unreachable, Fault::NotNow];
-        let fault = faults.into_iter().find(|&fault| any(fault));
-        let reason = |error: &Self| with_causes(String::new(), Some(&*error.source));
-        let reasons: Vec<_> = errors.iter().map(reason).collect();
-        let text = format!("{summary}: {}", reasons.join("; "));
-        Self::new(fault.unwrap_or(Fault::Refused), text).caused_by(&errors)
+    /// Returns an error of the same kind and reason, whose text is changed by `change`.
+    #[allow(dead_code, reason = "only some stores need it")]
+    pub(crate) fn reworded(self, change: impl FnOnce(String) -> String) -> Self {
+        Self { source: change(with_causes(String::new(), self.source())).into(), ..self }
+    }
+
+    /// Names the one of several servers that has failed.
+    #[allow(dead_code, reason = "only stores with several servers need it")]
+    pub(crate) fn at(self, server: impl fmt::Display) -> Self {
+        let server = server.to_string();
+        let server = match &self.server {
+            // A node of a quorum may have several servers itself.
+            Some(inner) if **inner != server => format!("{server}: {inner}"),
+            _ => server,
+        };
+        Self { server: Some(server.into()), ..self }
+    }
+
+    /// Combines the errors of several servers, each of which is [named](Self::at). A request needs
+    /// `needed` servers: a majority of a quorum, or one of several that replace each other.
+    ///
+    /// The result is [final](Self::is_final) if that many errors are, unless as many servers refuse
+    /// only for now. A server that is down or silent does not count against that: to wait for it
+    /// would repeat a rejected login on the others.
+    #[allow(dead_code, reason = "only stores with several servers need it")]
+    pub(crate) fn of_many(errors: &[Self], needed: usize) -> Self {
+        let count = |is: fn(&Self) -> bool| errors.iter().filter(|error| is(error)).count();
+        let is_passing = count(Self::is_not_now) >= needed;
+        let is_final = count(Self::is_final) >= needed && !is_passing;
+        let fault = if is_final && count(Self::is_refusal) > 0 {
+            Fault::Refused
+        } else if !is_final && count(Self::may_have_acted) > 0 {
+            Fault::Interrupted
+        } else if !is_passing && count(Self::is_unreachable) > 0 {
+            Fault::Unreachable
+        } else {
+            Fault::NotNow
+        };
+        let mut texts: Vec<_> = errors.iter().map(Self::text).collect();
+        texts.sort_unstable();
+        texts.dedup();
+        let combined = Self::new(fault, texts.join("; "));
+        if is_final && fault != Fault::Refused {
+            return Self { reason: Some(ErrorReason::Certificate), ..combined };
+        }
+        combined.caused_by(errors)
     }
 
     /// Converts the error into an [`Error`] for the user. `doing` says what was attempted.
     pub(crate) fn explain(self, store: &dyn LeaseStore, doing: &str) -> Error {
         let is_unknown_slot = self.is_unknown_slot();
         let source = redacted(self.source, store);
-        let store = store.label();
+        let store = match self.server {
+            Some(server) => &format!("{} (at {server})", store.label()),
+            None => store.label(),
+        };
         let (kind, detail) = match self.fault {
             _ if is_unknown_slot => {
                 (ErrorKind::Unknown, format!("{store} does not know whether the slot has run"))
@@ -212,7 +267,7 @@ impl fmt::Display for StoreError {
             Fault::NotNow => "the server refuses for now",
             Fault::Refused => "the server refused",
         };
-        f.write_str(&with_causes(what.into(), self.source()))
+        write!(f, "{what}: {}", self.text())
     }
 }
 

@@ -41,6 +41,7 @@ mod failovers;
 mod faults;
 mod fitting;
 mod giving_up;
+mod hosts;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod obstacles;

@@ -10,6 +10,7 @@ mod faults;
 mod health;
 mod leader;
 mod list;
+mod logins;
 pub(crate) mod minority;
 mod plain;
 mod renewals;

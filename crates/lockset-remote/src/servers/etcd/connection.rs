@@ -65,6 +65,7 @@ pub(super) struct Link {
     pub(super) client: Client,
     pub(super) broken: Flag,
     pub(super) watches: Watches,
+    endpoint: Endpoint,
     silence: Silence,
 }
 
@@ -154,6 +155,7 @@ impl Cluster {
         let servers = self.config.hosts.len();
         let most = (servers + 1).max(LEAST_TRIES);
         let mut refusal = None;
+        let mut unreached = Vec::new();
         let mut tried = 0;
         loop {
             let is_last = tried + 1 == most;
@@ -173,13 +175,15 @@ impl Cluster {
             failures.was_silent |= error.source().is_some_and(|source| source.is::<Elapsed>());
             if error.is_not_now() {
                 refusal = Some(error);
-            } else if is_last && refusal.is_none() {
+            } else if is_last && refusal.is_none() && (servers == 1 || error.may_have_acted()) {
                 return Err(error);
+            } else if error.is_unreachable() {
+                unreached.push(error);
             } else {
                 failures.tries.failed(error);
             }
-            if let Some(refusal) = refusal.take_if(|_| is_last) {
-                return Err(refusal);
+            if is_last {
+                return Err(refusal.unwrap_or_else(|| StoreError::of_many(&unreached, 1)));
             }
             tried += 1;
         }
@@ -199,7 +203,15 @@ impl Cluster {
         if answer.as_ref().is_err_and(is_about_connection) {
             link.broken.set();
         }
-        answer
+        answer.map_err(|error| self.named(&link.endpoint, error))
+    }
+
+    /// Names the server that has failed, if the URL has several.
+    fn named(&self, endpoint: &Endpoint, error: StoreError) -> StoreError {
+        match endpoint.uri().authority() {
+            Some(address) if self.config.hosts.len() > 1 => error.at(address),
+            _ => error,
+        }
     }
 
     /// Returns the connection, and opens it if needed.
@@ -209,8 +221,10 @@ impl Cluster {
 
     async fn link_within(&self, limit: Duration) -> Result<Arc<Link>, StoreError> {
         let open = async {
-            let link = timeout(limit, self.connect(&self.next_endpoint())).await;
-            link.map_err(StoreError::unreachable)?.map(Arc::new)
+            let endpoint = self.next_endpoint();
+            let link = timeout(limit, self.connect(&endpoint)).await;
+            let link = link.unwrap_or_else(|silent| Err(StoreError::unreachable(silent)));
+            link.map(Arc::new).map_err(|error| self.named(&endpoint, error))
         };
         self.link.get_or_open(open).await
     }
@@ -238,7 +252,8 @@ impl Cluster {
         let client =
             Client::new(channel, login).await.map_err(|error| login_failed(error, &self.config))?;
         let watches = Watches::default();
-        Ok(Link { client, broken: Flag::default(), watches, silence: Silence::new() })
+        let endpoint = endpoint.clone();
+        Ok(Link { client, broken: Flag::default(), watches, endpoint, silence: Silence::new() })
     }
 
     /// Fails unless the server answers a question that changes nothing.

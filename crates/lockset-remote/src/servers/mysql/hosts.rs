@@ -99,12 +99,12 @@ impl Hosts {
                     until = Some(Instant::now() + wait);
                     best = Some((host, session));
                 }
-                (Err(error), _) => errors.push((host, error)),
+                (Err(error), _) => errors.push(error.for_another().at(self.address(host))),
             }
         }
         match best {
             Some((host, session)) => Ok(self.adopt(host, session)),
-            None => Err(self.none_answers(&errors)),
+            None => Err(StoreError::of_many(&errors, 1)),
         }
     }
 
@@ -145,20 +145,6 @@ impl Hosts {
             "{one} and {other} both accept writes, so each could grant the same lock; set \
              `read_only` on one of them, or remove it from the URL"
         ))
-    }
-
-    /// Combines the errors of all hosts. The result is of the most hopeful kind that a server gave.
-    fn none_answers(&self, errors: &[(usize, StoreError)]) -> StoreError {
-        let reason = |(host, error): &(usize, _)| format!("{}: {error}", self.address(*host));
-        let reasons = errors.iter().map(reason).collect::<Vec<_>>().join("; ");
-        let combined = if errors.iter().any(|(_, error)| error.is_not_now()) {
-            StoreError::not_now(reasons)
-        } else if errors.iter().any(|(_, error)| error.is_refusal()) {
-            StoreError::refused(reasons)
-        } else {
-            StoreError::unreachable(reasons)
-        };
-        combined.caused_by(errors.iter().map(|(_, error)| error))
     }
 
     fn address(&self, host: usize) -> &str {

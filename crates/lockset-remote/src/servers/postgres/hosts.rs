@@ -17,7 +17,7 @@ use super::transport::{Link, Task, Transport, number, one};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::credentials::Secured;
-use crate::store::{StoreError, with_causes};
+use crate::store::StoreError;
 
 /// How often the other hosts are asked whether they have been promoted.
 pub(super) const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,15 +88,16 @@ impl Hosts {
     pub(super) async fn connect(&self, host: usize) -> Result<Link, StoreError> {
         let config = &self.configs[host];
         let connected = self.log_in(host, config);
-        match config.get_connect_timeout() {
+        let connected = match config.get_connect_timeout() {
             // The client's own limit does not include the login.
             Some(limit) if self.configs.len() > 1 => {
-                timeout(*limit, connected).await.map_err(|_| {
-                    StoreError::unreachable(format!("no login within {limit:?}")).timed_out()
-                })?
+                timeout(*limit, connected).await.unwrap_or_else(|_| {
+                    Err(StoreError::unreachable(format!("no login within {limit:?}")).timed_out())
+                })
             }
             _ => connected.await,
-        }
+        };
+        connected.map_err(|error| self.named(host, error))
     }
 
     /// Connects to the primary. If it has succeeded another one, ends the sessions on that one.
@@ -201,7 +202,7 @@ impl Hosts {
                     until.get_or_insert(now() + GRACE);
                     primaries.push(primary);
                 }
-                Some(Err(error)) => errors.push(error),
+                Some(Err((host, error))) => errors.push(self.named(host, error.for_another())),
                 None => break,
             }
         }
@@ -209,25 +210,12 @@ impl Hosts {
         let later = |one: Primary, other: Primary| {
             if other.lineage.succeeds(one.lineage) { other } else { one }
         };
-        primaries.into_iter().reduce(later).ok_or_else(|| self.no_primary(errors))
+        primaries.into_iter().reduce(later).ok_or_else(|| StoreError::of_many(&errors, 1))
     }
 
-    /// Combines the errors of all hosts. If one of them may soon grant locks, that counts.
-    fn no_primary(&self, mut errors: Vec<(usize, StoreError)>) -> StoreError {
-        errors.sort_by_key(|(host, _)| *host);
-        let reason = |(host, error): &(usize, StoreError)| {
-            with_causes(config::label(&self.configs[*host]), core::error::Error::source(error))
-        };
-        let reasons = errors.iter().map(reason).collect::<Vec<_>>().join("; ");
-        let any = |is: fn(&StoreError) -> bool| errors.iter().any(|(_, error)| is(error));
-        let combined = if any(StoreError::is_not_now) {
-            StoreError::not_now(reasons)
-        } else if any(StoreError::is_refusal) {
-            StoreError::refused(reasons)
-        } else {
-            StoreError::unreachable(reasons)
-        };
-        combined.caused_by(errors.iter().map(|(_, error)| error))
+    /// Names the host that has failed, if the URL has several.
+    fn named(&self, host: usize, error: StoreError) -> StoreError {
+        if self.configs.len() > 1 { error.at(config::label(&self.configs[host])) } else { error }
     }
 
     /// Records that `host` is the primary, unless its successor is known.

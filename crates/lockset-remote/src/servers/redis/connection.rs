@@ -37,7 +37,7 @@ use queue::Queue;
 use role::{Info, Role};
 use subscription::Subscription;
 
-pub(super) use address::Address;
+pub(super) use address::{Address, Lister};
 pub(super) use queue::SendMode;
 
 /// The time limit for opening a connection. Subscribing to its channel has the same limit.
@@ -94,7 +94,10 @@ impl Server {
                 tries.failed(error);
             }
             Some(answer) => return answer,
-            None => tries.failed(StoreError::interrupted("the connection was silent").timed_out()),
+            None => {
+                let silence = StoreError::interrupted("the connection was silent").timed_out();
+                tries.failed(self.address.blame(silence));
+            }
         }
         let again = async { self.run_once(&*self.connect().await?, mode, call).await };
         match Box::pin(again).await {
@@ -196,7 +199,7 @@ impl Server {
             if is_broken || is_demoted(&error) {
                 state.close(&self.waiting);
             }
-            error
+            self.address.blame(error)
         })
     }
 
@@ -209,7 +212,7 @@ impl Server {
     }
 
     async fn connect(&self) -> Result<Arc<Link>, StoreError> {
-        self.connection.get_or_open(self.open()).await
+        self.connection.get_or_open(self.open()).await.map_err(|error| self.address.blame(error))
     }
 
     /// Resolves if `link` answers nothing at all, although the server answers on another connection.

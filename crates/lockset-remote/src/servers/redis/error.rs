@@ -6,7 +6,7 @@ use redis::{ErrorKind, RedisError, ServerErrorKind};
 
 use super::protocol::keys::{Keys, literal};
 use crate::servers::credentials::rejected_certificate;
-use crate::store::{StoreError, with_causes};
+use crate::store::StoreError;
 
 /// Converts the error of an exchange on an open connection.
 pub(super) fn failed(error: RedisError, keys: &Keys) -> StoreError {
@@ -94,11 +94,6 @@ pub(super) fn missing_info() -> StoreError {
          ?eviction=allow&hold_back=off in the URL or with Redis::allow_eviction and \
          Redis::without_hold_back",
     )
-}
-
-/// Returns the text of an error's causes.
-pub(super) fn reason(error: &StoreError) -> String {
-    with_causes(String::new(), error.source())
 }
 
 fn lacks_command(error: &RedisError) -> bool {

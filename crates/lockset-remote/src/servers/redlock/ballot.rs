@@ -5,7 +5,6 @@
 //! the ballot. The bid stores the request and knows which nodes have not answered yet, so that late
 //! votes can be released.
 
-use core::error::Error as _;
 use core::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,10 +16,10 @@ use tokio::time::{sleep, sleep_until, timeout_at};
 use super::bid::Bid;
 use super::held::Held;
 use super::node::{Exchange, GRACE, Round};
-use super::quorum::{Quorum, rejoining};
+use super::quorum::{Faults, Quorum, finals, rejoining};
 use crate::clock::now;
 use crate::request::Request;
-use crate::store::{Attempt, Grant, HoldBack, Raised, StoreError, Wake, Withdrawn, with_causes};
+use crate::store::{Attempt, Grant, HoldBack, Raised, StoreError, Wake, Withdrawn};
 
 #[derive(Clone, Copy)]
 enum NodeState {
@@ -37,7 +36,15 @@ enum NodeState {
     HeldBack(HoldBack),
     /// The node is not a member of the quorum.
     Stranger,
+    /// The node has rejected the login, and so has never seen the request.
+    Rejected,
     Failed,
+}
+
+impl NodeState {
+    const fn cannot_vote(self) -> bool {
+        matches!(self, Self::Stranger | Self::Rejected | Self::Failed)
+    }
 }
 
 /// The request that has a node's vote.
@@ -113,7 +120,7 @@ pub(super) struct Ballot {
     /// For how long after `began` the nodes may keep the request in their queues.
     time_left: Duration,
     stage: Stage,
-    faults: Vec<StoreError>,
+    faults: Faults,
 }
 
 impl Ballot {
@@ -168,8 +175,8 @@ impl Ballot {
     }
 
     /// Collects answers until the ballot is won or lost, or can be won only in the nodes' queues.
-    /// Once a majority has answered, the other nodes get the time of [`GRACE`] and `extra`, but no
-    /// time after `until`.
+    /// Once a majority has answered or refused, the other nodes get the time of [`GRACE`] and
+    /// `extra`, but no time after `until`.
     pub(super) async fn poll_all(&mut self, extra: Duration, until: Option<Instant>) -> Outlook {
         // When to stop waiting for nodes that have not answered. Set when a majority has answered.
         // Ignored once a majority has voted for the request, because the ballot then only has to
@@ -193,9 +200,12 @@ impl Ballot {
                 }
                 Err(_) => return Outlook::Lost,
             }
-            if grace.is_none() && self.answers() >= self.quorum.majority() {
+            let is_answered = self.answers() >= self.quorum.majority();
+            if grace.is_none() && (is_answered || self.is_refused()) {
                 let took = now() - self.began;
-                self.quorum.record_round_trip(took);
+                if is_answered {
+                    self.quorum.record_round_trip(took);
+                }
                 let end = now() + took * GRACE + extra;
                 grace = Some(until.map_or(end, |until| end.min(until)));
             }
@@ -207,7 +217,7 @@ impl Ballot {
     pub(super) async fn wait_in_queues(&mut self) -> Option<Grant> {
         self.stage = Stage::Queued;
         for node in 0..self.states.len() {
-            if matches!(self.states[node], NodeState::Failed | NodeState::Stranger) {
+            if self.states[node].cannot_vote() {
                 self.retry(node);
             }
         }
@@ -303,16 +313,18 @@ impl Ballot {
             News::Raised(Ok(Raised::No)) => self.states[node] = NodeState::Failed,
             News::Raised(Err(error)) => {
                 self.states[node] = NodeState::Failed;
-                self.faults.push(error.at(&*self.quorum.nodes[node].store));
+                self.faults.push((node, error));
             }
             News::Answer(_, Err(error)) | News::Wake(Err(error)) => self.fail(node, error),
         }
     }
 
     fn fail(&mut self, node: usize, error: StoreError) {
-        self.states[node] = NodeState::Failed;
+        let is_untouched = matches!(self.states[node], NodeState::Asked | NodeState::Rejected);
+        let is_rejected = is_untouched && error.is_of_login() && !error.may_leave_trace();
+        self.states[node] = if is_rejected { NodeState::Rejected } else { NodeState::Failed };
         if self.stage == Stage::Asking {
-            self.faults.push(error.at(&*self.quorum.nodes[node].store));
+            self.faults.push((node, error));
         }
         self.retry(node);
     }
@@ -418,8 +430,12 @@ impl Ballot {
 
     /// Whether each node has failed or has not answered yet.
     fn has_only_failures(&self) -> bool {
-        let is_silent = |state: &NodeState| matches!(state, NodeState::Asked | NodeState::Failed);
-        self.fence.is_none() && self.states.iter().all(is_silent)
+        self.fence.is_none() && self.answers() + self.strangers() == 0
+    }
+
+    /// Whether a majority has failed for good.
+    fn is_refused(&self) -> bool {
+        finals(&self.faults) >= self.quorum.majority()
     }
 
     fn strangers(&self) -> usize {
@@ -428,9 +444,7 @@ impl Ballot {
 
     /// Returns how many nodes have voted, or have reported that another request has their vote.
     fn answers(&self) -> usize {
-        self.count(|state| {
-            !matches!(state, NodeState::Asked | NodeState::Failed | NodeState::Stranger)
-        })
+        self.count(|state| !matches!(state, NodeState::Asked) && !state.cannot_vote())
     }
 
     fn was_answered(&self) -> bool {
@@ -452,13 +466,13 @@ impl Ballot {
 
     /// Whether further answers may change what the caller of a lost ballot is told.
     fn is_defeat_unclear(&self) -> bool {
-        let majority = self.quorum.majority();
         let asked = self.count(|state| matches!(state, NodeState::Asked));
-        let may_become_majority = |count| count < majority && count + asked >= majority;
+        let may_become_majority = |count| self.quorum.may_become_majority(count, asked);
         // A waiter bids again in any case, so it need not know whether the lock has a holder.
         let is_try = self.time_left.is_zero();
         (self.has_only_failures() && asked > 0)
             || may_become_majority(self.answers())
+            || may_become_majority(finals(&self.faults))
             || (is_try && may_become_majority(self.votes_of_rival()))
     }
 
@@ -494,12 +508,13 @@ impl Ballot {
 
     /// Returns the error for a missing majority. It is temporary if any node has answered.
     fn failure(&mut self) -> StoreError {
+        let is_refused = self.is_refused();
         let faults = core::mem::take(&mut self.faults);
-        let refusals = faults.iter().filter(|fault| fault.is_refusal()).count();
-        let has_answer = !self.has_only_failures() || faults.iter().any(StoreError::is_not_now);
+        let has_answer = !self.has_only_failures() || faults.iter().any(|(_, it)| it.is_not_now());
         // If a majority refuses for good, or the client reaches no node, waiting does not help.
-        if refusals >= self.quorum.majority() || !has_answer {
-            return self.quorum.fault(faults);
+        if is_refused || !has_answer {
+            // The ballot releases its own votes. A release by the engine would log in once more.
+            return self.quorum.fault(faults).before_requests();
         }
         if faults.is_empty() {
             return rejoining(None);
@@ -510,8 +525,7 @@ impl Ballot {
             count => format!("{count} servers are new or have restarted, and do not vote yet; "),
         };
         let fault = self.quorum.fault(faults);
-        let causes = with_causes(String::new(), fault.source());
-        StoreError::not_now(format!("no majority: {strangers}{causes}")).caused_by([&fault])
+        StoreError::not_now(format!("no majority: {strangers}{}", fault.text())).caused_by([&fault])
     }
 
     /// Ends a won ballot. Later votes are kept, unless the lock has been released by then.
@@ -532,8 +546,12 @@ impl Ballot {
     /// Gives up all votes, including the votes that arrive later, and the places in the nodes'
     /// queues.
     pub(super) fn release(self) {
-        let may_hold =
-            |node: usize| !matches!(self.states[node], NodeState::Taken(..) | NodeState::Stranger);
+        let may_hold = |node: usize| {
+            !matches!(
+                self.states[node],
+                NodeState::Taken(..) | NodeState::Stranger | NodeState::Rejected
+            )
+        };
         self.quorum.release(&self.bid, may_hold).finish_in_background();
     }
 

@@ -81,7 +81,7 @@ impl Health {
                     return Ok(());
                 }
                 if failures.failed >= due || now >= until {
-                    return Err(failures.latest.for_another());
+                    return Err(failures.latest.for_another().before_requests());
                 }
                 if now < due { due } else { until }
             };

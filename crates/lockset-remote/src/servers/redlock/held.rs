@@ -26,7 +26,7 @@ use lockset_api::Fence;
 
 use super::bid::Bid;
 use super::node::{Asked, Exchange, Round};
-use super::quorum::Quorum;
+use super::quorum::{Faults, Quorum, finals};
 use crate::clock::now;
 use crate::holder;
 use crate::mutex::Mutex;
@@ -318,7 +318,7 @@ struct Tally {
     present: usize,
     missing: usize,
     added: usize,
-    errors: Vec<StoreError>,
+    errors: Faults,
 }
 
 impl Tally {
@@ -327,14 +327,16 @@ impl Tally {
     }
 
     /// Counts and returns the next answer. Returns `None` after the last answer, or once a majority
-    /// has failed.
+    /// has failed and no further answer can make that final.
     async fn next(&mut self, round: &mut Round<Result<Vote, StoreError>>) -> Option<(usize, Vote)> {
-        if self.errors.len() >= self.majority {
+        let finals = finals(&self.errors);
+        let may_become_final = finals < self.majority && finals + round.0.len() >= self.majority;
+        if self.errors.len() >= self.majority && !may_become_final {
             return None;
         }
         let (node, answer) = round.next().await?;
         let vote = answer.unwrap_or_else(|error| {
-            self.errors.push(error);
+            self.errors.push((node, error));
             Vote::Unavailable
         });
         match vote {

@@ -5,7 +5,6 @@
 //! `inspect` does. A call either fetches a page of names, or inspects some of them, so that it ends
 //! soon even if a node hangs.
 
-use core::error::Error as _;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use super::quorum::Quorum;
 use super::status::Answers;
 use crate::clock::{limited, now};
 use crate::mutex::Mutex;
-use crate::store::{Cursor, Listed, Page, StoreError, with_causes};
+use crate::store::{Cursor, Listed, Page, StoreError};
 
 /// How many locks are inspected at once.
 const BATCH: usize = 100;
@@ -35,8 +34,15 @@ pub(super) async fn page(
     } else {
         locks = position.inspect_names(quorum).await?;
     }
-    if quorum.nodes.len() - position.failures.len() < quorum.majority() {
-        return Err(quorum.fault(position.failures.iter().map(Failure::error).collect()));
+    let finals = position.failures.iter().filter(|(_, error)| error.is_final()).count();
+    let unasked = quorum.nodes.len() - position.node;
+    let has_nothing = locks.is_empty() && position.names.is_empty();
+    let is_cause_unclear = has_nothing && quorum.may_become_majority(finals, unasked);
+    if position.failures.len() >= quorum.majority() && !is_cause_unclear {
+        let failures = position.failures.iter();
+        return Err(
+            quorum.fault(failures.map(|(node, error)| (*node, error.for_another())).collect())
+        );
     }
     let is_done = position.names.is_empty() && position.complete >= quorum.majority();
     Ok(Page::new(locks, (!is_done).then(|| Cursor::new(position))))
@@ -54,7 +60,7 @@ struct Position {
     /// The names that have not been inspected yet.
     names: Vec<Name>,
     /// The nodes that have failed. They are not asked again, because each try may take seconds.
-    failures: Vec<Failure>,
+    failures: Vec<(usize, Arc<StoreError>)>,
     seen: Arc<Seen>,
 }
 
@@ -64,7 +70,7 @@ impl Position {
             let page = quorum.nodes[self.node].store.list(prefix, self.cursor.as_ref());
             match limited(now() + READ_TIME_LIMIT, page).await {
                 Ok(page) => return self.add(page),
-                Err(error) => self.fail(self.node, &error),
+                Err(error) => self.fail(self.node, error),
             }
         }
         self.node += 1;
@@ -98,7 +104,7 @@ impl Position {
         while let Some(answer) = asking.join_next().await {
             match answer.map_err(StoreError::interrupted)? {
                 (_, index, Ok(status)) => answers[index].add(status),
-                (node, _, Err(error)) => self.fail(node, &error),
+                (node, _, Err(error)) => self.fail(node, error),
             }
         }
         let listed = |(name, answers)| Listed::new(name, Answers::merge(answers, quorum));
@@ -106,29 +112,13 @@ impl Position {
     }
 
     fn has_failed(&self, node: usize) -> bool {
-        self.failures.iter().any(|failure| failure.node == node)
+        self.failures.iter().any(|(failed, _)| *failed == node)
     }
 
-    fn fail(&mut self, node: usize, error: &StoreError) {
+    fn fail(&mut self, node: usize, error: StoreError) {
         if !self.has_failed(node) {
-            let reason = with_causes(String::new(), error.source());
-            self.failures.push(Failure { node, is_refusal: error.is_refusal(), reason });
+            self.failures.push((node, Arc::new(error)));
         }
-    }
-}
-
-/// Why a node was left out.
-#[derive(Clone)]
-struct Failure {
-    node: usize,
-    is_refusal: bool,
-    reason: String,
-}
-
-impl Failure {
-    fn error(&self) -> StoreError {
-        let reason = self.reason.clone();
-        if self.is_refusal { StoreError::refused(reason) } else { StoreError::unreachable(reason) }
     }
 }
 

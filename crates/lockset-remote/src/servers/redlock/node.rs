@@ -121,13 +121,13 @@ impl Node {
     }
 
     /// Releases what a request has been granted. If the release fails, repeats the release in the
-    /// background.
+    /// background, unless the node has rejected the login.
     pub(super) fn release(self: &Arc<Self>, request: &Arc<Request>) -> Exchange<Released> {
         let node = Arc::clone(self);
         let request = Arc::clone(request);
         Box::pin(async move {
             let released = node.call(until(&request), |store| store.release(&request)).await;
-            if released.is_err() {
+            if needs_repeating(&released) {
                 node.release_later(&request);
             }
             released
@@ -154,10 +154,13 @@ impl Node {
         while let Some(request) = self.next_pending() {
             // Not by `call`: a release that is always refused would keep a healthy node at rest.
             let freed = limited(until(&request), self.store.release(&request)).await;
-            if freed.is_ok() {
+            if needs_repeating(&freed) {
+                sleep(AGAIN).await;
+            } else if freed.is_ok() {
                 self.pending.lock().list.pop_front_if(|release| release.request.id == request.id);
             } else {
-                sleep(AGAIN).await;
+                // Each of the other releases would be another rejected login.
+                self.pending.lock().list.clear();
             }
         }
     }
@@ -199,6 +202,10 @@ struct PendingRelease {
 }
 
 pub(super) type Released = Result<Withdrawn, StoreError>;
+
+fn needs_repeating(released: &Released) -> bool {
+    released.as_ref().is_err_and(|error| !error.is_of_login())
+}
 
 /// Returns the time limit for an exchange with one node. It is a small part of the TTL, so that
 /// most of the lease's time is left after two exchanges in a row. It is also short enough to report

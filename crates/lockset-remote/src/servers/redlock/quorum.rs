@@ -69,6 +69,11 @@ impl Quorum {
         self.nodes.len() / 2 + 1
     }
 
+    /// Whether `count` nodes are no majority, but would be one with `open` more.
+    pub(super) fn may_become_majority(&self, count: usize, open: usize) -> bool {
+        count < self.majority() && count + open >= self.majority()
+    }
+
     /// Returns a new id, which no other bid has ever had.
     pub(super) fn draw(&self) -> Result<RequestId, Error> {
         self.surroundings.random().map(RequestId::of_bits)
@@ -188,7 +193,7 @@ impl Quorum {
             match round.next().await {
                 Some((_, Ok(answer))) if is_yes(&answer) => yes += 1,
                 Some((_, Ok(_))) => no += 1,
-                Some((_, Err(error))) => errors.push(error),
+                Some((node, Err(error))) => errors.push((node, error)),
                 None => break Err(self.fault(errors)),
             }
         };
@@ -218,9 +223,11 @@ impl Quorum {
     }
 
     /// Combines the errors of the nodes that failed.
-    pub(super) fn fault(&self, errors: Vec<StoreError>) -> StoreError {
+    pub(super) fn fault(&self, faults: Faults) -> StoreError {
+        let name = |(node, error): (usize, StoreError)| error.at(self.nodes[node].store.label());
+        let errors: Vec<_> = faults.into_iter().map(name).collect();
         let summary = format!("{} of {} servers failed", errors.len(), self.nodes.len());
-        StoreError::of_many(errors, &summary)
+        StoreError::of_many(&errors, self.majority()).reworded(|all| format!("{summary}: {all}"))
     }
 
     /// Enrolls strangers in the background, unless a task is doing that already.
@@ -347,6 +354,14 @@ pub(super) fn rejoining(left: Option<Duration>) -> StoreError {
     StoreError::not_now(format!(
         "no majority: servers are rejoining the quorum after a restart, and vote again {when}"
     ))
+}
+
+/// The errors of nodes, each with the index of its node.
+pub(super) type Faults = Vec<(usize, StoreError)>;
+
+/// Returns how many of these errors are final.
+pub(super) fn finals(faults: &Faults) -> usize {
+    faults.iter().filter(|(_, error)| error.is_final()).count()
 }
 
 /// A bid in progress. Its ballot is stored here while no call uses the ballot.

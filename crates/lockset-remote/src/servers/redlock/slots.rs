@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout_at};
 
 use super::READ_TIME_LIMIT;
 use super::node::{GRACE, Round};
-use super::quorum::{Quorum, Verdict, rejoining};
+use super::quorum::{Faults, Quorum, Verdict, rejoining};
 use crate::clock::{limited, now};
 use crate::store::{LeaseStore, Op, SlotState, SlotVote, StoreError};
 use crate::{SlotNotes, Slots};
@@ -54,8 +54,8 @@ pub(super) async fn record(
         round.push(number, Box::pin(vote));
     }
     let mut tally = Tally::default();
-    while let Some((_, vote)) = round.next().await {
-        tally.add(vote);
+    while let Some((node, vote)) = round.next().await {
+        tally.add(node, vote);
         if let Some(state) = tally.certain(quorum.majority()) {
             round.finish_in_background();
             return Ok(state);
@@ -112,7 +112,7 @@ async fn ask_all<T: Send + 'static>(
     while answers.len() < quorum.majority() {
         match round.next().await {
             Some((_, Ok(answer))) => answers.push(answer),
-            Some((_, Err(error))) => errors.push(error),
+            Some((node, Err(error))) => errors.push((node, error)),
             None => return Err(quorum.fault(errors)),
         }
     }
@@ -192,16 +192,16 @@ struct Tally {
     intact: Vec<Duration>,
     /// For each node that has answered `Old`, the age of its record.
     ages: Vec<Duration>,
-    errors: Vec<StoreError>,
+    errors: Faults,
 }
 
 impl Tally {
-    fn add(&mut self, vote: Result<SlotVote, StoreError>) {
+    fn add(&mut self, node: usize, vote: Result<SlotVote, StoreError>) {
         match vote {
             Ok(SlotVote::New { intact }) => self.intact.push(intact),
             Ok(SlotVote::Old { age }) => self.ages.push(age),
             Ok(SlotVote::Stranger) => {}
-            Err(error) => self.errors.push(error),
+            Err(error) => self.errors.push((node, error)),
         }
     }
 
@@ -214,7 +214,7 @@ impl Tally {
     }
 
     /// Returns the slot's state after all nodes have answered or failed.
-    fn verdict(mut self, quorum: &Quorum) -> Result<SlotState, StoreError> {
+    fn verdict(self, quorum: &Quorum) -> Result<SlotState, StoreError> {
         let oldest = self.ages.iter().max();
         let new = self
             .intact_for(oldest.map_or(Duration::ZERO, |age| age.saturating_add(CALL_TIME_LIMIT)));
@@ -230,7 +230,7 @@ impl Tally {
             return Ok(SlotState::Old);
         }
         if self.errors.is_empty() {
-            self.errors.push(StoreError::interrupted("a server has restarted meanwhile"));
+            return Err(StoreError::interrupted("a server has restarted meanwhile"));
         }
         Err(quorum.fault(self.errors))
     }

@@ -32,7 +32,7 @@ pub(super) async fn inspect(
     while !answers.agree(quorum.majority()) {
         match asking.next().await {
             Some((_, Ok(status))) => answers.add(status),
-            Some((node, Err(error))) => errors.push(error.at(&*quorum.nodes[node].store)),
+            Some((node, Err(error))) => errors.push((node, error)),
             None if answers.votes.len() < quorum.majority() => return Err(quorum.fault(errors)),
             None => break,
         }

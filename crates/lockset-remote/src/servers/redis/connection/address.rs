@@ -16,6 +16,7 @@ use super::CONNECT_TIMEOUT;
 use crate::servers::credentials::Secured;
 use crate::servers::credentials::{Password, WRONG_NAME};
 use crate::servers::redis::config;
+use crate::store::StoreError;
 
 /// Where a server is, how to log in there, and which certificates it may show.
 #[derive(Clone)]
@@ -29,6 +30,24 @@ pub(crate) struct Address {
     /// The hosts of the URL. A server that is listed by its IP address may have a certificate for one
     /// of these instead: Redis lists addresses by default, and certificates rarely have them.
     aliases: Vec<String>,
+    origin: Origin,
+}
+
+/// How the store knows a server.
+#[derive(Clone, Copy)]
+enum Origin {
+    /// The URL names only this server.
+    Url,
+    /// The URL names this server, and the store has others.
+    Seed,
+    Listed(Lister),
+}
+
+/// The servers that have listed an address.
+#[derive(Clone, Copy)]
+pub(crate) enum Lister {
+    Cluster,
+    Sentinels,
 }
 
 impl Address {
@@ -40,15 +59,35 @@ impl Address {
             #[cfg(feature = "redis-tls")]
             certificates: None,
             aliases: Vec::new(),
+            origin: Origin::Url,
         }
     }
 
+    /// Returns the same address for a store with several servers.
+    pub(crate) fn among_others(self) -> Self {
+        Self { origin: Origin::Seed, ..self }
+    }
+
     /// Returns these settings for a server that one of the servers `by` has listed.
-    pub(crate) fn listed(&self, host: &str, port: u16, by: &[Self]) -> Self {
+    pub(crate) fn listed(&self, host: &str, port: u16, lister: Lister, by: &[Self]) -> Self {
         let mut aliases: Vec<_> =
             by.iter().map(|it| config::host(&it.settings).to_owned()).collect();
         aliases.dedup();
-        Self { settings: config::at(&self.settings, host, port), aliases, ..self.clone() }
+        let settings = config::at(&self.settings, host, port);
+        Self { settings, aliases, origin: Origin::Listed(lister), ..self.clone() }
+    }
+
+    /// Names this server in its error, unless the store's label does. Says who has listed a server
+    /// that cannot be reached.
+    pub(crate) fn blame(&self, error: StoreError) -> StoreError {
+        let advice = match self.origin {
+            Origin::Url => return error,
+            Origin::Listed(lister) if error.is_unreachable() && !error.is_final() => {
+                lister.advice()
+            }
+            _ => return error.at(self.settings.addr()),
+        };
+        error.reworded(|said| format!("{said}; {advice}")).at(self.settings.addr())
     }
 
     /// Returns the password of the latest connection.
@@ -98,6 +137,21 @@ impl Address {
             return Ok(client.get_connection_info().clone());
         }
         Ok(settings)
+    }
+}
+
+impl Lister {
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::Cluster => {
+                "the cluster lists this address; if clients need another one, set the node's \
+                 `cluster-announce-ip` and `cluster-announce-port`"
+            }
+            Self::Sentinels => {
+                "the sentinels list this address; if clients need another one, use that in `sentinel \
+                 monitor`, and set each server's `replica-announce-ip` and `replica-announce-port`"
+            }
+        }
     }
 }
 

@@ -27,8 +27,8 @@ use crate::mutex::Mutex;
 use crate::servers::net::Tries;
 use crate::servers::redis::config;
 use crate::servers::redis::config::parameters::Options;
-use crate::servers::redis::connection::{Address, Answer, SendMode, Server};
-use crate::servers::redis::error::{Redirection, reason, redirection};
+use crate::servers::redis::connection::{Address, Answer, Lister, SendMode, Server};
+use crate::servers::redis::error::{Redirection, redirection};
 use crate::servers::redis::ops::wait::Waiting;
 use crate::servers::redis::protocol::call::Call;
 use crate::servers::redis::protocol::hash_slots::Slots;
@@ -210,9 +210,9 @@ impl Cluster {
         if self.known.lock().heard.get(node).is_some_and(|heard| *heard + QUIET > at) {
             return Ok(());
         }
-        let unconfirmed = |error| {
+        let unconfirmed = |error: StoreError| {
             let why = "no other node confirms that it is still a master";
-            StoreError::interrupted(format!("{why} ({})", reason(&error))).caused_by([&error])
+            StoreError::interrupted(format!("{why} ({})", error.text())).caused_by([&error])
         };
         // An earlier list may lack a node that has just become a master, so only a new list counts
         // against it.
@@ -326,8 +326,10 @@ impl Cluster {
         let mut known = self.known.lock();
         let server = known.servers.entry(Arc::clone(node)).or_insert_with(|| {
             let server = match (self.seed(node), config::split(node)) {
-                (None, Some((host, port))) => self.seeds[0].listed(host, port, &self.seeds),
-                (seed, _) => seed.unwrap_or(&self.seeds[0]).clone(),
+                (None, Some((host, port))) => {
+                    self.seeds[0].listed(host, port, Lister::Cluster, &self.seeds)
+                }
+                (seed, _) => seed.unwrap_or(&self.seeds[0]).clone().among_others(),
             };
             Arc::new(Server::new(server, &self.options, &self.waiting))
         });
@@ -381,7 +383,7 @@ impl Cluster {
             tokio::spawn(async move { drop(answer.send((node, slots.await))) });
         }
         drop(answer);
-        let mut failure = None;
+        let mut errors = Vec::new();
         while let Some((of, answer)) = answers.recv().await {
             match answer {
                 Ok(slots) => {
@@ -389,10 +391,10 @@ impl Cluster {
                     self.known.lock().note(&opinion);
                     return Ok(opinion);
                 }
-                Err(error) => failure = Some(error),
+                Err(error) => errors.push(error.for_another().at(of)),
             }
         }
-        Err(failure.unwrap_or_else(|| StoreError::unreachable("no node of the cluster is known")))
+        Err(StoreError::of_many(&errors, 1))
     }
 
     /// Returns the addresses of all known nodes.

@@ -24,7 +24,6 @@ use crate::mutex::Mutex;
 use crate::servers::net::Tries;
 use crate::servers::redis::config::parameters::Options;
 use crate::servers::redis::connection::{Answer, SendMode, Server};
-use crate::servers::redis::error::reason;
 use crate::servers::redis::ops::wait::Waiting;
 use crate::servers::redis::protocol::call::Call;
 use crate::store::{StoreError, Wake};
@@ -172,7 +171,7 @@ impl Master {
             Ok(master) if Arc::ptr_eq(&master, &server) => return answer.map_err(Failure::Final),
             Ok(_) => replaced(),
             Err(Failure::Passing(why) | Failure::Final(why)) => {
-                StoreError::interrupted(reason(&why)).caused_by([&why])
+                StoreError::interrupted(why.text()).caused_by([&why])
             }
         };
         Err(Failure::Passing(answer.err().unwrap_or(doubt)))

@@ -16,8 +16,7 @@ use tokio::time::timeout_at;
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::redis::config;
-use crate::servers::redis::connection::Address;
-use crate::servers::redis::error::reason;
+use crate::servers::redis::connection::{Address, Lister};
 use crate::store::StoreError;
 use report::{Report, Sentinel};
 
@@ -135,7 +134,7 @@ impl Watch {
 
     /// Returns the address of a master at this place.
     pub(crate) fn address_at(&self, (host, port): &Place) -> Address {
-        self.settings.master.listed(host, *port, &self.settings.sentinels)
+        self.settings.master.listed(host, *port, Lister::Sentinels, &self.settings.sentinels)
     }
 
     fn recent(&self, at: Instant, age: Duration) -> Option<Arc<View>> {
@@ -201,7 +200,7 @@ impl Watch {
         for place in known {
             if !sentinels.iter().any(|it| it.is_at(place)) {
                 let named = &self.settings.sentinels;
-                let address = named[0].listed(&place.0, place.1, named);
+                let address = named[0].listed(&place.0, place.1, Lister::Sentinels, named);
                 sentinels.push(Sentinel::new(address, &self.has_news));
             }
         }
@@ -218,20 +217,18 @@ struct Survey {
     before: Option<Named>,
     /// One report of each sentinel that has named a master.
     reports: Vec<Report>,
-    failure: Option<StoreError>,
+    errors: Vec<StoreError>,
 }
 
 impl Survey {
     fn new(listed: usize, before: Option<Named>) -> Self {
-        Self { asked: now(), listed, before, reports: Vec::new(), failure: None }
+        Self { asked: now(), listed, before, reports: Vec::new(), errors: Vec::new() }
     }
 
     fn add(&mut self, report: Result<Report, StoreError>) {
         match report {
             Ok(report) => self.reports.push(report),
-            // Keeps the earlier error, which may name a cause, such as a wrong password.
-            Err(error) if error.is_unreachable() && self.failure.is_some() => {}
-            Err(error) => self.failure = Some(error),
+            Err(error) => self.errors.push(error),
         }
     }
 
@@ -271,7 +268,7 @@ impl Survey {
                 heard: self.asked,
             }),
             (None, Some(before)) => {
-                let why = format!("no sentinel names it ({})", reason(&self.failure()));
+                let why = format!("no sentinel names it ({})", self.failure().text());
                 Ok(Named { standing: Standing::Doubtful(why), ..before.clone() })
             }
             (None, None) => Err(self.failure()),
@@ -296,7 +293,9 @@ impl Survey {
     }
 
     fn failure(&self) -> StoreError {
-        let silence = || StoreError::unreachable("no sentinel answers").timed_out();
-        self.failure.as_ref().map_or_else(silence, StoreError::for_another)
+        if self.errors.is_empty() {
+            return StoreError::unreachable("no sentinel answers").timed_out();
+        }
+        StoreError::of_many(&self.errors, 1)
     }
 }

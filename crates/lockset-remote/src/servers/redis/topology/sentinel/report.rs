@@ -133,7 +133,7 @@ impl Sentinel {
         Some(async move {
             let report = sentinel.ask_on(&mut line, &name, listed).await;
             sentinel.has_failed.store(report.is_err(), Ordering::Relaxed);
-            report
+            report.map_err(|error| error.at(sentinel.address.settings.addr()))
         })
     }
 
