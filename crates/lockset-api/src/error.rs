@@ -323,8 +323,8 @@ pub enum ErrorReason {
     /// The server refuses for now: it starts, fails over, is full, or is blocked by another program.
     /// The kind is [`Unavailable`](ErrorKind::Unavailable).
     Temporary,
-    /// The server has rejected the login, as for a wrong password. It may block the account after a
-    /// few more tries. The kind is [`Denied`](ErrorKind::Denied).
+    /// The server has rejected the login, as for a wrong password, or wants one. It may block the
+    /// account after a few more tries. The kind is [`Denied`](ErrorKind::Denied).
     Login,
     /// The server has lost writes, and so does not know whether a job has run in its time slot.
     /// Another try does not help. The kind is [`Unknown`](ErrorKind::Unknown).

@@ -30,6 +30,8 @@ mod capacity;
 ))]
 #[allow(dead_code, reason = "no server needs all of it")]
 mod credentials;
+#[cfg(any(feature = "etcd-tls", feature = "redis-tls", feature = "zookeeper-tls"))]
+mod handshake;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod holdings;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]

@@ -59,6 +59,9 @@ pub trait LeaseStore: Send + Sync + 'static {
 
     /// Removes the store's passwords from `text`, which may quote the server. The engine passes the
     /// text of each [`StoreError`] through this method. By default, it changes nothing.
+    ///
+    /// The text also has the store's own words. To remove a password that is one of them would give
+    /// it away. So Lockset's stores remove an ordinary word only from the answer to their login.
     fn redact(&self, text: &mut String) {
         let _ = text;
     }

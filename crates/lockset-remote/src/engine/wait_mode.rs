@@ -111,13 +111,14 @@ impl Failures {
         if error.ends_wait() {
             return Verdict::GiveUp;
         }
-        let verdict = self.judge_fault(error.fault());
+        let verdict = self.judge_fault(error);
         let has_time_left = now() + GRACE_PAUSE < self.began + self.time_limit;
         self.is_in_grace = verdict == Verdict::GiveUp && error.is_timeout() && has_time_left;
         if self.is_in_grace { Verdict::UseRestOfTime } else { verdict }
     }
 
-    fn judge_fault(&mut self, fault: Fault) -> Verdict {
+    fn judge_fault(&mut self, error: &StoreError) -> Verdict {
+        let fault = error.fault();
         let now = now();
         let failing_since = match self.streak {
             Some((before, since)) if before == fault => since,
@@ -132,7 +133,8 @@ impl Failures {
         match (self.contact, fault) {
             _ if self.wait_mode.is_try() => Verdict::GiveUp,
             // The address may be wrong.
-            (Contact::None, _) | (Contact::PutOff(_), Fault::Refused) => Verdict::GiveUp,
+            (Contact::None, _) => Verdict::GiveUp,
+            (Contact::PutOff(_), _) if error.is_final() => Verdict::GiveUp,
             (Contact::PutOff(first), _) if has_no_deadline && now - first > LONGEST_REFUSAL => {
                 Verdict::GiveUp
             }

@@ -4,7 +4,9 @@ use core::fmt;
 use std::time::Duration;
 
 use ::redis::{ConnectionLike, RedisError, Script, ScriptInvocation, aio};
-use lockset_api::{Error, ErrorKind, Fence, StaleFence};
+use lockset_api::{Error, Fence, StaleFence};
+
+use crate::servers::redis::error::classified;
 
 /// A value in Redis that keeps the highest fence that it has seen, and refuses reads and writes
 /// with a lower fence.
@@ -102,13 +104,14 @@ impl FencedHash {
     ///
     /// # Errors
     ///
-    /// [`Lost`](ErrorKind::Lost) if a newer holder has read or written. The value is then
-    /// unchanged, and the error's source is the [`StaleFence`].
-    /// [`Unavailable`](ErrorKind::Unavailable) if the connection was refused.
-    /// [`Unknown`](ErrorKind::Unknown) if the server did not answer. You can then safely repeat the
-    /// write: it is refused if a newer holder has stored its fence meanwhile.
-    /// [`Denied`](ErrorKind::Denied) if the server refuses the write, for example because the key
-    /// is not a hash or the disk is full.
+    /// - [`Lost`](lockset_api::ErrorKind::Lost) if a newer holder has read or written. The value is
+    ///   then unchanged, and the error's source is the [`StaleFence`].
+    /// - [`Unavailable`](lockset_api::ErrorKind::Unavailable) if the connection was refused, or if
+    ///   the server refuses for now, for example because it is full.
+    /// - [`Unknown`](lockset_api::ErrorKind::Unknown) if the server did not answer. You can then
+    ///   safely repeat the write: it is refused if a newer holder has stored its fence meanwhile.
+    /// - [`Denied`](lockset_api::ErrorKind::Denied) if the server refuses the write, for example
+    ///   because the key is not a hash.
     pub fn set(
         &self,
         connection: &mut dyn ConnectionLike,
@@ -187,20 +190,10 @@ impl FencedHash {
         match answer {
             Ok((None, found)) => Ok(found),
             Ok((Some(newest), _)) => Err(StaleFence::new(fence, Fence::new(newest)).into()),
-            Err(error) => Err(self.explain(error)),
+            Err(error) => {
+                Err(classified(error).explain_as("Redis", &format!("write {:?}", self.key)))
+            }
         }
-    }
-
-    fn explain(&self, error: RedisError) -> Error {
-        let key = &self.key;
-        let (kind, detail) = if error.is_connection_refusal() {
-            (ErrorKind::Unavailable, format!("cannot write {key:?}: Redis cannot be reached"))
-        } else if error.is_io_error() {
-            (ErrorKind::Unknown, format!("Redis did not answer when asked to write {key:?}"))
-        } else {
-            (ErrorKind::Denied, format!("Redis refused to write {key:?}"))
-        };
-        Error::new(kind, detail).with_source(error)
     }
 }
 

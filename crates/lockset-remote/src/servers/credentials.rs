@@ -5,7 +5,7 @@
 
 mod rotating;
 
-use core::error::Error as _;
+use core::error::Error as StdError;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use lockset_api::{Error, ErrorKind};
 
+use crate::secrets::Secrets;
 use crate::store::{StoreError, with_causes};
 use crate::url::Url;
 use rotating::Source;
@@ -69,6 +70,11 @@ impl<T: Clone> Secured<T> {
     /// Reads the files, and returns the settings for a new connection.
     pub(crate) fn current(&self) -> T {
         self.0.current().1.clone()
+    }
+
+    /// Returns the certificates of the current settings.
+    pub(crate) fn certificates(&self) -> Certificates {
+        self.0.current().0.clone()
     }
 }
 
@@ -177,16 +183,32 @@ pub(crate) const DEMANDS: &str = "a server's certificate needs version 3 of X.50
 /// The words of rustls for a trusted certificate of another host.
 pub(crate) const WRONG_NAME: &str = "not valid for name";
 
+/// The words of rustls for a server's certificate that it rejects.
+const INVALID: &str = "invalid peer certificate";
+
+/// The alerts with which a server rejects a client's certificate, or misses one. OpenSSL answers a
+/// wrong signature with `DecryptError`.
+const ALERTS: &[&str] = &[
+    "BadCertificate",
+    "CertificateExpired",
+    "CertificateRequired",
+    "CertificateRevoked",
+    "CertificateUnknown",
+    "DecryptError",
+    "UnknownCA",
+    "UnsupportedCertificate",
+];
+
 /// If `error` is the rejection of a server's certificate, returns it with what to change. `roots` is
 /// the parameter for the authorities, as the backend's other messages write it.
 ///
 /// Some clients keep only the text of an error of rustls, so this goes by the text.
 pub(crate) fn rejected_certificate(
-    error: &(dyn core::error::Error + 'static),
+    error: &(dyn StdError + 'static),
     roots: &str,
 ) -> Option<StoreError> {
     let said = with_causes(String::new(), Some(error));
-    let (_, fault) = said.split_once("invalid peer certificate")?;
+    let (_, fault) = said.split_once(INVALID)?;
     let advice = if fault.contains(WRONG_NAME) {
         "use a host that the certificate names, or issue it again with `subjectAltName=DNS:HOST` or \
          `IP:ADDRESS`; its common name (CN) does not count"
@@ -204,24 +226,74 @@ pub(crate) fn rejected_certificate(
     } else {
         &format!("issue it again: {DEMANDS}")
     };
-    Some(StoreError::unreachable(format!("{said}; {advice}")))
+    Some(failed_handshake(&said, advice))
 }
 
-/// Takes the error of a login, and marks it if it is a refusal. Adds a hint if the password has
-/// blanks that its owner may not see.
-pub(crate) fn failed_login(error: StoreError, password: Option<impl AsRef<[u8]>>) -> StoreError {
-    if !error.is_refusal() {
+/// Returns the error of a connection with TLS that has failed with the text `said`.
+pub(crate) fn failed_handshake(said: &str, advice: &str) -> StoreError {
+    let text = format!("{said}; {advice}");
+    if is_rejection(said) {
+        StoreError::rejected_certificate(text)
+    } else {
+        StoreError::unreachable(text)
+    }
+}
+
+/// Whether the text of an error shows that either side has rejected a certificate for good.
+pub(crate) fn is_rejection(said: &str) -> bool {
+    // A machine that has just started may not have set its clock yet.
+    let is_early = said.contains("not valid yet") || said.contains("NotValidYet");
+    said.contains(INVALID) && !is_early || is_client_rejected(said)
+}
+
+/// Whether the text of an error shows that the server has rejected or missed a client certificate.
+pub(crate) fn is_client_rejected(said: &str) -> bool {
+    ALERTS.iter().any(|alert| said.contains(&format!("fatal alert: {alert}")))
+}
+
+/// Whether the text of a refusal is about the user or the password. Proxies have no codes for that.
+pub(crate) fn is_about_login(said: &str) -> bool {
+    const PHRASES: &[&str] = &[
+        "authentication failed",
+        "invalid password",
+        "wrong password",
+        "login rejected",
+        "no authentication method",
+        "no such user",
+        "user not found",
+        "tenant/user",
+    ];
+    let said = said.to_lowercase();
+    PHRASES.iter().any(|phrase| said.contains(phrase))
+}
+
+/// Converts the error of a login by `convert`. Removes the password if the server has
+/// [quoted](Secrets::quoted_in) it. Adds a hint if a rejected password has blanks that its owner may
+/// not see.
+pub(crate) fn failed_login<E: StdError + 'static>(
+    error: E,
+    password: Option<impl AsRef<[u8]>>,
+    convert: impl FnOnce(E) -> StoreError,
+) -> StoreError {
+    let said = with_causes(String::new(), Some(&error));
+    let error = convert(error);
+    let Some(password) = password.filter(|_| !error.is_unreachable()) else { return error };
+    let password = String::from_utf8_lossy(password.as_ref());
+    if let Some(secret) = Secrets::quoted_in(&said, &password) {
+        return error.reworded(|mut text| {
+            secret.redact(&mut text);
+            text
+        });
+    }
+    if !error.is_of_login() || password.trim_ascii() == password {
         return error;
     }
-    if password.is_none_or(|it| it.as_ref().trim_ascii() == it.as_ref()) {
-        return error.of_login();
-    }
-    let said = with_causes(String::new(), error.source());
-    StoreError::refused(format!(
-        "{said}; the password begins or ends with a blank, a tab or a line end: remove that unless \
-         it belongs to the password"
-    ))
-    .of_login()
+    error.reworded(|text| {
+        format!(
+            "{text}; the password begins or ends with a blank, a tab or a line end: remove that \
+             unless it belongs to the password"
+        )
+    })
 }
 
 /// Returns the user and the password of `url`. The password may come from `password_file`.

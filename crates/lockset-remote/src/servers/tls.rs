@@ -95,7 +95,12 @@ pub(crate) fn identity(
 }
 
 /// Returns the root certificates that the system trusts.
-#[cfg(any(feature = "postgres-tls", feature = "zookeeper-tls"))]
+#[cfg(any(
+    feature = "etcd-tls",
+    feature = "postgres-tls",
+    feature = "redis-tls",
+    feature = "zookeeper-tls"
+))]
 pub(crate) fn native_roots() -> Result<Vec<CertificateDer<'static>>, Error> {
     let found = rustls_native_certs::load_native_certs();
     if !found.certs.is_empty() {

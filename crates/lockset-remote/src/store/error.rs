@@ -42,6 +42,19 @@ impl StoreError {
         Self::new(Fault::Refused, source)
     }
 
+    /// Creates the error for a server that has rejected the login, or wants one. It is a
+    /// [refusal](Self::refused) with the reason [`Login`](ErrorReason::Login).
+    pub fn rejected_login(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self { reason: Some(ErrorReason::Login), ..Self::refused(source) }
+    }
+
+    /// Creates the error for a handshake in which either side has rejected the other's certificate.
+    /// The server counts as [unreachable](Self::unreachable), with the reason
+    /// [`Certificate`](ErrorReason::Certificate).
+    pub fn rejected_certificate(source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self::unreachable(source).of_certificate()
+    }
+
     /// Creates the error for a server that refuses only temporarily, for example because it is out
     /// of memory. The refused request must have changed nothing. The exception is an attempt
     /// whose `source` is an [`interrupted`](Self::interrupted) error: the engine undoes it.
@@ -64,10 +77,9 @@ impl StoreError {
         Self { reason: Some(ErrorReason::Timeout), ..self }
     }
 
-    /// Marks a refusal as that of a login.
-    #[allow(dead_code, reason = "only servers with a login need it")]
-    pub(crate) fn of_login(self) -> Self {
-        Self { reason: Some(ErrorReason::Login), ..self }
+    /// Marks the error as the rejection of a certificate.
+    pub(crate) fn of_certificate(self) -> Self {
+        Self { reason: Some(ErrorReason::Certificate), ..self }
     }
 
     /// Creates the error for a slot that a server may have forgotten.
@@ -97,8 +109,8 @@ impl StoreError {
         Self { is_before_requests: true, ..self }
     }
 
-    /// Marks a temporary refusal that a waiter must not outlast, because its own wait may be the
-    /// cause.
+    /// Marks a refusal that a waiter must not outlast: its own wait may be the cause, or it has only
+    /// seemed to be queued.
     #[cfg(any(feature = "mysql", feature = "postgres"))]
     pub(crate) fn ending_wait(self) -> Self {
         Self { ends_wait: true, ..self }
@@ -133,7 +145,11 @@ impl StoreError {
 
     /// Whether waiting does not mend the error.
     pub(crate) fn is_final(&self) -> bool {
-        self.is_refusal() || self.reason == Some(ErrorReason::Certificate)
+        self.is_refusal() || self.is_of_certificate()
+    }
+
+    fn is_of_certificate(&self) -> bool {
+        self.reason == Some(ErrorReason::Certificate)
     }
 
     /// Whether the server has rejected the login, so that each further request is another try of it.
@@ -222,19 +238,23 @@ impl StoreError {
         texts.sort_unstable();
         texts.dedup();
         let combined = Self::new(fault, texts.join("; "));
-        if is_final && fault != Fault::Refused {
-            return Self { reason: Some(ErrorReason::Certificate), ..combined };
+        if is_final && count(Self::is_of_certificate) == count(Self::is_final) {
+            return combined.of_certificate();
         }
         combined.caused_by(errors)
     }
 
     /// Converts the error into an [`Error`] for the user. `doing` says what was attempted.
     pub(crate) fn explain(self, store: &dyn LeaseStore, doing: &str) -> Error {
+        Self { source: redacted(self.source, store), ..self }.explain_as(store.label(), doing)
+    }
+
+    /// Like [`explain`](Self::explain), for a server with this label, whose passwords are unknown.
+    pub(crate) fn explain_as(self, label: &str, doing: &str) -> Error {
         let is_unknown_slot = self.is_unknown_slot();
-        let source = redacted(self.source, store);
         let store = match self.server {
-            Some(server) => &format!("{} (at {server})", store.label()),
-            None => store.label(),
+            Some(server) => &format!("{label} (at {server})"),
+            None => label,
         };
         let (kind, detail) = match self.fault {
             _ if is_unknown_slot => {
@@ -251,7 +271,7 @@ impl StoreError {
             }
             Fault::Refused => (ErrorKind::Denied, format!("{store} refused to {doing}")),
         };
-        let error = Error::new(kind, detail).with_source(source);
+        let error = Error::new(kind, detail).with_source(self.source);
         match self.reason.or((self.fault == Fault::NotNow).then_some(ErrorReason::Temporary)) {
             Some(reason) => error.with_reason(reason),
             None => error,

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use crate::common::loss_of;
-use lockset_api::{Deadline, End, ErrorKind, Fence, Loss, Name, Optional};
+use lockset_api::{Deadline, End, ErrorKind, ErrorReason, Fence, Loss, Name, Optional};
 use lockset_remote::backend::{Attempt, Grant, Op, Renewed, Request, StoreError, Wake};
 use lockset_remote::{LeaseStore, Locks, RemoteLock, Renewal, RequestId, SlotState, Withdrawn};
 use tokio::runtime::{Builder, Handle};
@@ -404,6 +404,7 @@ fn lasting_refusal_ends_wait_without_secret() {
     simulate(Scripted { attempts, faults, ..Scripted::default() }, |lock, _| async move {
         let error = lock.lock_async().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Denied);
+        assert_eq!(error.reason(), Some(ErrorReason::Login));
         assert!(error.to_string().ends_with("unknown: AUTH ***"), "{error}");
     });
 }
@@ -595,7 +596,9 @@ impl LeaseStore for Scripted {
             match fault {
                 Some(Fault::NotNow) => return Err(StoreError::not_now("as the script says")),
                 Some(Fault::Outage) => return Err(StoreError::unreachable("as the script says")),
-                Some(Fault::Echo) => return Err(StoreError::refused("unknown: AUTH hunter2")),
+                Some(Fault::Echo) => {
+                    return Err(StoreError::rejected_login("unknown: AUTH hunter2"));
+                }
                 Some(Fault::Silence) => std::future::pending::<()>().await,
                 None => {}
             }

@@ -132,7 +132,7 @@ fn error_of_mysql_names_each_address_as_the_url_does() {
     refused(
         job(&url, LONG).try_lock().optional(),
         ErrorKind::Denied,
-        &format!("; {}: ", wire.addr()),
+        &format!("): {}: ", wire.addr()),
     );
 }
 

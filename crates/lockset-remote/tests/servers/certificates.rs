@@ -1,18 +1,19 @@
 //! Home-made certificates either work, or the error says what to change.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fs, thread};
 
-use lockset_api::{Error, ErrorKind, Optional};
+use lockset_api::{Error, ErrorKind, ErrorReason, Optional};
 use lockset_remote::{LeaseStore, Locks};
 use lockset_remote::{
     etcd::Etcd, mysql::Mysql, postgres::Postgres, redis::Redis, redlock::Redlock,
 };
 use testbed::{EtcdTls, MariaDbTls, PostgresTls, RedisTls, Tls};
 
+use crate::fitting::value;
 use crate::redis::hosted::take_all_slots;
-use crate::server::{LONG, Server, job, named, refused, release};
+use crate::server::{LONG, Server, job, named, refused, release, soon};
 
 const ADDRESS: &str = "subjectAltName=IP:127.0.0.1";
 
@@ -44,20 +45,23 @@ fn of_etcd() {
     work_or_are_explained(server, &url, Etcd::new);
 }
 
-/// ZooKeeper's client does not tell what is wrong with a certificate, so one fault stands for all.
+/// A restart of ZooKeeper takes long, so one fault of each side stands for all.
 #[cfg(feature = "zookeeper-tls")]
 #[test]
 fn of_zookeeper() {
     let server = testbed::ZooKeeperTls::start_mutual().unwrap();
     let url = server.url() + "?";
     files_of_client_work_or_are_explained(&server, &url, lockset_remote::zookeeper::ZooKeeper::new);
-    let url = format!("{url}sslrootcert={}", server.client_certificate().display());
-    refused(job(&url, LONG).lock(), ErrorKind::Unavailable, "CA:FALSE");
+    for (roots, advice) in
+        [(server.client_certificate(), "sslrootcert=FILE"), (server.authority(), "sslcert=FILE")]
+    {
+        rejected(job(&format!("{url}sslrootcert={}", roots.display()), LONG).lock(), advice);
+    }
 }
 
 #[test]
 fn of_sentinels_clusters_and_quorums() {
-    let servers = [(); 3].map(|()| {
+    let mut servers = [(); 3].map(|()| {
         let mut server = RedisTls::start().unwrap();
         server.reissue("server", "authority", "").unwrap();
         server.server_mut().restart().unwrap();
@@ -69,15 +73,14 @@ fn of_sentinels_clusters_and_quorums() {
     };
     for (kind, path) in [("+sentinel", "/main"), ("+cluster", "")] {
         let lock = job(&url(&servers[0], kind, path), LONG);
-        refused(lock.lock(), ErrorKind::Unavailable, "version 3");
+        rejected(lock.lock(), "version 3");
     }
     let store = |server| Arc::new(Redis::new(&url(server, "", "")).unwrap()) as Arc<dyn LeaseStore>;
     let quorum = Locks::new(Redlock::new(servers.iter().map(store).collect()).unwrap());
-    refused(
-        quorum.mutex("job").unwrap().try_lock().optional(),
-        ErrorKind::Unavailable,
-        "version 3",
-    );
+    rejected(quorum.mutex("job").unwrap().try_lock().optional(), "version 3");
+    // A minority may be mended while the majority is down.
+    servers[1..].iter_mut().for_each(|server| server.server_mut().kill().unwrap());
+    assert_eq!(quorum.inspect("job").unwrap_err().reason(), None);
 }
 
 #[test]
@@ -106,7 +109,47 @@ fn master_needs_certificate_for_its_address_or_a_host_of_the_url() {
     };
     lock_with(ADDRESS).unwrap();
     lock_with("subjectAltName=DNS:localhost").unwrap();
-    refused(lock_with("subjectAltName=DNS:other.example"), ErrorKind::Unavailable, "DNS:HOST");
+    rejected(lock_with("subjectAltName=DNS:other.example"), "DNS:HOST");
+}
+
+/// The sentinel answers, so a caller would wait for a master that is only down.
+#[test]
+fn waiter_does_not_wait_for_a_master_whose_certificate_is_rejected() {
+    let mut master = RedisTls::start().unwrap();
+    let sentinel = master.start_sentinel().unwrap();
+    master.reissue("server", "authority", "subjectAltName=DNS:other.example").unwrap();
+    master.server_mut().restart().unwrap();
+    let roots = master.authority();
+    let url = format!("rediss+sentinel://{}/main?cacert={}", sentinel.addr(), roots.display());
+    let deadline = soon();
+    rejected(job(&url, LONG).lock_until(deadline).optional(), "DNS:HOST");
+    assert!(!deadline.has_passed());
+}
+
+#[test]
+fn client_certificate_that_the_server_does_not_trust_has_a_reason() {
+    fn is_rejected<S>(server: &Tls<S>, url: &str) {
+        let own = server.reissue("client", "client", "basicConstraints=CA:FALSE").unwrap();
+        let [roots, own, key] = [server.authority(), own, server.client_key()].map(value);
+        let url = format!("{url}sslrootcert={roots}&sslcert={own}&sslkey={key}");
+        rejected(job(&url, LONG).lock(), "certificate");
+    }
+    let redis = RedisTls::start_with(&["--tls-auth-clients", "yes"]).unwrap();
+    let postgres = PostgresTls::start().unwrap();
+    let mysql = MariaDbTls::start().unwrap();
+    let etcd = EtcdTls::start_mutual().unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| is_rejected(&redis, &(redis.url() + "?")));
+        scope.spawn(|| is_rejected(&postgres, &(postgres.url() + "&")));
+        scope.spawn(|| is_rejected(&mysql, &(mysql.url() + "&")));
+        scope.spawn(|| is_rejected(&etcd, &(etcd.url() + "?")));
+    });
+}
+
+fn rejected<T>(answer: Result<T, Error>, advice: &str) {
+    let error = answer.map(drop).expect_err(advice);
+    assert_eq!(error.reason(), Some(ErrorReason::Certificate), "{error}");
+    refused(Err::<(), _>(error), ErrorKind::Unavailable, advice);
 }
 
 /// `url` ends where a parameter can follow.
@@ -128,7 +171,7 @@ fn work_or_are_explained<S: Server, T>(
         ("authority", "basicConstraints=CA:FALSE", "subjectAltName=DNS:HOST"),
         ("server", &format!("{ADDRESS}\nbasicConstraints=CA:TRUE"), "CA:FALSE"),
     ] {
-        refused(lock_with(signer, extensions), ErrorKind::Unavailable, advice);
+        rejected(lock_with(signer, extensions), advice);
     }
     // A self-signed certificate that follows the advice.
     release(lock_with("server", &format!("{ADDRESS}\nbasicConstraints=CA:FALSE")).unwrap());

@@ -47,6 +47,7 @@ mod mysql;
 mod obstacles;
 #[cfg(feature = "postgres")]
 mod postgres;
+mod reasons;
 #[cfg(feature = "redis")]
 mod redis;
 #[cfg(feature = "redis")]

@@ -20,7 +20,7 @@ use super::messages::{
     LeaseResponse, Range, RangeResponse, Txn, TxnResponse, WatchRequest, WatchResponse,
 };
 use crate::mutex::Mutex;
-use crate::servers::credentials::Password;
+use crate::servers::credentials::{Password, failed_login};
 use crate::store::StoreError;
 
 /// The size limit of an answer, in bytes. It is gRPC's default.
@@ -186,7 +186,8 @@ impl Client {
         user: &str,
         password: &Password,
     ) -> Result<Option<Token>, StoreError> {
-        let credentials = Authenticate { name: user.into(), password: password.current() };
+        let password = password.current();
+        let credentials = Authenticate { name: user.into(), password: password.clone() };
         let path = "/etcdserverpb.Auth/Authenticate";
         let login = unary(&self.channel, path, request(credentials, None), LARGEST_ANSWER);
         match login.await {
@@ -194,18 +195,18 @@ impl Client {
                 token.parse().map(Some).map_err(StoreError::interrupted)
             }
             Err(status) if status.message().ends_with("authentication is not enabled") => Ok(None),
-            Err(status) => Err(failed(status)),
+            Err(status) => Err(failed_login(status, Some(password), failed)),
         }
     }
 }
 
-/// Returns whether the server answers a question that changes nothing, even if with a refusal.
-pub(super) async fn is_answered(channel: &Channel) -> bool {
+/// Fails unless the server answers a question that changes nothing, even if with a refusal.
+pub(super) async fn ping(channel: &Channel) -> Result<(), Status> {
     let path = "/etcdserverpb.Maintenance/Status";
     match unary(channel, path, Request::new(Empty {}), LARGEST_ANSWER).await {
-        Ok(Empty {}) => true,
         // A status without a cause comes from the server.
-        Err(status) => status.source().is_none(),
+        Err(status) if status.source().is_some() => Err(status),
+        Ok(Empty {}) | Err(_) => Ok(()),
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use super::client::{Client, is_answered};
+use super::client::{Client, ping};
 use super::config::Config;
 use super::error::{
     advised, after_write, has_no_leader, is_about_connection, login_failed, not_connected,
@@ -27,7 +27,7 @@ use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::credentials::Secured;
 use crate::servers::net::{Connection, Shared, Silence, Tries};
-use crate::store::{Op, StoreError};
+use crate::store::{Op, StoreError, with_causes};
 
 /// How long a server may take to accept a connection and the login before it counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -245,12 +245,11 @@ impl Cluster {
             endpoint.connect().await.map_err(|error| not_connected(error, &self.config))?;
         // Relaxed: the flag guards no other data, and a stale value costs one round trip.
         if self.config.is_tls && !self.is_accepted.load(Ordering::Relaxed) {
-            self.confirm_tls(&channel).await?;
+            self.confirm_tls(endpoint, &channel).await?;
             // Relaxed: as above.
             self.is_accepted.store(true, Ordering::Relaxed);
         }
-        let client =
-            Client::new(channel, login).await.map_err(|error| login_failed(error, &self.config))?;
+        let client = Client::new(channel, login).await.map_err(login_failed)?;
         let watches = Watches::default();
         let endpoint = endpoint.clone();
         Ok(Link { client, broken: Flag::default(), watches, endpoint, silence: Silence::new() })
@@ -261,13 +260,34 @@ impl Cluster {
     /// With TLS 1.3, the handshake succeeds for the client even if the server wants another client
     /// certificate. The server then closes the connection, and the first request fails or hangs.
     /// If that request were an attempt, its outcome would count as unknown.
-    async fn confirm_tls(&self, channel: &Channel) -> Result<(), StoreError> {
-        let no_answer = || turned_away("there is no answer after the TLS handshake", &self.config);
-        match timeout(ASK_ANOTHER, is_answered(channel)).await {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(no_answer()),
-            Err(_) => Err(no_answer().timed_out()),
+    async fn confirm_tls(&self, endpoint: &Endpoint, channel: &Channel) -> Result<(), StoreError> {
+        let why = "there is no answer after the TLS handshake";
+        match timeout(ASK_ANOTHER, ping(channel)).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(status)) => {
+                let said = with_causes(why.into(), status.source());
+                Err(turned_away(&self.with_alert(endpoint, said).await, &self.config))
+            }
+            Err(_) => Err(turned_away(why, &self.config).timed_out()),
         }
+    }
+
+    /// Adds the server's alert to the text of an error that has missed it.
+    #[cfg_attr(
+        not(feature = "etcd-tls"),
+        allow(unused_variables, clippy::unused_async, reason = "only for TLS")
+    )]
+    async fn with_alert(&self, endpoint: &Endpoint, said: String) -> String {
+        #[cfg(feature = "etcd-tls")]
+        if let Some(host) = endpoint.uri().authority()
+            && !crate::servers::credentials::is_client_rejected(&said)
+            && let Some(alert) =
+                crate::servers::handshake::failure(host.as_str(), self.endpoints.certificates())
+                    .await
+        {
+            return format!("{said}: {alert}");
+        }
+        said
     }
 }
 

@@ -8,7 +8,7 @@ use core::fmt;
 use tonic::{Code, Status};
 
 use super::config::Config;
-use crate::servers::credentials::{Password, failed_login, rejected_certificate};
+use crate::servers::credentials::{failed_handshake, is_about_login, rejected_certificate};
 use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange on an open connection.
@@ -19,13 +19,20 @@ pub(super) fn failed(status: Status) -> StoreError {
     if is_for_now(status.message()) {
         return StoreError::not_now(Failed(status));
     }
+    if status.message().ends_with("user name is empty") {
+        return StoreError::rejected_login(format!(
+            "the server wants a login: write etcd://USER:PASSWORD@HOST ({})",
+            status.message()
+        ));
+    }
     match status.code() {
+        _ if is_about_login(status.message()) => StoreError::rejected_login(Failed(status)),
+        Code::Unauthenticated => StoreError::rejected_login(Failed(status)),
         // The server returns these codes before it does anything.
         Code::InvalidArgument
         | Code::NotFound
         | Code::AlreadyExists
         | Code::PermissionDenied
-        | Code::Unauthenticated
         | Code::FailedPrecondition
         | Code::ResourceExhausted
         | Code::OutOfRange
@@ -142,12 +149,8 @@ impl core::error::Error for SessionGone {}
 
 /// Converts the error of a login. If the server rejects the login, the result is a refusal, because
 /// the server has been reached.
-pub(super) fn login_failed(error: StoreError, config: &Config) -> StoreError {
-    if error.may_have_acted() {
-        StoreError::unreachable(error)
-    } else {
-        failed_login(error, config.login.password().map(Password::last))
-    }
+pub(super) fn login_failed(error: StoreError) -> StoreError {
+    if error.may_have_acted() { StoreError::unreachable(error) } else { error }
 }
 
 /// Adds the keys that a store needs to a refusal for lack of a permission.
@@ -179,7 +182,7 @@ pub(super) fn turned_away(why: &str, config: &Config) -> StoreError {
         Some(_) => "the server may not trust the client certificate: see its --trusted-ca-file",
         None => "if the server wants a client certificate, add `cert=FILE&key=FILE` to the URL",
     };
-    StoreError::unreachable(format!("{why}; {advice}"))
+    failed_handshake(why, advice)
 }
 
 /// Whether the exchange failed because its session has ended.

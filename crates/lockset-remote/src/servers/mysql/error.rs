@@ -8,7 +8,7 @@ use mysql_async::{DriverError, Error, IoError, ServerError};
 use super::config::Config;
 use super::login;
 use super::tables::Tables;
-use crate::servers::credentials::rejected_certificate;
+use crate::servers::credentials::{failed_handshake, is_client_rejected, rejected_certificate};
 use crate::store::StoreError;
 use crate::transaction::mysql::ENDED;
 
@@ -34,9 +34,20 @@ const CONFLICT: &[u16] = &[1020, 1062, 1213];
 /// The error code for a table or a row that stays locked.
 const LOCKED: u16 = 1205;
 
-/// The codes with which a server refuses a login because the connection has no TLS. MySQL has a
-/// code for that, but MariaDB answers as if the password were wrong.
-const DENIED: &[u16] = &[1045, 3159];
+/// The error code for a rejected login. MariaDB also sends it if the connection lacks TLS.
+const DENIED: u16 = 1045;
+/// MySQL's error code for a connection that lacks TLS.
+const INSECURE: u16 = 3159;
+/// Error codes: the user may not log in from this host, the password has expired, or the account is
+/// locked.
+const BARRED: &[u16] = &[1130, 1820, 1862, 3118, 3955, 4150, 4151];
+
+/// The classes of SQLSTATE that refuse a session for good: a missing feature, a login, and a missing
+/// database, a missing permission or a statement that the server does not understand.
+const FINAL_STATES: &[&str] = &["0A", "28", "3D", "42"];
+/// Error codes outside these classes that do so: a bad handshake, a blocked host, an unknown variable,
+/// an unsupported or missing login method, and a proxy's failure of TLS.
+const FINAL: &[u16] = &[1043, 1129, 1193, 1251, 1524, 2026];
 
 /// Error codes: the user lacks a privilege for a database, a table or a column.
 const NOT_GRANTED: &[u16] = &[1044, 1142, 1143];
@@ -65,46 +76,66 @@ pub(super) fn failed(error: Error, tables: &Tables) -> StoreError {
 
 /// Converts the error of an attempt to connect. If the server rejects the login or speaks another
 /// protocol, the error is a refusal, because the server was reached.
+///
+/// Of the server's answers, only known ones are final. Proxies have codes of their own, such as MySQL
+/// Router's 2003 and ProxySQL's 9001, and most of them say that there is no server yet.
 pub(super) fn not_connected(error: Error, config: &Config) -> StoreError {
+    const TLS: &str = "for TLS, add ?ssl-mode=VERIFY_IDENTITY to the URL";
     const CERTIFICATE: &str = "for a client certificate, add ssl-cert=FILE&ssl-key=FILE to the URL";
-    if let Some(why) = login::explain(&error) {
-        return StoreError::refused(why);
+    if let Some(refusal) = login::explain(&error) {
+        return refusal;
     }
     let has_tls = config.ssl.current().is_some();
     match &error {
-        Error::Server(answer) if ENDED.contains(&answer.code) => StoreError::unreachable(error),
-        _ if is_passing(&error) => StoreError::not_now(error),
+        Error::Io(_) if is_client_rejected(&error.to_string()) => failed_handshake(
+            &error.to_string(),
+            &format!("{CERTIFICATE}, from an authority that the server trusts"),
+        ),
         // This is the kind of all errors of rustls.
         Error::Io(IoError::Io(cause))
             if cause.kind() == io::ErrorKind::InvalidData
                 && has_tls
                 && config.tls.is_optional() =>
         {
-            StoreError::unreachable(format!(
-                "the server offers TLS, but the handshake has failed ({cause}); it needs TLS 1.2 \
-                 and a certificate of X.509 version 3; to do without TLS, add ?ssl-mode=DISABLED \
-                 to the URL"
-            ))
+            failed_handshake(
+                &format!("the server offers TLS, but the handshake has failed ({cause})"),
+                "it needs TLS 1.2 and a certificate of X.509 version 3; to do without TLS, add \
+                 ?ssl-mode=DISABLED to the URL",
+            )
         }
         Error::Io(_) | Error::Driver(DriverError::ConnectionClosed) => {
             rejected_certificate(&error, "ssl-ca=FILE")
                 .unwrap_or_else(|| StoreError::unreachable(error))
         }
-        Error::Server(answer) if !has_tls && DENIED.contains(&answer.code) => {
-            StoreError::refused(format!(
-                "{error}; either the password is wrong, or the server wants TLS; for TLS, add \
-                 ?ssl-mode=VERIFY_IDENTITY to the URL; {CERTIFICATE}"
+        Error::Server(ServerError { code: INSECURE, .. }) => {
+            StoreError::refused(format!("{error}; the server wants TLS; {TLS}"))
+        }
+        Error::Server(ServerError { code: DENIED, .. }) if !has_tls => {
+            StoreError::rejected_login(format!(
+                "{error}; either the password is wrong, or the server wants TLS; {TLS}; {CERTIFICATE}"
             ))
         }
-        _ if has_code(&error, DENIED) && config.tls.certificates.identity.is_none() => {
-            StoreError::refused(format!(
+        Error::Server(ServerError { code: DENIED, .. })
+            if config.tls.certificates.identity.is_none() =>
+        {
+            StoreError::rejected_login(format!(
                 "{error}; either the password is wrong, or the user must have a certificate; \
                  {CERTIFICATE}"
             ))
         }
+        _ if has_code(&error, &[DENIED]) || has_code(&error, BARRED) => {
+            StoreError::rejected_login(error)
+        }
         _ if has_code(&error, NOT_GRANTED) => not_granted(&error, &config.tables),
+        Error::Server(answer) if is_passing(&error) || !is_final(answer) => {
+            StoreError::not_now(error)
+        }
         _ => StoreError::refused(error),
     }
+}
+
+fn is_final(answer: &ServerError) -> bool {
+    FINAL.contains(&answer.code) || FINAL_STATES.iter().any(|class| answer.state.starts_with(class))
 }
 
 fn not_granted(error: &Error, tables: &Tables) -> StoreError {

@@ -101,7 +101,7 @@ impl Logins {
             }
             Err(error) => {
                 let is_denied = is_denied(&error);
-                let error = failed_login(not_connected(error, config), password.as_ref());
+                let error = failed_login(error, password.as_ref(), |it| not_connected(it, config));
                 let mut known = self.0.lock();
                 if is_denied && known.nonces.is_some() {
                     known.denial = Some(Denial { password, at: now(), error: error.copy() });
@@ -150,9 +150,9 @@ pub(super) async fn connect(opts: Opts, nonces: Nonces) -> Result<Conn, Error> {
     }
 }
 
-/// If a login has failed because of its method, returns a message with the method and a remedy.
-pub(super) fn explain(error: &Error) -> Option<String> {
-    Some(match error {
+/// If a login has failed because of its method, returns a refusal with the method and a remedy.
+pub(super) fn explain(error: &Error) -> Option<StoreError> {
+    Some(StoreError::refused(match error {
         Error::Driver(DriverError::UnknownAuthPlugin { name }) => unsupported(name),
         Error::Driver(DriverError::MysqlOldPasswordDisabled) => unsupported("mysql_old_password"),
         Error::Driver(DriverError::CleartextPluginDisabled) => {
@@ -163,18 +163,20 @@ pub(super) fn explain(error: &Error) -> Option<String> {
         // The client changes its method only once.
         Error::Driver(DriverError::UnexpectedPacket { payload }) => {
             let plugin = payload.strip_prefix(&[AUTH_SWITCH])?.split(|byte| *byte == 0).next()?;
-            format!(
+            return Some(StoreError::rejected_login(format!(
                 "one login method has failed, and the client cannot go on to the user's next one, \
                  `{}`; use the password of the first method",
                 method(&String::from_utf8_lossy(plugin))
-            )
+            )));
         }
-        Error::Server(answer) if answer.code == DENIED_WITHOUT_PASSWORD => format!(
-            "{error}; check the user's name; the login methods `unix_socket` and `auth_socket` \
-             need ?socket=PATH in the URL, and a process of the system's user with that name"
-        ),
+        Error::Server(answer) if answer.code == DENIED_WITHOUT_PASSWORD => {
+            return Some(StoreError::rejected_login(format!(
+                "{error}; check the user's name; the login methods `unix_socket` and `auth_socket` \
+                 need ?socket=PATH in the URL, and a process of the system's user with that name"
+            )));
+        }
         _ => return None,
-    })
+    }))
 }
 
 /// Turns a panic of the client into an error.

@@ -6,10 +6,12 @@ use core::{fmt, iter};
 use std::io;
 
 use tokio_postgres::Error;
-use tokio_postgres::error::SqlState;
+use tokio_postgres::error::{DbError, SqlState};
 
 use super::password;
-use crate::servers::credentials::rejected_certificate;
+use crate::servers::credentials::{
+    failed_handshake, is_about_login, is_client_rejected, rejected_certificate,
+};
 use crate::store::{StoreError, with_causes};
 
 /// Converts the error of an exchange in an open session.
@@ -34,33 +36,72 @@ pub(super) fn failed(error: Error) -> StoreError {
 
 /// Converts the error of an attempt to open a session. At that point, no request has been sent.
 pub(super) fn not_connected(error: Error) -> StoreError {
-    let Some(state) = error.code() else {
-        return if has_found_read_only(&error) {
-            StoreError::not_now(ReadOnly)
-        } else if let Some(rejected) = rejected_certificate(&error, "`sslrootcert=FILE`") {
-            StoreError::unreachable(format!(
-                "{}; besides the URL, PGSSLMODE, PGSSLROOTCERT and ~/.postgresql/root.crt decide \
-                 what is checked; {WITHOUT_TLS}",
-                with_causes(String::new(), core::error::Error::source(&rejected))
-            ))
-        } else if is_handshake(&error) && causes(&error).any(is_invalid_data) {
-            let said = with_causes(String::new(), Some(&error));
-            StoreError::unreachable(format!("{said}; {WITHOUT_TLS}"))
-        } else if error.is_closed() || is_connection_error(&error) {
-            StoreError::unreachable(error)
-        } else {
-            refused(error)
-        };
-    };
-    // Only a connection pooler answers a login with an error of class 08 (connection exception).
-    // Such an error means that the pooler has no connection left, or cannot reach the server.
-    let is_pooler = state.code().starts_with("08");
-    // The database has `ALLOW_CONNECTIONS false`.
-    let is_closed = *state == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
-    if is_passing(state) || is_pooler || is_closed {
-        return StoreError::not_now(error);
+    if let Some(answer) = error.as_db_error() {
+        return turned_away(&answer.clone(), error);
     }
-    if is_end_of_session(state) { StoreError::unreachable(error) } else { refused(error) }
+    let said = with_causes(String::new(), Some(&error));
+    if has_found_read_only(&error) {
+        StoreError::not_now(ReadOnly)
+    } else if let Some(rejected) = rejected_certificate(&error, "`sslrootcert=FILE`") {
+        rejected.reworded(|text| {
+            format!(
+                "{text}; besides the URL, PGSSLMODE, PGSSLROOTCERT and ~/.postgresql/root.crt \
+                 decide what is checked; {WITHOUT_TLS}"
+            )
+        })
+    } else if is_client_rejected(&said) {
+        failed_handshake(&said, CERTIFICATE)
+    } else if is_handshake(&error) && causes(&error).any(is_invalid_data) {
+        failed_handshake(&said, WITHOUT_TLS)
+    } else if error.is_closed() || is_connection_error(&error) {
+        StoreError::unreachable(error)
+    } else {
+        refused(error)
+    }
+}
+
+/// Converts the answer with which a server or a pooler has refused a session.
+///
+/// Only known refusals are final. A pooler has one code for nearly everything, PgBouncer 08P01 and
+/// Supavisor XX000, and most of what it refuses passes: it is full, or waits for its server.
+fn turned_away(answer: &DbError, error: Error) -> StoreError {
+    /// A missing feature, an invalid value, a login, a missing database, a missing permission or an
+    /// unknown setting, and a setting that cannot be changed.
+    const FINAL_STATES: &[&str] = &["0A", "22", "28", "3D", "42", "55P02"];
+    const FINAL_TEXTS: &[&str] = &[
+        "no such database",
+        "does not exist",
+        "unsupported startup parameter",
+        "Endpoint ID is not specified",
+    ];
+    /// `SSL off` is what PostgreSQL 13 and earlier say for `no encryption`.
+    const WANTS_TLS: &[&str] = &[
+        "no encryption",
+        "SSL off",
+        "SSL required",
+        "SSL is required",
+        "SSL connection is required",
+        "requires TLS",
+        "connection is insecure",
+    ];
+    let state = answer.code().code();
+    let message = answer.message();
+    let says = |parts: &[&str]| parts.iter().any(|part| message.contains(part));
+    if says(&["client certificate"]) {
+        StoreError::refused(format!("{}; {CERTIFICATE}", described(&error))).of_certificate()
+    } else if says(WANTS_TLS) {
+        StoreError::refused(format!(
+            "{}; if the server wants TLS, add ?sslmode=verify-full to the URL, or ?sslmode=require \
+             to trust any certificate",
+            described(&error)
+        ))
+    } else if state.starts_with("28") || is_about_login(message) {
+        StoreError::rejected_login(error)
+    } else if FINAL_STATES.iter().any(|it| state.starts_with(it)) || says(FINAL_TEXTS) {
+        refused(error)
+    } else {
+        StoreError::not_now(error)
+    }
 }
 
 const WITHOUT_TLS: &str = "`sslmode=disable` sends everything in plain text";
@@ -164,10 +205,9 @@ fn refused(error: Error) -> StoreError {
         Some("42P01" | "3F000" | "42883") => {
             return StoreError::refused(Missing(described(&error)));
         }
-        Some("28000") if described(&error).contains("client certificate") => CERTIFICATE,
         // The client looks for a password before it reads which method the server wants.
         None if has_cause(&error, "password missing") => {
-            return StoreError::refused(format!(
+            return StoreError::rejected_login(format!(
                 "it asks for a password (or for `oauth`, which Lockset does not support); {}",
                 password::ADVICE
             ));
@@ -183,10 +223,6 @@ fn refused(error: Error) -> StoreError {
         None if has_cause(&error, "server does not support TLS") => {
             "the server does not support TLS, which the URL or a setting for psql such as PGSSLMODE \
              demands: turn on its `ssl`, or write `sslmode=disable` in the URL"
-        }
-        Some("28000") if wants_tls(&described(&error)) => {
-            "if the server wants TLS, add ?sslmode=verify-full to the URL, or ?sslmode=require to \
-             trust any certificate"
         }
         // A prepared statement is missing or exists already, so the query has run in a different
         // session than the earlier queries.
@@ -208,15 +244,8 @@ fn is_about_tables(error: &Error) -> bool {
     error.as_db_error().is_some_and(|said| said.severity() != "FATAL")
 }
 
-const CERTIFICATE: &str = "add `sslcert=FILE&sslkey=FILE` to the URL";
-
-/// Whether the server refuses a connection because the connection does not use TLS. The error has
-/// no code of its own.
-fn wants_tls(message: &str) -> bool {
-    ["no encryption", "SSL off", "SSL connection is required"]
-        .into_iter()
-        .any(|part| message.contains(part))
-}
+const CERTIFICATE: &str =
+    "add `sslcert=FILE&sslkey=FILE` to the URL, with a certificate that the server trusts";
 
 /// The error for a connection whose next statement may run in another session.
 pub(super) const POOLED: &str = "the connection has no session of its own: a pooler in front of \

@@ -72,7 +72,7 @@ impl Transport {
             #[cfg(feature = "postgres-tls")]
             Self::NoRoots(why) => return Err(StoreError::refused(why.clone())),
         };
-        connected.map_err(|error| failed_login(not_connected(error), config.get_password()))
+        connected.map_err(|error| failed_login(error, config.get_password(), not_connected))
     }
 }
 

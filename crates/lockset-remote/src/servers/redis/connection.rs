@@ -23,8 +23,8 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use super::config::parameters::Options;
 use super::error::{
-    failed, is_demoted, missing_info, not_connected, not_connected_with_tls,
-    not_connected_without_tls,
+    failed, is_demoted, missing_info, not_connected_with_tls, not_connected_without_tls,
+    not_logged_in,
 };
 use super::ops::wait::{Push, Waiting};
 use super::protocol::call::Call;
@@ -284,9 +284,9 @@ impl Server {
         let explain = match self.address.settings.addr() {
             ConnectionAddr::Tcp(..) => not_connected_without_tls,
             ConnectionAddr::TcpTls { .. } => not_connected_with_tls,
-            _ => not_connected,
+            _ => not_logged_in,
         };
-        let explain = |error| failed_login(explain(error), self.address.last_password());
+        let explain = |error| failed_login(error, self.address.last_password(), explain);
         let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
         let client = connecting.await.map_err(explain)?;
         let checked = check_policy(client.clone(), &self.options);

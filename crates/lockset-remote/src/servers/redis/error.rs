@@ -5,22 +5,37 @@ use core::error::Error as _;
 use redis::{ErrorKind, RedisError, ServerErrorKind};
 
 use super::protocol::keys::{Keys, literal};
-use crate::servers::credentials::rejected_certificate;
+use crate::servers::credentials::{
+    failed_handshake, is_about_login, is_rejection, rejected_certificate,
+};
 use crate::store::StoreError;
 
 /// Converts the error of an exchange on an open connection.
 pub(super) fn failed(error: RedisError, keys: &Keys) -> StoreError {
+    match () {
+        () if has_code(&error, &["NOINFO"]) => missing_info(),
+        () if lacks_command(&error) => missing_command(&error),
+        () if lacks_permission(&error) => missing_permission(&error, keys),
+        () if has_code(&error, &["WRONGTYPE"]) => StoreError::refused(format!(
+            "another program uses the key of this lock; give the lock another name ({error})"
+        )),
+        () => classified(error),
+    }
+}
+
+/// Like [`failed`], without advice about locks.
+pub(crate) fn classified(error: RedisError) -> StoreError {
     match error.kind() {
         ErrorKind::Io if error.is_timeout() => StoreError::interrupted(error).timed_out(),
+        // A client of the caller connects by itself.
+        ErrorKind::Io if error.is_connection_refusal() => StoreError::unreachable(error),
+        ErrorKind::Io if is_rejection(&error.to_string()) => {
+            StoreError::rejected_certificate(error)
+        }
         // An answer that cannot be parsed counts as a missing answer: the server may have acted.
         ErrorKind::Io | ErrorKind::Parse => StoreError::interrupted(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
-        _ if has_code(&error, &["NOINFO"]) => missing_info(),
-        _ if lacks_command(&error) => missing_command(&error),
-        _ if lacks_permission(&error) => missing_permission(&error, keys),
-        _ if has_code(&error, &["WRONGTYPE"]) => StoreError::refused(format!(
-            "another program uses the key of this lock; give the lock another name ({error})"
-        )),
+        _ if is_of_login(&error) => StoreError::rejected_login(error),
         _ => StoreError::refused(error),
     }
 }
@@ -38,35 +53,51 @@ pub(super) fn not_connected(error: RedisError) -> StoreError {
         ErrorKind::Parse if is_cut_off => StoreError::unreachable(error),
         _ if is_not_now(&error) => StoreError::not_now(error),
         _ if lacks_command(&error) => missing_command(&error),
-        _ if has_code(&error, &["NOAUTH"]) => StoreError::refused(format!(
+        _ if has_code(&error, &["NOAUTH"]) => StoreError::rejected_login(format!(
             "the server wants a password: write redis://:PASSWORD@HOST ({error})"
         )),
+        _ if is_of_login(&error) => StoreError::rejected_login(error),
         _ => StoreError::refused(error),
     }
 }
 
-/// Like [`not_connected`], for a connection without TLS. A server that expects TLS just closes such
+/// Like [`not_connected`], for the first commands of a connection: the login and `SELECT`.
+///
+/// Only known answers are final. A proxy that has no server says so with `ERR`, or without a code.
+pub(super) fn not_logged_in(error: RedisError) -> StoreError {
+    let is_known = is_of_login(&error)
+        || lacks_command(&error)
+        || has_code(&error, &["DENIED", "NOPERM"])
+        || error.to_string().contains("refused to switch database");
+    match error.kind() {
+        ErrorKind::Server(_) | ErrorKind::Extension if !is_known => StoreError::not_now(error),
+        _ => not_connected(error),
+    }
+}
+
+/// Like [`not_logged_in`], for a connection without TLS. A server that expects TLS just closes such
 /// a connection.
 pub(super) fn not_connected_without_tls(error: RedisError) -> StoreError {
     if error.is_connection_dropped() && !error.is_connection_refusal() {
         let advice = "if the server wants TLS, write rediss:// in the URL";
         return StoreError::unreachable(format!("{error}; {advice}"));
     }
-    not_connected(error)
+    not_logged_in(error)
 }
 
-/// Like [`not_connected`], for a connection with TLS. A server that misses the client's certificate
+/// Like [`not_logged_in`], for a connection with TLS. A server that misses the client's certificate
 /// says so only after the handshake, and may reset the connection before that message is read.
 pub(super) fn not_connected_with_tls(error: RedisError) -> StoreError {
     let said = error.to_string();
     let is_dropped = error.is_connection_dropped() && !error.is_connection_refusal();
     if said.contains("invalid peer certificate") || !said.contains("fatal alert") && !is_dropped {
-        return not_connected(error);
+        return not_logged_in(error);
     }
-    StoreError::unreachable(format!(
-        "{said}; if the server wants a client certificate, add ?sslcert=FILE&sslkey=FILE to the URL, \
-         with a certificate that the server trusts"
-    ))
+    failed_handshake(
+        &said,
+        "if the server wants a client certificate, add ?sslcert=FILE&sslkey=FILE to the URL, with a \
+         certificate that the server trusts",
+    )
 }
 
 /// Like [`not_connected`], for the subscription to a connection's channel.
@@ -74,15 +105,15 @@ pub(super) fn not_subscribed(error: RedisError, keys: &Keys) -> StoreError {
     if lacks_permission(&error) { missing_permission(&error, keys) } else { not_connected(error) }
 }
 
-/// Like [`not_connected`], for a sentinel.
+/// Like [`not_logged_in`], for a sentinel.
 pub(super) fn not_connected_to_sentinel(error: RedisError) -> StoreError {
     match error.code() {
-        Some("NOAUTH" | "WRONGPASS") => StoreError::refused(format!(
+        Some("NOAUTH" | "WRONGPASS") => StoreError::rejected_login(format!(
             "a sentinel wants a password of its own: add ?sentinel_password=PASSWORD to the URL \
              ({error})"
         )),
         _ if error.to_string().contains("fatal alert") => not_connected_with_tls(error),
-        _ => not_connected(error),
+        _ => not_logged_in(error),
     }
 }
 
@@ -94,6 +125,13 @@ pub(super) fn missing_info() -> StoreError {
          ?eviction=allow&hold_back=off in the URL or with Redis::allow_eviction and \
          Redis::without_hold_back",
     )
+}
+
+/// Whether the server has rejected the login, or wants one.
+fn is_of_login(error: &RedisError) -> bool {
+    error.kind() == ErrorKind::AuthenticationFailed
+        || has_code(error, &["NOAUTH", "WRONGPASS"])
+        || error.detail().is_some_and(is_about_login)
 }
 
 fn lacks_command(error: &RedisError) -> bool {
@@ -161,6 +199,7 @@ const NOT_NOW: &[&str] = &[
     "MASTERDOWN",
     "MISCONF",
     "NOREPLICAS",
+    "NOSCRIPT",
     "OOM",
     "READONLY",
     "TRYAGAIN",

@@ -16,6 +16,8 @@ use super::budget::Budget;
 use super::config::Ensemble;
 use super::rotation::{self, Logins};
 use crate::process::Process;
+#[cfg(feature = "zookeeper-tls")]
+use crate::servers::credentials::{self, Secured};
 use crate::store::{Pauses, StoreError, Withdrawn};
 
 /// A session's timeout is a third longer than the TTL of its leases: `TTL + TTL / MARGIN`. The
@@ -290,7 +292,7 @@ pub(super) enum Transport {
     Plain,
     #[cfg(feature = "zookeeper-tls")]
     Tls {
-        files: crate::servers::credentials::Secured<zookeeper_client::TlsCerts>,
+        files: Secured<zookeeper_client::TlsCerts>,
         /// What the clients of all sessions use for their next connection.
         in_use: zookeeper_client::TlsDynamicCerts,
     },
@@ -347,6 +349,18 @@ impl Transport {
         }
     }
 
+    /// Resolves if the servers and the client do not accept each other's certificates.
+    #[cfg_attr(not(feature = "zookeeper-tls"), expect(unused_variables, reason = "only for TLS"))]
+    pub(super) async fn rejection(&self, hosts: &str) -> StoreError {
+        #[cfg(feature = "zookeeper-tls")]
+        if let Self::Tls { files, .. } = self
+            && let Some(error) = rejected_by(hosts, &files.certificates()).await
+        {
+            return error;
+        }
+        pending().await
+    }
+
     /// Returns the message for servers that could not be reached. The client does not report why.
     pub(super) fn no_answer(&self) -> String {
         match self {
@@ -359,10 +373,31 @@ impl Transport {
                 "no server answers in time with TLS and a trusted certificate; to trust a private \
                  authority, add `sslrootcert=FILE` to the URL; if the servers want a client \
                  certificate, add `sslcert=FILE&sslkey=FILE`, from an authority that they trust; {}",
-                crate::servers::credentials::DEMANDS,
+                credentials::DEMANDS,
             ),
         }
     }
+}
+
+/// Returns the error of `hosts` if a certificate is rejected, and no handshake succeeds.
+#[cfg(feature = "zookeeper-tls")]
+async fn rejected_by(hosts: &str, certificates: &credentials::Certificates) -> Option<StoreError> {
+    const ADVICE: &str =
+        "add `sslcert=FILE&sslkey=FILE` to the URL, from an authority that the servers trust";
+    let mut errors = Vec::new();
+    for host in hosts.split(',') {
+        let error = crate::servers::handshake::failure(host, certificates.clone()).await?;
+        let said = error.to_string();
+        let error = match credentials::rejected_certificate(&error, "`sslrootcert=FILE`") {
+            Some(rejected) => rejected,
+            None if credentials::is_client_rejected(&said) => {
+                credentials::failed_handshake(&said, ADVICE)
+            }
+            None => StoreError::unreachable(error),
+        };
+        errors.push(error.at(host));
+    }
+    Some(StoreError::of_many(&errors, 1)).filter(StoreError::is_final)
 }
 
 /// Converts the error of a request that was sent on a connected session.
@@ -375,6 +410,7 @@ pub(super) fn failed(error: Error) -> StoreError {
         }
         // The server is overloaded or cut off from the others, or a quota is used up.
         Error::Throttled | Error::NotReadOnly | Error::QuotaExceeded => StoreError::not_now(error),
+        Error::AuthFailed => StoreError::rejected_login(error),
         _ if is_interrupted(&error) => StoreError::interrupted(error),
         _ => StoreError::refused(error),
     }
@@ -395,7 +431,8 @@ pub(super) fn advised(error: StoreError, chroot: &str) -> StoreError {
 /// Converts the error of an attempt to create a session.
 fn not_connected(error: Error) -> StoreError {
     match error {
-        Error::AuthFailed | Error::BadArguments(_) => StoreError::refused(error),
+        Error::AuthFailed => StoreError::rejected_login(error),
+        Error::BadArguments(_) => StoreError::refused(error),
         _ => StoreError::unreachable(error),
     }
 }

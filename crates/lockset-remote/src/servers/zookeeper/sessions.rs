@@ -1,6 +1,5 @@
 //! The sessions of a store: which session a lease belongs to, and how long a request waits for one.
 
-use core::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -200,12 +199,12 @@ impl Sessions {
         let probe = async {
             sleep(until.saturating_duration_since(now()) / 3).await;
             self.probe.start(&self.ensemble.hosts, until.saturating_duration_since(now()));
-            pending().await
+            self.transport.rejection(&self.ensemble.hosts).await
         };
         let connected = tokio::select! {
             biased;
             connected = timeout_at(until.into(), connection) => connected,
-            never = probe => never,
+            rejection = probe => return Err(rejection),
         };
         connected.map_err(|_| match self.probe.finding() {
             // The URL asks for TLS on a port without TLS.

@@ -105,7 +105,7 @@ fn methods_of_other_servers_are_answered_or_named() {
 
 #[test]
 fn parsec_answers_another_nonce_if_one_ends_with_a_zero() {
-    const WAS_ANSWERED: &[u8] = b"\xff\x51\x04#HY000The nonce was answered";
+    const WAS_ANSWERED: &[u8] = b"\xff\x51\x04#28000The nonce was answered";
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url =
         format!("mysql://app:hunter2@{}/app?ssl-mode=DISABLED", listener.local_addr().unwrap());

@@ -118,9 +118,9 @@ mod tls {
         let [server, stranger] = [tls(), tls()];
         let url = server.url().replace("zks://", "zks://me:hunter2@");
         use_every_operation(&trusting(&url, &server));
-        unreachable(&trusting(&url, &stranger), "trusted certificate");
+        unreachable(&trusting(&url, &stranger), "`sslrootcert=FILE`");
         // The system's root certificates do not include the test server's root certificate.
-        unreachable(&locks(&url), "trusted certificate");
+        unreachable(&locks(&url), "`sslrootcert=FILE`");
         // The server does not use TLS on this port.
         let plain = format!("zks://me:hunter2@{}", server.server().addr());
         unreachable(&trusting(&plain, &server), "trusted certificate");
@@ -136,7 +136,7 @@ mod tls {
         let trusting = format!("{url}?sslrootcert={roots}");
         let showing = format!("{trusting}&sslcert={certificate}&sslkey={key}");
         let _held = job(&showing, LONG).lock().unwrap();
-        unreachable(&locks(&trusting), "certificate, add `sslcert=FILE&sslkey=FILE`");
+        unreachable(&locks(&trusting), "add `sslcert=FILE&sslkey=FILE`");
         refused(ZooKeeper::new(&showing.replace("zks:", "zk:")), ErrorKind::Config, "zks://");
 
         let [roots, certificate, key] = files.map(|file| fs::read(file).unwrap());

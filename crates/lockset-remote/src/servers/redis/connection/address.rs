@@ -107,6 +107,10 @@ impl Address {
         let settings = self.current()?;
         let mismatch = match connect(settings.clone(), &options).await {
             Err(error) if is_wrong_name(&error) => error,
+            #[cfg(feature = "redis-tls")]
+            Err(error) if error.is_connection_dropped() && !error.is_connection_refusal() => {
+                return Err(self.missed_alert().await.unwrap_or(error));
+            }
             connected => return connected,
         };
         if let ConnectionAddr::TcpTls { host, port, .. } = self.settings.addr()
@@ -122,6 +126,19 @@ impl Address {
             }
         }
         Err(mismatch)
+    }
+
+    /// Returns the alert of a server that rejects the client's certificate.
+    #[cfg(feature = "redis-tls")]
+    async fn missed_alert(&self) -> Option<RedisError> {
+        use crate::servers::{credentials::is_client_rejected, handshake};
+
+        let ConnectionAddr::TcpTls { host, port, .. } = self.settings.addr() else { return None };
+        let host =
+            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let certificates = self.certificates.as_ref().map(Secured::certificates);
+        let alert = handshake::failure(&host, certificates.unwrap_or_default()).await?;
+        is_client_rejected(&alert.to_string()).then(|| alert.into())
     }
 
     /// Returns the settings with the current password and certificates.

@@ -177,7 +177,7 @@ impl Sentinel {
         };
         let connecting = self.address.connect(AsyncConnectionConfig::new().set_push_sender(push));
         connecting.await.map_err(|error| {
-            failed_login(not_connected_to_sentinel(error), self.address.last_password())
+            failed_login(error, self.address.last_password(), not_connected_to_sentinel)
         })
     }
 
