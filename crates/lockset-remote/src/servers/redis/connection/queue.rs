@@ -34,6 +34,10 @@ const MOST_CALLS: usize = 32;
 /// A pipeline needs up to two.
 const MOST_PIPELINES: usize = 24;
 
+/// How often a call loads its script. The server may lose it again at once, and a proxy may send the
+/// call to another server than the script.
+const MOST_LOADS: u32 = 3;
+
 pub(super) struct Queue {
     calls: mpsc::UnboundedSender<(Message, Reply)>,
     wire: Arc<Wire>,
@@ -72,14 +76,14 @@ impl Queue {
         let alone = || Message::Command(call.command().into_owned().into(), mode);
         let step = call.step().filter(|step| mode == SendMode::Plain && step.fits_batch());
         let mut message = step.cloned().map_or_else(alone, Message::Step);
-        let mut has_loaded = false;
+        let mut loads = 0;
         loop {
             let (reply, answer) = oneshot::channel();
             self.calls.send((message, reply)).map_err(|_| broken())?;
             message = match answer.await.map_err(|_| broken())? {
                 Outcome::BatchRefused => alone(),
-                Outcome::Answer(Err(error)) if is_unknown_script(&error) && !has_loaded => {
-                    has_loaded = true;
+                Outcome::Answer(Err(error)) if is_unknown_script(&error) && loads < MOST_LOADS => {
+                    loads += 1;
                     // Boxed, because it is rare and would enlarge the future of every call.
                     Message::Command(Box::pin(self.wire.load(call)).await?.into(), mode)
                 }
