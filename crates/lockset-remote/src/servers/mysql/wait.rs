@@ -89,6 +89,7 @@ impl RequestSession {
                 }
             };
             let sent = pending.sent;
+            let was_queued = pending.checked == Some(InQueue::Yes);
             let taken = self.finish(answer);
             if let Ok(taken) = &taken {
                 store.lines.hold_back(request, taken.held_back.map(hold_back::error));
@@ -103,6 +104,8 @@ impl RequestSession {
                     return Pauses::COMMON.wait(u32::MAX, time).await;
                 }
                 Ok(_) => return Ok(Wake::Retry),
+                // The attempt was only slow, and the server has never accepted it.
+                Err(error) if error.is_refusal() && !was_queued => return Err(error.ending_wait()),
                 Err(error) if error.is_refusal() || error.is_not_now() => return Err(error),
                 // If the error persists, the next attempt returns it.
                 Err(_) => return Ok(Wake::Retry),

@@ -9,7 +9,7 @@ use testbed::MariaDb;
 
 use super::{SERVER, ask, rows, server};
 use crate::fitting::{child_logs_in, password_file, use_and_administer, value};
-use crate::server::{LONG, job, locks, named, refused, use_every_operation};
+use crate::server::{LONG, job, locks, named, refused, soon, use_every_operation};
 
 #[test]
 fn documented_permissions_are_exact() {
@@ -27,6 +27,22 @@ fn documented_permissions_are_exact() {
         user(&server, name, &format!("{rights} ON lockset.lockset_lease"));
         denied(&server, &format!("{name}:hunter2"), missing);
     }
+}
+
+/// An attempt that is not answered at once looks like a place in the queue.
+#[test]
+fn late_denial_is_not_repeated() {
+    let server = server();
+    use_every_operation(&locks(&server.url()));
+    user(&server, "reader", "SELECT, INSERT ON lockset.lockset_lease");
+    let wire = testbed::Proxy::with_delay(server.addr(), Duration::from_millis(40)).unwrap();
+    let lock = job(&format!("mysql://reader:hunter2@{}/lockset", wire.addr()), LONG);
+    refused(lock.lock_until(soon()).optional(), ErrorKind::Denied, "UPDATE command denied");
+    let denials = "SELECT variable_value FROM information_schema.global_status \
+                   WHERE variable_name = 'ACCESS_DENIED_ERRORS'";
+    // The attempt, and perhaps its release.
+    let denials = ask(&server, denials)[0];
+    assert!((1..=2).contains(&denials), "{denials}");
 }
 
 #[test]
