@@ -167,9 +167,14 @@
 //! # Permissions
 //!
 //! Without a user in the URL, every client that reaches the servers has access to all nodes that
-//! Lockset creates. With a user (scheme `digest`), these nodes belong to that user alone,
-//! containers included. So clients that share locks must log in as the same user, and different
-//! users need different paths. A client certificate alone does not restrict the nodes.
+//! Lockset creates. With a user (scheme `digest`), CHROOT and the nodes below it belong to that
+//! user alone. So clients that share locks must log in as the same user, and different users need
+//! different paths. A client certificate alone does not restrict the nodes.
+//!
+//! These paths may have a common parent, as `/apps/shop` and `/apps/mail` have. If a user finds such
+//! a parent missing, it creates a container with `world:anyone:cr`. Every client may add a child
+//! there, and only the server removes one, when that child is an empty container. But below a node
+//! that denies some clients `c` or `r`, the new parent belongs to the user, too.
 //!
 //! Nodes belong to a user and a password together. If the password's file changes, the next request
 //! or connection adds the new login, and keeps the store's first one. New nodes belong to both.
@@ -183,6 +188,7 @@ mod config;
 mod connection;
 mod join;
 mod list;
+mod parents;
 mod probe;
 mod queue;
 mod rotation;
@@ -310,12 +316,16 @@ impl ZooKeeper {
     }
 
     /// Boxes an exchange. If it lacks a permission, its error says which ones are needed.
-    fn advised<'a, T>(
+    fn advised<'a, T: Send>(
         &'a self,
         exchange: impl Future<Output = Result<T, StoreError>> + Send + 'a,
     ) -> Op<'a, T> {
-        let chroot = &self.sessions.ensemble.chroot;
-        Box::pin(async move { exchange.await.map_err(|error| connection::advised(error, chroot)) })
+        Box::pin(async move {
+            match exchange.await {
+                Err(error) => Err(Box::pin(parents::advised(self, error)).await),
+                answer => answer,
+            }
+        })
     }
 
     fn path(&self, name: &Name) -> String {

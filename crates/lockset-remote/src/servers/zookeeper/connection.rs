@@ -56,6 +56,8 @@ pub(super) fn check_process() -> Result<(), lockset_api::Error> {
 /// A session with the servers, and its current connection, if it has one.
 pub(super) struct Session {
     pub(super) client: Client,
+    /// The path in the store's URL.
+    pub(super) chroot: String,
     pub(super) acls: Acls<'static>,
     /// The session's timeout: how long the servers keep it without hearing from this process.
     pub(super) lasts: Duration,
@@ -102,7 +104,12 @@ impl Session {
         let acls = if logins.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
         let _rotation = rotation::follow(client.clone(), transport.clone(), logins.clone());
         let lasts = client.session_timeout();
-        Ok(Self { lasts, client, acls, budget: Budget::default(), logins, _rotation })
+        let chroot = ensemble.chroot.clone();
+        Ok(Self { lasts, client, chroot, acls, budget: Budget::default(), logins, _rotation })
+    }
+
+    pub(super) const fn has_login(&self) -> bool {
+        self.logins.is_some()
     }
 
     /// Adds the login of a changed password. A request needs it before it uses or creates nodes,
@@ -133,6 +140,10 @@ impl Session {
     /// does not end a session.
     pub(super) fn is_over(&self) -> bool {
         self.client.state().is_terminated()
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.client.state() == SessionState::SyncConnected
     }
 
     /// Waits until a request's node is gone: the session has ended, or a user has removed the node.
@@ -414,18 +425,6 @@ pub(super) fn failed(error: Error) -> StoreError {
         _ if is_interrupted(&error) => StoreError::interrupted(error),
         _ => StoreError::refused(error),
     }
-}
-
-/// Adds the nodes and permissions that a store needs to a refusal for lack of a permission.
-pub(super) fn advised(error: StoreError, chroot: &str) -> StoreError {
-    let cause = core::error::Error::source(&error).and_then(|cause| cause.downcast_ref());
-    let Some(denied @ Error::NoAuth) = cause else { return error };
-    let parent = if chroot.is_empty() { "/" } else { chroot };
-    StoreError::refused(format!(
-        "{denied}; the user needs the permissions `cdrw` on {chroot}/lockset, {chroot}/lockset-slots \
-         and the nodes below them; if these two are missing, `c` on {parent} is enough; nodes that \
-         Lockset has created for another user belong to that user, so use that login or another path"
-    ))
 }
 
 /// Converts the error of an attempt to create a session.

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use zookeeper_client::{CreateMode, Error, MultiWriteResult};
 
 use super::acquire::Location;
+use super::parents::{self, parent};
 use super::queue::{Ahead, Node};
 use crate::mutex::Mutex;
 
@@ -49,8 +50,7 @@ impl Queues {
                 (Err(Error::NoNode), Queue::Exists) => Queue::IsMissing,
                 (Err(Error::NodeExists), Queue::IsMissing) => Queue::Exists,
                 (Err(Error::NoNode), Queue::IsMissing) => {
-                    let (root, _) = at.lock.rsplit_once('/').unwrap_or_default();
-                    client.mkdir(root, &CreateMode::Container.with_acls(at.session.acls)).await?;
+                    parents::create(&at.session, parent(&at.lock), CreateMode::Container).await?;
                     Queue::IsMissing
                 }
                 (Ok(joined), Queue::IsMissing) => {

@@ -101,6 +101,13 @@ impl Sessions {
         Ok(session)
     }
 
+    /// Returns a session that has a connection, if there is one.
+    pub(super) fn connected_now(&self) -> Option<Arc<Session>> {
+        let entries = self.entries.lock();
+        let connected = entries.iter().find(|entry| entry.session.is_connected());
+        connected.map(|entry| Arc::clone(&entry.session))
+    }
+
     /// Waits until `session` is connected or has ended.
     pub(super) async fn connected(
         &self,

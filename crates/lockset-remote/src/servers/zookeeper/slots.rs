@@ -3,8 +3,8 @@
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use zookeeper_client::{CreateMode, Error};
 
-use super::ZooKeeper;
 use super::connection::{Session, failed};
+use super::{ZooKeeper, parents};
 use crate::store::{SlotState, StoreError};
 use crate::{RequestId, SlotNotes, Slots};
 
@@ -74,10 +74,9 @@ pub(super) async fn note(
 ) -> Result<(), StoreError> {
     let session = store.sessions.any().await?;
     let client = &session.client;
-    let options = CreateMode::Persistent.with_acls(session.acls);
     let path = |note| format!("{}/{}", notes_of(job), utf8_percent_encode(note, ENCODED));
     let change = || async {
-        client.mkdir(&path(notes.added()), &options).await?;
+        parents::create(&session, &path(notes.added()), CreateMode::Persistent).await?;
         for note in notes.removed() {
             match client.delete(&path(note), None).await {
                 Ok(()) | Err(Error::NoNode) => {}
@@ -102,7 +101,7 @@ async fn add(session: &Session, job: &str, slot: &str, call: &str) -> Result<Slo
     loop {
         let mut slots = match client.list_children(job).await {
             Err(Error::NoNode) => {
-                client.mkdir(job, &options).await?;
+                parents::create(session, job, CreateMode::Persistent).await?;
                 continue;
             }
             slots => slots?,

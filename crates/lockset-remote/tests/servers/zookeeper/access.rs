@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use lockset_api::ErrorKind;
-use lockset_remote::{Locks, zookeeper::ZooKeeper};
+use lockset_api::{ErrorKind, Optional};
+use lockset_remote::{Locks, SlotState, zookeeper::ZooKeeper};
 use testbed::eventually;
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
 
@@ -26,6 +26,55 @@ fn locks_belong_to_their_user() {
     // The same password, with an escaped character.
     let again = server.url_of("me:%68unter2");
     release(job(&again, LONG).lock().unwrap());
+}
+
+#[test]
+fn applications_share_a_parent() {
+    let server = space();
+    let users = ["shop:hunter2@", "mail:hunter3@", ""];
+    let first_uses: [fn(&Locks); 2] = [
+        |locks| drop(locks.mutex("first").unwrap().lock().unwrap().into_ticket()),
+        |locks| assert_eq!(locks.record_slot("first", 1).unwrap(), SlotState::New),
+    ];
+    for (kind, first_use) in first_uses.iter().enumerate() {
+        for first in 0..users.len() {
+            let parent = format!("{}/{kind}-{first}/apps", server.chroot);
+            let url =
+                |user: usize, app| format!("zk://{}{}{parent}/{app}", users[user], server.addr());
+            let apps = [0, 1, 2].map(|n| (first + n) % 3).map(|n| locks(&url(n, n)));
+            apps.iter().for_each(first_use);
+            apps.iter().for_each(use_and_administer);
+            refused(job(&url(1, 0), LONG).try_lock().optional(), ErrorKind::Denied, "");
+        }
+    }
+}
+
+/// With the permission `d` or `a` on the parent, a user could replace the path of another.
+#[test]
+fn shared_parent_belongs_to_no_user() {
+    let server = space();
+    locks(&format!("{}/apps/shop", server.url_of("shop:hunter2"))).record_slot("job", 1).unwrap();
+    administer(&server, async |client| {
+        let (acl, _) = client.get_acl(&format!("{}/apps", server.chroot)).await.unwrap();
+        assert_eq!(acl, [Acl::new(Permission::CREATE | Permission::READ, AuthId::anyone())]);
+    });
+}
+
+/// The parent is below a node that is not open to all, so it belongs to its creator.
+#[test]
+fn refusal_names_the_private_parent() {
+    let server = space();
+    let url = |user, app| format!("{}/apps/eu/{app}", server.url_of(user));
+    administer(&server, async |client| {
+        let acl = [Acl::new(Permission::CREATE, AuthId::anyone())];
+        let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
+        client.create(&server.chroot, b"", &options).await.unwrap();
+    });
+    locks(&url("shop:hunter2", "shop")).record_slot("job", 1).unwrap();
+    let mail = locks(&url("mail:hunter3", "mail/jobs"));
+    let named = format!("`c` on {}/apps/eu is", server.chroot);
+    refused(mail.mutex("job").unwrap().lock(), ErrorKind::Denied, &named);
+    refused(mail.record_slot("job", 1), ErrorKind::Denied, &named);
 }
 
 /// The message offers two ways to grant access. Each of them must be enough.
