@@ -125,6 +125,41 @@ impl Etcd {
     }
 }
 
+/// etcd's gRPC proxy, on a free loopback port. It ends like an [`Etcd`].
+#[derive(Debug)]
+pub struct EtcdProxy {
+    _process: Supervised,
+    addr: SocketAddr,
+}
+
+impl EtcdProxy {
+    /// Starts a proxy to the server at `server`, and returns once it answers.
+    ///
+    /// # Errors
+    ///
+    /// As [`Etcd::start`].
+    pub fn start(server: SocketAddr) -> Result<Self, Error> {
+        on_free_ports(|[addr]: [SocketAddr; 1]| {
+            let process = Supervised::start(PROGRAM, |dir| {
+                let args = format!(
+                    "grpc-proxy start --endpoints {server} --listen-addr {addr} \
+                     --advertise-client-url {addr}"
+                );
+                let args = args.split(' ').chain(["--data-dir"]).map(OsString::from);
+                Ok(args.chain([dir.join("data").into()]).collect())
+            })?;
+            process.wait_ready(|| ask(addr, "/health", None, GLANCE).is_ok())?;
+            Ok(Self { _process: process, addr })
+        })
+    }
+
+    /// Returns the address that the proxy listens on.
+    #[must_use]
+    pub fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+}
+
 /// An etcd server that uses TLS with its clients, and has no unencrypted port for them.
 pub type EtcdTls = Tls<Etcd>;
 

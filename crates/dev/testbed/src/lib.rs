@@ -56,7 +56,7 @@ use std::{error, fmt, io};
 
 pub use chromium::Chromium;
 #[cfg(target_os = "linux")]
-pub use etcd::{Etcd, EtcdCluster, EtcdTls};
+pub use etcd::{Etcd, EtcdCluster, EtcdProxy, EtcdTls};
 #[cfg(target_os = "linux")]
 pub use files::Tls;
 #[cfg(target_os = "linux")]

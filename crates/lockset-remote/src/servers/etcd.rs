@@ -72,8 +72,16 @@
 //! trip. The lease's TTL counts from the moment at which the messages are sent.
 //!
 //! All locks of one [`Etcd`] with the same TTL share a session. Creating the session takes one more
-//! exchange. The session expires about a TTL after its last holder or waiter has gone. With TLS, the
-//! first connection of a store takes one more exchange, which shows that the server accepts it.
+//! exchange. The session expires about a TTL after its last holder or waiter has gone. The first
+//! session or keep-alive on a connection takes one more, which tells a server from a proxy. With TLS,
+//! the first connection of a store takes one more exchange, which shows that the server accepts it.
+//!
+//! # Behind etcd's gRPC proxy
+//!
+//! The URL may name an `etcd grpc-proxy`. That proxy sends keep-alives of its own, twice a second at
+//! most, in place of the store's. So a renewal counts only when the server reports enough remaining
+//! time. Sessions are two seconds longer there, and a dead holder keeps its lock that much longer.
+//! After two seconds without a keep-alive, an attempt or a renewal takes up to half a second.
 //!
 //! # Costs
 //!
@@ -182,6 +190,7 @@ mod keys;
 mod list;
 mod loss;
 mod messages;
+mod proxy;
 mod queue;
 mod requests;
 mod session;

@@ -13,6 +13,7 @@ mod failovers;
 mod full;
 mod list;
 mod neighbours;
+mod proxy;
 mod queue;
 
 use std::time::{Duration, Instant};

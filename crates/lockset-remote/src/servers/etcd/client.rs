@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use http::uri::PathAndQuery;
 use prost::Message;
-use tokio::sync::Mutex as AsyncMutex;
 use tokio::sync::mpsc::{self, Sender};
+use tokio::sync::{Mutex as AsyncMutex, OnceCell};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::client::Grpc;
 use tonic::metadata::AsciiMetadataValue;
@@ -29,11 +29,14 @@ const LARGEST_ANSWER: usize = 4 << 20;
 /// How many requests of a stream may wait to be sent before their sender has to wait.
 const MOST_UNSENT: usize = 100;
 
+const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+
 /// The client of one connection. Clones share the connection and the login.
 #[derive(Clone)]
 pub(super) struct Client {
     channel: Channel,
     login: Option<Arc<Login>>,
+    is_proxy: Arc<OnceCell<bool>>,
 }
 
 struct Login {
@@ -60,7 +63,7 @@ impl Client {
         channel: Channel,
         login: Option<(&str, &Password)>,
     ) -> Result<Self, StoreError> {
-        let mut client = Self { channel, login: None };
+        let mut client = Self { channel, login: None, is_proxy: Arc::default() };
         if let Some((user, password)) = login {
             client.login = Some(Arc::new(Login {
                 user: user.to_owned(),
@@ -107,7 +110,25 @@ impl Client {
         &self,
         id: i64,
     ) -> Result<Duplex<Id, LeaseResponse>, StoreError> {
-        self.open("/etcdserverpb.Lease/LeaseKeepAlive", Id { id }).await
+        self.open(KEEP_ALIVE, Id { id }).await
+    }
+
+    /// Returns whether the connection leads to etcd's gRPC proxy, and not to a server.
+    ///
+    /// A server ends a stream of keep-alives that has no request with success. The proxy cancels it.
+    pub(super) async fn is_proxy(&self) -> Result<bool, StoreError> {
+        let ask = |token| async move {
+            let mut grpc = ready(&self.channel, LARGEST_ANSWER).await?;
+            let nothing = request(tokio_stream::empty::<Id>(), token);
+            let path = PathAndQuery::from_static(KEEP_ALIVE);
+            let stream = grpc.streaming(nothing, path, ProstCodec::<_, Empty>::default());
+            match async { stream.await?.into_inner().message().await }.await {
+                Ok(_) => Ok(false),
+                Err(status) if status.message() == "context canceled" => Ok(true),
+                Err(status) => Err(status),
+            }
+        };
+        self.is_proxy.get_or_try_init(|| self.logged_in(ask)).await.copied()
     }
 
     /// Opens a stream of watches, and asks for the first.
@@ -229,7 +250,25 @@ async fn unary<Q: Message + 'static, A: Message + Default + 'static>(
 ) -> Result<A, Status> {
     let mut grpc = ready(channel, limit).await?;
     let answer = grpc.unary(request, PathAndQuery::from_static(path), ProstCodec::default());
-    Ok(answer.await?.into_inner())
+    Ok(answer.await.map_err(with_code)?.into_inner())
+}
+
+/// Restores the code of a server's refusal, which etcd's gRPC proxy leaves out.
+fn with_code(status: Status) -> Status {
+    let code = match status.message().strip_prefix("etcdserver: ") {
+        _ if status.code() != Code::Unknown => return status,
+        Some("requested lease not found") => Code::NotFound,
+        Some("permission denied") => Code::PermissionDenied,
+        Some("too large lease TTL") => Code::OutOfRange,
+        Some(
+            "authentication failed, invalid user ID or password"
+            | "user name is empty"
+            | "request is too large"
+            | "too many operations in txn request",
+        ) => Code::InvalidArgument,
+        _ => return status,
+    };
+    Status::new(code, status.message())
 }
 
 /// Waits until the connection takes another call, whose answers may have up to `limit` bytes.

@@ -315,13 +315,19 @@ impl WatchRequest {
         Self::deletions_between(prefix, after(prefix))
     }
 
+    /// Gives the new watch an id. The first of a stream must be 0, which is also the default.
+    pub(super) fn with_id(self, watch_id: i64) -> Self {
+        Self { create: self.create.map(|create| WatchCreate { watch_id, ..create }), ..self }
+    }
+
     pub(super) fn cancel(id: i64) -> Self {
         Self { create: None, cancel: Some(Id { id }) }
     }
 
     fn deletions_between(from: &[u8], range_end: Vec<u8>) -> Self {
         const NO_PUT: i32 = 0;
-        let create = WatchCreate { key: from.into(), range_end, filters: vec![NO_PUT] };
+        let create =
+            WatchCreate { key: from.into(), range_end, filters: vec![NO_PUT], watch_id: 0 };
         Self { create: Some(create), cancel: None }
     }
 }
@@ -334,6 +340,8 @@ struct WatchCreate {
     range_end: Vec<u8>,
     #[prost(int32, repeated, tag = "5")]
     filters: Vec<i32>,
+    #[prost(int64, tag = "7")]
+    watch_id: i64,
 }
 
 #[derive(Clone, Message)]

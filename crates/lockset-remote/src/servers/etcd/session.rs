@@ -9,6 +9,7 @@ use super::client::Duplex;
 use super::connection::{Flag, Link};
 use super::error::{SessionGone, after_write, failed, is_session_gone};
 use super::messages::{Id, LeaseResponse, term};
+use super::proxy::{MARGIN_SECS, Prompt};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::session_ttls::whole_seconds;
@@ -36,7 +37,7 @@ pub(super) struct Session {
     state: Mutex<State>,
     /// Only one keep-alive is sent at a time. A caller that waits for this mutex can often use the
     /// answer that the previous caller received.
-    stream: AsyncMutex<Option<Stream>>,
+    sender: AsyncMutex<Sender>,
 }
 
 struct State {
@@ -52,10 +53,40 @@ struct State {
 
 #[derive(Clone, Copy)]
 struct KeepAlive {
-    /// An instant just before the keep-alive was sent.
+    /// An instant before the keep-alive was sent. The server keeps the session for a TTL from then.
     asked: Instant,
     /// The Raft term of the leader that answered it.
     term: u64,
+}
+
+/// Sends a session's keep-alives: on a stream to a server, or by prompting etcd's gRPC proxy.
+#[derive(Default)]
+struct Sender {
+    stream: Option<Stream>,
+    prompt: Prompt,
+}
+
+impl Sender {
+    /// Sends a keep-alive to a server, and returns the Raft term of the leader that has answered it.
+    async fn send(&mut self, link: &Arc<Link>, id: i64) -> Result<u64, StoreError> {
+        // Take the stream out until the answer has arrived, so that dropping this call drops the
+        // stream, too. Otherwise, the next call would mistake the late answer for its own.
+        if let Some(mut stream) = self.stream.take().filter(|open| Arc::ptr_eq(&open.link, link)) {
+            match stream.keep_alive(id).await {
+                Ok(term) => {
+                    self.stream = Some(stream);
+                    return Ok(term);
+                }
+                Err(error) if is_session_gone(&error) => return Err(error),
+                // A stream keeps the login with which it was opened, and newer servers check that
+                // login at each keep-alive. Any other cause also fails the new stream.
+                Err(_) => {}
+            }
+        }
+        let (stream, term) = Stream::open(link, id).await?;
+        self.stream = Some(stream);
+        Ok(term)
+    }
 }
 
 /// A stream of keep-alives and their answers, in the same order.
@@ -65,26 +96,27 @@ struct Stream {
 }
 
 impl Stream {
-    /// Opens a stream, and waits for the answer to the keep-alive that opens it.
-    async fn open(link: &Arc<Link>, id: i64) -> Result<Self, StoreError> {
+    /// Opens a stream. Also returns the Raft term of the leader that has answered the keep-alive
+    /// that opens it.
+    async fn open(link: &Arc<Link>, id: i64) -> Result<(Self, u64), StoreError> {
         let mut stream = Self { link: Arc::clone(link), duplex: link.client.keep_alive(id).await? };
-        stream.answer().await?;
-        Ok(stream)
+        let term = stream.answer().await?;
+        Ok((stream, term))
     }
 
     /// Sends a keep-alive, and returns the Raft term of the leader that has answered it.
     async fn keep_alive(&mut self, id: i64) -> Result<u64, StoreError> {
         self.duplex.requests.send(Id { id }).await.map_err(|_| Self::ended())?;
-        Ok(term(self.answer().await?.header))
+        self.answer().await
     }
 
-    async fn answer(&mut self) -> Result<LeaseResponse, StoreError> {
+    async fn answer(&mut self) -> Result<u64, StoreError> {
         let answer = self.duplex.answers.message().await.map_err(failed)?;
         let answer = answer.ok_or_else(Self::ended)?;
         if answer.ttl <= 0 {
             return Err(StoreError::refused(SessionGone));
         }
-        Ok(answer)
+        Ok(term(answer.header))
     }
 
     fn ended() -> StoreError {
@@ -94,9 +126,10 @@ impl Stream {
 
 impl Session {
     pub(super) async fn begin(link: Arc<Link>, ttl: Duration) -> Result<Self, StoreError> {
+        let margin = if link.client.is_proxy().await? { MARGIN_SECS } else { 0 };
         let asked = now();
         // etcd counts in whole seconds.
-        let seconds = i64::try_from(whole_seconds(ttl)).map_err(StoreError::refused)?;
+        let seconds = i64::try_from(whole_seconds(ttl) + margin).map_err(StoreError::refused)?;
         let granted = link.client.grant(seconds).await?;
         if granted.ttl < seconds {
             let why = format!("it refused a TTL of {seconds} s, and offered {} s", granted.ttl);
@@ -106,8 +139,8 @@ impl Session {
         // majority has confirmed the creation.
         let kept = KeepAlive { asked, term: u64::MAX };
         let state = Mutex::new(State { kept, proven: asked, recalls: 0 });
-        let stream = AsyncMutex::default();
-        Ok(Self { id: granted.id, ttl, lost: Flag::default(), state, stream })
+        let sender = AsyncMutex::default();
+        Ok(Self { id: granted.id, ttl, lost: Flag::default(), state, sender })
     }
 
     /// Ends a session that was given up, which deletes all its keys.
@@ -202,20 +235,17 @@ impl Session {
         if let Some(kept) = self.keep_alive_since(asked) {
             return Ok(kept);
         }
-        let mut stream = self.stream.lock().await;
+        let mut sender = self.sender.lock().await;
         if let Some(kept) = self.keep_alive_since(asked) {
             return Ok(kept);
         }
-        // Take the stream out until the answer has arrived, so that dropping this call drops the
-        // stream, too. Otherwise, the next call would mistake the late answer for its own.
-        let open = stream.take().filter(|stream| Arc::ptr_eq(&stream.link, link));
-        let mut open = match open {
-            Some(open) => open,
-            None => Stream::open(link, self.id).await?,
+        let kept = if link.client.is_proxy().await? {
+            let term = sender.prompt.keep_until(&link.client, self.id, asked + self.ttl).await?;
+            KeepAlive { asked, term }
+        } else {
+            let sent = now();
+            KeepAlive { asked: sent, term: sender.send(link, self.id).await? }
         };
-        let sent = now();
-        let kept = KeepAlive { asked: sent, term: open.keep_alive(self.id).await? };
-        *stream = Some(open);
         self.state.lock().kept = kept;
         Ok(kept)
     }

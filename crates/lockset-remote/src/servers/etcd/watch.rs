@@ -9,7 +9,7 @@
 //! then report the deletion of an earlier key of the same name. So a deletion counts only if its
 //! revision is greater than the revision at which the key was created.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
 use tokio::sync::mpsc::{
     UnboundedReceiver, UnboundedSender, WeakUnboundedSender, unbounded_channel,
@@ -118,14 +118,16 @@ type Watcher = UnboundedSender<WatchResponse>;
 async fn serve(client: Client, mut orders: UnboundedReceiver<Order>) -> Option<()> {
     let Order::Start(request, first) = orders.recv().await? else { return None };
     let Duplex { requests, mut answers } = client.watch(request).await.ok()?;
-    let watchers = Mutex::new(Watchers { starting: [first].into(), started: HashMap::new() });
+    let watchers = Mutex::new(Watchers([(0, first)].into()));
     let send = async {
         let mut spent = 0;
+        let mut id = 0;
         loop {
             match orders.recv().await? {
                 Order::Start(request, watcher) => {
-                    watchers.lock().starting.push_back(watcher);
-                    requests.send(request).await.ok()?;
+                    id += 1;
+                    watchers.lock().0.insert(id, watcher);
+                    requests.send(request.with_id(id)).await.ok()?;
                 }
                 Order::End => spent += 1,
             }
@@ -151,12 +153,11 @@ async fn serve(client: Client, mut orders: UnboundedReceiver<Order>) -> Option<(
     }
 }
 
-struct Watchers {
-    /// The server confirms new watches in the order of the requests.
-    starting: VecDeque<Watcher>,
-    /// By the server's id for the watch.
-    started: HashMap<i64, Watcher>,
-}
+/// The watchers of a stream, by the ids of their watches.
+///
+/// The ids count from 0 in the order of the requests, as in the versions of etcd's gRPC proxy that
+/// ignore a requested id. The proxy confirms new watches in any order.
+struct Watchers(HashMap<i64, Watcher>);
 
 impl Watchers {
     /// Passes a message to its watcher. Returns `None` if the server has cancelled a watch.
@@ -168,19 +169,16 @@ impl Watchers {
     fn deliver(&mut self, message: WatchResponse) -> Option<()> {
         let id = message.watch_id;
         if message.canceled {
-            let was_requested = !message.created && !self.started.contains_key(&id);
+            let was_requested = !message.created && !self.0.contains_key(&id);
             return was_requested.then_some(());
         }
-        if message.created {
-            self.started.insert(id, self.starting.pop_front()?);
-        }
-        if let Some(watcher) = self.started.get(&id) {
+        if let Some(watcher) = self.0.get(&id) {
             drop(watcher.send(message));
         }
         Some(())
     }
 
     fn remove_spent(&mut self) -> Vec<i64> {
-        self.started.extract_if(|_, watcher| watcher.is_closed()).map(|(id, _)| id).collect()
+        self.0.extract_if(|_, watcher| watcher.is_closed()).map(|(id, _)| id).collect()
     }
 }
