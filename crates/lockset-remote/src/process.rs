@@ -8,9 +8,9 @@
 use core::future::pending;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, OnceLock};
+use std::sync::{Arc, Condvar, OnceLock, Weak};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lockset_api::{Error, ErrorKind};
 pub(crate) use lockset_sync::Process;
@@ -61,6 +61,8 @@ pub(crate) struct ProcessState {
     finished: Condvar,
     /// Has no permits, and is closed when the process ends.
     ending: Semaphore,
+    /// What to close once the unfinished work is done.
+    to_close: Mutex<Vec<Weak<dyn Close>>>,
     /// Whether `finish` has returned. Exit handlers that run after `finish` can use locks as usual.
     is_over: AtomicBool,
 }
@@ -73,6 +75,7 @@ impl ProcessState {
             unfinished: Mutex::new(0),
             finished: Condvar::new(),
             ending: Semaphore::const_new(0),
+            to_close: Mutex::default(),
             is_over: AtomicBool::new(false),
         }
     }
@@ -116,16 +119,47 @@ impl ProcessState {
         self.ending.is_closed() && !self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Waits until all work is finished, but not for longer than [`LONGEST`].
+    /// Waits until all work is finished, and then closes the idle connections. Both together take at
+    /// most [`LONGEST`].
     fn finish(&self) {
         if self.ending.is_closed() {
             return;
         }
         self.ending.close();
-        let unfinished = self.unfinished.lock();
-        drop(self.finished.wait_timeout_while(unfinished, LONGEST, |count| *count > 0));
+        let until = Instant::now() + LONGEST;
+        self.wait_for_work(until);
+        let to_close: Vec<_> = self.to_close.lock().iter().filter_map(Weak::upgrade).collect();
+        if let Some(Ok(driver)) = self.driver.get().filter(|_| !to_close.is_empty()) {
+            let closing = Unfinished::begin();
+            driver.spawn(async move {
+                to_close.into_iter().for_each(|idle| idle.close());
+                drop(closing);
+            });
+            self.wait_for_work(until);
+        }
         // Relaxed: this thread runs its later requests itself, or passes them on through a mutex.
         self.is_over.store(true, Ordering::Relaxed);
+    }
+
+    fn wait_for_work(&self, until: Instant) {
+        let left = until.saturating_duration_since(Instant::now());
+        drop(self.finished.wait_timeout_while(self.unfinished.lock(), left, |count| *count > 0));
+    }
+}
+
+/// Connections that hold no lock. A server logs an error if they end without a goodbye.
+pub(crate) trait Close: Send + Sync {
+    /// Closes the connections. Later requests open new ones.
+    fn close(&self);
+}
+
+/// Closes `idle` when the process ends, if this is the driver's thread.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(crate) fn close_at_exit(idle: &Arc<impl Close + 'static>) {
+    if IS_DRIVER.get() {
+        let mut to_close = ProcessState::current().to_close.lock();
+        to_close.retain(|other| other.strong_count() > 0);
+        to_close.push(Arc::downgrade(idle) as _);
     }
 }
 
@@ -134,7 +168,7 @@ thread_local! {
 }
 
 /// Returns whether this is the driver's thread.
-#[cfg(feature = "sqlite")]
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
 pub(crate) fn is_driver() -> bool {
     IS_DRIVER.get()
 }

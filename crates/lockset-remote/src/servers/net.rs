@@ -9,6 +9,7 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::process::Close;
 use crate::store::{StoreError, Withdrawn};
 
 /// A connection to a server, or a session on one.
@@ -132,6 +133,12 @@ impl<C: Connection> Idle<C> {
     pub(crate) fn clear(&self) {
         let sessions = core::mem::take(&mut *self.sessions.lock());
         drop(sessions);
+    }
+}
+
+impl<C: Connection + Send> Close for Idle<C> {
+    fn close(&self) {
+        self.clear();
     }
 }
 

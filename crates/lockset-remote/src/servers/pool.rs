@@ -45,6 +45,7 @@ use tokio::time::timeout;
 
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::process::close_at_exit;
 use crate::request::{Request, RequestId};
 use crate::servers::holdings::Holdings;
 use crate::servers::net::{Connection, Idle};
@@ -80,7 +81,7 @@ pub(crate) struct Pool<C> {
     seats: Seats,
     /// The requests that wait for a seat, or have got one and not yet made their next attempt.
     standing: Mutex<HashMap<RequestId, Standing>>,
-    idle: Idle<C>,
+    idle: Arc<Idle<C>>,
     pub(crate) holdings: Holdings,
 }
 
@@ -93,7 +94,7 @@ struct Standing {
 }
 
 /// A session that a [`Pool`] can keep.
-pub(crate) trait Pooled: Connection {
+pub(crate) trait Pooled: Connection + Send + 'static {
     /// What the user can do if the seats do not suffice.
     const ADVICE: &'static str = "raise `connection_limit` in the URL";
 
@@ -101,7 +102,7 @@ pub(crate) trait Pooled: Connection {
     fn permit(&self) -> &Permit;
 }
 
-impl<C: Pooled> Pooled for Arc<C> {
+impl<C: Pooled + Sync> Pooled for Arc<C> {
     const ADVICE: &'static str = C::ADVICE;
 
     fn permit(&self) -> &Permit {
@@ -136,7 +137,7 @@ impl<C: Pooled> Pool<C> {
             ordinary: AsyncMutex::default(),
             seats: Seats::default(),
             standing: Mutex::default(),
-            idle: Idle::default(),
+            idle: Arc::default(),
             holdings: Holdings::default(),
         }
     }
@@ -161,6 +162,7 @@ impl<C: Pooled> Pool<C> {
             let limit = self.limit_if_allowed(first().await?);
             self.permits.add_permits(limit - LEAST);
             self.seats.add(seats(limit));
+            close_at_exit(&self.idle);
             Ok(limit)
         };
         // Boxed, so that it does not enlarge the future of every attempt.

@@ -42,6 +42,7 @@ mod faults;
 mod fitting;
 mod giving_up;
 mod hosts;
+mod logs;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod obstacles;

@@ -38,7 +38,7 @@ pub(super) struct RowLeases {
     unacked: Unacked,
     /// Counts the releases, some of which also sweep.
     releases: AtomicU32,
-    group_poller: GroupPoller,
+    group_poller: Arc<GroupPoller>,
 }
 
 impl RowLeases {
@@ -47,7 +47,7 @@ impl RowLeases {
             server: Server::new(settings),
             unacked: Unacked::default(),
             releases: AtomicU32::new(0),
-            group_poller: GroupPoller::default(),
+            group_poller: Arc::default(),
         }
     }
 }

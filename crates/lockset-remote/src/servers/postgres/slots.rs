@@ -92,7 +92,11 @@ impl<'a> Call<'a> {
     }
 
     async fn record_or_create(&self, client: &Client, access: &str) -> Result<SlotState, Error> {
+        if is_missing(self.tables, client).await? {
+            create(self.tables, client, access).await?;
+        }
         match self.record(client, access).await {
+            // The table has been dropped since.
             Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => {
                 client.batch_execute("ROLLBACK").await?;
                 create(self.tables, client, access).await?;
@@ -202,6 +206,12 @@ impl<'a> Statement<'a> {
     }
 
     async fn run_or_create(&self, client: &Client, access: &str) -> Result<Slots, Error> {
+        if is_missing(self.tables, client).await? {
+            if !self.writes {
+                return Ok(Slots::default());
+            }
+            create(self.tables, client, access).await?;
+        }
         let sql = format!("{access}{}", self.sql);
         let answer = match client.simple_query(&sql).await {
             Err(error) if error.code() != Some(&SqlState::UNDEFINED_TABLE) => return Err(error),
@@ -227,6 +237,20 @@ fn hash_of(name: &Name) -> String {
     let digest: [u8; 32] = Sha256::digest(name.as_str()).into();
     let half = digest.first_chunk().copied().unwrap_or_default();
     format!("\x02{:032x}", u128::from_be_bytes(half))
+}
+
+/// Returns whether the table has not been created yet. A statement that uses the table would also
+/// show that, but the server would log its error.
+async fn is_missing(tables: &Tables, client: &Client) -> Result<bool, Error> {
+    if tables.has_slots() {
+        return Ok(false);
+    }
+    let ask = format!("SELECT 1 WHERE to_regclass('{tables}slots') IS NULL");
+    let is_missing = !client.query_typed(&ask, &[]).await?.is_empty();
+    if !is_missing {
+        tables.note_slots();
+    }
+    Ok(is_missing)
 }
 
 async fn create(tables: &Tables, client: &Client, access: &str) -> Result<(), Error> {

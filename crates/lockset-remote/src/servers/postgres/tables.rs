@@ -1,6 +1,7 @@
 //! Where a store keeps its tables, and which advisory lock a name stands for.
 
 use core::fmt;
+use std::sync::{Arc, OnceLock};
 
 use lockset_api::{Error, ErrorKind, Name};
 
@@ -11,10 +12,12 @@ use crate::transaction::postgres::key_of_text;
 /// The schema and the prefix of a store's tables and functions.
 ///
 /// It is displayed as the text that stands before a table's own name in SQL, such as `lockset.`.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub(super) struct Tables {
     schema: String,
     prefix: String,
+    /// Set once the table of slots is known to exist. The first slot creates that table.
+    has_slots: Arc<OnceLock<()>>,
 }
 
 /// How a name is turned into the key of an advisory lock.
@@ -29,7 +32,7 @@ const SCHEMA: &str = "lockset";
 
 impl Default for Tables {
     fn default() -> Self {
-        Self { schema: SCHEMA.into(), prefix: String::new() }
+        Self { schema: SCHEMA.into(), prefix: String::new(), has_slots: Arc::default() }
     }
 }
 
@@ -47,6 +50,14 @@ impl Tables {
 
     pub(super) fn with_prefix(self, prefix: &str) -> Result<Self, Error> {
         Ok(Self { prefix: prefix::of_tables(prefix)?, ..self })
+    }
+
+    pub(super) fn has_slots(&self) -> bool {
+        self.has_slots.get().is_some()
+    }
+
+    pub(super) fn note_slots(&self) {
+        self.has_slots.get_or_init(|| ());
     }
 
     /// Returns the schema's name for SQL.
@@ -103,7 +114,7 @@ impl Keys {
     /// Returns the key of a name's advisory lock. Stores with other tables have other keys, because
     /// they do not share their fences.
     pub(super) fn of(self, tables: &Tables, name: &Name) -> Result<i64, Error> {
-        let Tables { schema, prefix } = tables;
+        let Tables { schema, prefix, .. } = tables;
         match self {
             Self::Hashed if schema == SCHEMA && prefix.is_empty() => Ok(key_of_text(name.as_str())),
             Self::Hashed => Ok(key_of_text(&format!("{schema}.{prefix}:{name}"))),

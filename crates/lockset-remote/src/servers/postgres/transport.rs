@@ -1,17 +1,19 @@
 //! Makes connections, with or without TLS, and sends statements on them.
 
 use std::future::{poll_fn, ready};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use lockset_api::Error;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::task::JoinHandle;
-use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
-use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket};
+use tokio::task::{JoinHandle, unconstrained};
+use tokio_postgres::tls::{MakeTlsConnect, TlsConnect, TlsStream};
+use tokio_postgres::{AsyncMessage, Client, Config, Connection, NoTls, Row, Socket};
 
 use super::config::TlsSettings;
 use super::error::{POOLED, failed, not_connected};
+use crate::process::{Unfinished, is_driver};
 use crate::servers::credentials::failed_login;
 use crate::store::StoreError;
 
@@ -76,7 +78,8 @@ impl Transport {
     }
 }
 
-/// A connection. Dropping it closes the connection, even during a statement.
+/// A connection. Dropping it closes the connection, even during a statement. An idle connection
+/// says goodbye, if `client` is dropped before `wire`.
 pub(super) struct Link {
     pub(super) client: Client,
     /// Drives the connection, and ends when the connection closes.
@@ -85,22 +88,36 @@ pub(super) struct Link {
     pub(super) notifications: UnboundedReceiver<String>,
 }
 
-/// A task that is aborted when this value is dropped.
-pub(super) struct Task(JoinHandle<()>);
+/// A task that is aborted when this value is dropped. The process then waits for the task's end
+/// before it exits, so that the task's connections can say goodbye.
+pub(super) struct Task {
+    handle: JoinHandle<()>,
+    /// Shared with the task, if that runs on the driver's thread. It is set at the abort.
+    aborted: Option<Arc<OnceLock<Unfinished>>>,
+}
 
 impl Task {
     pub(super) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(tokio::spawn(work))
+        let aborted = is_driver().then(Arc::default);
+        let until_end = aborted.clone();
+        let handle = tokio::spawn(async move {
+            work.await;
+            drop(until_end);
+        });
+        Self { handle, aborted }
     }
 
     pub(super) async fn ended(&mut self) {
-        drop((&mut self.0).await);
+        drop((&mut self.handle).await);
     }
 }
 
 impl Drop for Task {
     fn drop(&mut self) {
-        self.0.abort();
+        if let Some(aborted) = &self.aborted {
+            aborted.get_or_init(Unfinished::begin);
+        }
+        self.handle.abort();
     }
 }
 
@@ -171,14 +188,33 @@ where
     T: MakeTlsConnect<Socket, TlsConnect: Send, Stream: Send + 'static> + Send,
     <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
 {
-    let (client, mut connection) = config.connect(tls).await?;
+    let (client, connection) = config.connect(tls).await?;
+    let mut wire = Wire(connection);
     let (notify, notifications) = unbounded_channel();
     let wire = Task::spawn(async move {
-        while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
+        while let Some(Ok(message)) = wire.message().await {
             if let AsyncMessage::Notification(notification) = message {
                 drop(notify.send(notification.payload().to_owned()));
             }
         }
     });
     Ok(Link { client, wire, notifications })
+}
+
+/// The socket of a connection, and the state of its protocol.
+struct Wire<S: TlsStream + Unpin>(Connection<Socket, S>);
+
+impl<S: TlsStream + Unpin> Wire<S> {
+    async fn message(&mut self) -> Option<Result<AsyncMessage, tokio_postgres::Error>> {
+        poll_fn(|context| self.0.poll_message(context)).await
+    }
+}
+
+impl<S: TlsStream + Unpin> Drop for Wire<S> {
+    /// If the client is gone and no answer is due, one poll says goodbye. Without that, the server
+    /// counts the session as abandoned, and with TLS logs an error.
+    fn drop(&mut self) {
+        let goodbye = pin!(unconstrained(self.message()));
+        drop(goodbye.poll(&mut Context::from_waker(Waker::noop())));
+    }
 }

@@ -111,11 +111,15 @@ impl Found {
                     to_regproc('{tables}lease_sweep')) = 0,
                 EXISTS (SELECT FROM pg_proc WHERE oid = to_regproc('{tables}lease_enter')
                     AND strpos(prosrc, '{REVISION}') = 0 AND pg_has_role(proowner, 'USAGE')
-                    AND has_schema_privilege(pronamespace, 'CREATE'))",
+                    AND has_schema_privilege(pronamespace, 'CREATE')),
+                to_regclass('{tables}slots') IS NOT NULL",
             tables.schema(),
         );
         let row = one(client.query_typed(&ask, &[]).await)?;
         let column = |index: usize| row.try_get(index).map_err(StoreError::refused);
+        if column(5)? {
+            tables.note_slots();
+        }
         let at_login: Option<&str> = row.try_get(0).map_err(StoreError::refused)?;
         let is_direct = at_login.is_some_and(|shown| is_same_name(application, shown));
         let route = Route { is_direct, has_read_only_default: column(1)? };

@@ -14,6 +14,7 @@ use tokio_postgres::SimpleQueryRow;
 use super::RowLeases;
 use super::connection::Server;
 use crate::mutex::Mutex;
+use crate::process::{Close, close_at_exit};
 use crate::request::{Request, RequestId};
 use crate::servers::net::longest_silence;
 use crate::servers::pool::Need;
@@ -38,11 +39,10 @@ pub(super) async fn wait(
 ) -> Result<Wake, StoreError> {
     let bell = store.server.waiters.state.lock().bells.get(&request.id).cloned();
     let Some(bell) = bell else { return Pauses::COMMON.wait(round, held).await };
-    store
-        .group_poller
-        .0
-        .lock()
-        .get_or_insert_with(|| Task::spawn(poll_for_group(Arc::clone(&store.server))));
+    store.group_poller.0.lock().get_or_insert_with(|| {
+        close_at_exit(&store.group_poller);
+        Task::spawn(poll_for_group(Arc::clone(&store.server)))
+    });
     // `Notify` keeps a call that came between the attempt and this wait.
     let _ = timeout(held, bell.notified()).await;
     Ok(Wake::Retry)
@@ -51,6 +51,13 @@ pub(super) async fn wait(
 /// The poller's task, from the store's first wait until the store is dropped.
 #[derive(Default)]
 pub(super) struct GroupPoller(Mutex<Option<Task>>);
+
+impl Close for GroupPoller {
+    fn close(&self) {
+        let task = self.0.lock().take();
+        drop(task);
+    }
+}
 
 /// The requests of a store that are queued on the server, or may be soon.
 #[derive(Default)]

@@ -14,6 +14,7 @@ use super::statements::{self, FORGET_TTL};
 use super::wait::Place;
 use super::{SessionLeases, closed, pipeline, reserved, status, sweep};
 use crate::clock::now;
+use crate::process::spawn_unfinished;
 use crate::request::{Mode, Request};
 use crate::servers::pool::{Need, Pooled, unseated};
 use crate::servers::postgres::error::{ReadOnly, failed};
@@ -118,6 +119,8 @@ async fn attempt_in(
     match (got, waited) {
         (None, _) => Err(StoreError::not_now(ReadOnly)),
         (Some(false), None) => {
+            // The session cannot say goodbye before its last answers have arrived.
+            spawn_unfinished(async { drop(timeout(SIDE_TIMEOUT, counted).await) });
             store.server.keep(session);
             Ok(Outcome::Busy)
         }

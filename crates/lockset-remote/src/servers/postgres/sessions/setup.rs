@@ -24,11 +24,15 @@ pub(super) async fn prepare(primary: &Primary, server: &Server) -> Result<Reques
     let tables = &server.tables;
     let set_and_find = format!(
         "{SETTINGS}, to_regnamespace('{}') IS NOT NULL AS schema,
+            to_regclass('{tables}slots') IS NOT NULL AS slots,
             num_nulls(to_regclass('{tables}granted'), to_regclass('{tables}reserved')) = 0 AS tables",
         tables.schema(),
     );
     let found = one(client.query_typed(&set_and_find, &typed(&texts)).await)?;
     let has = |column: &str| found.try_get::<_, bool>(column).map_err(StoreError::refused);
+    if has("slots")? {
+        tables.note_slots();
+    }
     detect_lost_clients(client).await?;
     if !has("tables")? {
         create_tables(client, tables, has("schema")?).await?;
