@@ -3,11 +3,11 @@
 mod log;
 
 use std::fmt::Write as _;
-use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{env, fs};
 
 use crate::files::make_certificates;
 use crate::port::on_free_ports;
@@ -78,7 +78,7 @@ impl ZooKeeper {
             let config_file = dir.join("zoo.cfg");
             fs::write(&config_file, config)?;
             let mut args: Vec<_> = JAVA_ARGS.iter().map(Into::into).collect();
-            args.extend(["-cp", &CLASS_PATH.join(":"), MAIN].map(Into::into));
+            args.extend(["-cp", &class_path(), MAIN].map(Into::into));
             args.push(config_file.into());
             Ok(args)
         })?;
@@ -295,6 +295,16 @@ const JOIN: u32 = 50;
 
 /// A server counts as gone after this many ticks without contact.
 const SYNC: u32 = 20;
+
+/// The variable `LOCKSET_ZOOKEEPER` may name a folder with the jars of another version.
+fn class_path() -> String {
+    let usual = CLASS_PATH.join(":");
+    match env::var("LOCKSET_ZOOKEEPER") {
+        // The second jar's manifest names the installed version of the first.
+        Ok(jars) => format!("{jars}/zookeeper-jute.jar:{jars}/zookeeper.jar:{usual}"),
+        Err(_) => usual,
+    }
+}
 
 fn data(dir: &Path) -> PathBuf {
     dir.join("data")

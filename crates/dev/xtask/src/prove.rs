@@ -110,7 +110,7 @@ enum Part {
     /// The tests that `cargo xtask test` never runs, because they take long or need a browser.
     Slow,
     /// The quick tests of leases on the newest Redis, Valkey, PostgreSQL and MySQL that micromamba
-    /// can install.
+    /// can install, and on the newest etcd and ZooKeeper that Debian has.
     Newest,
     /// Mutexes, semaphores and file locks, as built for systems without a futex.
     Portable,

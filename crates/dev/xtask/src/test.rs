@@ -7,6 +7,7 @@ pub(crate) mod newest;
 mod schedule;
 mod scratch;
 pub(crate) mod servers;
+mod sid;
 
 use std::process::{Command, ExitCode};
 use std::{env, thread};
