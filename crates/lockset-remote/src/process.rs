@@ -154,12 +154,13 @@ pub(crate) trait Close: Send + Sync {
 }
 
 /// Closes `idle` when the process ends, if this is the driver's thread.
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "mysql", feature = "postgres", feature = "zookeeper"))]
 pub(crate) fn close_at_exit(idle: &Arc<impl Close + 'static>) {
     if IS_DRIVER.get() {
         let mut to_close = ProcessState::current().to_close.lock();
-        to_close.retain(|other| other.strong_count() > 0);
-        to_close.push(Arc::downgrade(idle) as _);
+        let idle: Weak<dyn Close> = Arc::downgrade(idle) as _;
+        to_close.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&idle));
+        to_close.push(idle);
     }
 }
 
@@ -168,7 +169,7 @@ thread_local! {
 }
 
 /// Returns whether this is the driver's thread.
-#[cfg(any(feature = "postgres", feature = "sqlite"))]
+#[cfg(feature = "sqlite")]
 pub(crate) fn is_driver() -> bool {
     IS_DRIVER.get()
 }
@@ -225,6 +226,27 @@ impl Drop for Unfinished {
         // waiting for this work, the check below sees a closed semaphore.
         if *unfinished == 0 && self.0.ending.is_closed() {
             self.0.finished.notify_all();
+        }
+    }
+}
+
+/// Lets the process wait for a connection that is closing. The owner of the connection and the task
+/// that closes it each have a clone.
+#[cfg(any(feature = "postgres", feature = "zookeeper"))]
+#[derive(Clone)]
+pub(crate) struct Closing(Option<Arc<OnceLock<Unfinished>>>);
+
+#[cfg(any(feature = "postgres", feature = "zookeeper"))]
+impl Closing {
+    /// Returns a value that has an effect only if this is the driver's thread.
+    pub(crate) fn new() -> Self {
+        Self(IS_DRIVER.get().then(Arc::default))
+    }
+
+    /// Delays the exit of the process until all clones are dropped.
+    pub(crate) fn begin(&self) {
+        if let Some(unfinished) = &self.0 {
+            unfinished.get_or_init(Unfinished::begin);
         }
     }
 }

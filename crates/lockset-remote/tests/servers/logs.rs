@@ -39,6 +39,18 @@ fn mariadb_logs_nothing() {
     leaves_no_line(&url, server.dir(), || crate::mysql::ask(&server, sessions).is_empty());
 }
 
+/// The server logs an error for a session that is not closed. It also does so if it reads the end of
+/// a closed session's connection before it closes that itself, so the log cannot be checked.
+#[cfg(feature = "zookeeper")]
+#[test]
+fn zookeeper_keeps_no_session() {
+    let server = testbed::ZooKeeper::own();
+    for order in ["look", "lock", "slot"] {
+        run("logs::program_entry_point", order, &server.url(), "job");
+        assert!(server.ask("mntr").unwrap().contains("zk_global_sessions\t0"), "{order}");
+    }
+}
+
 /// `is_unused` returns whether the server has no session of the programs.
 fn leaves_no_line(url: &str, dir: &Path, is_unused: impl Fn() -> bool) {
     let log = || fs::read_to_string(dir.join("log")).unwrap();

@@ -2,7 +2,6 @@
 
 use std::future::{poll_fn, ready};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use lockset_api::Error;
@@ -13,7 +12,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, Connection, NoTls, Row, Socke
 
 use super::config::TlsSettings;
 use super::error::{POOLED, failed, not_connected};
-use crate::process::{Unfinished, is_driver};
+use crate::process::Closing;
 use crate::servers::credentials::failed_login;
 use crate::store::StoreError;
 
@@ -92,19 +91,18 @@ pub(super) struct Link {
 /// before it exits, so that the task's connections can say goodbye.
 pub(super) struct Task {
     handle: JoinHandle<()>,
-    /// Shared with the task, if that runs on the driver's thread. It is set at the abort.
-    aborted: Option<Arc<OnceLock<Unfinished>>>,
+    closing: Closing,
 }
 
 impl Task {
     pub(super) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Self {
-        let aborted = is_driver().then(Arc::default);
-        let until_end = aborted.clone();
+        let closing = Closing::new();
+        let until_end = closing.clone();
         let handle = tokio::spawn(async move {
             work.await;
             drop(until_end);
         });
-        Self { handle, aborted }
+        Self { handle, closing }
     }
 
     pub(super) async fn ended(&mut self) {
@@ -114,9 +112,7 @@ impl Task {
 
 impl Drop for Task {
     fn drop(&mut self) {
-        if let Some(aborted) = &self.aborted {
-            aborted.get_or_init(Unfinished::begin);
-        }
+        self.closing.begin();
         self.handle.abort();
     }
 }

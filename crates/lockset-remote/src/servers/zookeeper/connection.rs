@@ -15,7 +15,7 @@ use zookeeper_client::{
 use super::budget::Budget;
 use super::config::Ensemble;
 use super::rotation::{self, Logins};
-use crate::process::Process;
+use crate::process::{Closing, Process};
 #[cfg(feature = "zookeeper-tls")]
 use crate::servers::credentials::{self, Secured};
 use crate::store::{Pauses, StoreError, Withdrawn};
@@ -64,6 +64,16 @@ pub(super) struct Session {
     pub(super) budget: Budget,
     logins: Option<Logins>,
     _rotation: JoinSet<()>,
+    closing: Closing,
+}
+
+impl Drop for Session {
+    /// The client now closes the session. If the process ended first, the server would log an error.
+    fn drop(&mut self) {
+        if self.is_connected() {
+            self.closing.begin();
+        }
+    }
 }
 
 /// Returns how long a server may be silent before the client gives up the connection.
@@ -105,7 +115,23 @@ impl Session {
         let _rotation = rotation::follow(client.clone(), transport.clone(), logins.clone());
         let lasts = client.session_timeout();
         let chroot = ensemble.chroot.clone();
-        Ok(Self { lasts, client, chroot, acls, budget: Budget::default(), logins, _rotation })
+        let closing = Closing::new();
+        let until_end = closing.clone();
+        let ended = ended(&client);
+        tokio::spawn(async move {
+            ended.await;
+            drop(until_end);
+        });
+        Ok(Self {
+            lasts,
+            client,
+            chroot,
+            acls,
+            budget: Budget::default(),
+            logins,
+            _rotation,
+            closing,
+        })
     }
 
     pub(super) const fn has_login(&self) -> bool {
@@ -148,13 +174,6 @@ impl Session {
 
     /// Waits until a request's node is gone: the session has ended, or a user has removed the node.
     pub(super) async fn lost(&self, node: &str) {
-        let ended = async {
-            let mut states = self.client.state_watcher();
-            let mut state = self.client.state();
-            while !state.is_terminated() {
-                state = states.changed().await;
-            }
-        };
         let removed = async {
             sleep(UNWATCHED).await;
             loop {
@@ -171,7 +190,7 @@ impl Session {
             }
         };
         tokio::select! {
-            () = ended => {}
+            () = ended(&self.client) => {}
             () = removed => {}
         }
     }
@@ -295,6 +314,17 @@ impl Session {
             sleep(Pauses::COMMON.pause(in_vain)).await;
         }
         self.connected_or_over().await;
+    }
+}
+
+/// Returns a future that resolves when the session has ended. It does not keep the session open.
+fn ended(client: &Client) -> impl Future<Output = ()> + use<> {
+    let mut states = client.state_watcher();
+    let mut state = client.state();
+    async move {
+        while !state.is_terminated() {
+            state = states.changed().await;
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use super::connection::{Session, Transport};
 use super::probe::{Finding, Probe};
 use crate::clock::now;
 use crate::mutex::Mutex;
+use crate::process::{Close, close_at_exit};
 use crate::servers::session_ttls::session_ttl;
 use crate::store::StoreError;
 
@@ -41,12 +42,15 @@ pub(super) fn connect_deadline(ttl: Duration) -> Instant {
 pub(super) struct Sessions {
     pub(super) ensemble: Ensemble,
     transport: Transport,
-    /// Oldest first. A request takes the first that suits it, so later sessions fall idle first.
-    entries: Mutex<Vec<Entry>>,
+    entries: Arc<Entries>,
     /// Held while a session is created, so that concurrent requests share that session.
     connecting: AsyncMutex<()>,
     probe: Probe,
 }
+
+/// Oldest first. A request takes the first that suits it, so later sessions fall idle first.
+#[derive(Default)]
+struct Entries(Mutex<Vec<Entry>>);
 
 struct Entry {
     session: Arc<Session>,
@@ -68,7 +72,7 @@ impl Sessions {
         Self {
             ensemble,
             transport,
-            entries: Mutex::default(),
+            entries: Arc::default(),
             connecting: AsyncMutex::new(()),
             probe: Probe::default(),
         }
@@ -103,7 +107,7 @@ impl Sessions {
 
     /// Returns a session that has a connection, if there is one.
     pub(super) fn connected_now(&self) -> Option<Arc<Session>> {
-        let entries = self.entries.lock();
+        let entries = self.entries.0.lock();
         let connected = entries.iter().find(|entry| entry.session.is_connected());
         connected.map(|entry| Arc::clone(&entry.session))
     }
@@ -132,14 +136,14 @@ impl Sessions {
         }
         let begun = self.connecting(until, async {
             let _alone = self.connecting.lock().await;
-            self.close_unused(IDLE);
+            self.entries.close_unused(IDLE);
             match self.living(&choose, &admit)? {
                 Found::Session(session, room) => Ok((session, room)),
                 Found::Missing(ttl) => self.begin(ttl, &admit).await,
             }
         });
         // The server may allow no further connection, so make room for the next try.
-        begun.await.inspect_err(|_| self.close_unused(Duration::ZERO))?
+        begun.await.inspect_err(|_| self.entries.close_unused(Duration::ZERO))?
     }
 
     /// Looks for a session of the chosen TTL that has room.
@@ -148,7 +152,7 @@ impl Sessions {
         choose: impl Fn(&[Duration]) -> Duration,
         admit: impl Fn(&Session) -> Result<Option<R>, StoreError>,
     ) -> Result<Found<R>, StoreError> {
-        let mut entries = self.entries.lock();
+        let mut entries = self.entries.0.lock();
         entries.retain(|entry| !entry.session.is_over());
         let mut ttls: Vec<_> = entries.iter().map(|entry| entry.ttl).collect();
         ttls.sort_unstable();
@@ -170,9 +174,9 @@ impl Sessions {
         admit: impl Fn(&Session) -> Result<Option<R>, StoreError>,
     ) -> Result<(Arc<Session>, R), StoreError> {
         let kib = budget::BYTES >> 10;
-        let is_at_limit = || self.entries.lock().len() >= MOST_SESSIONS;
+        let is_at_limit = || self.entries.0.lock().len() >= MOST_SESSIONS;
         if is_at_limit() {
-            self.close_unused(Duration::ZERO);
+            self.entries.close_unused(Duration::ZERO);
         }
         if is_at_limit() {
             return Err(StoreError::refused(format!(
@@ -186,14 +190,9 @@ impl Sessions {
             let why = format!("the lock's path is too long for a session's {kib} KiB of paths");
             StoreError::refused(why)
         })?;
-        self.entries.lock().push(Entry { session: Arc::clone(&session), ttl, used: now() });
+        self.entries.0.lock().push(Entry { session: Arc::clone(&session), ttl, used: now() });
+        close_at_exit(&self.entries);
         Ok((session, room))
-    }
-
-    /// Closes the sessions that have no request, and were not asked for within `time`.
-    fn close_unused(&self, time: Duration) {
-        let is_used = |entry: &Entry| Arc::strong_count(&entry.session) > 1;
-        self.entries.lock().retain(|entry| is_used(entry) || entry.used + time > now());
     }
 
     /// Awaits a connection, but only until the given time. The error then says whether the servers
@@ -225,5 +224,19 @@ impl Sessions {
             }
             None => StoreError::unreachable(self.transport.no_answer()),
         })
+    }
+}
+
+impl Entries {
+    /// Closes the sessions that have no request, and were not asked for within `time`.
+    fn close_unused(&self, time: Duration) {
+        let is_used = |entry: &Entry| Arc::strong_count(&entry.session) > 1;
+        self.0.lock().retain(|entry| is_used(entry) || entry.used + time > now());
+    }
+}
+
+impl Close for Entries {
+    fn close(&self) {
+        self.close_unused(Duration::ZERO);
     }
 }

@@ -14,7 +14,7 @@ use tokio_postgres::SimpleQueryRow;
 use super::RowLeases;
 use super::connection::Server;
 use crate::mutex::Mutex;
-use crate::process::{Close, close_at_exit};
+use crate::process::{Close, Unfinished, close_at_exit};
 use crate::request::{Request, RequestId};
 use crate::servers::net::longest_silence;
 use crate::servers::pool::Need;
@@ -168,11 +168,12 @@ async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
             WHERE name = stuck.name AND place > 0 AND client = '{channel}' ORDER BY place LIMIT 1
         ) AS own"
     );
-    let (connection, _) = server.connection(Need::Urgent).await?;
+    let (connection, _) = before_exit(server.connection(Need::Urgent)).await?;
     if connection.route.is_direct {
         let limit = longest_silence(Duration::MAX);
         // The server must not end the session between two polls.
-        connection.ask(&format!("SET idle_session_timeout = 0; LISTEN {channel}"), limit).await?;
+        let listen = format!("SET idle_session_timeout = 0; LISTEN {channel}");
+        before_exit(connection.ask(&listen, limit)).await?;
         let mut idle = Duration::ZERO;
         while idle < LINGER {
             // The first poll finds the calls that came before `LISTEN`.
@@ -180,7 +181,7 @@ async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
                 idle += CHECK_INTERVAL;
             } else {
                 idle = Duration::ZERO;
-                waiters.call_all(&connection.ask(&poll, limit).await?);
+                waiters.call_all(&before_exit(connection.ask(&poll, limit)).await?);
             }
             sleep(CHECK_INTERVAL).await;
         }
@@ -195,10 +196,16 @@ async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
             round = 1;
             sleep(Pauses::COMMON.first).await;
         }
-        let answer = server.ask(Need::Urgent, Duration::MAX, || poll.clone()).await?;
+        let answer = before_exit(server.ask(Need::Urgent, Duration::MAX, || poll.clone())).await?;
         if waiters.call_all(&answer.rows) {
             round = 0;
         }
     }
     Ok(())
+}
+
+/// Lets the process finish `exchange` before it exits, because only an idle connection says goodbye.
+async fn before_exit<T>(exchange: impl Future<Output = T>) -> T {
+    let _unfinished = Unfinished::on_driver();
+    exchange.await
 }
