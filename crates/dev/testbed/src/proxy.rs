@@ -14,7 +14,7 @@ mod link;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -79,7 +79,7 @@ impl Proxy {
     ///
     /// If the system cannot provide a port, a timer or a thread.
     pub fn with_delay(upstream: SocketAddr, one_way: Duration) -> io::Result<Self> {
-        Self::at(Ipv4Addr::LOCALHOST.into(), upstream, one_way)
+        Self::on(crate::port::listen(Ipv4Addr::LOCALHOST.into())?, upstream, one_way)
     }
 
     /// Like [`start`](Self::start), at the address `::1`.
@@ -88,11 +88,19 @@ impl Proxy {
     ///
     /// As [`start`](Self::start), and if the system has no IPv6.
     pub fn start_on_ipv6(upstream: SocketAddr) -> io::Result<Self> {
-        Self::at(Ipv6Addr::LOCALHOST.into(), upstream, Duration::ZERO)
+        Self::on(crate::port::listen(Ipv6Addr::LOCALHOST.into())?, upstream, Duration::ZERO)
     }
 
-    fn at(ip: IpAddr, upstream: SocketAddr, one_way: Duration) -> io::Result<Self> {
-        let listener = crate::port::listen(ip)?;
+    /// Like [`start`](Self::start), at a given address.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start), and if the address is in use.
+    pub fn start_at(addr: SocketAddr, upstream: SocketAddr) -> io::Result<Self> {
+        Self::on(TcpListener::bind(addr)?, upstream, Duration::ZERO)
+    }
+
+    fn on(listener: TcpListener, upstream: SocketAddr, one_way: Duration) -> io::Result<Self> {
         let addr = listener.local_addr()?;
         let wire = Arc::new(Mutex::new(Wire { delay: one_way, ..Wire::default() }));
         let forwarder = Forwarder::new(listener, upstream, Arc::clone(&wire))?;

@@ -2,6 +2,8 @@
 //! for reuse, and is replaced if the server is silent. An exchange (a request and its answer) is
 //! repeated if the answer was lost.
 
+pub(crate) mod addresses;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

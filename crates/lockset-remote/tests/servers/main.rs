@@ -45,6 +45,7 @@ mod hosts;
 mod logs;
 #[cfg(feature = "mysql")]
 mod mysql;
+mod names;
 mod obstacles;
 #[cfg(feature = "postgres")]
 mod postgres;

@@ -112,14 +112,10 @@ fn endpoint(config: &Config, host: &str) -> Result<Endpoint, Error> {
         let why = format!("{host:?} is not a valid host");
         Error::new(ErrorKind::Config, why).with_source(error)
     })?;
-    // TCP keep-alive probes keep an idle connection open. But TCP sends no probes while it
-    // retransmits lost data. So while the client awaits an answer, it also sends HTTP/2 pings, to
-    // detect that a router has forgotten the connection. The pings must be rare: etcd closes a
-    // connection that sends more than one ping in five seconds.
+    // TCP sends no keep-alive probes while it retransmits lost data. So while the client awaits an
+    // answer, it also sends HTTP/2 pings, to detect that a router has forgotten the connection. The
+    // pings must be rare: etcd closes a connection that sends more than one ping in five seconds.
     let endpoint = endpoint
-        .tcp_keepalive(Some(KEEPALIVE.idle))
-        .tcp_keepalive_interval(Some(KEEPALIVE.interval))
-        .tcp_keepalive_retries(Some(KEEPALIVE.probes))
         .http2_keep_alive_interval(KEEPALIVE.idle)
         .keep_alive_timeout(KEEPALIVE.interval * KEEPALIVE.probes);
     secured(endpoint, config, host)

@@ -6,15 +6,19 @@
 //! server that has stopped. In a cluster of three, that server would get every third request.
 
 use core::error::Error as _;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
 use lockset_api::ErrorKind;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt as _;
 
 use super::client::{Client, ping};
 use super::config::Config;
@@ -26,8 +30,10 @@ use super::watch::Watches;
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::credentials::Secured;
-use crate::servers::net::{Connection, Shared, Silence, Tries};
+use crate::servers::net::addresses::Addresses;
+use crate::servers::net::{Connection, KEEPALIVE, Shared, Silence, Tries};
 use crate::store::{Op, StoreError, with_causes};
+use crate::url::host_of;
 
 /// How long a server may take to accept a connection and the login before it counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,6 +59,8 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct Cluster {
     pub(super) config: Config,
     endpoints: Secured<Vec<Endpoint>>,
+    /// One for each server.
+    addresses: Vec<Addresses>,
     /// The index of the server for the next connection, modulo the number of servers.
     next: Mutex<usize>,
     link: Shared<Arc<Link>>,
@@ -95,6 +103,7 @@ impl Cluster {
         })?;
         let next = Mutex::new(random[0].into());
         Ok(Self {
+            addresses: config.hosts.iter().map(|_| Addresses::default()).collect(),
             config,
             endpoints,
             next,
@@ -221,8 +230,8 @@ impl Cluster {
 
     async fn link_within(&self, limit: Duration) -> Result<Arc<Link>, StoreError> {
         let open = async {
-            let endpoint = self.next_endpoint();
-            let link = timeout(limit, self.connect(&endpoint)).await;
+            let (host, endpoint) = self.next_endpoint();
+            let link = timeout(limit, self.connect(host, &endpoint, limit)).await;
             let link = link.unwrap_or_else(|silent| Err(StoreError::unreachable(silent)));
             link.map(Arc::new).map_err(|error| self.named(&endpoint, error))
         };
@@ -231,18 +240,27 @@ impl Cluster {
 
     /// Returns the server for the next connection. The servers take turns, so if one fails, the
     /// next call returns another.
-    fn next_endpoint(&self) -> Endpoint {
+    fn next_endpoint(&self) -> (usize, Endpoint) {
         let mut endpoints = self.endpoints.current();
         let mut next = self.next.lock();
         let turn = *next % self.config.hosts.len();
         *next = turn + 1;
-        endpoints.swap_remove(turn)
+        (turn, endpoints.swap_remove(turn))
     }
 
-    async fn connect(&self, endpoint: &Endpoint) -> Result<Link, StoreError> {
+    async fn connect(
+        &self,
+        host: usize,
+        endpoint: &Endpoint,
+        limit: Duration,
+    ) -> Result<Link, StoreError> {
         let login = self.config.login.complete().map_err(StoreError::refused)?;
-        let channel =
-            endpoint.connect().await.map_err(|error| not_connected(error, &self.config))?;
+        let open = |ip| open_channel(endpoint.clone(), ip, self.config.clone());
+        let addresses = &self.addresses[host];
+        let name = host_of(&self.config.hosts[host]);
+        let channel = addresses.connect(name, limit, open, |_| true).await?;
+        // There is another connection only if this one fails.
+        addresses.avoid_chosen();
         // Relaxed: the flag guards no other data, and a stale value costs one round trip.
         if self.config.is_tls && !self.is_accepted.load(Ordering::Relaxed) {
             self.confirm_tls(endpoint, &channel).await?;
@@ -289,6 +307,29 @@ impl Cluster {
         }
         said
     }
+}
+
+/// Connects to `endpoint`, at the address `ip` if there is one. TLS checks the endpoint's name.
+async fn open_channel(
+    endpoint: Endpoint,
+    ip: Option<IpAddr>,
+    config: Config,
+) -> Result<Channel, StoreError> {
+    let target = match ip.zip(endpoint.uri().port_u16()) {
+        Some(address) => {
+            let uri = format!("http://{}", SocketAddr::from(address));
+            uri.parse().map_err(StoreError::unreachable)?
+        }
+        None => endpoint.uri().clone(),
+    };
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_keepalive(Some(KEEPALIVE.idle));
+    tcp.set_keepalive_interval(Some(KEEPALIVE.interval));
+    tcp.set_keepalive_retries(Some(KEEPALIVE.probes));
+    let connecting = endpoint.connect_with_connector(tcp.map_request(move |_| Uri::clone(&target)));
+    connecting.await.map_err(|error| not_connected(error, &config))
 }
 
 /// The failed tries of an exchange.

@@ -1,5 +1,6 @@
 //! The URL of a server: its address and connection settings.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use lockset_api::{Error, ErrorKind};
@@ -67,8 +68,8 @@ impl Config {
     }
 
     /// Returns the settings for a new connection, with the current password and certificates.
-    pub(super) fn current(&self, host: usize) -> Opts {
-        let opts = OptsBuilder::from_opts(self.hosts[host].clone());
+    pub(super) fn current(&self, host: usize, ip: Option<IpAddr>) -> Opts {
+        let opts = OptsBuilder::from_opts(self.hosts[host].clone()).resolved_ips(ip.map(|ip| [ip]));
         opts.pass(self.password.as_ref().map(Password::current)).ssl_opts(self.ssl.current()).into()
     }
 }

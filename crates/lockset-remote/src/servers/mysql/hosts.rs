@@ -11,8 +11,10 @@ use super::config::Config;
 use super::login::Logins;
 use super::session::Session;
 use crate::mutex::Mutex;
+use crate::servers::net::addresses::Addresses;
 use crate::servers::net::longest_silence;
 use crate::store::StoreError;
+use crate::url::host_of;
 
 /// How long a host may take to open a session before the other hosts are asked too. Also how long
 /// the other hosts have to answer once a primary is found.
@@ -22,6 +24,8 @@ pub(super) struct Hosts {
     pub(super) config: Arc<Config>,
     /// One for each host.
     logins: Arc<[Logins]>,
+    /// One for each host.
+    addresses: Arc<[Addresses]>,
     primary: Mutex<Option<Primary>>,
 }
 
@@ -37,7 +41,8 @@ struct Primary {
 impl Hosts {
     pub(super) fn new(config: Config) -> Self {
         let logins = config.hosts.iter().map(|_| Logins::default()).collect();
-        Self { config: Arc::new(config), logins, primary: Mutex::default() }
+        let addresses = config.hosts.iter().map(|_| Addresses::default()).collect();
+        Self { config: Arc::new(config), logins, addresses, primary: Mutex::default() }
     }
 
     /// Opens a session on the primary. If there is none, returns a session on a server that only
@@ -115,7 +120,19 @@ impl Hosts {
     ) -> impl Future<Output = Result<Session, StoreError>> + use<> {
         let config = Arc::clone(&self.config);
         let logins = Arc::clone(&self.logins);
-        async move { logins[host].open(config.current(host), &config, time_limit).await }
+        let addresses = Arc::clone(&self.addresses);
+        async move {
+            let open = |ip| {
+                let config = Arc::clone(&config);
+                let logins = Arc::clone(&logins);
+                async move { logins[host].open(config.current(host, ip), &config, time_limit).await }
+            };
+            if config.hosts[host].socket().is_some() {
+                return open(None).await;
+            }
+            let name = host_of(&config.addresses[host]);
+            addresses[host].connect(name, time_limit, open, |session| session.is_writable).await
+        }
     }
 
     /// If the session's server accepts writes, records it as the primary. Sessions on an earlier

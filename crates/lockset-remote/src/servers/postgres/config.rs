@@ -198,10 +198,11 @@ fn settings(url: &Url, fallback: Fallback) -> Result<Settings, Error> {
         TlsMode::Prefer => SslMode::Prefer,
         TlsMode::Require | TlsMode::VerifyCa | TlsMode::VerifyFull => SslMode::Require,
     });
-    if config.get_hosts().len() > 1 {
-        // Connect only to the primary: the locks of a standby are independent of the primary's
-        // locks.
-        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+    // `hosts.rs` looks for the primary. The client would leave a standby without a goodbye.
+    if config.get_target_session_attrs() == TargetSessionAttrs::ReadWrite
+        || config.get_hosts().len() > 1
+    {
+        config.target_session_attrs(TargetSessionAttrs::Any);
     }
     if config.get_connect_timeout().is_none() {
         let is_list = config.get_hosts().len() > 1;

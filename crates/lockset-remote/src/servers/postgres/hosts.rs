@@ -1,12 +1,13 @@
 //! Finds the primary among the hosts of a URL, and notices when another server has taken over.
 
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
-use tokio_postgres::config::TargetSessionAttrs;
+use tokio_postgres::config::Host;
 use tokio_postgres::{Client, Config};
 
 use super::config::{self, Settings};
@@ -17,6 +18,7 @@ use super::transport::{Link, Task, Transport, number, one};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::credentials::Secured;
+use crate::servers::net::addresses::Addresses;
 use crate::store::StoreError;
 
 /// How often the other hosts are asked whether they have been promoted.
@@ -35,12 +37,14 @@ const DEPOSED_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Hosts {
     /// The settings for each host.
     configs: Vec<Config>,
+    /// One for each host.
+    addresses: Vec<Addresses>,
     passwords: Passwords,
     transport: Secured<Transport>,
     /// The primary that was reached last. Each session watches this, and ends if it is deposed.
     latest: watch::Sender<Option<Latest>>,
-    /// The task that asks the other hosts. The sessions own it, so it ends with the last one.
-    promotion_watch: Mutex<Weak<Task>>,
+    /// The tasks that ask the other hosts. The sessions own them, so they end with the last one.
+    promotion_watch: Mutex<Weak<Vec<Task>>>,
 }
 
 /// A new connection to a server that accepts writes.
@@ -72,6 +76,7 @@ impl Hosts {
         let configs = settings.hosts();
         let transport = settings.transport.clone();
         Self {
+            addresses: configs.iter().map(|_| Addresses::default()).collect(),
             configs,
             passwords: settings.passwords.clone(),
             transport,
@@ -85,18 +90,9 @@ impl Hosts {
         self.configs[0].get_application_name().unwrap_or_default()
     }
 
+    /// Connects to a host, at the address at which a primary has answered last.
     pub(super) async fn connect(&self, host: usize) -> Result<Link, StoreError> {
-        let config = &self.configs[host];
-        let connected = self.log_in(host, config);
-        let connected = match config.get_connect_timeout() {
-            // The client's own limit does not include the login.
-            Some(limit) if self.configs.len() > 1 => {
-                timeout(*limit, connected).await.unwrap_or_else(|_| {
-                    Err(StoreError::unreachable(format!("no login within {limit:?}")).timed_out())
-                })
-            }
-            _ => connected.await,
-        };
+        let connected = self.connect_at(host, self.addresses[host].chosen()).await;
         connected.map_err(|error| self.named(host, error))
     }
 
@@ -152,7 +148,7 @@ impl Hosts {
 
     /// Keeps watching the other hosts while the last session is replaced. The new session then need
     /// not wait for a host that hangs.
-    pub(super) fn keep_watching(&self) -> Option<Arc<Task>> {
+    pub(super) fn keep_watching(&self) -> Option<Arc<Vec<Task>>> {
         self.promotion_watch.lock().upgrade()
     }
 
@@ -162,17 +158,50 @@ impl Hosts {
         self.latest.borrow().filter(|_| is_watched).map(|latest| latest.host)
     }
 
+    async fn connect_at(&self, host: usize, ip: Option<IpAddr>) -> Result<Link, StoreError> {
+        let connected = self.log_in(host, ip);
+        match self.configs[host].get_connect_timeout() {
+            // The client's own limit does not include the login.
+            Some(limit) if self.configs.len() > 1 => {
+                timeout(*limit, connected).await.unwrap_or_else(|_| {
+                    Err(StoreError::unreachable(format!("no login within {limit:?}")).timed_out())
+                })
+            }
+            _ => connected.await,
+        }
+    }
+
     /// Connects with the current password and certificates.
-    async fn log_in(&self, host: usize, config: &Config) -> Result<Link, StoreError> {
-        let mut config = config.clone();
+    async fn log_in(&self, host: usize, ip: Option<IpAddr>) -> Result<Link, StoreError> {
+        let mut config = self.configs[host].clone();
+        if let Some(ip) = ip {
+            config.hostaddr(ip);
+        }
         if let Some(password) = self.passwords.current(host) {
             config.password(password);
         }
         self.transport.current().connect(&config).await
     }
 
-    async fn dial(&self, host: usize) -> Result<Primary, StoreError> {
-        let link = self.connect(host).await?;
+    /// Connects to a primary at any address of a host.
+    async fn dial(self: &Arc<Self>, host: usize) -> Result<Primary, StoreError> {
+        let config = &self.configs[host];
+        let dial = |ip| Arc::clone(self).dial_at(host, ip);
+        match (config.get_hosts(), config.get_hostaddrs()) {
+            ([Host::Tcp(name)], []) => {
+                let limit = config.get_connect_timeout().copied().unwrap_or(Duration::MAX);
+                self.addresses[host].connect(name, limit, dial, |_| true).await
+            }
+            _ => dial(None).await,
+        }
+    }
+
+    async fn dial_at(
+        self: Arc<Self>,
+        host: usize,
+        ip: Option<IpAddr>,
+    ) -> Result<Primary, StoreError> {
+        let link = self.connect_at(host, ip).await?;
         let answered = timeout(FIRST_ANSWER, examine(&link.client)).await;
         let (facts, lineage) = answered.map_err(|_| StoreError::not_now(NO_SESSION))??;
         if facts.is_standby || facts.is_read_only {
@@ -238,24 +267,19 @@ impl Hosts {
         Ok(())
     }
 
-    fn promotion_watch(self: &Arc<Self>) -> Arc<Task> {
+    fn promotion_watch(self: &Arc<Self>) -> Arc<Vec<Task>> {
         let mut promotion_watch = self.promotion_watch.lock();
         promotion_watch.upgrade().unwrap_or_else(|| {
-            let mut watchers = JoinSet::new();
-            for host in 0..self.configs.len() {
-                watchers.spawn(Arc::clone(self).watch(host));
-            }
-            let task = Arc::new(Task::spawn(async move { drop(watchers.join_all().await) }));
-            *promotion_watch = Arc::downgrade(&task);
-            task
+            let watch = |host| Task::spawn(Arc::clone(self).watch(host));
+            let tasks = Arc::new((0..self.configs.len()).map(watch).collect());
+            *promotion_watch = Arc::downgrade(&tasks);
+            tasks
         })
     }
 
     /// Adopts `host` as soon as it has succeeded the latest primary. An old primary may still accept
     /// writes, and then has no way to tell its clients.
     async fn watch(self: Arc<Self>, host: usize) {
-        let mut config = self.configs[host].clone();
-        config.target_session_attrs(TargetSessionAttrs::Any);
         let mut kept = None::<Link>;
         loop {
             sleep(PRIMARY_CHECK_INTERVAL).await;
@@ -266,7 +290,7 @@ impl Hosts {
             let asked = async {
                 let link = match link {
                     Some(link) => link,
-                    None => self.log_in(host, &config).await?,
+                    None => self.log_in(host, self.addresses[host].chosen()).await?,
                 };
                 Ok::<_, StoreError>((Lineage::ask(&link.client).await?, link))
             };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use lockset_api::ErrorKind;
 use once_cell::race::OnceBox;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout_at};
 use zookeeper_client::{
     Acls, CheckWriteError, Client, Connector, Error, EventType, OneshotWatcher, SessionState,
 };
@@ -15,10 +15,13 @@ use zookeeper_client::{
 use super::budget::Budget;
 use super::config::Ensemble;
 use super::rotation::{self, Logins};
+use crate::clock::now;
 use crate::process::{Closing, Process};
 #[cfg(feature = "zookeeper-tls")]
 use crate::servers::credentials::{self, Secured};
+use crate::servers::net::addresses::{HEAD_START, resolve};
 use crate::store::{Pauses, StoreError, Withdrawn};
+use crate::url::host_of;
 
 /// A session's timeout is a third longer than the TTL of its leases: `TTL + TTL / MARGIN`. The
 /// margin is needed because the servers may count the timeout from an earlier message than the
@@ -110,7 +113,7 @@ impl Session {
         }
         transport.refresh();
         CONNECTED.get_or_init(|| Box::new(Process::current()));
-        let client = transport.connect(connector, &ensemble.hosts).await?;
+        let client = transport.connect(connector, &ensemble.hosts, silence(wanted)).await?;
         let acls = if logins.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
         let _rotation = rotation::follow(client.clone(), transport.clone(), logins.clone());
         let lasts = client.session_timeout();
@@ -376,11 +379,18 @@ impl Transport {
         }
     }
 
-    async fn connect(&self, connector: Connector, hosts: &str) -> Result<Client, StoreError> {
+    /// `silence` is how long the client waits for one server.
+    async fn connect(
+        &self,
+        connector: Connector,
+        hosts: &str,
+        silence: Duration,
+    ) -> Result<Client, StoreError> {
         match self {
-            Self::Plain => connector.connect(hosts).await.map_err(not_connected),
+            Self::Plain => connect_to_any(connector, hosts, silence).await.map_err(not_connected),
             #[cfg(feature = "zookeeper-tls")]
             Self::Tls { in_use, .. } => {
+                // The client would check the certificate against an address, so it gets the names.
                 let options = zookeeper_client::TlsOptions::new().with_certs(in_use.clone());
                 let connecting = connector.with_tls(options).secure_connect(hosts);
                 connecting.await.map_err(not_connected)
@@ -439,6 +449,46 @@ async fn rejected_by(hosts: &str, certificates: &credentials::Certificates) -> O
         errors.push(error.at(host));
     }
     Some(StoreError::of_many(&errors, 1)).filter(StoreError::is_final)
+}
+
+/// Connects, and gives each address of a name the rank of a host.
+///
+/// The client keeps its list of hosts for the whole session, and tries them in random order. The
+/// names stay in that list, so that the session can follow a change of their addresses. But a name
+/// may stall like its first address, so a second try goes without the names that have several.
+async fn connect_to_any(
+    connector: Connector,
+    hosts: &str,
+    silence: Duration,
+) -> Result<Client, Error> {
+    let head_start = HEAD_START.min(silence / 8);
+    let until = now() + head_start;
+    let lookups: Vec<_> = hosts.split(',').map(|host| (host, resolve(host_of(host)))).collect();
+    let mut addresses = Vec::new();
+    let mut names = Vec::new();
+    for (host, lookup) in lookups {
+        match (timeout_at(until.into(), lookup).await, host.rsplit_once(':')) {
+            (Ok(Ok(ips)), Some((_, port))) if ips.len() > 1 => {
+                addresses.extend(ips.iter().map(|ip| format!("[{ip}]:{port}")));
+                names.push(host);
+            }
+            _ => addresses.push(host.to_owned()),
+        }
+    }
+    if names.is_empty() {
+        return connector.connect(hosts).await;
+    }
+    let addresses = addresses.join(",");
+    let all = format!("{addresses},{}", names.join(","));
+    let second = connector.clone();
+    let second = async {
+        sleep(head_start).await;
+        second.connect(&addresses).await
+    };
+    tokio::select! {
+        connected = connector.connect(&all) => connected,
+        connected = second => connected,
+    }
 }
 
 /// Converts the error of a request that was sent on a connected session.

@@ -5,7 +5,7 @@
 //! for such a server, and should not wait for a wrong address.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -30,6 +30,8 @@ struct State {
     finding: Option<(Finding, Instant)>,
     /// Whether a server has let the latest probe time out.
     has_timed_out: bool,
+    /// The addresses that have not answered, unless the URL has nothing else.
+    unreached: Vec<SocketAddr>,
 }
 
 /// What a server does that is alive.
@@ -70,17 +72,26 @@ impl Probe {
         if state.is_running {
             return;
         }
+        state.unreached.clear();
         let shared = Arc::clone(&self.0);
         let count = hosts.split(',').count().try_into().unwrap_or(u32::MAX);
         let limit = STEP.max(time_left / count);
         let hosts = hosts.to_owned();
         let ask_all = move || {
             let mut has_timed_out = false;
-            let finding = hosts.split(',').find_map(|host| {
-                ask(host, limit).inspect_err(|error| has_timed_out |= !is_end(error)).ok()
+            let mut addresses = hosts.split(',').flat_map(str::to_socket_addrs).flatten();
+            let finding = addresses.find_map(|address| {
+                let asked = ask(address, limit);
+                has_timed_out |= asked.as_ref().is_err_and(|error| !is_end(error));
+                if asked.as_ref().is_err_and(is_unreached) && address.to_string() != hosts {
+                    shared.lock().unreached.push(address);
+                }
+                asked.ok()
             });
-            let finding = finding.map(|finding| (finding, Instant::now()));
-            *shared.lock() = State { is_running: false, finding, has_timed_out };
+            let mut state = shared.lock();
+            state.is_running = false;
+            state.finding = finding.map(|finding| (finding, Instant::now()));
+            state.has_timed_out = has_timed_out;
         };
         state.is_running =
             thread::Builder::new().name("lockset-probe".into()).spawn(ask_all).is_ok();
@@ -92,6 +103,15 @@ impl Probe {
         (found.elapsed() < VALID).then_some(finding)
     }
 
+    /// Returns `why`, with the addresses that have not answered the latest probe.
+    pub(super) fn explain(&self, why: &str) -> String {
+        let unreached: Vec<_> = self.0.lock().unreached.iter().map(ToString::to_string).collect();
+        if unreached.is_empty() {
+            return why.to_owned();
+        }
+        format!("no answer from {}; {why}", unreached.join(", "))
+    }
+
     /// Returns whether a server is silent. A server that refuses the connection is not.
     pub(super) fn has_met_silence(&self) -> bool {
         let state = self.0.lock();
@@ -99,8 +119,8 @@ impl Probe {
     }
 }
 
-fn ask(host: &str, limit: Duration) -> io::Result<Finding> {
-    let mut stream = match connect(host, limit) {
+fn ask(address: SocketAddr, limit: Duration) -> io::Result<Finding> {
+    let mut stream = match connect(address, limit) {
         Err(error) if is_reset(&error) => return Ok(Finding::ClosesAtOnce),
         connected => connected?,
     };
@@ -115,7 +135,7 @@ fn ask(host: &str, limit: Duration) -> io::Result<Finding> {
         (Err(error), _) if is_end(&error) => {
             drop(stream);
             // A port for TLS also closes the connection, but only after a request.
-            let closes_unasked = match connect(host, limit) {
+            let closes_unasked = match connect(address, limit) {
                 Ok(mut stream) => stream.read_exact(&mut [0]).is_err_and(|error| is_end(&error)),
                 Err(error) => is_reset(&error),
             };
@@ -126,16 +146,15 @@ fn ask(host: &str, limit: Duration) -> io::Result<Finding> {
 }
 
 /// Returns a connection on which each read may take `limit`.
-fn connect(host: &str, limit: Duration) -> io::Result<TcpStream> {
-    let mut failure = io::Error::from(ErrorKind::NotFound);
-    for address in host.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, STEP) {
-            Ok(stream) => return stream.set_read_timeout(Some(limit)).map(|()| stream),
-            Err(error) if is_reset(&error) => return Err(error),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
+fn connect(address: SocketAddr, limit: Duration) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(&address, STEP)?;
+    stream.set_read_timeout(Some(limit)).map(|()| stream)
+}
+
+fn is_unreached(error: &io::Error) -> bool {
+    use ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
+    !is_end(error)
+        || matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable)
 }
 
 /// Whether a server has accepted the connection, and has already reset it.
@@ -161,14 +180,14 @@ mod tests {
     #[test]
     fn reset_is_recognised_whenever_it_arrives() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let host = listener.local_addr().unwrap().to_string();
+        let address = listener.local_addr().unwrap();
         thread::spawn(move || {
             for stream in listener.incoming() {
                 set_socket_linger(stream.unwrap(), Some(Duration::ZERO)).unwrap();
             }
         });
         for round in 0..2000 {
-            let finding = ask(&host, Duration::from_secs(60));
+            let finding = ask(address, Duration::from_secs(60));
             assert!(matches!(finding, Ok(Finding::ClosesAtOnce)), "round {round}");
         }
     }

@@ -212,17 +212,19 @@ impl Sessions {
             connected = timeout_at(until.into(), connection) => connected,
             rejection = probe => return Err(rejection),
         };
+        let no_answer = || self.probe.explain(&self.transport.no_answer());
+        let reason = |finding: Finding| self.probe.explain(finding.reason());
         connected.map_err(|_| match self.probe.finding() {
             // The URL asks for TLS on a port without TLS.
             Some(Finding::Serves) if !matches!(self.transport, Transport::Plain) => {
-                StoreError::unreachable(self.transport.no_answer())
+                StoreError::unreachable(no_answer())
             }
-            Some(finding @ Finding::Serves) => StoreError::not_now(finding.reason()).timed_out(),
-            Some(finding) => StoreError::not_now(finding.reason()),
+            Some(finding @ Finding::Serves) => StoreError::not_now(reason(finding)).timed_out(),
+            Some(finding) => StoreError::not_now(reason(finding)),
             None if self.probe.has_met_silence() => {
-                StoreError::unreachable(self.transport.no_answer()).timed_out()
+                StoreError::unreachable(no_answer()).timed_out()
             }
-            None => StoreError::unreachable(self.transport.no_answer()),
+            None => StoreError::unreachable(no_answer()),
         })
     }
 }
