@@ -39,14 +39,16 @@ const UNCOUNTED_SECS: u64 = i64::MAX.cast_unsigned() / 1_000_000_000 - 1;
 pub(super) struct Prompt(JoinSet<()>);
 
 impl Prompt {
-    /// Returns once a server has said that the session `id` lasts at least until `end`. The result
-    /// is the Raft term of that answer.
-    pub(super) async fn keep_until(
+    /// Returns once a server has said that the session `id` lasts at least `ttl` from `needed` on.
+    /// The result is the latest instant for which its answer shows that, which can serve other
+    /// callers too, and the Raft term of that answer.
+    pub(super) async fn keep(
         &mut self,
         client: &Client,
         id: i64,
-        end: Instant,
-    ) -> Result<u64, StoreError> {
+        ttl: Duration,
+        needed: Instant,
+    ) -> Result<(Instant, u64), StoreError> {
         loop {
             self.0.try_join_next();
             if self.0.is_empty() {
@@ -55,8 +57,9 @@ impl Prompt {
             let asked = now();
             let answer = client.time_to_live(id).await?;
             let left = u64::try_from(answer.ttl).map_err(|_| StoreError::refused(SessionGone))?;
-            if left < UNCOUNTED_SECS && asked + Duration::from_secs(left) >= end {
-                return Ok(term(answer.header));
+            let since = asked.checked_sub(ttl.saturating_sub(Duration::from_secs(left)));
+            if let Some(since) = since.filter(|since| left < UNCOUNTED_SECS && *since >= needed) {
+                return Ok((since, term(answer.header)));
             }
             self.0.join_next().await;
         }

@@ -53,7 +53,7 @@ struct State {
 
 #[derive(Clone, Copy)]
 struct KeepAlive {
-    /// An instant before the keep-alive was sent. The server keeps the session for a TTL from then.
+    /// An instant before the server was asked. The server keeps the session for a TTL from then.
     asked: Instant,
     /// The Raft term of the leader that answered it.
     term: u64,
@@ -240,7 +240,7 @@ impl Session {
             return Ok(kept);
         }
         let kept = if link.client.is_proxy().await? {
-            let term = sender.prompt.keep_until(&link.client, self.id, asked + self.ttl).await?;
+            let (asked, term) = sender.prompt.keep(&link.client, self.id, self.ttl, asked).await?;
             KeepAlive { asked, term }
         } else {
             let sent = now();
