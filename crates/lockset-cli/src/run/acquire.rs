@@ -90,7 +90,7 @@ impl Wrapper<'_> {
     pub(super) fn is_outage(&self, error: &Error) -> bool {
         self.is_lease()
             && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown)
-            && !is_about_a_certificate(error)
+            && error.reason() != Some(ErrorReason::Certificate)
     }
 
     /// Waits for the lock. Fails if the wait can never end because of an enclosing wrapper, and if
@@ -255,26 +255,6 @@ pub(super) fn busy(options: &Run, state: State, waited: f64) -> (String, Value) 
         text += &format!("; gave up after {}", roughly(waited));
     }
     (text, json!({ "waited": waited, "status": state }))
-}
-
-/// Returns whether either side has rejected the other's certificate, which waiting does not mend.
-///
-/// The library reports that as `Unavailable`, and its clients keep only the text of rustls's error.
-fn is_about_a_certificate(error: &Error) -> bool {
-    const ALERTS: [&str; 7] = [
-        "BadCertificate",
-        "CertificateExpired",
-        "CertificateRequired",
-        "CertificateRevoked",
-        "CertificateUnknown",
-        "UnknownCA",
-        "UnsupportedCertificate",
-    ];
-    let text = error.to_string();
-    // A machine that has just started may not have set its clock yet.
-    let is_early = text.contains("not valid yet") || text.contains("NotValidYet");
-    text.contains("invalid peer certificate") && !is_early
-        || ALERTS.iter().any(|alert| text.contains(&format!("fatal alert: {alert}")))
 }
 
 /// Fails if the lock file contains data, because `--note` would overwrite that data. An earlier
