@@ -128,11 +128,12 @@ impl ProcessState {
         self.ending.close();
         let until = Instant::now() + LONGEST;
         self.wait_for_work(until);
-        let to_close: Vec<_> = self.to_close.lock().iter().filter_map(Weak::upgrade).collect();
+        // The driver may be dropping a store just now. Its next task runs after that.
+        let to_close = self.to_close.lock().clone();
         if let Some(Ok(driver)) = self.driver.get().filter(|_| !to_close.is_empty()) {
             let closing = Unfinished::begin();
             driver.spawn(async move {
-                to_close.into_iter().for_each(|idle| idle.close());
+                to_close.iter().filter_map(Weak::upgrade).for_each(|idle| idle.close());
                 drop(closing);
             });
             self.wait_for_work(until);

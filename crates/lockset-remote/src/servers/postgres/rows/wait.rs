@@ -168,12 +168,14 @@ async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
             WHERE name = stuck.name AND place > 0 AND client = '{channel}' ORDER BY place LIMIT 1
         ) AS own"
     );
-    let (connection, _) = before_exit(server.connection(Need::Urgent)).await?;
+    // Only an idle connection says goodbye, so an exit waits for the next pause.
+    let mut busy = Unfinished::on_driver();
+    let (connection, _) = server.connection(Need::Urgent).await?;
     if connection.route.is_direct {
         let limit = longest_silence(Duration::MAX);
         // The server must not end the session between two polls.
         let listen = format!("SET idle_session_timeout = 0; LISTEN {channel}");
-        before_exit(connection.ask(&listen, limit)).await?;
+        connection.ask(&listen, limit).await?;
         let mut idle = Duration::ZERO;
         while idle < LINGER {
             // The first poll finds the calls that came before `LISTEN`.
@@ -181,13 +183,16 @@ async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
                 idle += CHECK_INTERVAL;
             } else {
                 idle = Duration::ZERO;
-                waiters.call_all(&before_exit(connection.ask(&poll, limit)).await?);
+                waiters.call_all(&connection.ask(&poll, limit).await?);
             }
+            drop(busy);
             sleep(CHECK_INTERVAL).await;
+            busy = Unfinished::on_driver();
         }
         return Ok(());
     }
     server.pool.keep(connection);
+    drop(busy);
     let mut round = 0;
     while !waiters.is_empty() {
         round += 1;
@@ -196,16 +201,11 @@ async fn watch(server: &Arc<Server>) -> Result<(), StoreError> {
             round = 1;
             sleep(Pauses::COMMON.first).await;
         }
-        let answer = before_exit(server.ask(Need::Urgent, Duration::MAX, || poll.clone())).await?;
+        let _busy = Unfinished::on_driver();
+        let answer = server.ask(Need::Urgent, Duration::MAX, || poll.clone()).await?;
         if waiters.call_all(&answer.rows) {
             round = 0;
         }
     }
     Ok(())
-}
-
-/// Lets the process finish `exchange` before it exits, because only an idle connection says goodbye.
-async fn before_exit<T>(exchange: impl Future<Output = T>) -> T {
-    let _unfinished = Unfinished::on_driver();
-    exchange.await
 }
