@@ -47,9 +47,10 @@ const SETTINGS: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
 
 /// The connections of a store.
 pub(super) struct Server {
+    /// Dropped before `hosts`, whose end closes all connections without a goodbye.
+    pub(super) pool: Arc<Pool<Connection>>,
     hosts: Arc<Hosts>,
     pub(super) tables: Tables,
-    pub(super) pool: Arc<Pool<Connection>>,
     pub(super) waiters: Arc<Waiters>,
     pub(super) known: Known,
     holds_back: bool,

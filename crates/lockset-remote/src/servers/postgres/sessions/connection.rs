@@ -93,8 +93,9 @@ impl SessionLeases {
 /// The connections of a store, and what they have found out about the server.
 pub(super) struct Server {
     pub(super) tables: Tables,
-    pub(super) hosts: Arc<Hosts>,
+    /// Dropped before `hosts`, whose end closes all connections without a goodbye.
     pub(super) pool: Pool<Arc<Session>>,
+    pub(super) hosts: Arc<Hosts>,
     pub(super) sweeper: Sweeper,
     /// Set once `refuse_poolers` has found that each connection keeps its own session. A connection
     /// pooler may move a connection from one session to another.
