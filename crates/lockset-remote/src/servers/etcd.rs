@@ -83,6 +83,9 @@
 //! time. Sessions are two seconds longer there, and a dead holder keeps its lock that much longer.
 //! After two seconds without a keep-alive, an attempt or a renewal takes up to half a second.
 //!
+//! From 3.4.42, 3.5.28 and 3.6.9 on, a server with logins refuses the proxy's keep-alives. The store
+//! then refuses to take a lock. Name the servers in the URL instead.
+//!
 //! # Costs
 //!
 //! These bounds hold for one [`Etcd`], whatever the number of names, waiters and TTLs:

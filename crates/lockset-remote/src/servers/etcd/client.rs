@@ -113,6 +113,11 @@ impl Client {
         self.open(KEEP_ALIVE, Id { id }).await
     }
 
+    /// Returns a client on the same connection that sends no login, if this one has a login.
+    pub(super) fn without_login(&self) -> Option<Self> {
+        self.login.is_some().then(|| Self { login: None, ..self.clone() })
+    }
+
     /// Returns whether the connection leads to etcd's gRPC proxy, and not to a server.
     ///
     /// A server ends a stream of keep-alives that has no request with success. The proxy cancels it.

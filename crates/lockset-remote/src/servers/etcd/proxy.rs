@@ -66,6 +66,22 @@ impl Prompt {
     }
 }
 
+/// Fails if the proxy cannot renew sessions. A holder would otherwise begin its work, and then lose
+/// its lease.
+///
+/// The proxy's keep-alives have no login, and it does not report that they are refused. But a server
+/// that wants a login for them also wants one for the question about a remaining time.
+pub(super) async fn check_renewal(client: &Client) -> Result<(), StoreError> {
+    let Some(as_the_proxy) = client.without_login() else { return Ok(()) };
+    match as_the_proxy.time_to_live(0).await {
+        Err(error) if error.is_of_login() => Err(StoreError::refused(
+            "its gRPC proxy cannot renew a lease, because the servers want a login for each \
+             keep-alive, and the proxy sends none; name the servers in the URL, or use `etcd gateway`",
+        )),
+        answer => answer.map(drop),
+    }
+}
+
 /// The stream must end: as long as it is open, the proxy renews even the session of a paused process.
 async fn prompt(client: Client, id: i64) {
     // The stream opens with its first answer.

@@ -9,7 +9,7 @@ use super::client::Duplex;
 use super::connection::{Flag, Link};
 use super::error::{SessionGone, after_write, failed, is_session_gone};
 use super::messages::{Id, LeaseResponse, term};
-use super::proxy::{MARGIN_SECS, Prompt};
+use super::proxy::{MARGIN_SECS, Prompt, check_renewal};
 use crate::clock::now;
 use crate::mutex::Mutex;
 use crate::servers::session_ttls::whole_seconds;
@@ -126,7 +126,11 @@ impl Stream {
 
 impl Session {
     pub(super) async fn begin(link: Arc<Link>, ttl: Duration) -> Result<Self, StoreError> {
-        let margin = if link.client.is_proxy().await? { MARGIN_SECS } else { 0 };
+        let mut margin = 0;
+        if link.client.is_proxy().await? {
+            check_renewal(&link.client).await?;
+            margin = MARGIN_SECS;
+        }
         let asked = now();
         // etcd counts in whole seconds.
         let seconds = i64::try_from(whole_seconds(ttl) + margin).map_err(StoreError::refused)?;

@@ -91,10 +91,23 @@ fn refusals_are_final() {
     server.post("/v3/auth/user/add", r#"{"name":"none","password":"secret"}"#).unwrap();
     server.require_login("hunter2").unwrap();
     let of = |login| format!("etcd://{login}@{}", proxy.addr());
-    for (url, part) in
-        [(url, ""), (of("root:hunter3"), ""), (of("none:secret"), "grant-permission")]
-    {
+    for (url, part) in [(url, ""), (of("root:hunter3"), ""), (of("none:secret"), "")] {
         refused(job(&url, LONG).try_lock().optional(), ErrorKind::Denied, part);
+    }
+}
+
+/// Newer servers refuse the keep-alives of the proxy, which have no login.
+#[test]
+fn lease_with_a_login_is_renewed_or_never_granted() {
+    let (server, proxy, _) = proxied();
+    server.require_login("hunter2").unwrap();
+    let lock = job(&format!("etcd://root:hunter2@{}", proxy.addr()), BRIEF);
+    match lock.try_lock().optional() {
+        Ok(lease) => {
+            let longer_than_its_session = Deadline::after(BRIEF + Duration::from_secs(3));
+            assert_eq!(lease.as_ref().unwrap().lost().wait(longer_than_its_session), None);
+        }
+        answer => drop(refused(answer, ErrorKind::Denied, "gRPC proxy cannot renew")),
     }
 }
 
