@@ -55,7 +55,8 @@ fn values(word: &[u8]) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
-/// Returns the password in `-pPASSWORD` of MySQL's programs, or the login in `-u LOGIN` of curl(1).
+/// Returns the password in `--password PASSWORD` and in `-pPASSWORD` of MySQL's programs, or the
+/// login in `-u LOGIN` of curl(1).
 fn option_of_a_client(before: &[&[u8]], word: &[u8]) -> Option<Range<usize>> {
     let follows = |program: &[u8]| {
         let names = before.iter().filter_map(|path| path.rsplit(|byte| *byte == b'/').next());
@@ -66,7 +67,10 @@ fn option_of_a_client(before: &[&[u8]], word: &[u8]) -> Option<Range<usize>> {
     {
         return Some(2..word.len());
     }
-    (matches!(*before.last()?, b"-u" | b"--user") && follows(b"curl")).then_some(0..word.len())
+    let option = *before.last()?;
+    let is_secret =
+        option == b"--password" || matches!(option, b"-u" | b"--user") && follows(b"curl");
+    is_secret.then_some(0..word.len())
 }
 
 /// Returns the position after each occurrence of `part`, in capital or small letters.
@@ -137,6 +141,7 @@ mod tests {
             ),
             ("env PGPASSWORD=a&b psql", "env PGPASSWORD=*** psql"),
             ("/bin/mariadb-dump -uroot -phush shop", "/bin/mariadb-dump -uroot -p**** shop"),
+            ("mongodump --password hush -v", "mongodump --password **** -v"),
             ("curl -u a:b --user a:b -ua:b x", "curl -u *** --user *** -u*** x"),
         ] {
             assert_eq!(shown(&Vec::from_iter(given.split(' '))).join(" "), hidden);

@@ -110,19 +110,21 @@ impl Wrapper<'_> {
             if deadline.has_passed() {
                 return self.request(share, deadline).await;
             }
+            let mut first_failure = None;
             // A short wait may end before the server's first answer. A try waits for that answer.
             if self.is_lease() && deadline.remaining().is_some_and(|left| left <= LONGEST_ATTEMPT) {
                 let answer = self.try_once(share).await;
                 if deadline.has_passed() || self.is_final(&answer) {
                     return answer;
                 }
+                first_failure = answer.err();
             }
             let request = async {
                 if self.job.is_verbose() {
                     self.announce(deadline).await?;
                 }
                 if self.is_lease() && deadline.remaining().is_some() {
-                    return self.wait_for_lease(share, deadline).await;
+                    return self.wait_for_lease(share, deadline, first_failure).await;
                 }
                 self.request(share, deadline).await
             };
@@ -140,11 +142,13 @@ impl Wrapper<'_> {
     }
 
     /// Waits for a lease until the deadline, even if its server is silent, and then tries once more.
-    /// The library's wait does not tell a busy lock from a server that has just fallen silent.
+    /// The library's wait does not tell a busy lock from a server that has just fallen silent. If
+    /// the last try takes too long, an earlier failure says more about the cause.
     async fn wait_for_lease(
         &self,
         share: Share,
         deadline: Deadline,
+        mut first_failure: Option<Error>,
     ) -> Result<Option<Held>, Error> {
         loop {
             let failure = match self.request(share, deadline).await {
@@ -153,6 +157,7 @@ impl Wrapper<'_> {
                 Err(error) if self.is_outage(&error) && deadline.has_passed() => Some(error),
                 answer => return answer,
             };
+            let failure = failure.or_else(|| first_failure.take());
             let answer = within(LONGEST_LAST_TRY, self.try_once(share)).await;
             let answer = answer.unwrap_or_else(|| Err(failure.unwrap_or_else(|| self.no_answer())));
             if deadline.has_passed() || self.is_final(&answer) {

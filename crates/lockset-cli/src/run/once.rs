@@ -18,8 +18,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use clap::Args;
 use jiff::Timestamp;
-use lockset::block_on;
 use lockset::remote::holder::{hash, host};
+use lockset::{Deadline, block_on};
 use serde_json::json;
 
 use super::acquire::{Held, Share, Waited};
@@ -232,6 +232,12 @@ impl<'w> Call<'w> {
                 break;
             }
             self.wrapper.signals.pause(SHORTEST_PAUSE)?;
+        }
+        // The holder has claimed nothing, and may have left meanwhile.
+        match self.wrapper.wait(Share::Whole, Deadline::after(Duration::ZERO))? {
+            Waited::Granted(held) => return self.with_lock(held),
+            Waited::Interrupted(signal) => return Err(signal.into()),
+            Waited::Busy => {}
         }
         let consequence = format!("; this call leaves out the slot of {}", self.slot.start);
         Ok(self.wrapper.report_busy(&self.options.run, began, &consequence).into())

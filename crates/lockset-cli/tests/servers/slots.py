@@ -7,6 +7,7 @@ import sqlite3
 import threading
 from datetime import datetime, timedelta
 from pathlib import Path
+from signal import SIGCONT
 from subprocess import run
 from time import monotonic
 
@@ -354,6 +355,18 @@ def holder_gets_time_to_claim_whatever_the_clocks_say(b):
     began = monotonic()
     said(once(b, "2099-01-10 01:30:00", [*NIGHTLY, "-n"]), BUSY, "held by")
     assert monotonic() - began >= 1.5
+
+
+@case(KIND == "file")
+def call_runs_its_slot_if_the_holder_leaves_without_a_claim(b):
+    holder = b.hold()
+    # strace stops the call after its first try, which has found the lock busy.
+    stop = ["strace", "-e", "trace=flock", "-e", "inject=flock:signal=STOP:when=1"]
+    tracer = b.start([*stop, *words(b, [*NIGHTLY, "-n", "--skip-ok"], ["echo", "ran"])])
+    assert any(b"stopped by SIGSTOP" in said for said in tracer.stderr)
+    equal(end(holder), 0)
+    os.killpg(tracer.pid, SIGCONT)
+    equal((tracer.communicate(timeout=PATIENCE)[0], tracer.returncode), (b"ran\n", 0))
 
 
 @case(KIND == "file", needs=[ROOT])
