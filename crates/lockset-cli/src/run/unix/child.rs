@@ -23,7 +23,7 @@ use super::guard::Guard;
 use super::job::Job;
 use super::launch::Launch;
 use super::progress::{Arrival, Reach};
-use super::signals::{ENDING, Origin, STOPPING, Signals, is_ignored, take};
+use super::signals::{ENDING, Origin, STOPPING, Signals, is_ignored, take_pending};
 use super::terminal::{self, Lending, Loan};
 use super::tree::Process;
 use crate::run::options;
@@ -284,10 +284,8 @@ impl<'a> Child<'a> {
 
     /// Handles the signals that have arrived and may end the job.
     fn handle_pending(&mut self) {
-        for signal in ENDING {
-            if let Some(origin) = take(signal) {
-                self.handle(signal, origin);
-            }
+        for (signal, origin) in take_pending(ENDING) {
+            self.handle(signal, origin);
         }
     }
 

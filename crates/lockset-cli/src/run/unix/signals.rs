@@ -289,14 +289,19 @@ pub(super) fn receive(awaited: &SigSet) -> Option<(Signal, Origin)> {
 
 /// Discards a blocked signal. Returns whether it was pending.
 pub(super) fn discard(signal: Signal) -> bool {
-    take(signal).is_some()
+    take_pending([signal]).next().is_some()
 }
 
-/// Receives a blocked signal if it is pending, and returns who has sent it.
-pub(super) fn take(signal: Signal) -> Option<Origin> {
+/// Receives those of some blocked signals that are pending.
+pub(super) fn take_pending(
+    signals: impl IntoIterator<Item = Signal>,
+) -> impl Iterator<Item = (Signal, Origin)> {
+    let pending = pending();
     // This does not block, because only this thread receives signals.
-    let (_, origin) = pending().contains(signal).then(|| receive(&signal.into()))??;
-    Some(origin)
+    signals
+        .into_iter()
+        .filter(move |one| pending.contains(*one))
+        .filter_map(|one| receive(&one.into()))
 }
 
 /// Returns the blocked signals that have arrived, and have not been received yet.
