@@ -63,14 +63,15 @@ pub(super) fn not_connected(error: RedisError) -> StoreError {
 
 /// Like [`not_connected`], for the first commands of a connection: the login and `SELECT`.
 ///
-/// Only known answers are final. A proxy that has no server says so with `ERR`, or without a code.
+/// A proxy that has no server says so without a code of Redis, as in Envoy's "no upstream host". An
+/// unknown `ERR` stays final, because it may reject the login.
 pub(super) fn not_logged_in(error: RedisError) -> StoreError {
     let is_known = is_of_login(&error)
         || lacks_command(&error)
         || has_code(&error, &["DENIED", "NOPERM"])
         || error.to_string().contains("refused to switch database");
     match error.kind() {
-        ErrorKind::Server(_) | ErrorKind::Extension if !is_known => StoreError::not_now(error),
+        ErrorKind::Extension if !is_known => StoreError::not_now(error),
         _ => not_connected(error),
     }
 }
