@@ -264,6 +264,8 @@ def signal_is_no_success_if_the_command_ends_just_before_it_is_forwarded(b):
         wrapper = b.ready(b.start(["env", "--default-signal", *b.words(LONG_TTL, script(text))]))
         [command] = wrapper.pids
         b.ready(wrapper)
+        # A shell blocks all signals while it starts a process.
+        eventually("the command reads", lambda: state(command) == "S")
         # strace stops the wrapper when it has seen the command alive for the last time. The first
         # of these reads belongs to the search for the job's processes.
         stop = ["-P", f"/proc/{command}/stat", "-e", "trace=close", "-e", "inject=close:signal=STOP:when=2"]

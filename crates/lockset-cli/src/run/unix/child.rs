@@ -78,7 +78,7 @@ pub(in crate::run) fn run(
         // receive SIGINT too.
         let _ = killpg(getpgrp(), SIGINT);
     }
-    let status = progress.final_status(Instant::now()).unwrap_or(own_status);
+    let status = progress.final_status().unwrap_or(own_status);
     Ok(Ending { status, loss: progress.loss, was_asked_to_end: progress.was_asked_to_end })
 }
 
@@ -206,7 +206,8 @@ impl<'a> Child<'a> {
     /// Sees to the processes that outlive the command. Returns the pause until the next call, or
     /// `None` if the job is over.
     fn wind_up(&mut self, ended_at: Instant, report: impl Fn(Event)) -> Option<Duration> {
-        let waited = ended_at.elapsed();
+        let now = Instant::now();
+        let waited = now - ended_at;
         let is_cut_short = self.job.progress.is_cut_short();
         let is_leader = self.options.is_leader;
         if !is_cut_short && self.options.close {
@@ -218,11 +219,12 @@ impl<'a> Child<'a> {
             }
             // A worker may run for days. A look at it is cheaper than a search of all processes.
             if self.named.iter().flatten().any(Process::is_still_in_session) {
+                self.job.progress.record_rest(now);
                 return Some(PAUSES.1);
             }
         }
         let leftovers = self.job.leftovers()?;
-        self.job.progress.record_rest();
+        self.job.progress.record_rest(now);
         if self.job.killed_at.is_some() {
             return Some(pause_after(waited));
         }
@@ -269,6 +271,7 @@ impl<'a> Child<'a> {
                 self.job.forward_to_other_groups(signal);
             }
         }
+        self.job.progress.record_sent(Instant::now());
         // The command may have ended before the listener could report the cause.
         self.handle_pending();
         if self.job.progress.is_cut_short() {

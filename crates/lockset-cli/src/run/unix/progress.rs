@@ -141,10 +141,19 @@ impl Progress {
         }
     }
 
-    /// Records that the wrapper has found processes which outlive the command.
-    pub(super) const fn record_rest(&mut self) {
+    /// Records that processes have outlived the command until `at`. If that is long after a late
+    /// signal, they have handled it. A slow search that finds none must not count as such a time.
+    pub(super) fn record_rest(&mut self, at: Instant) {
         if let Command::Ended(end) = &mut self.command {
             end.has_rest = true;
+            end.late_signal.take_if(|(_, sent)| !self.was_asked_to_end && at - *sent >= REACTION);
+        }
+    }
+
+    /// Records that the [missed](Self::take_missed) signals have been sent by now.
+    pub(super) const fn record_sent(&mut self, now: Instant) {
+        if let Command::Ended(End { late_signal: Some((_, sent)), .. }) = &mut self.command {
+            *sent = now;
         }
     }
 
@@ -185,12 +194,11 @@ impl Progress {
         matches!(self.interruption, Some((SIGINT, _)))
     }
 
-    /// Returns the status of a job that is over at `now`. A command's success does not count if a
+    /// Returns the status of a job that is over. A command's success does not count if a
     /// late signal has ended the rest of its job.
-    pub(super) fn final_status(&self, now: Instant) -> Option<ExitStatus> {
+    pub(super) fn final_status(&self) -> Option<ExitStatus> {
         let Command::Ended(end) = &self.command else { return None };
-        let is_fatal = |(_, at): &(Signal, Instant)| self.was_asked_to_end || now - *at < REACTION;
-        Some(match end.late_signal.filter(is_fatal) {
+        Some(match end.late_signal {
             Some((signal, _)) if end.has_rest && end.status.success() => {
                 ExitStatus::from_raw(signal as i32)
             }
@@ -282,13 +290,13 @@ mod tests {
                 }
                 Event::Exit(code) => progress.record_end(ExitStatus::from_raw(code << 8), now),
                 Event::Death(by) => progress.record_end(ExitStatus::from_raw(by as i32), now),
-                Event::Rest => progress.record_rest(),
+                Event::Rest => progress.record_rest(now),
                 Event::Loss => progress.loss = Some(Loss::Expired),
                 Event::Pause(time) => now += time,
             }
             for_the_rest.extend(progress.take_missed());
         }
-        let status = progress.final_status(now).unwrap();
+        let status = progress.final_status().unwrap();
         Decisions {
             code: status.code().unwrap_or_else(|| 128 + status.signal().unwrap()),
             is_cut_short: progress.is_cut_short(),
@@ -383,12 +391,15 @@ mod tests {
 
     #[test]
     fn rest_that_outlives_a_late_signal_has_handled_it() {
-        let after = |signal| {
+        let after = |signal, [one, other]: [Event; 2]| {
             let late = Event::Signal(signal, Reach::Unhandled);
-            decide(LEASE, &[late, Event::Exit(0), Event::Pause(REACTION)]).code
+            decide(LEASE, &[late, Event::Exit(0), one, other]).code
         };
-        assert_eq!(after(SIGUSR1), 0);
-        assert_eq!(after(SIGTERM), 143);
+        let outlived = [Event::Pause(REACTION), Event::Rest];
+        assert_eq!(after(SIGUSR1, outlived), 0);
+        assert_eq!(after(SIGTERM, outlived), 143);
+        // Only the wrapper is slow.
+        assert_eq!(after(SIGUSR1, [Event::Rest, Event::Pause(REACTION)]), 128 + SIGUSR1 as i32);
     }
 
     #[test]
