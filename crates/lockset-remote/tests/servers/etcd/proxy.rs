@@ -91,9 +91,12 @@ fn refusals_are_final() {
     server.post("/v3/auth/user/add", r#"{"name":"none","password":"secret"}"#).unwrap();
     server.require_login("hunter2").unwrap();
     let of = |login| format!("etcd://{login}@{}", proxy.addr());
-    for (url, part) in [(url, ""), (of("root:hunter3"), ""), (of("none:secret"), "")] {
-        refused(job(&url, LONG).try_lock().optional(), ErrorKind::Denied, part);
+    for url in [url, of("root:hunter3")] {
+        refused(job(&url, LONG).try_lock().optional(), ErrorKind::Denied, "");
     }
+    let said = refused(job(&of("none:secret"), LONG).try_lock().optional(), ErrorKind::Denied, "");
+    // With a newer server, the store refuses the proxy before it needs a permission.
+    assert!(said.contains("grant-permission") || said.contains("cannot renew"), "{said}");
 }
 
 /// Newer servers refuse the keep-alives of the proxy, which have no login.
