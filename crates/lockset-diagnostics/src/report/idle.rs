@@ -39,7 +39,10 @@ impl Idlers {
         }
         for (caller, report) in &mut reports {
             let reported = self.reported.entry(*caller).or_default();
-            let is_new = |it: &&Waiter| it.since >= reported.until && Caller::of(it) == *caller;
+            // A wait that is still short gets a report of its own if it becomes long.
+            let is_new = |it: &&Waiter| {
+                it.waited >= self.limit && it.since >= reported.until && Caller::of(it) == *caller
+            };
             report.idle = view.idle.iter().filter(is_new).cloned().collect();
             reported.count += 1;
             reported.until =
@@ -55,5 +58,46 @@ impl Idlers {
                 waiter.since >= reported.until
                     && waiter.waited >= doubled(self.limit, reported.count)
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::panic::Location;
+
+    use super::*;
+    use crate::{Mode, Request, Thread};
+
+    /// Returns what a check finds at the second `now`. All waits have the same caller, and have
+    /// begun at the seconds `began`.
+    fn view(now: u64, began: &[u64]) -> View {
+        let location = Location::caller();
+        let waiter = |&since: &u64| {
+            let thread = Thread { number: since, name: None };
+            let request =
+                Request { location, thread, task: None, mode: Mode::Exclusive, permits: None };
+            let waited = Duration::from_secs(now - since);
+            Waiter { request, waited, has_given_up: false, since, stack: None }
+        };
+        View {
+            now: Duration::from_secs(now),
+            locks: BTreeMap::new(),
+            deadlocks: Vec::new(),
+            idle: began.iter().map(waiter).collect(),
+            unrecorded: 0,
+        }
+    }
+
+    #[test]
+    fn a_wait_that_begins_just_before_the_report_of_another_gets_its_own() {
+        let mut idlers = Idlers::new(Duration::from_secs(10));
+        let mut reported = |view: View| -> Vec<u64> {
+            let reports = idlers.keep_news(&view);
+            reports.iter().flat_map(|report| &report.idle).map(|it| it.since).collect()
+        };
+        assert_eq!(reported(view(10, &[0, 9])), [0]);
+        assert_eq!(reported(view(28, &[9])), []);
+        assert_eq!(reported(view(29, &[9])), [9]);
+        assert_eq!(reported(view(1000, &[9])), []);
     }
 }
