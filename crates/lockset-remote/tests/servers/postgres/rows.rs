@@ -565,6 +565,46 @@ fn listing_reads_each_row_a_few_times() {
     assert!(read() <= 2 * (count + Page::SIZE as u64), "{} rows", read());
 }
 
+/// Each waiter for several names lets others pass about once a second.
+#[test]
+fn waiter_behind_others_reads_few_rows_to_let_them_pass() {
+    let rows = Rows::own();
+    let store = Postgres::new(&rows.url()).unwrap();
+    let transfer = |account: usize| {
+        let names = [format!("account/{account}"), "bank".to_owned()];
+        let names = names.map(|name| Name::new(name).unwrap());
+        Request::of(names.into(), Mode::Exclusive, HOUR).unwrap()
+    };
+    run(async {
+        for account in 0..200 {
+            store.attempt(&transfer(account), HOUR).await?;
+        }
+        Ok(())
+    });
+    // The view counts the rows that this transaction has fetched by an index.
+    let read = "SET enable_seqscan = off;
+        DO $$ BEGIN
+            PERFORM lockset.lease_let_pass(request, ARRAY[name, 'bank'])
+            FROM lockset.leases WHERE name = 'account/100';
+        END $$;
+        SELECT idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'leases'";
+    let read: u64 = rows.server.query(read).unwrap()[0][0].parse().unwrap();
+    assert!((1..10).contains(&read), "{read} rows");
+}
+
+#[test]
+fn functions_of_an_earlier_revision_are_replaced() {
+    let rows = Rows::own();
+    release(job(&rows.url(), LONG).lock().unwrap());
+    let outdate = "UPDATE pg_proc SET prosrc = replace(prosrc, 'Includes revision 3.', '')
+        WHERE proname = 'lease_enter'";
+    rows.server.query(outdate).unwrap();
+    let current = "pg_proc WHERE prosrc LIKE '%revision 2.%revision 3.%'";
+    assert_eq!(rows.count(current), 0);
+    release(job(&rows.url(), LONG).lock().unwrap());
+    assert_eq!(rows.count(current), 1);
+}
+
 /// Returns a primary, its standby, and a URL that lists both.
 fn pair() -> (Server, Server, String) {
     let (primary, standby, url) = super::failover::pair();

@@ -62,6 +62,7 @@ CREATE OR REPLACE FUNCTION lockset.lease_enter(names text[]) RETURNS timestamptz
 LANGUAGE plpgsql AS $$
 DECLARE
     -- Includes revision 2.
+    -- Includes revision 3.
     stripe int;
     moment timestamptz;
     lapse record;
@@ -319,11 +320,16 @@ END $$;
 CREATE OR REPLACE FUNCTION lockset.lease_let_pass(id text, names text[])
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
+    -- The queues in which the request is first. Only these are read, because every waiter calls
+    -- this function again and again.
+    led text[] := ARRAY(SELECT n FROM unnest(names) AS n WHERE id = (
+        SELECT request FROM lockset.leases WHERE name = n AND place > 0 ORDER BY place LIMIT 1
+    ));
     -- The names of the other waiters, as far as they are known before the stripes are locked.
     involved text[] := ARRAY(
         SELECT DISTINCT name FROM lockset.leases WHERE request = ANY (ARRAY(
             SELECT DISTINCT request FROM lockset.leases
-            WHERE name = ANY (names) AND place > 0 AND request <> id
+            WHERE name = ANY (led) AND place > 0 AND request <> id
         ))
     );
     locked int[] := lockset.lease_stripes(involved);

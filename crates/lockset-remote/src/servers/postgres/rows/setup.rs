@@ -29,7 +29,7 @@ impl Route {
 const SCHEMA: &str = include_str!("schema.sql");
 
 /// A text in `lease_enter` that shows that the functions are up to date. Later revisions keep it.
-const REVISION: &str = "Includes revision 2.";
+const REVISION: &str = "Includes revision 3.";
 
 /// Returns the statements that let `user` use the tables and the functions.
 pub(in crate::servers::postgres) fn grants(tables: &Tables, user: &str) -> String {
