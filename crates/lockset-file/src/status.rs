@@ -1,6 +1,9 @@
 //! Reports who holds a file lock and who waits for it. The information comes from the kernel, and
 //! from a record that the holder may have written into the file.
 
+#[cfg(target_os = "linux")]
+mod holders;
+
 use core::fmt::{self, Write};
 use std::fs::File;
 use std::io;
@@ -12,7 +15,7 @@ use lockset_api::{Error, ErrorKind};
 use crate::inode::Inode;
 use crate::proc;
 #[cfg(target_os = "linux")]
-use crate::proc::{Line, Name, Use, Waits};
+use crate::proc::{Name, Waits};
 use crate::sys::Mode;
 
 /// The holders and waiters of a file lock at one moment.
@@ -177,67 +180,27 @@ pub(crate) fn of(inode: &Inode, path: &Path) -> Result<Status, Error> {
     let mut own = own_waiters(inode);
     let is_on_network = crate::network::is_on_network(&inode.files);
     let scope = if is_on_network { Scope::Namespace } else { proc::scope() };
-    let mut status = Status { holders: Vec::new(), waiting: Vec::new(), scope };
+    let lines = proc::locks(&name).map_err(explained)?;
+    let (locks, requests): (Vec<_>, _) =
+        lines.into_iter().partition(|line| line.waits == Waits::No);
     let this = std::process::id();
-    for line in proc::locks(&name).map_err(explained)? {
-        match line.waits {
-            Waits::No => {
-                for holder in holders_of(&line, &name) {
-                    // One process may have inherited several shared locks.
-                    if holder.pid == 0 || !status.holders.contains(&holder) {
-                        status.holders.push(holder);
-                    }
-                }
-            }
-            // The kernel sees only one waiter of this process. In place of that waiter, the
-            // process's whole queue is listed.
-            Waits::Yes if line.pid == this => status.waiting.append(&mut own),
-            Waits::Yes => status.waiting.push(Contender::new(line.pid, line.mode)),
+    let mut waiting = Vec::new();
+    for request in requests {
+        // The kernel sees only one waiter of this process. In place of that waiter, the process's
+        // whole queue is listed.
+        if request.pid == this {
+            waiting.append(&mut own);
+        } else {
+            waiting.push(Contender::new(request.pid, request.mode));
         }
     }
-    status.waiting.append(&mut own);
-    if scope == Scope::Namespace && status.holders.iter().all(|one| one.mode == Mode::Shared) {
-        // In a namespace, the kernel's list also omits a lock if a child inherited it and the
-        // parent has ended.
-        let mut unlisted = heirs(0, &name);
-        unlisted.retain(|heir| !status.holders.contains(heir));
-        status.holders.append(&mut unlisted);
-    }
+    waiting.append(&mut own);
+    let mut status = Status { holders: holders::of(&locks, &name, scope), waiting, scope };
     // A record that cannot be read is ignored.
     if let Ok(Some(record)) = Record::read(&inode.files.main) {
         status.add(record);
     }
     Ok(status)
-}
-
-/// Returns the process that took the lock. If that process does not have the lock any more, returns
-/// the processes that inherited it. If those are hidden from this user, returns a holder with pid 0.
-#[cfg(target_os = "linux")]
-fn holders_of(line: &Line, name: &Name) -> Vec<Contender> {
-    let usage = proc::use_by(line.pid, name);
-    let locker = Contender::new(line.pid, line.mode);
-    if matches!(usage, Use::Locks(_)) {
-        return vec![locker];
-    }
-    let heirs = heirs(line.pid, name);
-    if !heirs.is_empty() {
-        heirs
-    } else if usage != Use::None && !locker.command.is_empty() {
-        // The process cannot be inspected, or has unlocked the file since the list was read.
-        vec![locker]
-    } else if proc::locks(name).is_ok_and(|lines| !lines.contains(line)) {
-        Vec::new()
-    } else {
-        vec![Contender { pid: 0, command: String::new(), ..locker }]
-    }
-}
-
-/// Returns the processes that have a lock which the process `locker` took.
-#[cfg(target_os = "linux")]
-fn heirs(locker: u32, name: &Name) -> Vec<Contender> {
-    let found = proc::descriptor_holders(name).unwrap_or_default().into_iter();
-    let heirs = found.filter(|(_, line)| line.pid == locker);
-    heirs.map(|(pid, line)| Contender::new(pid, line.mode)).collect()
 }
 
 /// All that keeps a file locked. This is public only for the crate `lockset-cli`.

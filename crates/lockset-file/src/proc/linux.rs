@@ -1,10 +1,10 @@
 //! What Linux reports about locks and processes in `/proc`. Reading `/proc` does not affect any
 //! lock.
 
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
 
 use crate::inode::Files;
 use crate::status::Scope;
@@ -12,7 +12,7 @@ use crate::sys::{Identity, Mode};
 
 /// A line in which Linux lists a `flock` lock or a waiting request. `/proc/locks` lists all locks
 /// and requests, and `/proc/PID/fdinfo/FD` lists the locks of one open descriptor.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Line {
     pub(crate) mode: Mode,
     /// The process that requested the lock; 0 if the kernel hides it. The process may have ended,
@@ -21,7 +21,7 @@ pub(crate) struct Line {
     pub(crate) waits: Waits,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Waits {
     No,
     Yes,
@@ -58,8 +58,9 @@ pub(crate) fn scope() -> Scope {
 const FIRST_NAMESPACE: &str = "pid:[4026531836]";
 
 /// `/proc/locks` is read in parts. The parts overlap by this many bytes (about thirty lines),
-/// because the list may shift between two reads.
-const OVERLAP: usize = 2048;
+/// because the list may shift between two reads. A part is twice as long, and has to fit into the
+/// page that the kernel fills at once.
+const OVERLAP: usize = 1920;
 
 /// The maximum number of times that `/proc/locks` is read. Reading stops earlier if two results in
 /// a row agree.
@@ -72,10 +73,10 @@ const PASSES: usize = 5;
 /// results in a row agree, and the file counts as free only if every pass has found the file
 /// unlocked.
 pub(crate) fn locks(name: &Name) -> io::Result<Vec<Line>> {
-    let file = File::open("/proc/locks")?;
-    let mut found = read_once(&file, name)?;
+    let pass = || read_once([File::open("/proc/locks")?, File::open("/proc/locks")?], name);
+    let mut found = pass()?;
     for _ in 1..PASSES {
-        let again = read_once(&file, name)?;
+        let again = pass()?;
         if again == found && !found.is_empty() {
             break;
         }
@@ -86,38 +87,43 @@ pub(crate) fn locks(name: &Name) -> io::Result<Vec<Line>> {
     Ok(found)
 }
 
-/// Reads the list once, in parts that overlap.
-fn read_once(file: &File, name: &Name) -> io::Result<Vec<Line>> {
+/// Reads the list once, and returns the lines of the file.
+fn read_once(descriptors: [impl Read; 2], name: &Name) -> io::Result<Vec<Line>> {
     let mut found = Vec::new();
-    let mut part = [0; 1 << 14];
-    let mut start = 0;
-    let mut end = 0;
-    loop {
-        let length = match file.read_at(&mut part, start as u64) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            length => length?,
-        };
-        let text = String::from_utf8_lossy(&part[..length]);
-        let whole_lines = text.rsplit_once('\n').map_or("", |(lines, _)| lines);
-        // The first line may be incomplete.
-        let lines = whole_lines.lines().skip(usize::from(start > 0));
-        let known = found.len();
-        for line in lines.filter_map(|line| parse(line, name)) {
-            if !found[..known].contains(&line) {
-                found.push(line);
-            }
+    let mut known = HashSet::new();
+    for text in read_in_turns(descriptors)? {
+        let text = String::from_utf8_lossy(&text);
+        let lines: Vec<_> = text.lines().filter_map(|line| parse(line, name)).collect();
+        // A lock may be listed several times. The kernel formats it together with its waiters, so
+        // equal lines within such a group are different waiters.
+        for lock in lines.chunk_by(|_, next| next.waits == Waits::Yes) {
+            found.extend(lock.iter().filter(|line| !known.contains(*line)).cloned());
+            known.extend(lock.iter().cloned());
         }
-        if start + length > end {
-            end = start + length;
-            // The overlap is shorter than the part, so that reading advances.
-            start = end - OVERLAP.min(length / 2);
-        } else if start + 1 < end {
-            // The kernel returns a short part if a lock with many waiters comes next. Only another
-            // read shows whether the list ends there. That read begins at the last newline, so its
-            // first line, which is skipped, is empty.
-            start = end - 1;
-        } else {
-            return Ok(found);
+    }
+    Ok(found)
+}
+
+/// Reads the list through two descriptors in turn, so that each part of one descriptor spans a
+/// boundary between two parts of the other.
+///
+/// A single descriptor would have to seek back for an overlap. For each such seek, the kernel
+/// formats the list again from its start.
+fn read_in_turns(mut descriptors: [impl Read; 2]) -> io::Result<[Vec<u8>; 2]> {
+    let mut texts = [Vec::new(), Vec::new()];
+    let mut part = [0; 2 * OVERLAP];
+    loop {
+        let behind = usize::from(texts[1].len() < texts[0].len());
+        let wanted = OVERLAP + OVERLAP.min(texts[0].len().abs_diff(texts[1].len()));
+        match descriptors[behind].read(&mut part[..wanted]) {
+            Ok(0) => {
+                // The other descriptor may be in the middle of a line.
+                descriptors[1 - behind].read_to_end(&mut texts[1 - behind])?;
+                return Ok(texts);
+            }
+            Ok(length) => texts[behind].extend_from_slice(&part[..length]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
         }
     }
 }
@@ -235,10 +241,89 @@ fn mounted_device(files: &Files) -> Option<(u32, u32)> {
 
 #[cfg(test)]
 mod tests {
-    //! Tests the parser on fixed lines, because a test cannot make the kernel print such lines at
-    //! will.
+    //! Tests the parser and the reading on fixed lines, because a test cannot make the kernel print
+    //! or shift such lines at will.
 
-    use super::{Line, Mode, Name, Waits, parse};
+    use std::cell::RefCell;
+    use std::collections::VecDeque;
+    use std::io::{self, Read};
+
+    use super::{Line, Mode, Name, Waits, parse, read_once};
+
+    const OTHER: &str = "1: POSIX  ADVISORY  WRITE 77 fd:01:9 0 EOF\n";
+    const HOLDER: &str = "1: FLOCK  ADVISORY  WRITE 4123 fd:01:131 0 EOF\n";
+    const WAITER: &str = "1: -> FLOCK  ADVISORY  READ 4170 fd:01:131 0 EOF\n";
+
+    /// The kernel's list. Each entry is a lock with its waiters.
+    struct List {
+        entries: VecDeque<String>,
+        /// After each read, this many locks are added at the start, up to 250, or removed there.
+        shift: isize,
+        formatted: usize,
+    }
+
+    /// Like the kernel, a descriptor remembers the index of its next entry, and the rest of the
+    /// entry that it has formatted last.
+    struct Descriptor<'a> {
+        list: &'a RefCell<List>,
+        next: usize,
+        rest: VecDeque<u8>,
+    }
+
+    impl Read for Descriptor<'_> {
+        fn read(&mut self, part: &mut [u8]) -> io::Result<usize> {
+            let List { entries, shift, formatted } = &mut *self.list.borrow_mut();
+            while self.rest.len() < part.len()
+                && let Some(entry) = entries.get(self.next)
+            {
+                self.rest.extend(entry.bytes());
+                self.next += 1;
+                *formatted += 1;
+            }
+            for _ in 0..shift.unsigned_abs() {
+                if *shift > 0 && entries.len() < 250 {
+                    entries.push_front(OTHER.into());
+                } else if *shift < 0 && entries[0] == OTHER {
+                    entries.pop_front();
+                }
+            }
+            self.rest.make_contiguous();
+            self.rest.read(part)
+        }
+    }
+
+    /// Reads a list in which `entry` has the index `at`. Returns how many lines of the file were
+    /// found, and how many entries the kernel has formatted.
+    fn read(others: usize, at: usize, entry: &str, shift: isize) -> (usize, usize) {
+        let mut entries = VecDeque::from(vec![OTHER.to_owned(); others]);
+        entries.insert(at, entry.into());
+        let list = RefCell::new(List { entries, shift, formatted: 0 });
+        let descriptors = [(); 2].map(|()| Descriptor { list: &list, next: 0, rest: [].into() });
+        let found = read_once(descriptors, &Name("fd:01:131".into())).expect("a readable list");
+        (found.len(), list.borrow().formatted)
+    }
+
+    #[test]
+    fn a_pass_has_the_kernel_format_each_lock_twice() {
+        assert_eq!(read(9_999, 5_000, HOLDER, 0), (1, 20_000));
+    }
+
+    #[test]
+    fn a_pass_finds_a_lock_once_at_any_place_of_a_list_that_shifts() {
+        for shift in [-20, -1, 0, 1, 15] {
+            for at in 0..=160 {
+                assert_eq!(read(160, at, HOLDER, shift).0, 1, "at {at}, shifted by {shift}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_pass_finds_all_waiters_of_one_process_although_they_fill_several_parts() {
+        let entry = HOLDER.to_owned() + &WAITER.repeat(500);
+        for at in (0..=100).step_by(10) {
+            assert_eq!(read(100, at, &entry, 0).0, 501, "at {at}");
+        }
+    }
 
     #[test]
     fn only_flock_lines_of_this_file_are_parsed() {

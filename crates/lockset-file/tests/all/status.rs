@@ -5,12 +5,13 @@
 #![cfg(target_os = "linux")]
 
 use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use lockset_file::{FileLock, Mode, Optional, Options, Scope, WaitError};
+use lockset_file::{Descriptors, FileLock, Mode, Optional, Options, Scope, WaitError};
 
 use crate::{Peer, late, lock_file, meanwhile, new_lock, spin_at_random, until, waiting};
 
@@ -134,6 +135,45 @@ fn a_child_that_inherited_the_lock_is_listed_as_its_holder() {
     assert!(lock.try_read().optional().expect("no error").is_none());
     drop(writer);
     drop(lock.lock().expect("the child ends"));
+}
+
+/// Each script has inherited its lock from a flock(1) that has ended. Only a search of all processes
+/// finds the script.
+#[test]
+#[cfg_attr(not(feature = "_system-tests"), ignore = "needs flock(1)")]
+fn one_search_finds_all_processes_that_have_inherited_a_lock() {
+    const SCRIPTS: usize = 40;
+    fn reads_in(work: impl FnOnce()) -> u64 {
+        let so_far = || {
+            let counts = fs::read_to_string("/proc/thread-self/io").expect("Linux");
+            let reads = counts.lines().find_map(|line| line.strip_prefix("syscr: "));
+            reads.expect("a count of reads").parse::<u64>().expect("a number")
+        };
+        let before = so_far();
+        work();
+        so_far() - before
+    }
+    let (_dir, path, lock) = new_lock();
+    let start = |_| {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "exec 9>>\"$0\"; flock -s 9; echo; read line"]).arg(&path);
+        let mut script =
+            shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("starts");
+        script.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("it has the lock");
+        script
+    };
+    let scripts: Vec<_> = (0..SCRIPTS).map(start).collect();
+    // Other tests open and close descriptors meanwhile, so a search is counted before and after.
+    let search = || reads_in(|| drop(Descriptors::of(&lock).expect("a readable status")));
+    let before = search();
+    let status =
+        reads_in(|| assert_eq!(lock.status().expect("a readable status").holders.len(), SCRIPTS));
+    let one_search = before.max(search());
+    assert!(status < 15 * one_search, "{status} reads, where a search takes {one_search}");
+    for mut script in scripts {
+        // This closes the script's input, which ends it.
+        script.wait().expect("it ends");
+    }
 }
 
 /// The kernel returns its list of all locks in parts. Between two parts, other locks may be added
