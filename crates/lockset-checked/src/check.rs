@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::graph::{self, Added, Edge};
+use crate::graph::{self, Added, Comparisons, Edge, Gates};
 use crate::holder::{self, Hold, Holder, Waiter};
 use crate::identity::{Claim, Identity, Site};
 use crate::report::{self, Cycle, Step};
@@ -30,14 +30,12 @@ fn check_against_held(wanted: &Wanted<'_>, waiter: Waiter) {
         return;
     }
     let mut held = Vec::new();
-    holder::each_held(waiter, |holder, hold| held.push((Arc::clone(holder), hold.clone())));
-    let gates: BTreeSet<u64> = held
-        .iter()
-        .filter(|(_, hold)| hold.lock.rules().is_alone(hold.claim))
-        .map(|(_, hold)| hold.lock.id)
-        .collect();
+    holder::each_held(waiter, |holder, hold| held.push((Arc::clone(holder), hold.without_edges())));
+    let alone = held.iter().filter(|(_, hold)| hold.lock.rules().is_alone(hold.claim));
+    let gates = Gates::new(alone.map(|(_, hold)| hold.lock.id).collect());
+    let mut comparisons = Comparisons::default();
     for (holder, hold) in &held {
-        check_order(holder, hold, wanted, &gates);
+        check_order(holder, hold, wanted, &gates, &mut comparisons);
     }
     let request = held.iter().map(|(_, hold)| item(hold)).chain([wanted.item()]).collect();
     // This fails if the thread is ending and has dropped its thread-locals. Such a thread need not
@@ -48,7 +46,13 @@ fn check_against_held(wanted: &Wanted<'_>, waiter: Waiter) {
 /// Records in the graph that the lock of `hold` was held while `wanted` was requested. If this
 /// order closes a cycle, reports the cycle instead. `gates` are the locks that the waiter holds
 /// exclusively.
-fn check_order(holder: &Arc<Holder>, hold: &Hold, wanted: &Wanted<'_>, gates: &BTreeSet<u64>) {
+fn check_order(
+    holder: &Arc<Holder>,
+    hold: &Hold,
+    wanted: &Wanted<'_>,
+    gates: &Gates,
+    comparisons: &mut Comparisons,
+) {
     let step = || Step {
         holder: holder.label(),
         held: hold.lock.to_string().into(),
@@ -61,7 +65,7 @@ fn check_order(holder: &Arc<Holder>, hold: &Hold, wanted: &Wanted<'_>, gates: &B
     if hold.lock.id == wanted.lock.id {
         // A reader that is also the upgradable reader has no waiting writer ahead of it.
         let reads_again = hold.claim == Claim::Shared && wanted.claim == Claim::Shared;
-        let is_harmless = reads_again && gates.contains(&hold.lock.id);
+        let is_harmless = reads_again && gates.contains(hold.lock.id);
         if !is_harmless && hold.lock.rules().excludes(hold.claim, wanted.claim) {
             report::report(&Cycle::new(vec![step()]));
         }
@@ -72,7 +76,7 @@ fn check_order(holder: &Arc<Holder>, hold: &Hold, wanted: &Wanted<'_>, gates: &B
         return;
     }
     let edge = Edge::new(hold.claim, wanted.claim, gates.clone(), step());
-    match graph::add((from, hold.lock.rules()), (to, wanted.lock.rules()), edge) {
+    match graph::add((from, hold.lock.rules()), (to, wanted.lock.rules()), edge, comparisons) {
         Added::Known => {}
         Added::New(edge) => {
             // `note` fails if another thread has dropped the guard of `hold` during this call, or

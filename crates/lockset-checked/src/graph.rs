@@ -6,10 +6,14 @@
 //! edges differ in how the locks were held and requested, or in which other locks were held. If a
 //! new edge closes a cycle that could deadlock, the cycle is reported, and the edge is not added.
 
+mod gates;
+mod ranks;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub(crate) use self::gates::{Comparisons, Gates};
 use crate::identity::{Claim, NodeId, Rules};
 use crate::report::{Cycle, Step};
 
@@ -38,6 +42,8 @@ struct Node {
     /// The nodes that have edges to this node. With this set, removing this node needs no search
     /// for those edges.
     before: BTreeSet<NodeId>,
+    /// No edge leads to a node with a lower rank.
+    rank: ranks::Rank,
 }
 
 /// One way in which a lock was requested while another was held.
@@ -45,16 +51,13 @@ struct Node {
 pub(crate) struct Edge {
     held: Claim,
     wanted: Claim,
-    /// The gates: all locks that the requester held exclusively. If two edges have a common gate,
-    /// two threads cannot make the requests of these edges at once. A gate is a single lock, not a
-    /// class, because two threads can hold two locks of a class at once.
-    gates: BTreeSet<u64>,
+    gates: Gates,
     step: Step,
     id: u64,
 }
 
 impl Edge {
-    pub(crate) fn new(held: Claim, wanted: Claim, gates: BTreeSet<u64>, step: Step) -> Self {
+    pub(crate) fn new(held: Claim, wanted: Claim, gates: Gates, step: Step) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         // Relaxed: the number only has to be unique.
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -62,8 +65,9 @@ impl Edge {
     }
 
     /// Returns whether this edge closes every cycle that `other` closes.
-    fn covers(&self, other: &Self) -> bool {
-        (self.held, self.wanted) == (other.held, other.wanted) && self.gates.is_subset(&other.gates)
+    fn covers(&self, other: &Self, comparisons: &mut Comparisons) -> bool {
+        (self.held, self.wanted) == (other.held, other.wanted)
+            && comparisons.is_subset(&self.gates, &other.gates)
     }
 }
 
@@ -89,24 +93,26 @@ pub(crate) enum Added {
 }
 
 /// Adds an edge between two nodes, unless it closes a cycle or is not needed: see [`Added`].
-pub(crate) fn add(from: End, to: End, edge: Edge) -> Added {
+pub(crate) fn add(from: End, to: End, edge: Edge, comparisons: &mut Comparisons) -> Added {
     let mut graph = lock();
     let tail = from.0;
     let head = to.0;
     let known = graph.nodes.get(&tail).and_then(|node| node.edges.get(&head));
-    if known.is_some_and(|edges| edges.iter().any(|known| known.covers(&edge))) {
+    if known.is_some_and(|edges| edges.iter().any(|known| known.covers(&edge, comparisons))) {
         return Added::Known;
     }
     for (node, rules) in [from, to] {
         graph.nodes.entry(node).or_default().rules = rules;
     }
-    if let Some(steps) = find_cycle(&graph, tail, head, &edge) {
+    // Nearly always, there is no path at all from `head` back to `tail`.
+    let has_path_back = !ranks::put_below(&mut graph.nodes, tail, head);
+    if has_path_back && let Some(steps) = find_cycle(&graph, tail, head, &edge) {
         let reported = graph.reported.contains(&(tail, head));
         return if reported { Added::Known } else { Added::Closes(Cycle::new(steps)) };
     }
     graph.nodes.entry(head).or_default().before.insert(tail);
     let edges = graph.nodes.entry(tail).or_default().edges.entry(head).or_default();
-    edges.retain(|known| !edge.covers(known));
+    edges.retain(|known| !edge.covers(known, comparisons));
     if edges.len() >= MOST_EDGES {
         return Added::Known;
     }
@@ -162,6 +168,15 @@ pub(crate) fn forget_edges(forgotten: &[EdgeId]) {
     EPOCH.fetch_add(1, Ordering::Relaxed);
 }
 
+/// Removes the ids of edges that are no longer in the graph.
+pub(crate) fn retain_existing(ids: &mut Vec<EdgeId>) {
+    let graph = lock();
+    ids.retain(|EdgeId { from, to, id }| {
+        let edges = graph.nodes.get(from).and_then(|node| node.edges.get(to));
+        edges.is_some_and(|edges| edges.iter().any(|edge| edge.id == *id))
+    });
+}
+
 pub(crate) fn epoch() -> u64 {
     // Relaxed: see above.
     EPOCH.load(Ordering::Relaxed)
@@ -193,27 +208,9 @@ const EFFORT: usize = 100_000;
 /// Checking of Java Programs*, SPIN 2000; R. Agarwal et al., *Detecting Potential Deadlocks with
 /// Static Analysis and Run-Time Monitoring*, PADTAD 2005).
 fn find_cycle(graph: &Graph, tail: NodeId, head: NodeId, edge: &Edge) -> Option<Vec<Step>> {
-    // Nearly always, there is no path at all from `head` back to `tail`, and the search ends here.
-    if !reaches(graph, head, tail) {
-        return None;
-    }
     let mut search = Search { graph, tail, path: vec![edge], nodes: vec![tail], effort: EFFORT };
     let found = (2..=LONGEST).any(|length| search.closes(head, edge.wanted, length));
     found.then(|| search.path.iter().map(|edge| edge.step.clone()).collect())
-}
-
-/// Returns whether a path leads from one node to the other. Ignores how the locks are held.
-fn reaches(graph: &Graph, from: NodeId, to: NodeId) -> bool {
-    let mut seen = BTreeSet::from([from]);
-    let mut next = vec![from];
-    while let Some(node) = next.pop() {
-        if node == to {
-            return true;
-        }
-        let edges = graph.nodes.get(&node).into_iter().flat_map(|node| node.edges.keys());
-        next.extend(edges.filter(|node| seen.insert(**node)));
-    }
-    false
 }
 
 struct Search<'g> {
@@ -230,6 +227,10 @@ impl<'g> Search<'g> {
     /// the complete cycle; otherwise it is unchanged.
     fn closes(&mut self, node: NodeId, wanted: Claim, length: usize) -> bool {
         let Some(here) = self.graph.nodes.get(&node) else { return false };
+        // All nodes of a cycle have the same rank.
+        if here.rank != self.graph.nodes[&self.tail].rank {
+            return false;
+        }
         self.nodes.push(node);
         for (next, edges) in &here.edges {
             let is_end = *next == self.tail;
@@ -272,12 +273,93 @@ impl<'g> Search<'g> {
     }
 }
 
+/// Counts steps of work for the tests, and does nothing in other builds.
+fn count_steps(_steps: usize) {
+    #[cfg(test)]
+    tests::STEPS.set(tests::STEPS.get() + _steps);
+}
+
 #[cfg(test)]
 mod tests {
-    //! Only tests in this module can see what is left in the graph.
+    //! Only tests in this module can see what is left in the graph, and how much work it does.
+
+    use std::cell::Cell;
+
+    use lockset_mutex::Mutex;
 
     use super::{NodeId, lock};
     use crate::Checked;
+    use crate::holder::{Waiter, each_held};
+
+    thread_local! {
+        /// The edges that this thread has followed, and the gates that it has compared.
+        pub(super) static STEPS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    fn mutexes(count: usize) -> Vec<Checked<Mutex<()>>> {
+        (0..count).map(|_| Checked::new(Mutex::new(()))).collect()
+    }
+
+    fn steps_in(work: impl FnOnce()) -> usize {
+        STEPS.set(0);
+        work();
+        STEPS.get()
+    }
+
+    #[test]
+    fn locking_all_shards_takes_a_few_steps_for_each_pair() {
+        let shards = mutexes(100);
+        // A harmless cycle: both orders are taken behind the same gate.
+        let [gate, other] = [(); 2].map(|()| Checked::new(Mutex::new(())));
+        drop((gate.lock(), shards[0].lock(), other.lock()));
+        drop((gate.lock(), other.lock(), shards[0].lock()));
+        let steps = steps_in(|| {
+            for first in [0, 1, 2] {
+                drop(shards[first..].iter().map(|shard| shard.lock()).collect::<Vec<_>>());
+            }
+        });
+        assert!(steps < 10 * (100 * 99 / 2), "{steps} steps");
+    }
+
+    #[test]
+    fn a_new_lock_above_a_registry_does_not_walk_its_entries() {
+        let [outer, registry] = [(); 2].map(|()| Checked::new(Mutex::new(())));
+        let entries = mutexes(1000);
+        entries.iter().for_each(|entry| drop((registry.lock(), entry.lock())));
+        let steps = steps_in(|| {
+            for cart in mutexes(100) {
+                drop((outer.lock(), cart.lock(), registry.lock()));
+            }
+        });
+        assert!(steps < 100 * 100, "{steps} steps");
+    }
+
+    #[test]
+    fn transfers_between_many_accounts_take_few_steps_each() {
+        let accounts = mutexes(300);
+        let mut random = fastrand::Rng::with_seed(1);
+        let steps = steps_in(|| {
+            for _ in 0..20_000 {
+                let second = random.usize(1..accounts.len());
+                drop((accounts[random.usize(..second)].lock(), accounts[second].lock()));
+            }
+        });
+        assert!(steps < 20_000 * 20, "{steps} steps");
+    }
+
+    #[test]
+    fn a_guard_that_is_kept_forgets_the_edges_to_dropped_locks() {
+        let instance = Checked::new(Mutex::new(()));
+        let _only_one = instance.lock();
+        let kept = mutexes(10);
+        kept.iter().for_each(|lock| drop(lock.lock()));
+        for job in mutexes(1000) {
+            drop(job.lock());
+        }
+        let mut edges = 0;
+        each_held(Waiter::Thread, |_, hold| edges += hold.edges.len());
+        assert!((10..50).contains(&edges), "{edges} edges");
+    }
 
     /// Returns which of these locks are still in the graph.
     fn known(ids: [u64; 3]) -> Vec<u64> {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use crate::graph::EdgeId;
+use crate::graph::{self, EdgeId};
 use crate::identity::{Claim, Identity, Site};
 
 /// Wraps a future as a task. The locks that the future acquires belong to this task, whichever
@@ -167,7 +167,8 @@ impl Holder {
     /// Puts back a hold that [`remove`](Self::remove) has returned.
     pub(crate) fn restore(&self, hold: Hold) {
         let mut held = self.held();
-        held.holds.push(hold);
+        let at = held.holds.partition_point(|other| other.ticket < hold.ticket);
+        held.holds.insert(at, hold);
         // Relaxed: see `add`.
         self.count.store(held.holds.len(), Ordering::Relaxed);
     }
@@ -176,8 +177,15 @@ impl Holder {
     /// ticket. Returns `None` if that hold has ended.
     pub(crate) fn note(&self, ticket: u64, edge: EdgeId) -> Option<()> {
         let mut held = self.held();
-        let hold = held.holds.iter_mut().find(|hold| hold.ticket == ticket)?;
-        hold.edges.push(edge);
+        let at = held.holds.binary_search_by_key(&ticket, |hold| hold.ticket).ok()?;
+        let edges = &mut held.holds[at].edges;
+        // A guard may outlive any number of locks. Half of the room stays free, so that the list is
+        // searched only rarely.
+        if !edges.is_empty() && edges.len() == edges.capacity() {
+            graph::retain_existing(edges);
+            edges.reserve(edges.len());
+        }
+        edges.push(edge);
         Some(())
     }
 
@@ -188,12 +196,12 @@ impl Holder {
 
 #[derive(Default)]
 struct HeldSet {
+    /// Sorted by their tickets.
     holds: Vec<Hold>,
     next: u64,
 }
 
 /// One lock that a thread or task holds.
-#[derive(Clone)]
 pub(crate) struct Hold {
     pub(crate) ticket: u64,
     pub(crate) lock: Arc<Identity>,
@@ -201,6 +209,13 @@ pub(crate) struct Hold {
     pub(crate) site: Site,
     /// The edges that were added to the graph of lock orders because of this hold.
     pub(crate) edges: Vec<EdgeId>,
+}
+
+impl Hold {
+    /// Returns a copy without the edges, of which there may be many.
+    pub(crate) fn without_edges(&self) -> Self {
+        Self { lock: Arc::clone(&self.lock), edges: Vec::new(), ..*self }
+    }
 }
 
 /// Says whether a blocked request stops the whole thread or only a task. The request is checked
