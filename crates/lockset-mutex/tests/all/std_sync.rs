@@ -39,6 +39,6 @@ fn the_locks_do_not_implement_the_traits() {
 #[test]
 fn the_locks_have_the_sizes_that_the_docs_state() {
     assert_eq!(size_of::<std_sync::Mutex<()>>(), 12);
-    assert_eq!(size_of::<std_sync::RwLock<()>>(), 24);
+    assert_eq!(size_of::<std_sync::RwLock<()>>(), 28);
     assert_eq!(size_of::<std_sync::Condvar>(), 8);
 }

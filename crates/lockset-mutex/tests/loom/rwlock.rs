@@ -124,6 +124,68 @@ fn no_reader_overtakes_a_waiting_writer() {
     });
 }
 
+/// The head is a reader, so the writer has reserved nothing yet.
+#[test]
+fn no_reader_overtakes_a_writer_that_waits_behind_a_reader() {
+    let newcomers: [fn(&Counter) -> usize; 3] = [
+        |counter| read(&counter.read()),
+        |counter| read(&counter.upgradable_read()),
+        |counter| counter.try_read().map_or(1, |count| read(&count)),
+    ];
+    for newcomer in newcomers {
+        model(Some(0), move || {
+            let counter = counter::<RawRwLock>();
+            let held = counter.write();
+            let reader = spawn(&counter, |counter| read(&counter.read()));
+            let_the_waiter_fall_asleep();
+            let writer = spawn(&counter, |counter| add_one(&counter.write()));
+            let_the_waiter_fall_asleep();
+            drop(held);
+            assert_eq!(newcomer(&counter), 1, "the reader overtook the writer");
+            assert_eq!(reader.join().unwrap(), 0);
+            writer.join().unwrap();
+            assert_eq!(count(&counter), 1);
+        });
+    }
+}
+
+/// The head has just left `line`, and the writer behind it is waking up.
+#[test]
+fn no_reader_overtakes_a_writer_that_is_about_to_become_the_head() {
+    model(Some(0), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.write();
+        let reader = spawn(&counter, |counter| {
+            drop(counter.read());
+            read(&counter.read())
+        });
+        let_the_waiter_fall_asleep();
+        let writer = spawn(&counter, |counter| add_one(&counter.write()));
+        let_the_waiter_fall_asleep();
+        drop(held);
+        assert_eq!(reader.join().unwrap(), 1, "the reader overtook the writer");
+        writer.join().unwrap();
+    });
+}
+
+#[test]
+fn a_writer_that_gives_up_behind_a_reader_keeps_no_reader_out() {
+    model(Some(1), || {
+        let counter = counter::<RawRwLock>();
+        let held = counter.write();
+        let reader = spawn(&counter, |counter| read(&counter.read()));
+        let_the_waiter_fall_asleep();
+        let writer = spawn(&counter, |counter| counter.try_write_until(Instant::now()).is_some());
+        let_the_waiter_fall_asleep();
+        expire_deadlines();
+        assert!(!writer.join().unwrap());
+        drop(held);
+        assert!(counter.try_read().is_some());
+        reader.join().unwrap();
+        assert_eq!(count(&counter), 0);
+    });
+}
+
 #[test]
 fn no_writer_overtakes_a_waiting_reader() {
     model(Some(0), || {
