@@ -6,7 +6,7 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use lockset_api::{Deadline, Optional};
-use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
+use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith, Turns};
 
 use crate::path::{Group, Path, pair, ready, repeat};
 
@@ -19,7 +19,8 @@ pub(crate) const GROUPS: &[Group] = &[
     Group {
         what: "Semaphore: try_acquire and release",
         paths: &[
-            Path::new("Semaphore (Fifo)", by_try::<Fifo>),
+            Path::new("Semaphore (Turns)", by_try::<Turns>),
+            Path::new("Fifo", by_try::<Fifo>),
             Path::new("Barging", by_try::<Barging>),
             Path::new("Bounded", by_try::<Bounded>),
             Path::new(TOKIO, pair!(tokios(), |semaphore| semaphore.try_acquire().expect(FREE))),
@@ -39,7 +40,8 @@ pub(crate) const GROUPS: &[Group] = &[
     Group {
         what: "Semaphore: acquire().await and release",
         paths: &[
-            Path::new("Semaphore (Fifo)", by_await::<Fifo>),
+            Path::new("Semaphore (Turns)", by_await::<Turns>),
+            Path::new("Fifo", by_await::<Fifo>),
             Path::new("Barging", by_await::<Barging>),
             Path::new("Bounded", by_await::<Bounded>),
             Path::new(TOKIO, pair!(tokios(), |semaphore| ready(semaphore.acquire()).expect(OPEN))),
@@ -56,7 +58,8 @@ pub(crate) const GROUPS: &[Group] = &[
     Group {
         what: "Semaphore: blocking acquire and release",
         paths: &[
-            Path::new("Semaphore (Fifo)", by_blocking::<Fifo>),
+            Path::new("Semaphore (Turns)", by_blocking::<Turns>),
+            Path::new("Fifo", by_blocking::<Fifo>),
             Path::new("Barging", by_blocking::<Barging>),
             Path::new("Bounded", by_blocking::<Bounded>),
             Path::new("async-lock", pair!(async_locks(), |semaphore| semaphore.acquire_blocking())),
@@ -71,8 +74,8 @@ pub(crate) const GROUPS: &[Group] = &[
     },
     Group {
         what: "Semaphore: acquire_until a second from now, and release",
-        paths: &[Path::new("Semaphore (Fifo)", |times| {
-            repeat(times, &SemaphoreWith::<Fifo>::new(PERMITS), |semaphore| {
+        paths: &[Path::new("Semaphore (Turns)", |times| {
+            repeat(times, &SemaphoreWith::<Turns>::new(PERMITS), |semaphore| {
                 let deadline = Deadline::after(Duration::from_secs(1));
                 let _permit =
                     semaphore.acquire_until(1, deadline).optional().expect(OPEN).expect(FREE);

@@ -1,4 +1,4 @@
-//! The semaphores that the benchmark compares: Lockset's semaphore with each of two policies, the
+//! The semaphores that the benchmark compares: Lockset's semaphore with each of three policies, the
 //! stages of Lockset's ladder, and the usual alternatives.
 //!
 //! A policy says which requests may overtake a waiter. The ladder is a series of simpler semaphores
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, Sender};
 use lockset::{Deadline, Optional};
 use lockset_semaphore::ladder::{self, RawSemaphore};
-use lockset_semaphore::{Barging, Fifo, Policy, SemaphoreWith};
+use lockset_semaphore::{Barging, Fifo, Policy, SemaphoreWith, Turns};
 use tokio::runtime::Runtime;
 
 use crate::entry::{Entry, Origin, Primitive};
@@ -23,8 +23,9 @@ use crate::rival::{Cancelled, Place, Rival, Spawned, Tasks, Timed, runtime};
 pub fn semaphores() -> Vec<Entry> {
     type AsyncLock = Shared<async_lock::Semaphore>;
     let mut all = vec![
-        ours::<Fifo>("Semaphore", Origin::Ours).ordered(),
-        ours::<Fifo>("Semaphore (again)", Origin::Twin).ordered(),
+        ours::<Turns>("Semaphore", Origin::Ours),
+        ours::<Turns>("Semaphore (again)", Origin::Twin),
+        ours::<Fifo>("SemaphoreWith<Fifo>", Origin::Ours).ordered(),
         ours::<Barging>("UnfairSemaphore", Origin::Ours),
         for_tasks::<Shared<tokio::sync::Semaphore>>("tokio", Origin::Rival)
             .timed::<Tokio>()

@@ -59,7 +59,7 @@ impl<S: Handle> Acquire<S> {
                 Try::Closed => Poll::Ready(Err(AcquireError::Closed)),
                 Try::Busy => self.join(waker),
             },
-            Stage::Queued(_) => self.check_fate(waker),
+            Stage::Queued { .. } => self.check_fate(waker),
             Stage::Done => panic!("{POLLED_AGAIN}"),
         };
         if answer.is_ready() {
@@ -86,11 +86,17 @@ impl<S: Handle> Acquire<S> {
         unsafe { node.set_record(self.caller.record_wait(semaphore, node.wants, waker)) };
         let mut queue = semaphore.queue.lock();
         // SAFETY: the node is new, and `Drop` removes it from the queue.
-        let joined = unsafe { queue.join(semaphore.context(), node, &mut wake) };
+        let joined = unsafe { queue.join(&semaphore.context(), node, &mut wake) };
+        let is_behind_called = S::Policy::RULES.has_grace && queue.has_called();
         drop(queue);
         match joined {
             Joined::Queued(place) => {
-                self.stage.set(Stage::Queued(place));
+                self.stage.set(Stage::Queued { may_spin: place == Place::First });
+                // The called waiter may get no processor. If its grace period is over, it gets its
+                // permits now, and so do the waiters behind it.
+                if is_behind_called {
+                    semaphore.serve();
+                }
                 Poll::Pending
             }
             Joined::Granted => {
@@ -110,6 +116,7 @@ impl<S: Handle> Acquire<S> {
     fn check_fate(self: Pin<&Self>, waker: Option<&Waker>) -> Advance<S> {
         match self.node.fate() {
             Fate::Waits => self.wait_on(waker),
+            Fate::Called if S::Policy::RULES.has_grace => self.answer_call(),
             Fate::Called => self.take_when_called(waker),
             Fate::Granted => Poll::Ready(Ok(self.permit(waker))),
             Fate::Closed => Poll::Ready(Err(AcquireError::Closed)),
@@ -134,9 +141,22 @@ impl<S: Handle> Acquire<S> {
         if still_waits { Poll::Pending } else { self.check_fate(Some(waker)) }
     }
 
-    /// Tries to take the permits, after this waiter was woken without being granted them. Waiters
-    /// are woken in this way only with the policy [`Barging`](crate::Barging). If another request
-    /// was faster, the waiter has to wait again.
+    /// Ends the grace period of this thread, which was woken without being granted its permits. If
+    /// they are not free, the thread is granted the next ones that are released.
+    fn answer_call(self: Pin<&Self>) -> Advance<S> {
+        let mut wake = Some(Wake::of(None));
+        self.semaphore().visit(|queue| {
+            if self.node.fate() == Fate::Called {
+                // SAFETY: the node's fate says that it is in the queue.
+                unsafe { queue.call_off(&self.node, &mut wake) };
+            }
+        });
+        self.stage.set(Stage::Queued { may_spin: true });
+        self.check_fate(None)
+    }
+
+    /// Tries to take the permits, after the policy [`Barging`](crate::Barging) has woken this waiter
+    /// without granting them. If another request was faster, the waiter has to wait again.
     fn take_when_called(self: Pin<&Self>, waker: Option<&Waker>) -> Advance<S> {
         let semaphore = self.semaphore();
         let mut found = semaphore.take(self.node.wants);
@@ -159,7 +179,7 @@ impl<S: Handle> Acquire<S> {
                     // SAFETY: the node's fate says that it is in the queue.
                     Try::Busy => unsafe { queue.call_off(&self.node, &mut wake) },
                     // SAFETY: as above.
-                    _ => wake = unsafe { queue.leave(&self.node) },
+                    _ => wake = unsafe { queue.leave(&semaphore.context(), &self.node) },
                 }
             }
             fate
@@ -183,7 +203,7 @@ impl<S: Handle> Acquire<S> {
             let fate = self.node.fate();
             if fate.is_in_queue() {
                 // SAFETY: the node's fate says that it is in the queue.
-                wake = unsafe { queue.leave(&self.node) };
+                wake = unsafe { queue.leave(&semaphore.context(), &self.node) };
             } else if fate == Fate::Granted {
                 semaphore.give_back(self.node.wants);
             }
@@ -210,7 +230,7 @@ impl<S: Handle> Future for Acquire<S> {
 impl<S: Handle> Drop for Acquire<S> {
     #[inline]
     fn drop(&mut self) {
-        if matches!(self.stage.get(), Stage::Queued(_)) {
+        if matches!(self.stage.get(), Stage::Queued { .. }) {
             self.give_up();
         }
     }
@@ -290,8 +310,11 @@ impl From<AcquireError> for std::io::Error {
 enum Stage {
     /// Not polled yet.
     New,
-    /// The node has joined the queue at this place. The node's fate says what has happened since.
-    Queued(Place),
+    /// The node has joined the queue. Its fate says what has happened since.
+    Queued {
+        /// Whether the waiter has learnt that it is the first, and has not spun since.
+        may_spin: bool,
+    },
     Done,
 }
 
@@ -334,17 +357,9 @@ fn wait<S: Handle>(
     deadline: Deadline,
     caller: Caller,
 ) -> Result<Option<Permit<S>>, AcquireError> {
-    // An open policy lets a new request take free permits even while other requests wait. So this
-    // thread spins before it joins the queue.
-    if S::Policy::RULES.is_open {
-        let mut taken = false;
-        sync::spin(SPIN, || {
-            taken = semaphore.semaphore().take(n) == Try::Taken;
-            taken
-        });
-        if taken {
-            return Ok(Some(Permit::new(semaphore, n, caller)));
-        }
+    let may_overtake = S::Policy::RULES.is_open || S::Policy::RULES.has_grace;
+    if may_overtake && overtake(semaphore.semaphore(), n, deadline) {
+        return Ok(Some(Permit::new(semaphore, n, caller)));
     }
     let acquire = pin!(Acquire::new(semaphore, n, caller));
     let acquire = acquire.as_ref();
@@ -355,19 +370,41 @@ fn wait<S: Handle>(
         if sync::has_passed(deadline) {
             return Ok(None);
         }
-        // If the policy is not open, a waiter spins only if it found the queue empty. If a waiter
-        // further back spun, it would take processor time from the waiters that are served before
-        // it.
-        let is_first = acquire.stage.get() == Stage::Queued(Place::First);
-        let spins = is_first && !S::Policy::RULES.is_open;
+        // If the policy is not open, a waiter spins only if it knows that it is the first. If a
+        // waiter further back spun, it would take processor time from the waiters that are served
+        // before it.
+        let before = acquire.stage.replace(Stage::Queued { may_spin: false });
+        let spins = before == Stage::Queued { may_spin: true } && !S::Policy::RULES.is_open;
         let is_over = || !acquire.node.still_waits();
-        // With an open policy, `advance` may have called a waker. If that waker has waited for a
+        // With these policies, `advance` may have called a waker. If that waker has waited for a
         // lock, it may have consumed this thread's wake-up.
-        if S::Policy::RULES.is_open && is_over() {
+        if may_overtake && is_over() {
             continue;
         }
-        if !spins || !(sync::spin(SPIN, is_over) || sync::spin_if_it_pays(SPIN_LONGER, is_over)) {
+        // A thread that may overtake has had its brief spin before it joined the queue.
+        let spin_briefly = || !may_overtake && sync::spin(SPIN, is_over);
+        if !spins || !(spin_briefly() || sync::spin_if_it_pays(SPIN_LONGER, is_over)) {
             sync::park(deadline);
         }
     }
+}
+
+/// Tries for a moment to take `n` permits without joining the queue, and returns whether it has
+/// taken them.
+#[inline]
+fn overtake<P: Policy>(semaphore: &SemaphoreWith<P>, n: usize, deadline: Deadline) -> bool {
+    let spin = || {
+        let mut found = semaphore.overtake(n);
+        if found == Some(Try::Busy) && !sync::has_passed(deadline) {
+            sync::spin(SPIN, || {
+                found = semaphore.overtake(n);
+                found != Some(Try::Busy)
+            });
+        }
+        found
+    };
+    // A thread with a deadline does not yield, since it might not run again in time.
+    let may_yield = || deadline.instant().is_none() && semaphore.awaits_called();
+    let again = || (may_yield() && semaphore.grace.yield_after_overtaking()).then(spin)?;
+    spin().or_else(again) == Some(Try::Taken)
 }

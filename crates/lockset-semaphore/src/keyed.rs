@@ -16,10 +16,11 @@ use self::table::{Slot, Table};
 use crate::permit::sealed::{Seal, Sealed};
 use crate::sync::recording::{Caller, Kind, Mode};
 use crate::tasks::{take, take_blocking, take_until, try_take, until};
-use crate::{Fifo, Handle, Permit, Semaphore, sync};
+use crate::{Handle, Permit, Semaphore, Turns, sync};
 
 /// One lock for each key, such as a user, a file or a row. Threads and tasks wait in the same
-/// queue, in the order of their arrival.
+/// queue, and are served in its order. As at a [`Semaphore`], running threads may
+/// [overtake a waiting thread for a moment](Turns).
 ///
 /// Different keys never exclude each other. A key takes memory only while it is held or waited for.
 /// Clones of a `Keyed` share their locks, and a guard does not borrow the `Keyed`.
@@ -359,7 +360,7 @@ impl<K> Entry<K> {
 impl<K> Sealed for Arc<Entry<K>> {}
 
 impl<K> Handle for Arc<Entry<K>> {
-    type Policy = Fifo;
+    type Policy = Turns;
 
     #[inline]
     fn semaphore_with(&self, _: Seal) -> &Semaphore {

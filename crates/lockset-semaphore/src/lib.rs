@@ -39,9 +39,10 @@
 //!
 //! | to | use |
 //! |---|---|
-//! | grant permits in the order of the requests | [`Semaphore`] |
+//! | limit threads or tasks, so that no request starves | [`Semaphore`] |
+//! | let no thread overtake another, not even for a moment | [`SemaphoreWith`] with the policy [`Fifo`] |
 //! | let small requests pass a large request while too few permits are free for the large request | [`SemaphoreWith`] with the policy [`Bounded`] |
-//! | get the highest throughput if permits change hands every microsecond | [`UnfairSemaphore`] |
+//! | get the last bit of throughput, even if a request starves | [`UnfairSemaphore`] |
 //! | give up after some time | [`acquire_until`](SemaphoreWith::acquire_until) |
 //! | hold a permit without borrowing the semaphore | [`acquire_owned`](SemaphoreWith::acquire_owned) |
 //! | change the number of permits | [`set_limit`](SemaphoreWith::set_limit), [`add_permits`](SemaphoreWith::add_permits) |
@@ -57,8 +58,8 @@
 //! - To protect data, use a mutex: a semaphore with one permit also admits one thread at a time,
 //!   but owns no data.
 //! - A semaphore in memory cannot limit other processes or machines.
-//! - By default, permits are granted strictly in order. So a contended permit may go to a sleeping
-//!   thread, which first has to wake up.
+//! - Waiters are served in order. So on a busy machine, all of them wait while the first has no
+//!   processor.
 //! - A release may use the semaphore after it has returned the permits, as in tokio and async-lock.
 //!   So unsafe code must not free a semaphore, or a lock built on it, until each release has
 //!   returned. For that pattern, use an `Arc`, or the mutex of `lockset-mutex`.
@@ -105,12 +106,14 @@ pub use lockset_api::{Busy, Deadline, Optional, TryError};
 #[doc(no_inline)]
 pub use lockset_diagnostics as diagnostics;
 pub use permit::{Handle, Permit};
-pub use policy::{Barging, Bounded, Fifo, Policy};
+pub use policy::{Barging, Bounded, Fifo, Policy, Turns};
 pub use semaphore::SemaphoreWith;
 
-/// A semaphore that grants permits in the order of the requests. Take it if no request may starve,
-/// or if permits are held for long. If many threads hold permits for only microseconds,
-/// [`UnfairSemaphore`] is several times as fast.
+/// A semaphore that serves its waiters in order, so that no request starves.
+///
+/// Running threads may overtake a thread during its first half millisecond at the front of the
+/// queue, and no longer. That keeps the permits in use while the waiter wakes up. Tasks keep their
+/// strict order. [`Turns`] has the details.
 ///
 /// A request for several permits keeps its place until it gets all of them. Smaller requests that
 /// came later wait behind it, so a large request never starves. For another order, use
@@ -147,14 +150,13 @@ pub use semaphore::SemaphoreWith;
 /// assert!(gateway.try_acquire(1).is_ok());
 /// # Ok::<(), lockset::AcquireError>(())
 /// ```
-pub type Semaphore = SemaphoreWith<Fifo>;
+pub type Semaphore = SemaphoreWith<Turns>;
 
-/// A semaphore that lets running threads overtake its waiters. Take it if many threads hold permits
-/// for only microseconds: it is then several times as fast as [`Semaphore`]. Take `Semaphore` if no
-/// request may starve, or if permits are held for long.
+/// A semaphore that lets new requests overtake its waiters without limit, so a request may starve.
 ///
-/// It is faster because no permit is set aside for a thread that first has to wake up. [`Barging`]
-/// describes the policy, and [`SemaphoreWith`] has all methods.
+/// It is somewhat faster than [`Semaphore`] if many threads hold permits for only microseconds,
+/// above all on a busy machine. [`Barging`] describes the policy, and [`SemaphoreWith`] has all
+/// methods.
 ///
 /// # Examples
 ///

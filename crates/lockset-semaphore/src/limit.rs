@@ -3,8 +3,7 @@
 //!
 //! | bits of the word | meaning |
 //! |---|---|
-//! | 0, [`CLOSED`] | no more permits are granted |
-//! | 1, [`WAITERS`] | the queue has to be served when permits are released |
+//! | 0 and 1 | the *flags*: none, [`GRACE`], [`WAITERS`] or [`CLOSED`] |
 //! | the others | the number of free permits, with a sign. A negative number is a *debt*: more permits are held than the limit allows |
 
 use core::fmt;
@@ -54,7 +53,7 @@ impl<P: Policy> SemaphoreWith<P> {
         if permits > MAX_PERMITS {
             return Err(LimitError { asked: permits });
         }
-        Ok(self.visit(|_| {
+        Ok(self.adjust(|| {
             // Relaxed, both: the limit changes only with the queue locked.
             let old = self.limit.load(Relaxed);
             self.limit.store(permits, Relaxed);
@@ -75,7 +74,7 @@ impl<P: Policy> SemaphoreWith<P> {
     ///
     /// [`LimitError`], without any change, if the new limit would be more than [`MAX_PERMITS`].
     pub fn add_permits(&self, n: usize) -> Result<(), LimitError> {
-        self.visit(|_| {
+        self.adjust(|| {
             // Relaxed: the limit changes only with the queue locked.
             let asked = self.limit.load(Relaxed).saturating_add(n);
             if asked > MAX_PERMITS {
@@ -101,7 +100,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// # drop(held);
     /// ```
     pub fn forget_permits(&self, n: usize) -> usize {
-        self.visit(|_| {
+        self.adjust(|| {
             let forgotten = self.change_word(|free| {
                 let free = usize::try_from(free).unwrap_or(0);
                 -free.min(n).cast_signed()
@@ -140,7 +139,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Removes `n` held permits. They first pay off the debt, if there is one. Each of the `n`
     /// permits that the debt does not use up lowers the limit by one.
     pub(crate) fn forget(&self, n: usize) {
-        self.visit(|_| {
+        self.adjust(|| {
             let paid = self.change_word(|free| {
                 let debt = free.min(0).unsigned_abs();
                 debt.min(n).cast_signed()
@@ -185,8 +184,14 @@ impl fmt::Display for LimitError {
 
 impl core::error::Error for LimitError {}
 
-pub(crate) const CLOSED: usize = 1;
+/// The first waiter is a thread that has been called, and running threads may overtake it until its
+/// grace period ends. Only the policy [`Turns`](crate::Turns) sets this flag.
+pub(crate) const GRACE: usize = 1;
+/// The queue has to be served when permits are released.
 pub(crate) const WAITERS: usize = 2;
+/// No more permits are granted. This has the bits of both other flags, so a test for either of them
+/// also notices a closed semaphore.
+pub(crate) const CLOSED: usize = GRACE | WAITERS;
 /// How many bits of the word are flags.
 const FLAGS: u32 = 2;
 
@@ -209,7 +214,16 @@ pub(crate) const fn has(word: usize, n: usize) -> bool {
 }
 
 pub(crate) const fn is_closed(word: usize) -> bool {
-    word & CLOSED != 0
+    flags(word) == CLOSED
+}
+
+pub(crate) const fn flags(word: usize) -> usize {
+    word & CLOSED
+}
+
+/// Returns `word` with `flags` in place of its own.
+pub(crate) const fn with_flags(word: usize, flags: usize) -> usize {
+    word & !CLOSED | flags
 }
 
 /// The result of an attempt to take permits without queueing.
@@ -221,16 +235,16 @@ pub(crate) enum Try {
     Closed,
 }
 
-/// Takes `n` permits. Fails if the semaphore is closed, if fewer than `n` permits are free, or if
-/// the word has one of the flags in `obstacles`. A request for zero permits fails only if the
-/// semaphore is closed.
+/// Takes `n` permits. Fails if fewer than `n` permits are free, or if the word has one of the bits
+/// in `obstacles`. With any obstacle, it fails if the semaphore is closed. A request for zero
+/// permits fails only then.
 #[inline]
 pub(crate) fn take(word: &Word, n: usize, obstacles: usize) -> Try {
     // Acquire: a thread that finds the semaphore closed sees what happened before the closing.
     let mut seen = word.load(Acquire);
     loop {
         // One test covers all flags, which keeps the usual case short.
-        if seen & (CLOSED | obstacles) != 0 || n == 0 || !has(seen, n) {
+        if seen & obstacles != 0 || n == 0 || !has(seen, n) {
             return match n {
                 _ if is_closed(seen) => Try::Closed,
                 0 => Try::Taken,

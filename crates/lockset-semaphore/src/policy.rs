@@ -2,13 +2,14 @@
 //!
 //! | policy | who may overtake a waiter |
 //! |---|---|
+//! | [`Turns`] | running threads, for half a millisecond, if only threads wait |
 //! | [`Fifo`] | no request |
 //! | [`Bounded`] | smaller requests, a limited number of times |
 //! | [`Barging`] | newly arrived requests (*newcomers*) and smaller requests, without limit |
 
 use core::fmt::Debug;
 
-use crate::limit::WAITERS;
+use crate::limit::{GRACE, WAITERS};
 
 /// How a [`SemaphoreWith`](crate::SemaphoreWith) chooses the next request. This trait is sealed,
 /// because the model checker has verified only these policies.
@@ -29,6 +30,9 @@ pub struct Rules {
     /// for a smaller request that can be served. If `is_open` is false, this number also limits how
     /// often the first waiter may be overtaken.
     pub(crate) passes: u32,
+    /// Whether a thread that becomes the first waiter has a *grace period*, in which running
+    /// threads may overtake it.
+    pub(crate) has_grace: bool,
 }
 
 impl Rules {
@@ -36,11 +40,33 @@ impl Rules {
     /// word. If one of these flags is set, a newcomer must lock the queue before it takes free
     /// permits.
     pub(crate) const fn obstacles(self) -> usize {
-        if self.is_open { 0 } else { WAITERS }
+        // An open policy has the bit of `GRACE` only in a semaphore that is closed.
+        if self.is_open { GRACE } else { GRACE | WAITERS }
     }
 }
 
-/// First come, first served: the default.
+/// First come, first served, except that running threads may overtake a thread during its first
+/// half millisecond at the front of the queue. This is the policy of [`Semaphore`](crate::Semaphore)
+/// and [`Keyed`](crate::Keyed).
+///
+/// That time is the waiter's *grace period*. It keeps the permits in use while the waiter wakes up.
+/// If permits change hands every microsecond, this policy is many times as fast as [`Fifo`].
+///
+/// - Waiters are served in the order of the queue. No request starves, however large it is.
+/// - The grace period ends early once the woken waiter runs. After it, the waiter gets the next
+///   permits that are released.
+/// - A task never overtakes a waiter, and neither does `try_acquire`. While a task waits, no waiter
+///   is overtaken.
+/// - A thread spins for some microseconds before it joins the queue. If it has been overtaking a
+///   waiter that gets no processor, it also yields once, unless it has a deadline.
+///
+/// A thread that overtakes dozens of times in one grace period reads the clock only now and then. So
+/// it may overtake up to seven more times, if the waiter still has no processor.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Turns {}
+
+/// First come, first served, without exception.
 ///
 /// A request keeps its place until all its permits are free, and the requests behind it wait. So no
 /// request starves, however large it is. A contended permit may go to a sleeping thread, which
@@ -72,21 +98,26 @@ pub enum Bounded<const PASSES: u32 = 16> {}
 #[non_exhaustive]
 pub enum Barging {}
 
+impl Policy for Turns {
+    const RULES: Rules = Rules { is_open: false, passes: 0, has_grace: true };
+}
+
 impl Policy for Fifo {
-    const RULES: Rules = Rules { is_open: false, passes: 0 };
+    const RULES: Rules = Rules { is_open: false, passes: 0, has_grace: false };
 }
 
 impl<const PASSES: u32> Policy for Bounded<PASSES> {
-    const RULES: Rules = Rules { is_open: false, passes: PASSES };
+    const RULES: Rules = Rules { is_open: false, passes: PASSES, has_grace: false };
 }
 
 impl Policy for Barging {
-    const RULES: Rules = Rules { is_open: true, passes: 16 };
+    const RULES: Rules = Rules { is_open: true, passes: 16, has_grace: false };
 }
 
 mod sealed {
     pub trait Sealed {}
 
+    impl Sealed for super::Turns {}
     impl Sealed for super::Fifo {}
     impl<const PASSES: u32> Sealed for super::Bounded<PASSES> {}
     impl Sealed for super::Barging {}

@@ -2,34 +2,37 @@
 //! behind a lock. The free permits are counted elsewhere, in the semaphore's atomic word, which
 //! other threads may change while the queue is locked.
 
-use core::iter;
-use core::marker::PhantomPinned;
+use core::marker::{PhantomData, PhantomPinned};
 use core::pin::Pin;
 use core::ptr::NonNull;
 use core::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use core::task::Waker;
+use core::{iter, mem, slice};
 
-use crate::limit::{WAITERS, has, is_closed, units};
+use crate::Policy;
+use crate::limit::{GRACE, WAITERS, has, is_closed, units, with_flags};
 use crate::policy::Rules;
 use crate::sizes::Sizes;
 use crate::sync::recording::Record;
-use crate::sync::{self, Atomic, Cell, Thread, Word};
+use crate::sync::{self, Atomic, Cell, Grace, Thread, Word};
 
 /// The waiters of a semaphore.
 ///
 /// Invariants, true whenever the queue's lock is free and no thread is about to call
 /// [`serve`](Queue::serve):
-/// 1. [`WAITERS`] is set in the word if and only if there are waiters and none of them is *called*.
-///    A called waiter has been woken to take its permits itself. So a thread that adds permits
-///    while the flag is set must serve the queue afterwards. If the flag is not set, the thread
-///    need not serve the queue: either there are no waiters, or one of them is awake and will check
-///    the word.
+/// 1. [`WAITERS`] is set in the word if there are waiters and none of them is *called*, and it is
+///    not set without waiters. A called waiter has been woken without a grant, and will serve the
+///    queue. So a thread that adds permits while the flag is set must serve the queue afterwards. If
+///    the flag is not set, the thread need not serve the queue: either there are no waiters, or one
+///    of them is awake and will check the word.
 /// 2. If the flag is set, no waiter can get its permits: too few are free, or the policy does not
 ///    let it pass the waiters ahead of it.
 /// 3. If the semaphore is closed, the queue is empty. No waiter requests more than
 ///    [`Context::most`].
 /// 4. `sizes` is told of each node that joins or leaves the list, so it returns only nodes of the
 ///    list.
+/// 5. [`GRACE`] is set only while the first waiter is called and all waiters are threads. A waiter
+///    has at most one grace period, which begins when it becomes the first.
 ///
 /// The flag and the permits are in one word, so all threads see their changes in the same order.
 /// That proves that no wake-up is lost. If permits were added before the flag was set, the exchange
@@ -38,8 +41,12 @@ use crate::sync::{self, Atomic, Cell, Thread, Word};
 #[derive(Debug)]
 pub(crate) struct Queue {
     list: List,
-    /// The waiter that was woken to take its permits itself, if there is one.
-    called: Option<NonNull<Node>>,
+    /// How many of the waiters are threads, if the policy has grace periods.
+    threads: u32,
+    /// Whether a waiter has the fate [`Fate::Called`]. At most one has.
+    has_called: bool,
+    /// Whether the first waiter has a grace period that has not ended early.
+    has_grace: bool,
     sizes: Sizes<NonNull<Node>>,
 }
 
@@ -49,11 +56,21 @@ unsafe impl Send for Queue {}
 
 impl Queue {
     pub(crate) const fn new() -> Self {
-        Self { list: List::new(), called: None, sizes: Sizes::new() }
+        Self {
+            list: List::new(),
+            threads: 0,
+            has_called: false,
+            has_grace: false,
+            sizes: Sizes::new(),
+        }
     }
 
     pub(crate) const fn len(&self) -> usize {
         self.list.len()
+    }
+
+    pub(crate) const fn has_called(&self) -> bool {
+        self.has_called
     }
 
     /// Returns how many permits all waiters want together, or `usize::MAX` if that is not known.
@@ -67,17 +84,22 @@ impl Queue {
     /// # Safety
     ///
     /// If this returns [`Joined::Queued`], the caller must keep the promises of [`List::push`].
-    pub(crate) unsafe fn join(
+    #[inline]
+    pub(crate) unsafe fn join<P: Policy>(
         &mut self,
-        context: Context<'_>,
+        context: &Context<'_, P>,
         node: Pin<&Node>,
         wake: &mut Option<Wake>,
     ) -> Joined {
-        let Context { word, rules, .. } = context;
+        let word = context.word;
+        let rules = P::RULES;
         if node.wants > context.most {
             return Joined::TooMany;
         }
         let place = if self.list.is_empty() { Place::First } else { Place::Behind };
+        let is_thread = matches!(wake, Some(Wake::Thread(_)));
+        // A task ends the grace period, because an overtaking thread would pass the task, too.
+        let stays_open = self.has_called && (rules.is_open || is_thread);
         // Relaxed: the load sees the flags as the last owner of the queue's lock left them, and the
         // exchanges below detect newer permits.
         let mut seen = word.load(Relaxed);
@@ -85,12 +107,12 @@ impl Queue {
             if is_closed(seen) {
                 return Joined::Closed;
             }
-            // A release serves one waiter at a time. What none of them needs is free meanwhile.
+            // A release serves a few waiters at a time. What none of them needs is free meanwhile.
             let is_spare = has(seen, node.wants.saturating_add(self.wanted()));
             let change = if is_spare || has(seen, node.wants) && self.lets_pass(rules, seen) {
                 Some((seen - units(node.wants), Joined::Granted))
-            } else if seen & WAITERS == 0 && self.called.is_none() {
-                Some((seen | WAITERS, Joined::Queued(place)))
+            } else if seen & WAITERS == 0 && !stays_open {
+                Some((with_flags(seen, WAITERS), Joined::Queued(place)))
             } else {
                 None
             };
@@ -110,14 +132,45 @@ impl Queue {
             let node = NonNull::from(node.get_ref());
             // SAFETY: the node is in the list now.
             unsafe { self.list.entry(node, |entry| entry.wake = wake.take()) };
+            if rules.has_grace {
+                self.threads += u32::from(is_thread);
+                self.has_grace &= is_thread;
+                if place == Place::First {
+                    self.begin_grace(context.grace);
+                }
+            }
         }
         joined
+    }
+
+    /// Begins the grace period of a waiter that has just become the first, if only threads wait.
+    #[inline]
+    fn begin_grace(&mut self, grace: &Grace) {
+        self.has_grace = self.threads > 0 && self.threads as usize == self.list.len();
+        if self.has_grace {
+            grace.begin();
+        }
+    }
+
+    /// Returns whether the first waiter is in its grace period.
+    fn is_in_grace<P: Policy>(&self, context: &Context<'_, P>) -> bool {
+        P::RULES.has_grace
+            && self.has_grace
+            && context.order == Order::OfPolicy
+            && context.grace.is_running()
+    }
+
+    /// Returns whether a waiter is only called, although the `wants` permits that it needs are free
+    /// in `word`. In a grace period, only the last free permits are left to the running threads.
+    fn only_calls<P: Policy>(&self, context: &Context<'_, P>, wants: usize, word: usize) -> bool {
+        P::RULES.is_open || !has(word, 2 * wants) && self.is_in_grace(context)
     }
 
     /// Returns whether another request may take permits ahead of the first waiter. `word` tells how
     /// many permits are free. If the free permits are enough for the first waiter, only an open
     /// policy (`Rules::is_open`) lets another request take them. With any other policy, the next
     /// `serve` grants them to the first waiter.
+    #[inline]
     fn lets_pass(&mut self, rules: Rules, word: usize) -> bool {
         self.list.first().is_none_or(|first| {
             // SAFETY: `first` was just read from the list, so it is in the list.
@@ -135,36 +188,43 @@ impl Queue {
         }
     }
 
-    /// Serves all requests that can be served, and restores the invariants. Puts a waiter that has
-    /// to be woken into `wake`, which must be empty.
+    /// Serves all requests that can be served, and restores the invariants. Puts the waiters that
+    /// have to be woken into `room`.
     ///
     /// # Errors
     ///
-    /// [`Unfinished`] if another waiter has to be woken. The caller must then wake the waiter in
-    /// `wake`, and call this method again.
-    pub(crate) fn serve(
+    /// [`Unfinished`] if the room is not enough. The caller must then wake the waiters in it, and
+    /// call this method again.
+    pub(crate) fn serve<P: Policy>(
         &mut self,
-        context: Context<'_>,
-        wake: &mut Option<Wake>,
+        context: &Context<'_, P>,
+        room: &mut Room<'_>,
     ) -> Result<(), Unfinished> {
-        let Context { word, rules, .. } = context;
-        self.fail_ungrantable(context, wake)?;
+        let word = context.word;
+        let rules = P::RULES;
+        self.fail_ungrantable(context, room)?;
         // Relaxed: as in `join`.
         let mut seen = word.load(Relaxed);
+        if is_closed(seen) {
+            return Ok(());
+        }
         loop {
-            let chosen = self.choose(rules, seen);
-            let next = match chosen {
-                Some(_) if rules.is_open => seen & !WAITERS,
-                Some(node) => {
-                    // SAFETY: the node was chosen from the list.
-                    let left = seen - units(unsafe { self.list.wants(node) });
-                    if self.list.len() == 1 { left & !WAITERS } else { left }
+            let awaits_answer = self.has_called && (rules.is_open || self.is_in_grace(context));
+            let chosen = if awaits_answer { None } else { self.choose(rules, seen) };
+            // SAFETY: the node was chosen from the list.
+            let wants = chosen.map(|node| unsafe { self.list.wants(node) });
+            let calls = wants.is_some_and(|wants| self.only_calls(context, wants, seen));
+            let next = match wants {
+                _ if calls || awaits_answer => {
+                    with_flags(seen, if rules.is_open { 0 } else { GRACE })
                 }
-                None if self.list.is_empty() || self.called.is_some() => seen & !WAITERS,
-                None => seen | WAITERS,
+                Some(wants) if self.list.len() == 1 => with_flags(seen - units(wants), 0),
+                Some(wants) => with_flags(seen - units(wants), WAITERS),
+                None if self.list.is_empty() => with_flags(seen, 0),
+                None => with_flags(seen, WAITERS),
             };
-            if chosen.is_some() {
-                require_room(wake)?;
+            if chosen.is_some() && room.len() == 0 {
+                return Err(Unfinished);
             }
             if next != seen {
                 // Acquire: this thread sees what happened before the permits were released. The
@@ -176,7 +236,8 @@ impl Queue {
                 seen = next;
             }
             let Some(node) = chosen else { return Ok(()) };
-            if rules.is_open {
+            let wake = room.next().ok_or(Unfinished)?;
+            if calls {
                 self.call(node, wake);
                 return Ok(());
             }
@@ -185,15 +246,16 @@ impl Queue {
             }
             // SAFETY: the node was chosen from the list.
             unsafe { self.list.entry(node, |entry| entry.record.grant()) };
-            self.dismiss(node, Fate::Granted, wake);
+            self.dismiss(context, node, Fate::Granted, wake);
         }
     }
 
     /// Chooses the next request to serve. `word` tells how many permits are free.
+    #[inline]
     fn choose(&mut self, rules: Rules, word: usize) -> Option<NonNull<Node>> {
         let first = self.list.first()?;
         // If no permit is free, this avoids reading a node, which may not be in the cache.
-        if self.called.is_some() || !has(word, 1) {
+        if !has(word, 1) {
             return None;
         }
         // SAFETY: nodes that the list returns are in it.
@@ -218,52 +280,66 @@ impl Queue {
     }
 
     /// Fails waiters whose request can no longer be granted.
-    fn fail_ungrantable(
+    fn fail_ungrantable<P: Policy>(
         &mut self,
-        context: Context<'_>,
-        wake: &mut Option<Wake>,
+        context: &Context<'_, P>,
+        room: &mut Room<'_>,
     ) -> Result<(), Unfinished> {
         // Relaxed: the closed flag is set only under the queue's lock, which this thread holds.
         if is_closed(context.word.load(Relaxed)) {
             while let Some(first) = self.list.first() {
-                require_room(wake)?;
-                self.dismiss(first, Fate::Closed, wake);
+                self.dismiss(context, first, Fate::Closed, room.next().ok_or(Unfinished)?);
             }
         }
         while let Some(node) = self.sizes.larger_than(context.most, self.list.requests()) {
-            require_room(wake)?;
-            self.dismiss(node, Fate::Refused, wake);
+            self.dismiss(context, node, Fate::Refused, room.next().ok_or(Unfinished)?);
         }
         Ok(())
     }
 
-    /// Removes `node`, which is in the list, and puts its thread or task into `wake`. Also sets the
-    /// node's fate, which tells the node's owner why the node was removed.
-    fn dismiss(&mut self, node: NonNull<Node>, fate: Fate, wake: &mut Option<Wake>) {
+    /// Removes `node`, which is in the list, and puts its thread or task into the empty `wake`.
+    /// Also sets the node's fate, which tells the node's owner why the node was removed.
+    #[inline]
+    fn dismiss<P: Policy>(
+        &mut self,
+        context: &Context<'_, P>,
+        node: NonNull<Node>,
+        fate: Fate,
+        wake: &mut Option<Wake>,
+    ) {
         // SAFETY: the node is in the list, and alive as long as it is there.
-        *wake = unsafe { self.list.entry(node, |entry| entry.wake.take()) };
+        unsafe { self.list.entry(node, |entry| mem::swap(wake, &mut entry.wake)) };
+        let was_first = self.list.first() == Some(node);
         // SAFETY: as above.
         unsafe { self.remove(node) };
+        if P::RULES.has_grace {
+            // Only a called waiter has nothing to wake, and this policy calls only threads.
+            self.threads -= u32::from(!matches!(wake, Some(Wake::Task(_))));
+            if was_first {
+                self.begin_grace(context.grace);
+            }
+        }
         // SAFETY: the owner keeps the node alive until it has seen the fate.
         unsafe { Node::decide(node, fate) };
     }
 
     /// Marks `node`, which is in the list, as called, and puts its thread or task into `wake`.
     fn call(&mut self, node: NonNull<Node>, wake: &mut Option<Wake>) {
-        self.called = Some(node);
+        self.has_called = true;
         // SAFETY: the node is in the list, and stays there.
         *wake = unsafe { self.list.entry(node, |entry| entry.wake.take()) };
         // SAFETY: as above.
         unsafe { Node::decide(node, Fate::Called) };
     }
 
-    /// Makes a called waiter wait again, because another request took its permits.
+    /// Makes a called waiter wait again. That ends its grace period, if it has one.
     ///
     /// # Safety
     ///
     /// `node` is in this queue, and its fate is [`Fate::Called`].
     pub(crate) unsafe fn call_off(&mut self, node: &Node, wake: &mut Option<Wake>) {
-        self.called = None;
+        self.has_called = false;
+        self.has_grace = false;
         let node = NonNull::from(node);
         // SAFETY: the caller's promise. The owner of the node calls this method, and keeps the node
         // alive.
@@ -281,7 +357,7 @@ impl Queue {
     pub(crate) unsafe fn renew(&mut self, node: &Node, wake: Option<Wake>) -> Option<Wake> {
         let node = NonNull::from(node);
         // SAFETY: the caller's promise.
-        unsafe { self.list.entry(node, |entry| core::mem::replace(&mut entry.wake, wake)) }
+        unsafe { self.list.entry(node, |entry| mem::replace(&mut entry.wake, wake)) }
     }
 
     /// Removes a waiter that has taken its permits itself or has given up. Returns the waiter's
@@ -290,21 +366,27 @@ impl Queue {
     /// # Safety
     ///
     /// `node` is in this queue.
-    pub(crate) unsafe fn leave(&mut self, node: &Node) -> Option<Wake> {
+    pub(crate) unsafe fn leave<P: Policy>(
+        &mut self,
+        context: &Context<'_, P>,
+        node: &Node,
+    ) -> Option<Wake> {
         let mut wake = None;
         // The node's owner calls this method, and normally does not read the fate again. But a
         // waker may panic before the owner has marked its request as done. The owner's destructor
         // then reads the fate.
-        self.dismiss(NonNull::from(node), Fate::Left, &mut wake);
+        self.dismiss(context, NonNull::from(node), Fate::Left, &mut wake);
         wake
     }
 
     /// # Safety
     ///
     /// `node` is in the list.
+    #[inline]
     unsafe fn remove(&mut self, node: NonNull<Node>) {
-        if self.called == Some(node) {
-            self.called = None;
+        // SAFETY: the caller's promise. A node in the list is alive.
+        if self.has_called && unsafe { node.as_ref() }.fate() == Fate::Called {
+            self.has_called = false;
         }
         // SAFETY: the caller's promise.
         self.sizes.remove(node, unsafe { self.list.wants(node) });
@@ -316,24 +398,34 @@ impl Queue {
     }
 }
 
-/// Returns an error if `wake` already contains a waiter, because it has room for only one.
-const fn require_room(wake: &Option<Wake>) -> Result<(), Unfinished> {
-    if wake.is_none() { Ok(()) } else { Err(Unfinished) }
-}
+/// Empty places for the waiters that have to be woken.
+pub(crate) type Room<'a> = slice::IterMut<'a, Option<Wake>>;
 
 /// What a queue operation needs to know about the semaphore.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Context<'a> {
+#[derive(Debug)]
+pub(crate) struct Context<'a, P> {
     pub(crate) word: &'a Word,
+    pub(crate) grace: &'a Grace,
     /// The most permits that one request may ask for.
     pub(crate) most: usize,
-    pub(crate) rules: Rules,
+    pub(crate) order: Order,
+    /// The policy is a type, so that the compiler removes what only other policies need.
+    pub(crate) policy: PhantomData<P>,
 }
 
-/// A waiter has to be woken before the queue can be served further.
+/// How a queue is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    OfPolicy,
+    /// As if all grace periods were over.
+    Strict,
+}
+
+/// Waiters have to be woken before the queue can be served further.
 ///
 /// A waker is foreign code, which may use this very semaphore, so it is called with the queue
-/// unlocked. The queue hands out one waker at a time, which avoids allocating a list of them.
+/// unlocked. The queue hands out a limited number of wakers at a time, which avoids allocating a
+/// list of them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unfinished;
 
@@ -430,6 +522,7 @@ impl List {
     /// # Safety
     ///
     /// `node` is in no list, and will be removed from this one before it is dropped.
+    #[inline]
     unsafe fn push(&mut self, node: Pin<&Node>) {
         let node = NonNull::from(node.get_ref());
         let before = self.last.replace(node);
@@ -446,6 +539,7 @@ impl List {
     /// # Safety
     ///
     /// `node` is in this list.
+    #[inline]
     unsafe fn remove(&mut self, node: NonNull<Node>) {
         // SAFETY: the caller's promise.
         let (before, behind) = unsafe { self.entry(node, |entry| (entry.before, entry.behind)) };
@@ -579,7 +673,8 @@ struct Entry {
 pub(crate) enum Fate {
     /// In the queue, and asleep or about to sleep. A thread may spin first.
     Waits = 0,
-    /// In the queue, and woken to take its permits itself.
+    /// In the queue, and woken without a grant. With an open policy, the waiter takes its permits
+    /// itself. In a grace period, it serves the queue, and may be granted them before that.
     Called = 1,
     /// The thread that served the queue took the permits for the request. In this state and those
     /// below, the request has left the queue.

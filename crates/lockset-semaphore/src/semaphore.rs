@@ -2,8 +2,8 @@
 //!
 //! # The algorithm
 //!
-//! Besides the count, the word has two flags: `CLOSED`, and `WAITERS`, which tells a release to
-//! serve the queue (`limit.rs`).
+//! Besides the count, the word may have a flag: `CLOSED`, `GRACE`, or `WAITERS`, which tells a
+//! release to serve the queue (`limit.rs`).
 //!
 //! 1. **Acquire.** If enough permits are free and no flag is set, one compare-and-swap takes them.
 //! 2. **Wait.** Otherwise the request locks the queue, and reads the word again. One
@@ -14,7 +14,7 @@
 //!    all.
 //! 4. **Serve.** Otherwise the releasing thread locks the queue (`queue.rs`). If enough permits are
 //!    free for the first waiter, the thread takes them on its behalf, and marks its node as
-//!    granted. It wakes the waiter with the queue unlocked, and then serves the next one.
+//!    granted. It wakes the waiter with the queue unlocked, and then serves the next ones.
 //! 5. **Give up.** A waiter that times out or is dropped unlinks its node, or returns the permits
 //!    if it was granted them meanwhile. Then it serves the queue.
 //!
@@ -24,12 +24,19 @@
 //! That is the policy `Fifo`. With `Bounded`, a smaller request may pass a first waiter whose
 //! permits are not free yet. With `Barging`, step 1 ignores `WAITERS`, and step 4 only wakes one
 //! waiter, which then competes for the permits.
+//!
+//! With `Turns`, a thread that becomes the first waiter has a *grace period*. In that time, step 4
+//! does not take the last free permits for it. It only wakes (*calls*) the waiter, and replaces
+//! `WAITERS` with `GRACE`. This flag stops step 1, too, but a thread may take free permits before
+//! step 2 while the period lasts. The period ends when the called waiter runs, when a task joins the
+//! queue, or when its time is over. The queue is then served as with `Fifo`.
 
 use core::fmt;
 use core::future::ready;
 use core::marker::PhantomData;
 use core::mem;
-use core::sync::atomic::Ordering::Release;
+use core::ops::DerefMut;
+use core::sync::atomic::Ordering::{Relaxed, Release};
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -38,14 +45,14 @@ use lockset_api::{
 };
 
 use crate::acquire::{self, Acquire, AcquireError};
-use crate::limit::{self, CLOSED, MAX_PERMITS, Try, WAITERS};
-use crate::queue::{Context, Queue};
+use crate::limit::{self, CLOSED, GRACE, MAX_PERMITS, Try, WAITERS};
+use crate::queue::{Context, Order, Queue, Room, Unfinished, Wake};
 use crate::sync::recording::{Caller, FirstWait, Kind, Mode};
-use crate::sync::{Mutex, Word};
+use crate::sync::{Grace, Mutex, Word};
 use crate::{Permit, Policy};
 
-/// A semaphore with a [`Policy`] of your choice. [`Semaphore`](crate::Semaphore) grants permits in
-/// the order of the requests.
+/// A semaphore with a [`Policy`] of your choice. [`Semaphore`](crate::Semaphore) has the policy
+/// [`Turns`](crate::Turns).
 ///
 /// Threads and tasks wait in one queue. A request for several permits gets all of them at once.
 /// While the request waits, no permits are set aside for it.
@@ -67,6 +74,9 @@ use crate::{Permit, Policy};
 /// [`close`](Self::close) or a change of the limit. If the waker panics, that call panics. The rest
 /// of the queue is still served, and no permit is lost. If a second waker panics meanwhile, the
 /// process aborts, as always when a destructor panics during a panic.
+///
+/// A release serves several waiters before it calls their wakers. So a waker must not block until
+/// another waiter has run.
 ///
 /// # In a runtime
 ///
@@ -98,6 +108,8 @@ pub struct SemaphoreWith<P: Policy> {
     pub(crate) word: Word,
     /// The total number of permits. It changes only with the queue locked.
     pub(crate) limit: Word,
+    /// The time in which running threads may overtake the first waiter.
+    pub(crate) grace: Grace,
     /// Whether a request waits, instead of failing, if it asks for more permits than the limit.
     is_growing: bool,
     /// This fits into the padding after `is_growing`, so `diagnostics` does not change the size.
@@ -123,6 +135,7 @@ impl<P: Policy> SemaphoreWith<P> {
         Self {
             word: Word::new(limit::units(permits)),
             limit: Word::new(permits),
+            grace: Grace::new(),
             is_growing: false,
             first_wait: FirstWait::new(),
             queue: Mutex::new(Queue::new()),
@@ -387,7 +400,7 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Fails all waiters and all later requests with [`AcquireError::Closed`]. Permits that are
     /// held, or were granted before this call, stay valid.
     pub fn close(&self) {
-        self.visit(|_| {
+        self.adjust(|| {
             // Release: see the notes on the type.
             self.word.fetch_or(CLOSED, Release);
         });
@@ -405,6 +418,29 @@ impl<P: Policy> SemaphoreWith<P> {
         limit::take(&self.word, n, P::RULES.obstacles())
     }
 
+    /// Like [`take`](Self::take), for a thread that spins before it joins the queue. The thread
+    /// overtakes the waiters as far as the policy allows. Returns `None` if spinning is of no use.
+    #[inline]
+    pub(crate) fn overtake(&self, n: usize) -> Option<Try> {
+        // Relaxed: the value only decides what to try, and `take` reads the word again.
+        let seen = self.word.load(Relaxed);
+        match limit::flags(seen) {
+            _ if P::RULES.is_open => Some(self.take(n)),
+            0 => Some(self.take(n)),
+            GRACE if !limit::has(seen, n) => Some(Try::Busy),
+            GRACE if self.grace.seems_to_run() => Some(limit::take(&self.word, n, WAITERS)),
+            // The next release may only call the first waiter.
+            WAITERS if self.grace.is_running() => Some(Try::Busy),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the first waiter has been called in its grace period, and has not run since.
+    pub(crate) fn awaits_called(&self) -> bool {
+        // Relaxed: the flag publishes no data, and a thread sees what its own releases have set.
+        P::RULES.has_grace && limit::flags(self.word.load(Relaxed)) == GRACE
+    }
+
     /// Like [`take`](Self::take), for a caller that will not join the queue.
     #[inline]
     pub(crate) fn take_now(&self, n: usize) -> Try {
@@ -414,18 +450,21 @@ impl<P: Policy> SemaphoreWith<P> {
         }
     }
 
-    /// Takes `n` permits if enough remain for all waiters. A release serves one waiter at a time,
-    /// so such waiters are still in the queue while the first of them already runs.
+    /// Takes `n` permits if enough remain for all waiters. A release serves a few waiters at a
+    /// time, so such waiters are still in the queue while the first of them already runs.
     #[cold]
     fn take_spare(&self, n: usize) -> Try {
         if self.available() < n {
             return Try::Busy;
         }
         let queue = self.queue.lock();
+        if self.is_closed() {
+            return Try::Closed;
+        }
         let wanted = queue.wanted();
         let taken = limit::take(&self.word, n.saturating_add(wanted), 0);
         if taken == Try::Taken {
-            // The release that freed these permits has yet to serve the queue.
+            // The release that freed these permits, or a called waiter, has yet to serve the queue.
             self.give_back(wanted);
         }
         taken
@@ -455,8 +494,10 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Releases `n` permits.
     #[inline]
     pub(crate) fn release(&self, n: usize) {
-        if self.give_back(n) & WAITERS != 0 {
-            self.serve();
+        let before = self.give_back(n);
+        let flags = if P::RULES.has_grace { GRACE | WAITERS } else { WAITERS };
+        if before & flags != 0 {
+            self.serve_after_release(before);
         }
     }
 
@@ -468,35 +509,77 @@ impl<P: Policy> SemaphoreWith<P> {
         self.word.fetch_add(limit::units(n), Release)
     }
 
+    /// Serves the queue, unless a called waiter will do that. If that waiter gets no processor, the
+    /// waiters behind it must not sleep beside more and more free permits.
     #[cold]
-    fn serve(&self) {
+    fn serve_after_release(&self, before: usize) {
+        let is_in_grace = P::RULES.has_grace && limit::flags(before) == GRACE;
+        if !is_in_grace || limit::has(before, 1) && !self.grace.seems_to_run() {
+            self.serve();
+        }
+    }
+
+    pub(crate) fn serve(&self) {
         self.visit(|_| {});
     }
 
     /// Runs `change` with the queue locked. Then serves the queue, and wakes waiters with the queue
     /// unlocked.
     pub(crate) fn visit<R>(&self, change: impl FnOnce(&mut Queue) -> R) -> R {
+        self.visit_in(Order::OfPolicy, change)
+    }
+
+    /// Like [`visit`](Self::visit), for a change of the limit, and for closing. Such a change
+    /// leaves no permits to running threads.
+    pub(crate) fn adjust<R>(&self, change: impl FnOnce() -> R) -> R {
+        // The change must not take away the permits for which a waiter has only been called.
+        if self.awaits_called() {
+            self.serve_in_batches(Order::Strict);
+        }
+        self.visit_in(Order::Strict, |_| change())
+    }
+
+    #[inline]
+    fn visit_in<R>(&self, order: Order, change: impl FnOnce(&mut Queue) -> R) -> R {
         let mut queue = self.queue.lock();
         let result = change(&mut queue);
-        loop {
-            let mut wake = None;
-            let served = queue.serve(self.context(), &mut wake);
-            drop(queue);
-            if let Some(wake) = wake {
-                let rest = ServeRest(self);
-                wake.wake();
-                mem::forget(rest);
-            }
-            if served.is_ok() {
-                return result;
-            }
-            queue = self.queue.lock();
+        // Most visits wake at most one waiter, and need no room for a batch.
+        if self.serve_and_wake::<1>(queue, order).is_err() {
+            self.serve_in_batches(order);
         }
+        result
+    }
+
+    #[inline(never)]
+    fn serve_in_batches(&self, order: Order) {
+        while self.serve_and_wake::<BATCH>(self.queue.lock(), order).is_err() {}
+    }
+
+    /// Serves up to `N` waiters, unlocks the queue, and wakes them.
+    #[inline]
+    fn serve_and_wake<const N: usize>(
+        &self,
+        mut queue: impl DerefMut<Target = Queue>,
+        order: Order,
+    ) -> Result<(), Unfinished> {
+        let mut wakes = [const { None }; N];
+        let served = queue.serve(&Context { order, ..self.context() }, &mut wakes.iter_mut());
+        drop(queue);
+        let mut rest = ServeRest { semaphore: self, wakes: wakes.iter_mut() };
+        rest.wake_all();
+        mem::forget(rest);
+        served
     }
 
     /// The caller must have locked the queue.
-    pub(crate) fn context(&self) -> Context<'_> {
-        Context { word: &self.word, most: self.most(), rules: P::RULES }
+    pub(crate) fn context(&self) -> Context<'_, P> {
+        Context {
+            word: &self.word,
+            grace: &self.grace,
+            most: self.most(),
+            order: Order::OfPolicy,
+            policy: PhantomData,
+        }
     }
 
     fn most(&self) -> usize {
@@ -658,13 +741,28 @@ impl<P: Policy> AsyncLock for SemaphoreWith<P> {
     }
 }
 
-/// A guard whose destructor serves the rest of the queue. The destructor runs only if a waker
-/// panics.
-struct ServeRest<'a, P: Policy>(&'a SemaphoreWith<P>);
+/// How many waiters are served each time that the queue is locked, if a release serves a crowd. The
+/// woken waiters soon need that lock themselves.
+const BATCH: usize = 32;
+
+/// Served waiters that have yet to be woken. The destructor runs only if a waker panics. It wakes
+/// the other waiters, and serves the rest of the queue.
+struct ServeRest<'a, P: Policy> {
+    semaphore: &'a SemaphoreWith<P>,
+    wakes: Room<'a>,
+}
+
+impl<P: Policy> ServeRest<'_, P> {
+    #[inline]
+    fn wake_all(&mut self) {
+        self.wakes.by_ref().filter_map(Option::take).for_each(Wake::wake);
+    }
+}
 
 impl<P: Policy> Drop for ServeRest<'_, P> {
     fn drop(&mut self) {
-        self.0.serve();
+        self.wake_all();
+        self.semaphore.serve();
     }
 }
 
@@ -687,7 +785,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Barging, Bounded, Fifo};
+    use crate::{Barging, Bounded, Fifo, Turns};
 
     /// How long to wait for the other thread, which hangs if it needs the lock of the queue.
     const LONGEST: Duration = Duration::from_secs(60);
@@ -712,6 +810,7 @@ mod tests {
                 assert_eq!(answer, Ok(()), "the other thread should not need the queue's lock");
             });
         }
+        case::<Turns>();
         case::<Fifo>();
         case::<Bounded>();
         case::<Barging>();

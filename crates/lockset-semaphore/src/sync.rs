@@ -1,5 +1,5 @@
 //! The crate's interface to the system: items of `lockset-sync`, an atomic word of the machine's
-//! size, and the lock of the queue.
+//! size, the lock of the queue, and the clock of the grace period.
 //!
 //! Only this module knows whether the code runs on a real machine or under a model checker. There
 //! are two checkers: loom and shuttle. Loom explores all interleavings of a few threads, including
@@ -9,6 +9,9 @@
 #[cfg(not(any(lockset_loom, lockset_shuttle)))]
 #[path = "sync/system.rs"]
 mod imp;
+
+#[cfg(not(any(lockset_loom, lockset_shuttle)))]
+mod grace;
 
 #[cfg(any(lockset_loom, lockset_shuttle))]
 #[path = "sync/model.rs"]
@@ -35,7 +38,8 @@ pub use lockset_sync::expire_deadlines;
 #[cfg(lockset_loom)]
 pub(crate) use checker::cell::UnsafeCell as Cell;
 pub(crate) use imp::{
-    Atomic, Condvar, Mutex, PlainGuard, PlainMutex, Word, before_sharing, spin, spin_if_it_pays,
+    Atomic, Condvar, Grace, Mutex, PlainGuard, PlainMutex, Word, before_sharing, spin,
+    spin_if_it_pays,
 };
 pub(crate) use lockset_sync::{Parker, Thread, Waited, Word as Word32, current};
 

@@ -25,7 +25,8 @@
 //!
 //! All three are fair, so no waiter starves. Every wait is cancel-safe: a dropped future loses its
 //! place in the queue, and nothing else. Threads can wait in the same queue, by the methods whose
-//! names begin with `blocking_`.
+//! names begin with `blocking_`. Only at a `Semaphore` may one such thread
+//! [overtake another for a moment](crate::Turns).
 //!
 //! # Differences from tokio
 //!
@@ -77,19 +78,19 @@ pub use crate::AcquireError;
 use crate::limit::Try;
 use crate::permit::Reach;
 use crate::sync::recording::Caller;
-use crate::{Acquire, Handle, Permit, acquire};
+use crate::{Acquire, Fifo, Handle, Permit, SemaphoreWith, acquire};
 
 /// Holds a [`Mutex`]; dropping it unlocks.
 pub type MutexGuard<'a, T> = WriteGuard<&'a Mutex<T>>;
 /// Holds a [`Mutex`] in an `Arc`, without borrowing it.
 pub type OwnedMutexGuard<T> = WriteGuard<Arc<Mutex<T>>>;
 /// Holds a [`Mutex`], and gives access to a part of its data.
-pub type MappedMutexGuard<'a, T> = MappedGuard<&'a crate::Semaphore, T>;
+pub type MappedMutexGuard<'a, T> = MappedGuard<&'a SemaphoreWith<Fifo>, T>;
 /// Holds a [`Mutex`] in an `Arc`, and gives access to the part `U` of its data.
 pub type OwnedMappedMutexGuard<T, U = T> = MappedGuard<Arc<Mutex<T>>, U>;
 
 /// Shares an [`RwLock`]; dropping it unlocks.
-pub type RwLockReadGuard<'a, T> = ReadGuard<&'a crate::Semaphore, T>;
+pub type RwLockReadGuard<'a, T> = ReadGuard<&'a SemaphoreWith<Fifo>, T>;
 /// Shares an [`RwLock`] in an `Arc`, and gives access to its data or to their part `U`.
 pub type OwnedRwLockReadGuard<T, U = T> = ReadGuard<Arc<RwLock<T>>, U>;
 /// Holds an [`RwLock`] alone; dropping it unlocks.
@@ -97,7 +98,7 @@ pub type RwLockWriteGuard<'a, T> = WriteGuard<&'a RwLock<T>>;
 /// Holds an [`RwLock`] in an `Arc` alone, without borrowing it.
 pub type OwnedRwLockWriteGuard<T> = WriteGuard<Arc<RwLock<T>>>;
 /// Holds an [`RwLock`] alone, and gives access to a part of its data.
-pub type RwLockMappedWriteGuard<'a, T> = MappedGuard<&'a crate::Semaphore, T>;
+pub type RwLockMappedWriteGuard<'a, T> = MappedGuard<&'a SemaphoreWith<Fifo>, T>;
 /// Holds an [`RwLock`] in an `Arc` alone, and gives access to the part `U` of its data.
 pub type OwnedRwLockMappedWriteGuard<T, U = T> = MappedGuard<Arc<RwLock<T>>, U>;
 
@@ -118,6 +119,10 @@ impl fmt::Display for TryLockError {
 }
 
 impl core::error::Error for TryLockError {}
+
+/// The semaphore inside a [`Mutex`] or an [`RwLock`]. As with tokio's locks, not even a thread
+/// overtakes a waiter.
+type FifoSemaphore = SemaphoreWith<Fifo>;
 
 /// Why a request to a lock's own semaphore cannot fail.
 const OPEN: &str = "a lock never closes its semaphore, and asks for no more permits than exist";

@@ -27,7 +27,7 @@ use std::thread;
 use std::time::Duration;
 
 use lockset_api::{Deadline, Optional};
-use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
+use lockset_semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith, Turns};
 
 /// How many threads share the semaphore: two, so that each usually has a processor of its own.
 /// With more threads, a permit may be granted to a thread that is not running, and the other thread
@@ -105,7 +105,7 @@ macro_rules! cases {
     };
 }
 
-cases!("fifo": Fifo, "bounded": Bounded<1>, "barging": Barging);
+cases!("turns": Turns, "fifo": Fifo, "bounded": Bounded<1>, "barging": Barging);
 
 /// Accepts some arguments of the usual test harness: `--list`, a test's name with `--exact`, or a
 /// part of a name.

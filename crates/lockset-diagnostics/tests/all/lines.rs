@@ -186,6 +186,7 @@ fn semaphores() {
         waits(block, || block_on(one.acquire_owned_async(1)));
     }
     alone(|| {
+        check::<semaphore::Turns>();
         check::<semaphore::Fifo>();
         check::<semaphore::Barging>();
     });

@@ -1,8 +1,9 @@
 //! Atomics and mutexes for builds that run under a model checker: loom or shuttle.
 
-use core::sync::atomic::Ordering;
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::sync::OnceLock;
+use std::time::Instant;
 
 use lockset_sync::AtomicUsize;
 
@@ -79,6 +80,38 @@ impl<T> Mutex<T> {
             checker::sync::Mutex::new(value.expect("made once"))
         });
         made.lock().unwrap()
+    }
+}
+
+/// A grace period that ends when the model calls `expire_deadlines`. A period that begins after that
+/// call never ends.
+#[derive(Debug)]
+pub(crate) struct Grace {
+    began_late: AtomicBool,
+}
+
+impl Grace {
+    pub(crate) const fn new() -> Self {
+        Self { began_late: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn begin(&self) {
+        // Relaxed: a checker runs all threads of a model on one real thread.
+        self.began_late.store(lockset_sync::has_passed(Instant::now()), Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        // Relaxed: as above.
+        !lockset_sync::has_passed(Instant::now()) || self.began_late.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn seems_to_run(&self) -> bool {
+        self.is_running()
+    }
+
+    /// Does not yield, since a checker runs the other threads anyway.
+    pub(crate) fn yield_after_overtaking(&self) -> bool {
+        false
     }
 }
 

@@ -9,7 +9,7 @@ use lockset_diagnostics::record::{Call, Site};
 pub(crate) use lockset_diagnostics::record::{FirstWait, Record};
 pub(crate) use lockset_diagnostics::{Kind, Mode};
 
-use crate::{Policy, Semaphore, SemaphoreWith};
+use crate::{Policy, SemaphoreWith};
 
 /// The place in the user's code that asks for permits, and what these permits stand for. It is
 /// packed so that it shares a word with the stage of an `Acquire`.
@@ -33,7 +33,11 @@ impl Caller {
     /// Returns the caller of a request to `gate`, a neighbouring field that it has to pass on its way
     /// to `lock`. A wait there counts as one for `lock`, and permits there do not count.
     #[inline]
-    pub(crate) fn passing(self, gate: &Semaphore, lock: &Semaphore) -> Self {
+    pub(crate) fn passing<P: Policy>(
+        self,
+        gate: &SemaphoreWith<P>,
+        lock: &SemaphoreWith<P>,
+    ) -> Self {
         Self { to_lock: address(lock).wrapping_sub(address(gate)) as i16, ..self }
     }
 

@@ -11,10 +11,11 @@ use core::ops::{Deref, DerefMut};
 use core::ptr::NonNull;
 use std::sync::Arc;
 
+use super::FifoSemaphore;
 use super::{Mutex, RwLock};
 use crate::permit::sealed::{Seal, Sealed};
 use crate::sync::recording::Mode;
-use crate::{Fifo, Handle, Permit, Semaphore};
+use crate::{Fifo, Handle, Permit};
 
 /// How a guard refers to its [`Mutex`] or [`RwLock`]: by a reference or an `Arc`. This trait is
 /// sealed, and gives no access to the lock's permits:
@@ -60,7 +61,7 @@ pub trait Outlives<H> {
 }
 
 // These two cover every handle of a part, so no other crate can add an implementation for one.
-impl<'a, T: ?Sized + 'a> Outlives<&'a Semaphore> for T {}
+impl<'a, T: ?Sized + 'a> Outlives<&'a FifoSemaphore> for T {}
 impl<L: ?Sized, T: ?Sized + 'static> Outlives<Arc<L>> for T {}
 
 /// Holds a lock alone, and gives access to all of its data. Dropping it unlocks.
@@ -369,7 +370,7 @@ macro_rules! handle {
             type Policy = Fifo;
 
             #[inline]
-            fn semaphore_with(&self, _: Seal) -> &Semaphore {
+            fn semaphore_with(&self, _: Seal) -> &FifoSemaphore {
                 &self.permits
             }
         }
@@ -393,7 +394,7 @@ macro_rules! handle {
     };
 }
 
-handle!(<'a> &'a Mutex<T>, &'a Semaphore, |lock| &lock.permits);
-handle!(<'a> &'a RwLock<T>, &'a Semaphore, |lock| &lock.permits);
+handle!(<'a> &'a Mutex<T>, &'a FifoSemaphore, |lock| &lock.permits);
+handle!(<'a> &'a RwLock<T>, &'a FifoSemaphore, |lock| &lock.permits);
 handle!(<> Arc<Mutex<T>>, Self, |lock| Arc::clone(lock));
 handle!(<> Arc<RwLock<T>>, Self, |lock| Arc::clone(lock));

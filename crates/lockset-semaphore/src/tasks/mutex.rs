@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use lockset_api::{AsyncLock, Deadline, Fence, TryError};
 
+use super::FifoSemaphore;
 use super::{
     MutexGuard, OwnedMutexGuard, TryLockError, WriteGuard, take, take_blocking, try_take, until,
 };
-use crate::Semaphore;
 use crate::sync::recording::{Caller, Kind, Mode};
 
 /// A mutex and its data, for async tasks. Its guard may be held across an `.await`.
@@ -40,7 +40,7 @@ use crate::sync::recording::{Caller, Kind, Mode};
 /// shared(lockset::tasks::Mutex::new(std::cell::Cell::new(0)).blocking_lock());
 /// ```
 pub struct Mutex<T: ?Sized> {
-    pub(super) permits: Semaphore,
+    pub(super) permits: FifoSemaphore,
     pub(super) data: UnsafeCell<T>,
 }
 
@@ -51,7 +51,7 @@ unsafe impl<T: ?Sized + Send> Sync for Mutex<T> {}
 impl<T> Mutex<T> {
     /// Creates an unlocked mutex.
     pub const fn new(data: T) -> Self {
-        Self { permits: Semaphore::new(1), data: UnsafeCell::new(data) }
+        Self { permits: FifoSemaphore::new(1), data: UnsafeCell::new(data) }
     }
 
     /// The same as [`new`](Self::new), under tokio's name for a `const` constructor.

@@ -11,7 +11,7 @@ use crate::limit::Try;
 use crate::permit::Reach;
 use crate::permit::sealed::{Seal, Sealed};
 use crate::semaphore::caller;
-use crate::{Acquire, AcquireError, Deadline, Fifo, Handle, Permit, acquire};
+use crate::{Acquire, AcquireError, Deadline, Handle, Permit, Turns, acquire};
 
 /// A semaphore with the methods of tokio's: `acquire` is async and takes one permit.
 ///
@@ -296,7 +296,7 @@ impl Sealed for &Semaphore {}
 impl Sealed for Arc<Semaphore> {}
 
 impl Handle for &Semaphore {
-    type Policy = Fifo;
+    type Policy = Turns;
 
     fn semaphore_with(&self, _: Seal) -> &crate::Semaphore {
         &self.0
@@ -304,7 +304,7 @@ impl Handle for &Semaphore {
 }
 
 impl Handle for Arc<Semaphore> {
-    type Policy = Fifo;
+    type Policy = Turns;
 
     fn semaphore_with(&self, _: Seal) -> &crate::Semaphore {
         &self.0

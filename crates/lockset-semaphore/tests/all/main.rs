@@ -25,7 +25,7 @@ use lockset_checked::Checked;
 use lockset_conformance::{PermitsSubject, Subject, Watched, suite};
 use lockset_semaphore::{
     Acquire, AcquireError, Barging, Bounded, Fifo, Handle, MAX_PERMITS, Permit, Policy, Semaphore,
-    SemaphoreWith,
+    SemaphoreWith, Turns,
 };
 
 /// A semaphore with one permit, tested as a lock. All handles from `open` share one semaphore.
@@ -63,6 +63,8 @@ fn watched(permits: usize) -> Blocking<Checked<Semaphore>> {
 
 suite!(threads_one_permit: One(Arc::new(Semaphore::new(1))) => lock);
 suite!(threads: Any(Semaphore::new) => permits);
+suite!(fifo_one_permit: One(Arc::new(SemaphoreWith::<Fifo>::new(1))) => lock);
+suite!(fifo: Any(SemaphoreWith::<Fifo>::new) => permits);
 suite!(unfair_one_permit: One(Arc::new(SemaphoreWith::<Barging>::new(1))) => lock);
 suite!(unfair: Any(SemaphoreWith::<Barging>::new) => permits);
 suite!(tasks_one_permit: One(Arc::new(blocking(1))) => lock);
@@ -415,6 +417,7 @@ fn threads_that_wait_allocate_nothing() {
             workers.into_iter().map(|worker| worker.join().unwrap()).sum()
         })
     }
+    assert_eq!(case::<Turns>(), 0);
     assert_eq!(case::<Fifo>(), 0);
     assert_eq!(case::<Barging>(), 0);
 }

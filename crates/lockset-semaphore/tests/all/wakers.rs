@@ -16,7 +16,8 @@ use std::time::Duration;
 use lockset_api::{Deadline, Optional};
 use lockset_conformance::{Check, PATIENCE, run};
 use lockset_semaphore::{
-    Acquire, AcquireError, Barging, Bounded, Fifo, Handle, Permit, Policy, Semaphore, SemaphoreWith,
+    Acquire, AcquireError, Barging, Bounded, Fifo, Handle, Permit, Policy, Semaphore,
+    SemaphoreWith, Turns,
 };
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::yield_now;
@@ -214,6 +215,7 @@ fn a_waker_that_panics_loses_no_permit() {
         assert_idle(&semaphore, 2);
     }
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        case::<Turns>(order);
         case::<Fifo>(order);
         case::<Bounded>(order);
         case::<Barging>(order);
@@ -246,6 +248,7 @@ fn a_waker_that_panics_inside_another_waker_loses_no_permit() {
         assert!(poll(&mut second, Waker::noop()).is_ready());
         assert_idle(&semaphore, 2);
     }
+    case::<Turns>();
     case::<Fifo>();
     case::<Bounded>();
     case::<Barging>();

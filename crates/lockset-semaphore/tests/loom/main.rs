@@ -20,6 +20,7 @@
 #![cfg(lockset_loom)]
 
 mod bell;
+mod grace;
 mod ladder;
 mod limit;
 mod locks;
@@ -205,7 +206,7 @@ macro_rules! model_policy {
     ($name:ident: $Policy:ty, $($models:tt)*) => {
         mod $name {
             #[allow(unused_imports, reason = "each module uses only one of them")]
-            use lockset_semaphore::{Barging, Bounded, Fifo};
+            use lockset_semaphore::{Barging, Bounded, Fifo, Turns};
 
             $crate::models! { $Policy; $($models)* }
         }
@@ -216,6 +217,7 @@ pub(crate) use model_policy;
 /// Makes a module of tests for each policy.
 macro_rules! model_each_policy {
     ($($models:tt)*) => {
+        $crate::model_policy!(turns: Turns, $($models)*);
         $crate::model_policy!(fifo: Fifo, $($models)*);
         $crate::model_policy!(bounded: Bounded<1>, $($models)*);
         $crate::model_policy!(barging: Barging, $($models)*);
@@ -576,3 +578,5 @@ model_policy!(bounded_twice: Bounded<1>, two_threads_exclude_each_other_twice(So
 // With `Barging`, exploring all interleavings would take more than a minute, because a woken waiter
 // may find no permit and go back to sleep.
 model_policy!(barging_twice: Barging, two_threads_exclude_each_other_twice(Some(4)));
+// The same goes for `Turns`.
+model_policy!(turns_twice: Turns, two_threads_exclude_each_other_twice(Some(4)));

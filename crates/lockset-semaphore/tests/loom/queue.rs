@@ -391,6 +391,12 @@ fn a_barging_queue_checks_only_its_first_seventeen_waiters() {
 }
 
 model_policy!(
+    turns_order: Turns,
+    no_request_overtakes_a_waiter_that_can_be_served(Some(3)),
+    no_newcomer_comes_between_two_served_waiters(None),
+    the_queue_is_first_come_first_served(None),
+);
+model_policy!(
     fifo_order: Fifo,
     no_request_overtakes_a_waiter_that_can_be_served(Some(3)),
     no_newcomer_comes_between_two_served_waiters(None),
@@ -543,8 +549,38 @@ fn a_waker_that_panics_strands_no_waiter<P: Policy>() {
     require_idle(&semaphore, 2);
 }
 
+/// One release serves more waiters than fit into a batch, and a waker in the first batch panics.
+#[test]
+fn a_waker_that_panics_in_a_batch_leaves_no_waiter_asleep() {
+    model(None, || {
+        let semaphore = shared::<Fifo>(40);
+        let held = semaphore.acquire(40).unwrap();
+        let (mut waiting, counts) = queue_counted(&semaphore, [1; 40]);
+        let waker = Waker::from(Arc::new(Panics));
+        assert!(waiting[2].as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        assert!(catch_unwind(AssertUnwindSafe(|| drop(held))).is_err());
+        assert_eq!(woken(&counts), std::array::from_fn(|nth| usize::from(nth != 2)));
+        assert_eq!(waiting.each_mut().map(poll), [GRANTED; 40]);
+        require_idle(&semaphore, 40);
+    });
+}
+
+/// The permit becomes free only after the closing, while the try looks for spare permits.
+#[test]
+fn a_try_takes_no_spare_permit_of_a_closed_semaphore() {
+    model(None, || {
+        let semaphore = shared::<Fifo>(1);
+        let held = semaphore.acquire(1).unwrap();
+        let trier = spawn(&semaphore, |semaphore| semaphore.try_acquire(1).is_ok());
+        semaphore.close();
+        drop(held);
+        assert!(!trier.join().unwrap());
+    });
+}
+
 // `Barging` is not tested here, because its releases wake only one waiter. That waiter wakes the
 // next one when it takes its permits or gives up.
+model_policy!(turns_panics: Turns, a_waker_that_panics_strands_no_waiter(None));
 model_policy!(fifo_panics: Fifo, a_waker_that_panics_strands_no_waiter(None));
 model_policy!(bounded_panics: Bounded<1>, a_waker_that_panics_strands_no_waiter(None));
 

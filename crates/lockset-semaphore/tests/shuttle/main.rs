@@ -230,7 +230,7 @@ macro_rules! models {
     ($name:ident: $Type:ty, $($model:ident),* $(,)?) => {
         mod $name {
             #[allow(unused_imports, reason = "each module uses only one of them")]
-            use lockset_semaphore::{Barging, Bounded, Fifo, ladder};
+            use lockset_semaphore::{Barging, Bounded, Fifo, Turns, ladder};
 
             $(
                 #[test]
@@ -245,6 +245,7 @@ pub(crate) use models;
 
 macro_rules! model_each_policy {
     ($($model:ident),* $(,)?) => {
+        models!(turns: Turns, $($model),*);
         models!(fifo: Fifo, $($model),*);
         models!(bounded: Bounded<2>, $($model),*);
         models!(barging: Barging, $($model),*);

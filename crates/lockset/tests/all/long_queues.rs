@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use lockset::semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith};
+use lockset::semaphore::{Barging, Bounded, Fifo, Policy, SemaphoreWith, Turns};
 use lockset::{AsyncMutex, AsyncRwLock, Deadline, FileLock, Keyed, Optional};
 
 const SHORT: usize = 1_000;
@@ -126,7 +126,8 @@ fn semaphore<P: Policy>(waiters: usize) -> Costs {
 #[test]
 #[ignore = "slow: cargo xtask prove"]
 fn semaphores() {
-    compare("Semaphore", semaphore::<Fifo>);
+    compare("Semaphore", semaphore::<Turns>);
+    compare("Fifo", semaphore::<Fifo>);
     compare("Bounded", semaphore::<Bounded>);
     compare("Barging", semaphore::<Barging>);
 }
