@@ -347,6 +347,24 @@ mod tests {
         assert!(steps < 20_000 * 20, "{steps} steps");
     }
 
+    /// Each new node goes between the two latest ones, which uses up the room between their ranks.
+    #[test]
+    fn insertions_into_a_list_take_few_steps_each() {
+        let nodes = mutexes(4000);
+        let (before, after) = nodes.split_at(2000);
+        let mut next = &after[0];
+        before.windows(2).for_each(|pair| drop((pair[0].lock(), pair[1].lock())));
+        let steps = steps_in(|| {
+            let mut last = &before[1999];
+            for (nth, new) in after[1..].iter().enumerate() {
+                drop((last.lock(), new.lock()));
+                drop((new.lock(), next.lock()));
+                *(if nth % 2 == 0 { &mut last } else { &mut next }) = new;
+            }
+        });
+        assert!(steps < 2000 * 50, "{steps} steps");
+    }
+
     #[test]
     fn a_guard_that_is_kept_forgets_the_edges_to_dropped_locks() {
         let instance = Checked::new(Mutex::new(()));

@@ -5,7 +5,9 @@
 //! takes the nodes along that would be out of order. The smaller of these two groups moves.
 //!
 //! The idea is from B. Haeupler et al., *Incremental Cycle Detection, Topological Ordering, and
-//! Strong Component Maintenance* (2012). Here, ranks may be equal, so harmless cycles can stay.
+//! Strong Component Maintenance* (2012). Here, ranks may be equal, so harmless cycles can stay. A
+//! group makes room as in P. Dietz and D. Sleator, *Two Algorithms for Maintaining Order in a List*
+//! (1987).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,30 +55,32 @@ impl Direction {
         }
     }
 
-    fn neighbours(self, node: &Node) -> Box<dyn Iterator<Item = &NodeId> + '_> {
-        match self {
-            Self::Up => Box::new(node.edges.keys()),
-            Self::Down => Box::new(node.before.iter()),
-        }
+    fn neighbours(self, node: &Node) -> impl Iterator<Item = &NodeId> {
+        let (up, down) = match self {
+            Self::Up => (Some(node.edges.keys()), None),
+            Self::Down => (None, Some(&node.before)),
+        };
+        up.into_iter().flatten().chain(down.into_iter().flatten())
     }
 }
 
 /// The nodes that have to move past another node.
 struct Group {
     direction: Direction,
-    /// Each member's position, and the member.
-    members: BTreeSet<(Rank, NodeId)>,
+    /// Each member's position, and the member, sorted by the positions.
+    members: Vec<(Rank, NodeId)>,
     /// The position of the node to move past.
     past: Rank,
-    /// Whether that node is a member itself, so that the group can only move to its position.
+    /// Whether a member leads to that node, so that the group can only move to its position.
     has_cycle: bool,
-    /// The position of the nearest neighbour outside the group. The group must not move past it.
+    /// The position of the nearest neighbour outside the group. The group must not reach it.
     bound: Rank,
 }
 
 impl Group {
-    /// Finds `start`, and all nodes that it leads to and that are not past `other`. Returns `None`
-    /// if that takes more than `budget` edges.
+    /// Finds `start`, and all nodes that it leads to and that are not past `other`. If those would
+    /// have too little room, adds the next nodes. Returns `None` if that takes more than `budget`
+    /// edges.
     fn find(
         nodes: &Nodes,
         direction: Direction,
@@ -86,39 +90,39 @@ impl Group {
     ) -> Option<Self> {
         let position = |node| direction.orient(nodes[&node].rank);
         let past = position(other);
-        let mut members = BTreeSet::from([(position(start), start)]);
-        let mut bound = Rank::MAX / 2;
-        let mut unvisited = vec![start];
-        while let Some(node) = unvisited.pop() {
+        let mut members = Vec::new();
+        let mut seen = BTreeSet::from([start]);
+        let mut nearest = BTreeSet::from([(position(start), start)]);
+        loop {
+            let has_cycle = seen.contains(&other);
+            let needed = if has_cycle { past } else { past + 1 + (members.len() as Rank).pow(2) };
+            let (at, node) = nearest.pop_first().unwrap_or((Rank::MAX / 2, other));
+            if at > needed || has_cycle && at == needed {
+                return Some(Self { direction, members, past, has_cycle, bound: at });
+            }
+            members.push((at, node));
             for &next in direction.neighbours(&nodes[&node]) {
                 budget = budget.checked_sub(1)?;
                 count_steps(1);
-                let at = position(next);
-                if at > past {
-                    bound = bound.min(at);
-                } else if members.insert((at, next)) {
-                    unvisited.push(next);
+                if seen.insert(next) {
+                    nearest.insert((position(next), next));
                 }
             }
         }
-        let has_cycle = members.contains(&(past, other));
-        Some(Self { direction, members, past, has_cycle, bound })
     }
 
-    /// Moves the members, and keeps their order as far as there is room. Returns `false` if the
-    /// group has a cycle.
+    /// Moves the members, and keeps their order. Returns `false` if the group has a cycle.
     fn move_past(self, nodes: &mut Nodes) -> bool {
         let Self { direction, members, past, has_cycle, bound } = self;
         let room = (bound - past) / (members.len() as Rank + 1);
-        let gap = if has_cycle { 0 } else { room.clamp(1, SPACING) };
+        let gap = if has_cycle { 0 } else { room.min(SPACING) };
         let mut new = past;
-        let mut previous = None;
-        for (old, member) in members {
-            // Members with the same rank may have edges in both directions, so they keep one rank.
-            if previous.replace(old) != Some(old) {
-                new = bound.min(new + gap);
+        // Members with the same rank may have edges in both directions, so they keep one rank.
+        for equals in members.chunk_by(|one, next| one.0 == next.0) {
+            new += gap;
+            for &(old, member) in equals {
+                nodes.entry(member).or_default().rank = direction.orient(new.max(old));
             }
-            nodes.entry(member).or_default().rank = direction.orient(new);
         }
         !has_cycle
     }
@@ -154,6 +158,7 @@ mod tests {
                 let tail = NodeId::Lock(tail);
                 let has_path_back = has_path(&nodes, head, tail);
                 assert_eq!(put_below(&mut nodes, tail, head), !has_path_back, "seed {seed}");
+                assert_eq!(nodes[&tail].rank < nodes[&head].rank, !has_path_back, "seed {seed}");
                 if !has_path_back || random.usize(..8) == 0 {
                     nodes.entry(tail).or_default().edges.insert(head, Vec::new());
                     nodes.entry(head).or_default().before.insert(tail);
