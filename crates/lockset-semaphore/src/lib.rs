@@ -112,7 +112,7 @@ pub use semaphore::SemaphoreWith;
 /// A semaphore that serves its waiters in order, so that no request starves.
 ///
 /// Running threads may overtake a thread during its first half millisecond at the front of the
-/// queue, and no longer. That keeps the permits in use while the waiter wakes up. Tasks keep their
+/// queue. That keeps the permits in use while the waiter wakes up. Tasks keep their
 /// strict order. [`Turns`] has the details.
 ///
 /// A request for several permits keeps its place until it gets all of them. Smaller requests that

@@ -2,7 +2,7 @@
 //!
 //! | policy | who may overtake a waiter |
 //! |---|---|
-//! | [`Turns`] | running threads, for half a millisecond, if only threads wait |
+//! | [`Turns`] | running threads, for half a millisecond after the waiter has become the first |
 //! | [`Fifo`] | no request |
 //! | [`Bounded`] | smaller requests, a limited number of times |
 //! | [`Barging`] | newly arrived requests (*newcomers*) and smaller requests, without limit |
@@ -53,15 +53,15 @@ impl Rules {
 /// If permits change hands every microsecond, this policy is many times as fast as [`Fifo`].
 ///
 /// - Waiters are served in the order of the queue. No request starves, however large it is.
-/// - The grace period ends early once the woken waiter runs. After it, the waiter gets the next
-///   permits that are released.
-/// - A task never overtakes a waiter, and neither does `try_acquire`. While a task waits, no waiter
-///   is overtaken.
+/// - The grace period ends early if the waiter wakes up and runs. Once the period has ended, the
+///   waiter gets the next permits that are released.
+/// - Only a call that may block its thread overtakes, with or without a deadline. A task never does,
+///   and neither does `try_acquire`. While a task waits, no waiter is overtaken.
 /// - A thread spins for some microseconds before it joins the queue. If it has been overtaking a
 ///   waiter that gets no processor, it also yields once, unless it has a deadline.
 ///
-/// A thread that overtakes dozens of times in one grace period reads the clock only now and then. So
-/// it may overtake up to seven more times, if the waiter still has no processor.
+/// To save time, a thread that overtakes very often does not read the clock each time. If the waiter
+/// gets no processor, that thread may notice the end of the period up to seven acquisitions late.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Turns {}

@@ -161,7 +161,8 @@ impl Queue {
     }
 
     /// Returns whether a waiter is only called, although the `wants` permits that it needs are free
-    /// in `word`. In a grace period, only the last free permits are left to the running threads.
+    /// in `word`. In a grace period, that is so unless a grant would leave as many permits for the
+    /// running threads.
     fn only_calls<P: Policy>(&self, context: &Context<'_, P>, wants: usize, word: usize) -> bool {
         P::RULES.is_open || !has(word, 2 * wants) && self.is_in_grace(context)
     }

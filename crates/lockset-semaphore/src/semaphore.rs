@@ -27,9 +27,10 @@
 //!
 //! With `Turns`, a thread that becomes the first waiter has a *grace period*. In that time, step 4
 //! does not take the last free permits for it. It only wakes (*calls*) the waiter, and replaces
-//! `WAITERS` with `GRACE`. This flag stops step 1, too, but a thread may take free permits before
-//! step 2 while the period lasts. The period ends when the called waiter runs, when a task joins the
-//! queue, or when its time is over. The queue is then served as with `Fifo`.
+//! `WAITERS` with `GRACE`. Further releases leave their permits free. The flag stops step 1, too, but
+//! a thread may take free permits before step 2 while the period lasts. The period ends when the
+//! called waiter runs, when a task joins the queue, or when its time is over. The waiter is then
+//! served as with `Fifo`.
 
 use core::fmt;
 use core::future::ready;
@@ -532,8 +533,11 @@ impl<P: Policy> SemaphoreWith<P> {
     /// Like [`visit`](Self::visit), for a change of the limit, and for closing. Such a change
     /// leaves no permits to running threads.
     pub(crate) fn adjust<R>(&self, change: impl FnOnce() -> R) -> R {
-        // The change must not take away the permits for which a waiter has only been called.
-        if self.awaits_called() {
+        // Relaxed: the word publishes no data here, and a thread sees its own earlier releases.
+        let seen = self.word.load(Relaxed);
+        // Those releases may have left it to a called waiter to serve the queue. The change must
+        // not take their permits away from the waiters.
+        if P::RULES.has_grace && limit::flags(seen) != 0 && limit::has(seen, 1) {
             self.serve_in_batches(Order::Strict);
         }
         self.visit_in(Order::Strict, |_| change())

@@ -45,7 +45,7 @@ impl Grace {
         seems_to_run
     }
 
-    /// Yields if this thread has overtaken the waiter, and returns whether it did so.
+    /// Yields if this thread has used permits during the period, and returns whether it did so.
     ///
     /// The waiter has not run in its whole grace period, so it may be waiting for this processor.
     /// If the thread slept instead, a busy machine would soon have all threads asleep but one.

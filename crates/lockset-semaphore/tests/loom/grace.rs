@@ -4,6 +4,7 @@
 //! In a model, a grace period ends when the model calls [`expire_deadlines`]. Most models here have
 //! no preemptions. So a woken waiter gets no processor until the main thread yields or waits.
 
+use std::mem;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -207,6 +208,26 @@ fn a_change_of_the_semaphore_takes_no_permit_from_a_called_waiter() {
             assert_eq!(guarded.number(), 1);
         });
     }
+}
+
+/// Two permits are released for two waiters. The called one may be about to serve the other.
+#[test]
+fn closing_takes_no_permit_from_the_waiter_behind_a_called_one() {
+    model(Some(2), || {
+        let semaphore = shared::<Turns>(2);
+        let mut held = semaphore.acquire(2).unwrap();
+        let waiters = [(); 2].map(|()| {
+            let waiter = spawn(&semaphore, |semaphore| semaphore.acquire(1).map(mem::forget));
+            thread::yield_now();
+            waiter
+        });
+        let are_waiting = semaphore.waiting() == 2;
+        drop(held.split(1));
+        drop(held);
+        semaphore.close();
+        let are_served = waiters.map(|waiter| waiter.join().unwrap().is_ok());
+        assert!(!are_waiting || are_served == [true; 2], "a waiter lost its permit");
+    });
 }
 
 /// The grace period ends at any moment, while this thread overtakes and the waiter wakes up.
