@@ -157,7 +157,8 @@ fn no_reader_overtakes_a_writer_that_is_about_to_become_the_head() {
         let held = counter.write();
         let reader = spawn(&counter, |counter| {
             drop(counter.read());
-            read(&counter.read())
+            // Without a deadline, the reader would yield to the writer anyway.
+            read(&counter.try_read_for(Duration::from_secs(1)).unwrap())
         });
         let_the_waiter_fall_asleep();
         let writer = spawn(&counter, |counter| add_one(&counter.write()));
