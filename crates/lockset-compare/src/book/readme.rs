@@ -88,9 +88,9 @@ fn semaphore(report: &Report) -> Option<String> {
     Some(format!(
         "**`Semaphore`** is fast if no task has to wait: acquiring and releasing takes {}, against \
          {} with tokio and {} with the crate async-lock. If 8 threads compete for one permit and \
-         hold it for 50 ns, it is slow, because it serves them in order: {} per acquisition. tokio \
-         does so too, and takes {}. Without that order, async-lock takes {}, and Lockset's own \
-         `UnfairSemaphore` {}.",
+         hold it for 50 ns, a strict order is slow: {} per acquisition with the policy `Fifo`, and \
+         {} with tokio. So by default, running threads may overtake for a moment. Without any order, \
+         async-lock takes {}, and Lockset's own `UnfairSemaphore` {}.",
         time("Semaphore", AWAITED)?,
         time("tokio", AWAITED)?,
         time("async-lock", AWAITED)?,
