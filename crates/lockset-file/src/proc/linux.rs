@@ -93,7 +93,9 @@ fn read_once(descriptors: [impl Read; 2], name: &Name) -> io::Result<Vec<Line>> 
     let mut known = HashSet::new();
     for text in read_in_turns(descriptors)? {
         let text = String::from_utf8_lossy(&text);
-        let lines: Vec<_> = text.lines().filter_map(|line| parse(line, name)).collect();
+        // Most lines are of other files, and a search is faster than the parser.
+        let lines = text.lines().filter(|line| line.contains(&name.0));
+        let lines: Vec<_> = lines.filter_map(|line| parse(line, name)).collect();
         // A lock may be listed several times. The kernel formats it together with its waiters, so
         // equal lines within such a group are different waiters.
         for lock in lines.chunk_by(|_, next| next.waits == Waits::Yes) {
