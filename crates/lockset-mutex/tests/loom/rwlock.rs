@@ -20,10 +20,14 @@ type Counter<R = RawRwLock> = RwLock<R, UnsafeCell<usize>>;
 
 fn counter<R: Raw + std::fmt::Debug>() -> Arc<Counter<R>> {
     let counter = Arc::new(Counter::<R>::new(UnsafeCell::new(0)));
-    // SAFETY: the raw lock is only printed. Printing uses every atomic before it is shared, as
-    // `lockset-sync` requires under a model checker.
-    assert!(!format!("{:?}", unsafe { counter.raw() }).is_empty());
+    // `lockset-sync` requires under a model checker that each atomic is used before it is shared.
+    read_each_atomic(&counter);
     counter
+}
+
+fn read_each_atomic<R: Raw + std::fmt::Debug>(counter: &Counter<R>) {
+    // SAFETY: the raw lock is only printed.
+    assert!(!format!("{:?}", unsafe { counter.raw() }).is_empty());
 }
 
 fn spawn<R: Raw + 'static, T: 'static>(
@@ -155,6 +159,9 @@ fn no_reader_overtakes_a_writer_that_is_about_to_become_the_head() {
     model(Some(0), || {
         let counter = counter::<RawRwLock>();
         let held = counter.write();
+        // With only one waiter ahead of it, the writer would have reserved `line`.
+        let first = spawn(&counter, |counter| read(&counter.read()));
+        let_the_waiter_fall_asleep();
         let reader = spawn(&counter, |counter| {
             drop(counter.read());
             // Without a deadline, the reader would yield to the writer anyway.
@@ -163,8 +170,11 @@ fn no_reader_overtakes_a_writer_that_is_about_to_become_the_head() {
         let_the_waiter_fall_asleep();
         let writer = spawn(&counter, |counter| add_one(&counter.write()));
         let_the_waiter_fall_asleep();
+        // Otherwise loom would let the reader read an old count of the writers.
+        read_each_atomic(&counter);
         drop(held);
         assert_eq!(reader.join().unwrap(), 1, "the reader overtook the writer");
+        first.join().unwrap();
         writer.join().unwrap();
     });
 }
