@@ -38,7 +38,7 @@ pub(crate) fn before_sharing(_touch: impl FnOnce()) {}
 /// Two lengths of the pause between checks in [`spin`]: the initial length and the maximum length.
 /// The unit is one execution of the processor's spin hint. Each pause is twice as long as the
 /// previous pause, up to the maximum.
-const PAUSES: (u32, u32) = (1, 64);
+const PAUSES: (u32, u32) = (4, 64);
 
 /// Checks `is_over` repeatedly for up to `time`, and returns whether it became true. With a single
 /// processor, returns `false` at once, since no other thread could make `is_over` true meanwhile.
