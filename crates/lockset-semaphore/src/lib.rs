@@ -112,8 +112,8 @@ pub use semaphore::SemaphoreWith;
 /// A semaphore that serves its waiters in order, so that no request starves.
 ///
 /// Running threads may overtake a thread during its first half millisecond at the front of the
-/// queue. That keeps the permits in use while the waiter wakes up. Tasks keep their
-/// strict order. [`Turns`] has the details.
+/// queue. That keeps the permits in use while the waiter wakes up. Tasks keep their strict order.
+/// [`Turns`] has the details.
 ///
 /// A request for several permits keeps its place until it gets all of them. Smaller requests that
 /// came later wait behind it, so a large request never starves. For another order, use
@@ -154,9 +154,8 @@ pub type Semaphore = SemaphoreWith<Turns>;
 
 /// A semaphore that lets new requests overtake its waiters without limit, so a request may starve.
 ///
-/// It is somewhat faster than [`Semaphore`] if many threads hold permits for only microseconds,
-/// above all on a busy machine. [`Barging`] describes the policy, and [`SemaphoreWith`] has all
-/// methods.
+/// It is somewhat faster than [`Semaphore`] if many threads hold permits for only microseconds.
+/// [`Barging`] describes the policy, and [`SemaphoreWith`] has all methods.
 ///
 /// # Examples
 ///
