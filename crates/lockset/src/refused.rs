@@ -27,7 +27,7 @@ macro_rules! prelude {
     () => {
         "use lockset::tasks::*;\n\
          use lockset::mutex::{Cancel, LockUnless};\n\
-         use lockset::semaphore::Acquire;\n\
+         use lockset::semaphore::{Acquire, Fifo, SemaphoreWith};\n\
          use std::pin::{Pin, pin};\n\
          use std::sync::Arc;\n\
          struct Text<'b>(String, fn(&'b ()));\n"
@@ -153,10 +153,10 @@ twins! {
     outlives_is_an_object: { fn f<'b>(_: &(dyn Send + 'b)) {} }
     but not { fn f<'b>(_: &(dyn Outlives<Arc<RwLock<()>>> + 'b)) {} }
 
-    subtrait_is_an_object: { trait Own<'b>: Outlives<&'static lockset::Semaphore> {} }
-    but not { trait Own<'b>: Outlives<&'static lockset::Semaphore> {} fn f<'b>(_: &(dyn Own<'b> + 'b)) {} }
+    subtrait_is_an_object: { trait Own<'b>: Outlives<&'static SemaphoreWith<Fifo>> {} }
+    but not { trait Own<'b>: Outlives<&'static SemaphoreWith<Fifo>> {} fn f<'b>(_: &(dyn Own<'b> + 'b)) {} }
 
     // No other crate can declare that a type outlives a handle.
     outlives_is_declared: { struct Own; impl Outlives<Own> for Text<'_> {} }
-    but not { impl Outlives<&'static lockset::Semaphore> for Text<'_> {} }
+    but not { impl Outlives<&'static SemaphoreWith<Fifo>> for Text<'_> {} }
 }
