@@ -159,6 +159,8 @@ fn no_reader_overtakes_a_writer_that_is_about_to_become_the_head() {
     model(Some(0), || {
         let counter = counter::<RawRwLock>();
         let held = counter.write();
+        // One way for the three threads to line up is enough. All of them would take minutes.
+        loom::stop_exploring();
         // With only one waiter ahead of it, the writer would have reserved `line`.
         let first = spawn(&counter, |counter| read(&counter.read()));
         let_the_waiter_fall_asleep();
@@ -172,6 +174,7 @@ fn no_reader_overtakes_a_writer_that_is_about_to_become_the_head() {
         let_the_waiter_fall_asleep();
         // Otherwise loom would let the reader read an old count of the writers.
         read_each_atomic(&counter);
+        loom::explore();
         drop(held);
         assert_eq!(reader.join().unwrap(), 1, "the reader overtook the writer");
         first.join().unwrap();

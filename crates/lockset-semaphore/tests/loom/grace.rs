@@ -216,17 +216,20 @@ fn closing_takes_no_permit_from_the_waiter_behind_a_called_one() {
     model(Some(2), || {
         let semaphore = shared::<Turns>(2);
         let mut held = semaphore.acquire(2).unwrap();
+        // One way for the waiters to line up is enough.
+        loom::stop_exploring();
         let waiters = [(); 2].map(|()| {
             let waiter = spawn(&semaphore, |semaphore| semaphore.acquire(1).map(mem::forget));
             thread::yield_now();
             waiter
         });
-        let are_waiting = semaphore.waiting() == 2;
+        assert_eq!(semaphore.waiting(), 2);
+        loom::explore();
         drop(held.split(1));
         drop(held);
         semaphore.close();
         let are_served = waiters.map(|waiter| waiter.join().unwrap().is_ok());
-        assert!(!are_waiting || are_served == [true; 2], "a waiter lost its permit");
+        assert_eq!(are_served, [true; 2], "a waiter lost its permit");
     });
 }
 
