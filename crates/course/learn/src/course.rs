@@ -85,12 +85,12 @@ impl Exercise {
 
     /// Returns the file as the reader gets it.
     pub fn unsolved(&self) -> String {
-        self.without("//<")
+        Version::Unsolved.of(self.text)
     }
 
     /// Returns the file with the solution.
     pub fn solution(&self) -> String {
-        self.without("//=")
+        Version::Solved.of(self.text)
     }
 
     /// Returns whether an answer that passes its model goes on to [`race`](crate::race).
@@ -129,10 +129,27 @@ impl Exercise {
     fn former_name(&self) -> Option<&'static str> {
         FORMER_NAMES.iter().find(|(name, _)| *name == self.name()).map(|(_, former)| *former)
     }
+}
 
-    fn without(&self, left_out: &str) -> String {
+/// One of the two texts that a file with marks contains.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Version {
+    /// The reader's starting point.
+    Unsolved,
+    /// Our answer.
+    Solved,
+}
+
+impl Version {
+    /// Returns this version of a text with marks.
+    pub fn of(self, marked: &str) -> String {
+        let left_out = match self {
+            Self::Unsolved => "//<",
+            Self::Solved => "//=",
+        };
         let (mut text, mut part) = (String::new(), "//>");
-        for line in self.text.lines() {
+        for line in marked.lines() {
             match line.trim() {
                 marker @ ("//<" | "//=" | "//>") => part = marker,
                 _ if part == left_out => {}

@@ -13,6 +13,7 @@
 //! | [`real_sync`] | has the types of [`sync`] for real threads |
 //! | [`shadow`] | stands in for std, so that no answer escapes the model |
 //! | [`editor`] | makes the reader's folder a package, for rust-analyzer |
+//! | [`four_locks`] | hands out the crate of the last chapter |
 //! | `model` | runs threads in all interleavings, with loom |
 //! | `story` | records the steps of a run, and draws them |
 
@@ -23,6 +24,7 @@ pub mod bank;
 pub mod compile;
 pub mod course;
 pub mod editor;
+pub mod four_locks;
 pub mod judge;
 pub mod labs;
 mod model;

@@ -10,6 +10,7 @@ use std::{env, fs, thread};
 
 use learn::compile::{self, Failure, Library, Stage};
 use learn::course::{CHAPTERS, EXERCISES, Exercise};
+use learn::four_locks;
 
 const HELP: &str = "\
 Judges your answer to the next exercise of the book. `cargo book` opens the book.
@@ -140,6 +141,19 @@ impl Desk {
             .map_err(|error| cannot("write into", &self.folder, &error))
     }
 
+    /// Writes the crate of the last chapter, and returns what the reader is told about it.
+    fn hand_out_four_locks(&self) -> Result<String> {
+        let folder = self.folder.join(four_locks::FOLDER);
+        let ours = four_locks::hand_out(&self.folder, |exercise| self.is_solved(exercise))
+            .map_err(|error| cannot("write", &folder, &error))?;
+        let answers = if ours.is_empty() {
+            "It has your four answers.".to_owned()
+        } else {
+            format!("It has our answer to each exercise that is unsolved: {}.", ours.join(", "))
+        };
+        Ok(format!("The crate of this chapter is in {}.\n{answers}\n\n", shown(&folder)))
+    }
+
     fn path(&self, exercise: &Exercise) -> PathBuf {
         exercise.path_in(&self.folder)
     }
@@ -229,8 +243,6 @@ impl Desk {
     }
 
     fn heading(&self, exercise: &Exercise) -> String {
-        let path = self.path(exercise);
-        let here = env::current_dir().unwrap_or_default();
         let pages = exercise.reading().map(|chapter| {
             format!("  read  docs/src/course/{}.md, or `cargo book`\n", CHAPTERS[chapter - 1])
         });
@@ -239,12 +251,15 @@ impl Desk {
             exercise.name(),
             exercise.task(),
             pages.collect::<String>(),
-            path.strip_prefix(here).unwrap_or(&path).display()
+            shown(&self.path(exercise))
         )
     }
 
     /// Judges the reader's answer, prints the verdict and records it.
     fn attempt(&mut self, exercise: &Exercise) -> Result<IsRight> {
+        if exercise.chapter() == CHAPTERS.len() {
+            say(&self.hand_out_four_locks()?);
+        }
         say(&self.heading(exercise));
         let (verdict, is_right) = match self.judge(exercise) {
             Ok(verdict) => verdict,
@@ -310,6 +325,12 @@ impl Desk {
             say(&format!("\n{}\n\n", "=".repeat(80)));
         }
     }
+}
+
+/// Returns a path as the reader would type it.
+fn shown(path: &Path) -> String {
+    let here = env::current_dir().unwrap_or_default();
+    path.strip_prefix(here).unwrap_or(path).display().to_string()
 }
 
 fn default_folder() -> PathBuf {

@@ -65,6 +65,8 @@ pub(crate) const NOT_UNDER_WINE: &[&str] = &[
     "crates/course/book",
     "crates/course/learn",
     "crates/dev/xtask",
+    // `learn` tests it, in the reader's copy.
+    "crates/course/four-locks",
     // They only compute, and take minutes to build.
     "crates/dev/fuzz",
     "crates/dev/protocols",

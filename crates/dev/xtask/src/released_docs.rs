@@ -15,7 +15,8 @@ use crate::report::Tally;
 /// does not end with `.patch`, because `cargo xtask check` tries such files on today's code.
 pub(crate) const PATCH: &str = "crates/dev/compat/upgrade.diff";
 
-/// The user docs, the programs that they quote, and the files that they tell a reader to copy.
+/// The user docs, the programs that they quote, the files that they tell a reader to copy, and the
+/// tests that follow their steps.
 const DOCS: &[&str] = &[
     "README.md",
     "docs",
@@ -26,6 +27,7 @@ const DOCS: &[&str] = &[
     "crates/lockset-remote/tests/servers/redis/client.rs",
     "crates/course/learn/solutions",
     "crates/course/learn/src/real_sync.rs",
+    "crates/course/learn/tests/all/own_crate.rs",
 ];
 
 /// The packages whose READMEs have programs, or whose tests the book quotes.

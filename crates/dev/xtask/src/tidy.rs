@@ -72,6 +72,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("lockset-cli", &["lockset", "lockset-compare", "lockset-trace"]),
     ("book", &["explorer"]),
     ("explorer", &["lockset-trace"]),
+    ("four-locks", &["lockset-api", "lockset-mutex", "lockset-sync"]),
     (
         "learn",
         &[

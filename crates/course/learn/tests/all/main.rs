@@ -18,8 +18,8 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use learn::compile;
-use learn::course::{CHAPTERS, EXERCISES, Exercise};
+use learn::course::{CHAPTERS, EXERCISES, Exercise, Version};
+use learn::{compile, four_locks};
 
 /// Returns the exercises whose judges are tested: those whose names start with the value of
 /// `EXERCISE`, or all.
@@ -69,6 +69,38 @@ fn each_chapter_quotes_its_finished_lock_in_a_fold() {
         }
         assert_eq!(is_shown, !NO_LOCKS.contains(&exercise.name()), "{}", exercise.name());
     }
+}
+
+#[test]
+fn the_last_chapter_quotes_its_crate() {
+    let page = fs::read_to_string(compile::root().join("docs/src/course/21-choosing.md")).unwrap();
+    let page = page.replace("\r\n", "\n");
+    let quotes: Vec<_> = page.split("<!-- quoted from crates/course/four-locks/").skip(1).collect();
+    assert_eq!(quotes.len(), page.matches("```rs\n").count());
+    for quoted in quotes {
+        let (file, rest) = quoted.split_once(" -->\n```rs\n").unwrap();
+        let (quote, _) = rest.split_once("```").unwrap();
+        let code = Version::Solved.of(&four_locks::original(file).unwrap());
+        assert!(code.contains(quote), "this quote is not in {file}:\n{quote}");
+    }
+}
+
+#[test]
+fn the_crate_of_the_last_chapter_follows_the_answers_and_keeps_the_readers_work() {
+    let folder = scratch("four-locks");
+    let read = |file| fs::read_to_string(folder.join("four-locks").join(file)).unwrap();
+    let own_mutex = format!("{:?}", folder.join("08-mutex.rs"));
+
+    learn(&folder, &["21"], 1, "unsolved: 08-mutex, 13-timeout, 14-flock, 20-fence.");
+    assert!(read("src/locks.rs").contains("        todo!()\n"));
+    assert!(!read("src/locks.rs").contains("Permits::acquire"));
+    assert!(!read("src/answers.rs").contains(&own_mutex));
+
+    fs::write(folder.join("four-locks/src/locks.rs"), "the reader's work").unwrap();
+    fs::write(folder.join("solved.txt"), "08-mutex\n").unwrap();
+    learn(&folder, &["21"], 1, "unsolved: 13-timeout, 14-flock, 20-fence.");
+    assert_eq!(read("src/locks.rs"), "the reader's work");
+    assert!(read("src/answers.rs").contains(&own_mutex));
 }
 
 fn command(folder: &Path, args: &[&str]) -> Command {

@@ -18,8 +18,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use learn::compile;
-use learn::course::EXERCISES;
+use learn::course::{EXERCISES, Version};
+use learn::{compile, four_locks};
 
 use crate::solution;
 
@@ -119,20 +119,29 @@ fn the_printed_steps_put_four_locks_behind_one_trait() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
-    let root = compile::root().display();
     let learn = format!("$ {} --folder exercises ", env!("CARGO_BIN_EXE_learn"));
     let page = section("21-choosing", "All four behind one trait")
-        .replace("$ cp crates/", &format!("$ cp {root}/crates/"))
         .replace("$ cargo learn ", &learn)
-        .replace("6390", &port.to_string());
+        .replace("6390", &port.to_string())
+        // These blocks quote our answers, which `the_last_chapter_quotes_its_crate` checks.
+        .replace("```rs\n", "```rust\n");
+    let (setup, work) = page.split_once("\n### The job\n").unwrap();
     let home = env::temp_dir().join(format!("lockset-four-locks-{}", process::id()));
     let mut folder = home.join("lockset");
     fs::create_dir_all(folder.join("exercises")).unwrap();
     for exercise in EXERCISES {
         fs::write(folder.join("exercises").join(exercise.file), exercise.solution()).unwrap();
     }
+    let solved: Vec<_> = EXERCISES.iter().map(|exercise| exercise.name()).collect();
+    fs::write(folder.join("exercises/solved.txt"), solved.join("\n")).unwrap();
 
-    follow(&page, &mut folder, "src/main.rs");
+    follow(setup, &mut folder, "src/main.rs");
+    run("! cargo run\nnot yet implemented", &mut folder);
+    for file in ["src/main.rs", "src/locks.rs"] {
+        let solution = Version::Solved.of(&four_locks::original(file).unwrap());
+        fs::write(folder.join(file), solution).unwrap();
+    }
+    follow(work, &mut folder, "src/main.rs");
 
     let plot = folder.join("target/criterion/own-lock_uncontended/report/violin.svg");
     let shows = |lock: &str| fs::read_to_string(&plot).unwrap().contains(&format!("\n{lock}: "));
@@ -151,7 +160,7 @@ fn the_printed_steps_put_four_locks_behind_one_trait() {
 
     // The suite can fail: this semaphore gives a permit back twice.
     let generous = |code: String| code.replace("release(self.count)", "release(self.count + 1)");
-    edit(&folder.join("src/semaphore_lock.rs"), generous);
+    edit(&folder.join("src/parts.rs"), generous);
     run("cargo test --test conformance all_or_none\nall_or_none ... FAILED", &mut folder);
     fs::remove_dir_all(home).unwrap();
 }

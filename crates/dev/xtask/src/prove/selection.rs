@@ -25,7 +25,7 @@ impl Part {
         let loom = |packages| Inputs::new(packages, &[]).map(|it| it.using(&["tests/loom"]));
         match self {
             Self::Slow => {
-                let read = ["docs/comparison", "docs/src/command.md", "docs/src/run.md"];
+                let read = ["docs/comparison", "docs/src/cli-rules.md", "docs/src/run.md"];
                 Inputs::new(&[PUBLISHED, &["testbed", "compat"]].concat(), &read)?
                     .using(&["tests/all", "tests/common", "tests/servers"])
                     .without(&without_slow_tests()?)
@@ -57,7 +57,9 @@ impl Part {
             Self::Learn => {
                 let pages = ["docs/src/course", "docs/src/loom.md", "docs/src/own-lock.md"];
                 // The crate of the last page depends on `lockset-compare`.
-                Inputs::new(&["learn"], &pages).map(|it| it.reading("crates/lockset-compare/src"))
+                Ok(Inputs::new(&["learn"], &pages)?
+                    .reading("crates/lockset-compare/src")
+                    .reading("crates/course/four-locks"))
             }
             Self::Mutants => mutants::inputs(),
             Self::Promises | Self::Upgrade | Self::Scripts => {
@@ -65,7 +67,6 @@ impl Part {
             }
             Self::ReleasedDocs => Inputs::new(PUBLISHED, &[released_docs::PATCH])?
                 .using(&[])
-                .reading("crates/course/learn/tests/all/own_crate.rs")
                 .run_by(&["released_docs"]),
             Self::Packages => {
                 Inputs::new(&published_and("testbed"), &[USER, "LICENSE-APACHE", "LICENSE-MIT"])?
@@ -179,7 +180,7 @@ mod tests {
         ("README.md", "snippets book"),
         ("crates/lockset-mutex/README.md", "portable packages snippets book"),
         ("docs/src/course/01-a-counter-that-forgets.md", "learn snippets book"),
-        ("docs/src/command.md", "slow book"),
+        ("docs/src/cli-rules.md", "slow book"),
         ("docs/src/which-lock.md", "book"),
         ("crates/dev/evidence/guarantees.md", "book"),
         // Tools.

@@ -148,6 +148,7 @@ pub(crate) fn check_each_server() -> Tally {
 /// Workspace members that this command does not test: benchmarks, and the members that
 /// [`prove`](crate::prove) runs. The tests of `lockset-diagnostics` would turn its feature on for all.
 const LEFT_OUT: &[&str] = &[
+    "four-locks",
     "learn",
     "lockset-bench",
     "lockset-bench-instructions",
@@ -189,7 +190,7 @@ fn test_one(features: &str, report: &Report) {
     report.note(
         "Left out, and the command that runs it:
   cargo xtask test             the mutexes, the semaphores, the file lock and the loom models
-  cargo xtask test --servers   the other servers, TLS, other clients, and the command `lockset`
+  cargo xtask test --servers   the other servers, TLS, other clients, and the CLI `lockset`
   cargo xtask prove            slow tests, larger models, sanitizers",
     );
 }
