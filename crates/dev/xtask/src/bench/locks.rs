@@ -25,8 +25,19 @@ pub(super) fn compare(args: &Bench, only: &[Part]) -> Result<()> {
     } else if has_leases {
         ensure(&[packages::REDIS])?;
     }
-    let mut program = cargo(&["run", "--release", "--package", PACKAGE, "--features"]);
-    program.args([if is_full { "servers" } else { "redis" }, "--"]);
+    let package = [
+        "--release",
+        "--package",
+        PACKAGE,
+        "--features",
+        if is_full { "servers" } else { "redis" },
+    ];
+    run_command(cargo(&["build"]).args(package))?;
+    // While the build's output is being written to disk, a server may be silent for seconds.
+    #[cfg(target_os = "linux")]
+    rustix::fs::sync();
+    let mut program = cargo(&["run"]);
+    program.args(package).arg("--");
     if is_full {
         program.env("LOCKSET_RIVALS", rivals()?);
     }

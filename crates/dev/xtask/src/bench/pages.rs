@@ -7,6 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
+use serde_json::Value;
+
 use super::instructions;
 use crate::Result;
 use crate::process::output_of;
@@ -46,6 +48,7 @@ pub(super) fn write(blocks: &str) -> Result<()> {
 
 /// Writes the tables, the plots and the raw figures of the comparison in the folder `run`.
 pub(super) fn write_run(run: &Path) -> Result<()> {
+    refuse_faults(&fs::read_to_string(run.join("figures.json"))?)?;
     let blocks = fs::read_to_string(run.join("results.md"))?;
     let (blocks, _) = blocks.split_once(RANKINGS).ok_or("the results have no rankings")?;
     write(blocks)?;
@@ -55,6 +58,17 @@ pub(super) fn write_run(run: &Path) -> Result<()> {
         fs::copy(run.join(plot.file_name()), plot.path())?;
     }
     Ok(())
+}
+
+/// Fails if a lock of the run has no figures, unless it is another library's. Its tables would keep
+/// those of an earlier run, under the date of this one.
+fn refuse_faults(figures: &str) -> Result<()> {
+    let figures: Value = serde_json::from_str(figures)?;
+    let mut locks = figures["locks"].as_array().into_iter().flatten();
+    let is_missed = |lock: &&Value| !lock["fault"].is_null() && lock["origin"] != "rival";
+    let Some(lock) = locks.find(is_missed) else { return Ok(()) };
+    let why = format!("{} has no figures: {}", lock["name"], lock["fault"]);
+    Err(format!("nothing was written, because {why}; measure again").into())
 }
 
 /// Returns a sentence that says which command measured the figures, and when.
@@ -83,7 +97,19 @@ fn with_blocks(pages: &[String], blocks: &str) -> Result<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{block, with_blocks};
+    use super::{block, refuse_faults, with_blocks};
+
+    #[test]
+    fn a_run_in_which_a_lock_has_failed_is_not_written() {
+        let run = |origin, fault| {
+            format!(r#"{{"locks": [{{"name": "b", "origin": "{origin}", "fault": {fault}}}]}}"#)
+        };
+        let fault = r#"{"Failed": "no answer"}"#;
+        assert!(refuse_faults(&run("ours", "null")).is_ok());
+        assert!(refuse_faults(&run("rival", fault)).is_ok());
+        let error = refuse_faults(&run("ours", fault)).unwrap_err().to_string();
+        assert!(error.contains(r#""b" has no figures"#), "{error}");
+    }
 
     #[test]
     fn a_block_replaces_those_of_the_same_name_in_all_pages() {
