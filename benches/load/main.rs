@@ -42,17 +42,13 @@ const SCENARIOS: &[(&str, Scenario)] = &[
 ];
 
 /// The tables that the book shows: the name of each block, and the table's heading.
-const IN_THE_BOOK: [(&str, &str); 10] = [
+const IN_THE_BOOK: [(&str, &str); 6] = [
     ("held leases", held::TABLE),
     ("tasks on redis", tasks::TABLE),
     ("shared lease, speed", hot::SPEED_TABLE),
-    ("shared lease, turns", hot::TURNS_TABLE),
     ("small programs, speed", programs::SPEED_TABLE),
-    ("small programs, longest wait", programs::WAIT_TABLE),
-    ("lookups, time", lookups::TIME_TABLE),
     ("lookups", lookups::SPEED_TABLE),
     ("lookups, writer", lookups::WRITER_TABLE),
-    ("stalls", stalls::TABLE),
 ];
 
 fn main() -> ExitCode {

@@ -2,7 +2,6 @@
 //! Markdown, which can be replaced separately.
 
 mod details;
-mod readme;
 mod results;
 mod table;
 
@@ -12,8 +11,8 @@ use crate::ranking::Ranking;
 use crate::report::Report;
 
 /// Returns the book's tables, each with the name of its block. Omits tables for which the run has
-/// no figures. The blocks whose names begin with `README` are for that file. The last block,
-/// `rankings`, has a table for each scenario, and is not in the book.
+/// no figures. The block `README` is for that file. The last block, `rankings`, has a table for each
+/// scenario, and is not in the book.
 #[must_use]
 pub fn results(report: &Report) -> Vec<(&'static str, String)> {
     let ranking = |it: &Ranking<'_>| {
@@ -21,5 +20,5 @@ pub fn results(report: &Report) -> Vec<(&'static str, String)> {
     };
     let rankings = ("rankings", Ranking::all(report).iter().map(ranking).collect());
     let blocks = results::blocks(report).chain(details::blocks(report));
-    blocks.chain(readme::blocks(report)).chain([rankings]).collect()
+    blocks.chain([rankings]).collect()
 }

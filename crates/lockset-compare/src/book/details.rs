@@ -1,7 +1,6 @@
 //! The tables of the page "Results in detail": each lock's worst case, and leases in round trips.
 
-use super::results::MUTEX_WAITS;
-use super::table::{Layout, Measure};
+use super::table::Measure;
 use crate::entry::{Origin, Primitive};
 use crate::report::{LockReport, Report, Row};
 use crate::scenario::{ALONE, CROWD, HANDED_OVER, Scenario};
@@ -11,12 +10,9 @@ use crate::verdict::{distance, round_trip, subjects};
 
 /// Returns the tables for which the run has figures, each with the name of its block.
 pub(super) fn blocks(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
-    let worst_round =
-        Layout { block: "mutex, worst round", measure: Measure::WorstWait, ..MUTEX_WAITS };
     let blocks = [
         ("worst time", worst_cases(report, Measure::LockAndUnlock)),
         ("worst wait", worst_cases(report, Measure::LongestWait)),
-        (worst_round.block, worst_round.fill(report)),
         ("round trips", round_trips(report)),
     ];
     blocks.into_iter().filter_map(|(name, table)| Some((name, table?)))

@@ -1,4 +1,5 @@
-//! The tables of the page "Results": each of Lockset's locks beside the libraries that people use.
+//! The tables of the page "Results" and of README: each of Lockset's locks beside the libraries that
+//! people use.
 //!
 //! The scenarios and the libraries are fixed. Each lock's rows include a scenario in which it
 //! loses.
@@ -23,6 +24,7 @@ pub(super) fn blocks(report: &Report) -> impl Iterator<Item = (&'static str, Str
 
 const TABLES: &[Layout] = &[
     MUTEX_TIMES,
+    README,
     MUTEX_WAITS,
     FAIR_MUTEX,
     RWLOCK,
@@ -56,6 +58,8 @@ const fn readers(count: u32, writers: u32) -> Scenario {
     Scenario { group: Group::Mixed, writers, ..threads(count, 50) }
 }
 
+const BUSY: Scenario = Scenario { busy: 2, ..threads(8, 1_000) };
+
 /// 100 tasks on a runtime with four threads.
 const SPAWNED: Scenario = Scenario { workers: 4, section: 1_000, think: 1_000, ..TASKS };
 
@@ -78,11 +82,18 @@ const MUTEX_TIMES: Layout = Layout {
         threads(8, 1_000),
         threads(8, 20_000),
         REAL,
-        Scenario { busy: 2, ..threads(8, 1_000) },
+        BUSY,
     ],
 };
 
-pub(super) const MUTEX_WAITS: Layout = Layout {
+/// The rows that README repeats. They include the worst case.
+const README: Layout = Layout {
+    block: "README",
+    scenarios: &[ALONE, threads(8, 50), threads(8, 1_000), REAL, BUSY],
+    ..MUTEX_TIMES
+};
+
+const MUTEX_WAITS: Layout = Layout {
     block: "mutex, longest wait",
     measure: Measure::LongestWait,
     unit: MS,
@@ -265,7 +276,7 @@ fn other_servers(report: &Report, measure: Measure, scenario: Scenario) -> Optio
             let mut locks = report.of(Primitive::Lease);
             locks.find(|it| it.origin == origin && it.server.as_deref() == server)?.row(&scenario)
         };
-        table.push(label.to_owned(), &[Some(row_of(Origin::Ours)?), Some(row_of(Origin::Rival)?)]);
+        table.push(label.to_owned(), &[Some(row_of(Origin::Ours)?), row_of(Origin::Rival)]);
     }
     Some(table.markdown())
 }

@@ -41,8 +41,6 @@ pub(super) enum Measure {
     HandOver,
     /// The median of the rounds' longest waits.
     LongestWait,
-    /// The longest wait of all rounds.
-    WorstWait,
 }
 
 impl Measure {
@@ -51,7 +49,6 @@ impl Measure {
             Self::LockAndUnlock => "Time per lock and unlock",
             Self::HandOver => "Time from the unlock until the waiter has the lock",
             Self::LongestWait => "Longest wait for the lock",
-            Self::WorstWait => "Longest wait in any round",
         }
     }
 
@@ -59,7 +56,6 @@ impl Measure {
         match self {
             Self::LockAndUnlock | Self::HandOver => row.time_ns(),
             Self::LongestWait => row.median_longest_ns(),
-            Self::WorstWait => row.longest_ns.iter().copied().max().unwrap_or(0) as f64,
         }
     }
 
@@ -69,7 +65,7 @@ impl Measure {
         match self {
             Self::LockAndUnlock => row.time_ns() > HUNG_NS,
             Self::HandOver => false,
-            Self::LongestWait | Self::WorstWait => row.is_longest_cut(),
+            Self::LongestWait => row.is_longest_cut(),
         }
     }
 }
@@ -102,12 +98,13 @@ impl Figures {
         Self { measure, unit, table: Table::new(&[&[heading.as_str()], libraries].concat()) }
     }
 
-    /// Adds a row with the figures of each library. A library has none if it lacks the operation.
+    /// Adds a row with the figures of each library. A library has none if it lacks the operation,
+    /// or has failed in the run.
     pub(super) fn push(&mut self, label: String, rows: &[Option<&Row>]) {
         let value = |row: &Row| self.measure.nanoseconds(row) / self.unit.1;
         let best = rows.iter().flatten().map(|row| value(row)).fold(f64::MAX, f64::min);
         let cell = |row: &Option<&Row>| match row {
-            None => "not offered".to_owned(),
+            None => "no figure".to_owned(),
             Some(row) if self.measure.is_cut(row) => format!("over {}", digits(value(row))),
             Some(row) if value(row) <= AS_GOOD * best => format!("**{}**", digits(value(row))),
             Some(row) => digits(value(row)),
