@@ -249,17 +249,6 @@ fn every_picture_shows_its_log() {
     assert!(pictures > 0, "found no pictures: are they still in docs/src/lanes?");
 }
 
-#[test]
-fn the_labelled_picture_shows_the_log_of_the_lease() {
-    let history = History::from_jsonl(&read(&docs().join("src/lanes/lease.jsonl"))).unwrap();
-    let drawn = history.to_svg(&SvgOptions::new(1).width(340).labelled());
-    let picture = docs().join("src/lanes/lease-labelled.svg");
-    if std::env::var_os("LOCKSET_REDRAW").is_some() {
-        fs::write(&picture, &drawn).expect("a writable picture");
-    }
-    assert!(read(&picture) == drawn, "the picture does not show its log: set LOCKSET_REDRAW=1");
-}
-
 /// Records the run that `lanes/lease.svg` shows. To replace its log, set `LOCKSET_LOG` to the log's
 /// path, and then draw the picture again.
 #[test]

@@ -1,4 +1,4 @@
-//! The command `lockset` runs a command under a lock, shows who holds a lock, gives a guided
+//! The CLI `lockset` runs a command under a lock, shows who holds a lock, gives a guided
 //! tour of locks, and compares Lockset's locks with their rivals.
 //!
 //! ```sh
@@ -7,7 +7,7 @@
 //! lockset status redis://locks#deploy                 # who holds it, who waits
 //! ```
 //!
-//! # Which command
+//! # Which verb
 //!
 //! | to | use |
 //! |---|---|
@@ -18,7 +18,7 @@
 //! | see what goes wrong without a lock | `tour` |
 //! | measure locks | `compare` |
 //!
-//! `lockset help COMMAND` lists the options of a command.
+//! `lockset help VERB` lists the options of a verb.
 //!
 //! # Limits
 //!
@@ -28,8 +28,8 @@
 //!
 //! # How it works
 //!
-//! The program starts copies of itself as helper processes. A *guard* kills a command before the
-//! command's lease ends, a *worker* runs jobs for the tour, and a third kind of helper runs one
+//! The program starts copies of itself as helper processes. A *watchdog* kills a command before
+//! its lease ends, a *worker* runs jobs for the tour, and a third kind of helper runs one
 //! round of the comparison. The last two read their instructions from stdin.
 //!
 //! This library has only the entry points of two programs: `lockset`, and the tour that `cargo run`

@@ -609,7 +609,7 @@ impl Locks {
     /// Changes the notes on the slots of this name. The server keeps a note until a later call
     /// removes it. This is public only for the crate `lockset-cli`.
     ///
-    /// The command `lockset once` notes its runs here, and leaves other notes alone.
+    /// `lockset once` notes its runs here, and leaves other notes alone.
     ///
     /// ```
     /// use lockset::remote::SlotNotes;

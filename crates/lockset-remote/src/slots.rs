@@ -16,7 +16,7 @@ pub struct Slots {
     /// The slots that [`record_slot`](crate::Locks::record_slot) has recorded, and that the server
     /// still keeps.
     pub recorded: BTreeSet<u64>,
-    /// The notes that the command `lockset once` keeps on its runs.
+    /// The notes that `lockset once` keeps on its runs.
     pub notes: BTreeSet<String>,
 }
 

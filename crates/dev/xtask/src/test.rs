@@ -74,7 +74,7 @@ const FEATURES: &str = "asymmetric,redlock,serde,sqlite";
 const LEFT_OUT: &str = "\
 Left out, and the command that runs it:
   cargo xtask test --servers redis   Redis and Redlock; or postgres, mysql, etcd, zookeeper
-  cargo xtask test --servers         all servers, the command `lockset`, the tools, and the tests
+  cargo xtask test --servers         all servers, the CLI `lockset`, the tools, and the tests
                                      that need Python, flock(1), namespaces or timely renewals
   cargo xtask prove                  slow tests, larger models, sanitizers";
 

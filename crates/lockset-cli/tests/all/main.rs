@@ -109,9 +109,11 @@ fn without_a_verb_it_prints_the_help_and_fails() {
 fn page_manual_and_completions_have_every_option() {
     let (manual, completions) = (printed(&["man"]), printed(&["completions", "bash"]));
     let mut page = String::from(
-        "# The command's options\n\nThis is the text of `lockset help VERB`. `lockset man` prints the \
-         same as a manual page.\n[Run a command under a lock](run.md) explains the verbs.\n",
+        "# Options of the CLI\n\nThis is the text of `lockset help VERB`, with each option only under the \
+         first verb that has it.\n`lockset man` also has the verbs `tour` and `compare`. [Run a \
+         command under a lock](run.md) is the guide.\n",
     );
+    let mut shown = std::collections::HashSet::new();
     for verb in ["run", "once", "lead", "status", "unlock", "list", "tour", "compare"] {
         let help = printed(&["help", verb]);
         for option in help.split_whitespace().filter(|word| word.starts_with("--")) {
@@ -119,12 +121,32 @@ fn page_manual_and_completions_have_every_option() {
             assert!(completions.contains(option), "no completion for {option}");
         }
         assert!(manual.contains(&format!(".SH \"LOCKSET {}\"", verb.to_uppercase())), "{verb}");
-        let lines: String = help.lines().map(|line| format!("{}\n", line.trim_end())).collect();
-        page += &format!("\n## lockset {verb}\n\n```text\n{lines}```\n");
+        if !["tour", "compare"].contains(&verb) {
+            page +=
+                &format!("\n## lockset {verb}\n\n```text\n{}```\n", only_new(&help, &mut shown));
+        }
     }
     let path = "../../docs/src/options.md";
     if std::env::var_os("LOCKSET_WRITE").is_some() {
         fs::write(path, &page).unwrap();
     }
     assert!(fs::read_to_string(path).unwrap() == page, "run this test with LOCKSET_WRITE=1");
+}
+
+/// Returns a help without the arguments and options that are in `shown`, and adds the others there.
+#[cfg(target_os = "linux")]
+fn only_new(help: &str, shown: &mut std::collections::HashSet<String>) -> String {
+    let mut parts: Vec<String> = Vec::new();
+    for line in help.lines().map(str::trim_end) {
+        // The text of an option is indented further than its name.
+        match parts.last_mut() {
+            Some(part) if line.is_empty() || line.starts_with("        ") => {
+                *part += &format!("{line}\n")
+            }
+            _ => parts.push(format!("{line}\n")),
+        }
+    }
+    let words = |part: &str| part.split_whitespace().collect::<Vec<_>>().join(" ");
+    parts.retain(|part| !part.starts_with(' ') || shown.insert(words(part)));
+    parts.concat().replace("Arguments:\nOptions:", "Options:").trim_end().to_owned() + "\n"
 }

@@ -15,7 +15,7 @@ from bench import BUSY, KIND, LOCKSET, PATIENCE, SERVER, WORDS
 from bench import case, end, equal, have_ended, main
 
 BOOK = Path(__file__).parents[4] / "docs/src"
-PAGE = (BOOK / "run.md").read_text() + (BOOK / "command.md").read_text()
+PAGE = (BOOK / "run.md").read_text() + (BOOK / "cli-rules.md").read_text()
 # The text under each heading.
 SECTIONS = dict(re.findall(r"^#+ (.*)\n((?:(?!#+ ).*\n)*)", PAGE, re.M))
 RECIPES = re.findall(r"^### (.*)", re.search(r"^## Recipes\n(.*?)^## ", PAGE, re.M | re.S)[1], re.M)

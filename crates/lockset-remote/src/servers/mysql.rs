@@ -210,7 +210,11 @@
 //! the server's default method only once.
 //!
 //! The crate `mysql_async` fails one login in 256 by `ed25519` or `parsec`. So the store repeats a
-//! denied login once, and the server counts a wrong password twice.
+//! denied login once, and the server counts a wrong password twice. One such login in 65,536 still
+//! fails. A store that has logged in before repeats a login only if its server has these methods.
+//!
+//! If the server denies a password that has worked, the store pauses its logins for a quarter of
+//! the TTL, and at most 5 s. It tries a changed password at once.
 //!
 //! With `parsec`, that failure is a panic, and so is a missing password. Without TLS, the crate may
 //! also panic at a password of more than 213 bytes for `caching_sha2_password`. The store catches

@@ -137,6 +137,9 @@
 //! locks fail too, the newest first, and all within 30 s. So the limit should exceed the number of
 //! leases that a program needs at once in order to make progress.
 //!
+//! A store's first request needs about 20 round trips, and has 5 s for them. If a round trip takes
+//! more than 200 ms, use `leases=rows`, which needs fewer.
+//!
 //! A session that holds nothing is reused for half a minute. At most 16 such sessions are kept.
 //!
 //! # Failovers
@@ -235,6 +238,9 @@
 //! checks that it runs in its own session. A pool in session mode works. Such a pool needs a
 //! connection to the server for each session. Behind any other pooler, keep the
 //! [leases in rows](#leases-in-rows).
+//!
+//! In session mode, PgBouncer's `idle_transaction_timeout` cuts off each longer wait, and the waiter
+//! starts again at the end of the queue.
 //!
 //! # Fences
 //!

@@ -112,6 +112,11 @@ use quorum::{Quorum, Verdict};
 /// them. That applies only while a majority answers, and not to listings and checks of the status.
 /// The features `tracing` and `metrics` report a node that stops voting.
 ///
+/// A node that hangs can delay a listing, the record of a slot, and a store's first request. It
+/// delays the end of a process by half a second. To connect and answer takes up to eight round
+/// trips, so keep the default TTL of 10 s for a round trip of 200 ms. A quorum of SQLite files needs
+/// all its files when it is opened.
+///
 /// # Waiting
 ///
 /// If the nodes have queues, a waiter joins all these queues. When the waiter's turn comes on a

@@ -176,11 +176,31 @@
 //! there, and only the server removes one, when that child is an empty container. But below a node
 //! that denies some clients `c` or `r`, the new parent belongs to the user, too.
 //!
+//! A user needs the permission `c` on CHROOT, or on its nearest parent that exists. Alternatively,
+//! an administrator creates `CHROOT/lockset` and `CHROOT/lockset-slots`, and grants `cdrw` on them.
+//!
+//! # Changing the password
+//!
 //! Nodes belong to a user and a password together. If the password's file changes, the next request
 //! or connection adds the new login, and keeps the store's first one. New nodes belong to both.
 //!
-//! A user needs the permission `c` on CHROOT, or on its nearest parent that exists. Alternatively,
-//! an administrator creates `CHROOT/lockset` and `CHROOT/lockset-slots`, and grants `cdrw` on them.
+//! 1. Add the new login to the access control lists (ACLs) of Lockset's nodes. For a URL with the
+//!    path `/shop`, these commands of `zkCli.sh` replace each ACL by the two logins. Leave out the
+//!    last one if other programs use `/shop`, or if the URL has no path. An error about a missing
+//!    node does no harm.
+//!
+//!    ```text
+//!    addauth digest app:OLD
+//!    addauth digest app:NEW
+//!    setAcl -R /shop/lockset auth::cdrwa
+//!    setAcl -R /shop/lockset-slots auth::cdrwa
+//!    setAcl /shop auth::cdrwa
+//!    ```
+//!
+//! 2. Replace the file on all machines.
+//! 3. Repeat step 1, for the nodes that were created meanwhile. Until then, a program that has started
+//!    with the new password and a running one may deny each other locks.
+//! 4. When all programs have restarted, repeat step 1 without its first command.
 
 mod acquire;
 mod budget;

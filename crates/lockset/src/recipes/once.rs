@@ -289,7 +289,7 @@ pub enum Recorded {
 /// [`Forgotten`](lockset_api::ErrorReason::Forgotten). If a server loses its data unnoticed, a slot
 /// can run again.
 ///
-/// The command `lockset once` keeps the same record. To share a job with it, number the slots as it
+/// `lockset once` keeps the same record. To share a job with it, number the slots as it
 /// does: by their start, in seconds since 1970.
 #[derive(Clone, Debug)]
 pub struct SlotStore(RemoteLock);
