@@ -19,7 +19,6 @@ fn add_one<L: Lock>(lock: &L, counter: &AtomicU32) -> Result<(), L::Error> {
     counter.store(seen + 1, SeqCst);
     // This fails if the lock was lost.
     L::release(guard)
-
     //=
     // todo!()
     //>
