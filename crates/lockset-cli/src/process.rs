@@ -187,7 +187,7 @@ pub(crate) fn has_own_pids() -> bool {
 }
 
 /// Returns whether no running process has this pid.
-#[cfg(unix)]
+#[cfg(target_os = "linux")]
 pub(crate) fn has_ended(pid: u32) -> bool {
     // `/proc` comes first, because the parent may reap the process between the two checks.
     Process::of(pid).map_or_else(|| system::is_unused(pid), |process| process.is_zombie)

@@ -29,9 +29,7 @@ use std::time::Duration;
 
 use lockset::file::{FencedFile, Options};
 use lockset::remote::backend::{Attempt, LeaseStore, Op, Renewed, Request, StoreError, Withdrawn};
-use lockset::{
-    DynLock, Error, ErrorKind, Fence, FileLock, Lock, Locks, Opened, Optional, Semaphore, open,
-};
+use lockset::{DynLock, Error, ErrorKind, Fence, FileLock, Lock, Locks, Opened, Semaphore, open};
 
 /// Defines one test for each example. The test must have the example's name: some examples start
 /// this test program a second time, and select their own test by that name. After `=>` stands
@@ -250,7 +248,7 @@ fn a_quorum_is_opened_by_the_urls_of_its_servers() {
     let lock = open(&url).unwrap().into_lease_lock().unwrap();
     let other = open(&url).unwrap().into_lease_lock().unwrap();
     let lease = lock.lock().unwrap();
-    assert!(other.try_lock().optional().unwrap().is_none());
+    assert!(matches!(other.try_lock(), Err(lockset::TryError::Busy(_))));
     drop(lease);
     let file = format!("sqlite:{path}/1");
     refused(&format!("redlock:{file}#job"), ErrorKind::Config, "use at least three");
