@@ -115,6 +115,7 @@ mod redlock {
     }
 }
 
+/// By default, a promoted server holds its locks back for longer than any of [`WAITS`].
 mod failover_of_redis {
     use super::*;
 
@@ -123,7 +124,8 @@ mod failover_of_redis {
     fn behind_a_sentinel() {
         let _shared = PROCESSORS.acquire(1).unwrap();
         let servers = RedisSentinel::start().unwrap();
-        let url = format!("redis+sentinel://{}/{}", servers.addr(), servers.master_name());
+        let url =
+            format!("redis+sentinel://{}/{}?hold_back=off", servers.addr(), servers.master_name());
         servers.servers()[0].pause().unwrap();
         check(&call_all(&url, || ()), Some(5));
     }
@@ -153,7 +155,7 @@ mod failover_of_redis {
         let master = cluster.node_of("{one}").unwrap();
         let _replica = cluster.start_replica(master).unwrap();
         let nodes = cluster.addrs().map(|address| address.to_string()).join(",");
-        let url = format!("redis+cluster://{nodes}?prefix={{one}}");
+        let url = format!("redis+cluster://{nodes}?prefix={{one}}&hold_back=off");
         cluster.node(master).pause().unwrap();
         check(&call_all(&url, || ()), Some(7));
     }

@@ -223,7 +223,9 @@ fn start_idle_worker() {
 fn idle_workers_with_a_condvar_each_have_one_report() {
     with_stacks(|| {
         (0..8).for_each(|_| start_idle_worker());
-        until(|| (snapshot().idle.len() == 8).then_some(()));
+        // A worker that has started late is not yet due for a report.
+        let are_due = || snapshot().idle.iter().filter(|it| it.waited >= LIMIT).count() == 8;
+        until(|| are_due().then_some(()));
         let reports = Reports::after(LIMIT);
         assert_eq!(reports.next().idle.len(), 8);
         reports.has_no_more();
