@@ -221,9 +221,11 @@ fn postgres_contended_pair_is_two_round_trips() {
                     for _ in 0..ROUNDS {
                         release_async(lock.lock_async().await.unwrap()).await;
                     }
+                    lock
                 });
             }
-            tasks.join_all().await;
+            // The locks stay, because the proxy would also count the goodbye of each session.
+            let _locks = tasks.join_all().await;
             let each = (round_trips(&proxy) - before) as f64 / f64::from(ROUNDS * contenders);
             assert_eq!(each, 2.0, "{contenders} contenders");
         }
