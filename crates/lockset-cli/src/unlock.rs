@@ -25,14 +25,14 @@ pub(crate) struct Unlock {
     #[arg(value_name = "LOCK", help = lock::SUMMARY, long_help = lock::HELP)]
     lock: OsString,
     /// Free the lock even if its holder may be alive. On the holder's machine, this ENDS ITS JOB
-    /// first. Elsewhere, a lease has two holders until the old one notices
+    /// first. Elsewhere, the lock has two holders until the old one notices
     #[arg(short, long)]
     force: bool,
     /// Free only this holder: its PID, PID@HOST, or the id that `lockset status` shows
     #[arg(long, value_name = "HOLDER")]
     holder: Option<String>,
     /// Give a job at most this long to end, and exit with 75 unless it has certainly ended
-    /// [default: 3 for a lock file, 15 for a lease]
+    /// [default: 3 for a lock file, 15 for a distributed lock]
     #[arg(short, long, value_name = "SECONDS", value_parser = duration)]
     wait: Option<Duration>,
     /// Print the result as one JSON object in one line

@@ -11,7 +11,7 @@ use crate::error::{or_failure, tell};
 use crate::exit::{EXIT_CODES, code_of, usage_code};
 use crate::{arguments, compare, list, run, status, tour, unlock};
 
-/// Runs the command `lockset` with the arguments of this process.
+/// Runs the CLI with the arguments of this process.
 pub fn main() -> ExitCode {
     let command = match arguments::parse::<Cli>(usage_code()) {
         Ok(Cli { command: Some(command) }) => command,

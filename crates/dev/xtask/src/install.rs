@@ -21,14 +21,14 @@ const TOOLS: &[(&str, &str)] = &[
     ("cmake", "cmake"),
 ];
 
-/// Checks, without a build, that the command needs none of [`TOOLS`] on any system.
+/// Checks, without a build, that the CLI needs none of [`TOOLS`] on any system.
 pub(crate) fn needs_no_tool() -> Result<Tally> {
     let mut tree = cargo(&["tree", "--package", "lockset-cli"]);
     let tree = output_of(tree.args(["--target", "all", "--edges", "no-dev", "--prefix", "none"]))?;
     let is_built = |name: &str| tree.lines().any(|line| line.split(' ').next() == Some(name));
     match TOOLS.iter().find(|(name, _)| is_built(name)) {
         Some((name, tool)) => Err(format!(
-            "the command needs {tool} to build; `cargo tree --package lockset-cli --invert {name}` \
+            "the CLI needs {tool} to build; `cargo tree --package lockset-cli --invert {name}` \
              shows why"
         )
         .into()),

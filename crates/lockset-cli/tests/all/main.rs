@@ -133,7 +133,7 @@ fn page_manual_and_completions_have_every_option() {
     assert!(fs::read_to_string(path).unwrap() == page, "run this test with LOCKSET_WRITE=1");
 }
 
-/// Returns a help without the arguments and options that are in `shown`, and adds the others there.
+/// Returns a help in which a line names the options that are in `shown`, and adds the others there.
 #[cfg(target_os = "linux")]
 fn only_new(help: &str, shown: &mut std::collections::HashSet<String>) -> String {
     let mut parts: Vec<String> = Vec::new();
@@ -147,6 +147,16 @@ fn only_new(help: &str, shown: &mut std::collections::HashSet<String>) -> String
         }
     }
     let words = |part: &str| part.split_whitespace().collect::<Vec<_>>().join(" ");
-    parts.retain(|part| !part.starts_with(' ') || shown.insert(words(part)));
-    parts.concat().replace("Arguments:\nOptions:", "Options:").trim_end().to_owned() + "\n"
+    let mut known = Vec::new();
+    parts.retain(|part| {
+        let is_new = !part.starts_with(' ') || shown.insert(words(part));
+        let option = part.split_whitespace().take(2).find(|word| word.starts_with("--"));
+        known.extend(option.filter(|_| !is_new).map(str::to_owned));
+        is_new
+    });
+    let lines = known.chunks(8).map(|options| format!("  As above: {}\n", options.join(" ")));
+    let gap = if known.is_empty() { "" } else { "\n" };
+    let heading = format!("Options:\n{}{gap}", lines.collect::<String>());
+    let help = parts.concat().replace("Arguments:\nOptions:", "Options:");
+    help.replace("Options:\n", &heading).trim_end().to_owned() + "\n"
 }

@@ -26,9 +26,9 @@ const LOCKS: [(&str, Primitive, &str); 9] = [
     ("`Semaphore`", Primitive::Semaphore, "Semaphore"),
     ("`AsyncMutex`", Primitive::AsyncMutex, "AsyncMutex"),
     ("`FileLock`", Primitive::File, "FileLock"),
-    ("Lease in SQLite", Primitive::Lease, "sqlite"),
-    ("Lease on a local Redis", Primitive::Lease, "redis"),
-    ("Lease on a distant Redis", Primitive::Lease, "redis, 2 ms round trip"),
+    ("Lock in SQLite", Primitive::Lease, "sqlite"),
+    ("Lock on a local Redis", Primitive::Lease, "redis"),
+    ("Lock on Redis, at a round trip of 2 ms", Primitive::Lease, "redis, 2 ms round trip"),
 ];
 
 /// Has the scenario and the other library in which each lock compares worst.

@@ -27,7 +27,7 @@ const CLAIMS: &[Claim] = &[
     ("under a tenth of that with std or", "mutex, longest wait", "at once", ["std", "Lockset"], [10.0, FAR]),
     ("under a tenth of that with std or", "mutex, longest wait", "at once", ["parking_lot 0.13", "Lockset"], [10.0, FAR]),
     ("up to about twenty times as long", "mutex, longest wait", "s |", ["Lockset", "parking_lot 0.13"], [1.5, 23.0]),
-    ("it can be twenty times as long", "mutex, longest wait", "4 threads", ["Lockset", "parking_lot 0.13"], [18.0, 23.0]),
+    ("and can be twenty times as long", "mutex, longest wait", "4 threads", ["Lockset", "parking_lot 0.13"], [18.0, 23.0]),
     ("about 70 times as long as parking_lot's", "fair mutex", "50 ns", ["Lockset's `FairMutex`", "parking_lot's `FairMutex`"], [65.0, 75.0]),
     ("`RwLock` is within a tenth", "rwlock", "", ["Lockset", "std"], [0.9, 1.1]),
     ("`RwLock` is within a tenth", "rwlock", "", ["Lockset", "parking_lot 0.13"], [0.9, 1.1]),
@@ -50,6 +50,7 @@ const CLAIMS: &[Claim] = &[
     ("ten times sooner", "file, hand-over", "timeout", ["std, tried every 1 ms", "Lockset"], [9.0, 11.0]),
     ("an eighth longer", "redis, time", "1 thread", ["Lockset", "rslock"], [1.1, 1.15]),
     ("three times as long on a local server", "local redis", "1 thread", ["Lockset", "rslock"], [2.7, 3.3]),
+    ("three times as long as rslock's on a local", "local redis", "1 thread", ["Lockset", "rslock"], [2.7, 3.3]),
     ("Lockset is the fastest", "redis, time", "8 threads", ["python-redis-lock", "Lockset"], [1.1, FAR]),
     ("Lockset is the fastest", "redis, time", "8 threads", ["rslock", "Lockset"], [1.1, FAR]),
     ("about twenty times sooner", "redis, hand-over", "", ["rslock", "Lockset"], [17.0, 24.0]),
@@ -59,9 +60,9 @@ const CLAIMS: &[Claim] = &[
     ("takes a fifth longer than rslock", "quorum", "no waiting", ["Lockset", "rslock"], [1.17, 1.23]),
     ("about as much as the usual lock", "other servers, time", "etcd", ["Lockset", "The usual lock"], [0.9, 1.15]),
     ("about as much as the usual lock", "other servers, time", "ZooKeeper", ["Lockset", "The usual lock"], [0.9, 1.15]),
-    ("own locks are faster than a lease", "other servers, time", "PostgreSQL", ["Lockset", "The usual lock"], [1.1, FAR]),
-    ("own locks are faster than a lease", "other servers, time", "MariaDB", ["Lockset", "The usual lock"], [1.1, FAR]),
-    ("own locks are faster than a lease", "other servers, time", "SQLite", ["Lockset", "The usual lock"], [1.1, FAR]),
+    ("own locks are faster than Lockset's", "other servers, time", "PostgreSQL", ["Lockset", "The usual lock"], [1.1, FAR]),
+    ("own locks are faster than Lockset's", "other servers, time", "MariaDB", ["Lockset", "The usual lock"], [1.1, FAR]),
+    ("own locks are faster than Lockset's", "other servers, time", "SQLite", ["Lockset", "The usual lock"], [1.1, FAR]),
 ];
 
 fn page(name: &str) -> String {
