@@ -308,5 +308,5 @@ cat {error,waiter,signalled,refused,term,alone,skipped}.err | grep '^{' |
     jq -s 'map({key: .event, value: .}) | from_entries' >events.json
 keeps cli-events.fields events.json
 
-[ $failed = 0 ] && echo "ok     $calls calls of the command lockset for locks"
+[ $failed = 0 ] && echo "ok     $calls calls of the CLI for locks"
 exit $((failed > 0))

@@ -86,3 +86,8 @@ fn is_first_release(dir: &Path) -> bool {
 fn is_before_third_release(dir: &Path) -> bool {
     is_first_release(dir) || dir.ends_with("0.1.1")
 }
+
+/// Returns whether the data is from before 0.2.0, whose leases in PostgreSQL had no records.
+fn lacks_records(dir: &Path) -> bool {
+    dir.file_name().is_some_and(|version| version.to_string_lossy().starts_with("0.1."))
+}

@@ -1,21 +1,20 @@
-//! The fences of leases in PostgreSQL, and a user's own table that checks fences. The locks
-//! themselves belong to sessions and are not stored.
+//! The fences and records of leases in PostgreSQL, and a user's own table that checks fences. The
+//! locks themselves belong to sessions and are not stored.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use lockset::open_server;
 use lockset::remote::fenced::Dialect;
+use lockset::{ErrorKind, Optional, open_server};
 use servers::Server;
 use tokio::runtime::Runtime;
 use tokio_postgres::NoTls;
 use tokio_postgres::types::ToSql;
 
-use crate::Result;
 use crate::locks::{self, Can};
-use crate::slots;
 use crate::table::{self, Sql};
+use crate::{Result, lacks_records, slots};
 
 const DUMP: &str = "postgres.sql";
 /// A lock whose latest fence was lost in a crash of the server. Only an upper bound of its fences
@@ -30,8 +29,10 @@ pub(crate) fn make(dir: &Path) -> Result {
     locks::goes_on_from(&locks, CRASHED, 0)?;
     let mut db = Client::connect(&server)?;
     let fence = locks::AHEAD;
+    // The records of the held leases last until 2096, so a later version still finds them.
     let ahead = format!(
         "UPDATE lockset.granted SET fence = {fence} WHERE name = '{}';
+         UPDATE lockset.granted SET fence = {fence} WHERE name = '' AND fence > 0;
          UPDATE lockset.reserved SET below = {fence} WHERE key =
              (SELECT key FROM lockset.granted WHERE name = '{CRASHED}');
          DELETE FROM lockset.granted WHERE name = '{CRASHED}'",
@@ -79,7 +80,12 @@ pub(crate) fn check(dir: &Path) -> Result {
     locks::goes_on_from(&locks, CRASHED, locks::AHEAD - 1)?;
     slots::check(dir, &locks)?;
     locks::are_held(&locks, Can::AndShare)?;
-    drop(holder);
+    holder.runtime.block_on(holder.client.batch_execute("SELECT pg_advisory_unlock_all()"))?;
+    if !lacks_records(dir) {
+        let tried = locks.mutex(locks::HELD)?.try_lock().optional();
+        assert_eq!(tried.expect_err("the record holds it back").kind(), ErrorKind::Unavailable);
+        locks.revoke(locks::HELD, locks.inspect(locks::HELD)?.holders[0].id)?;
+    }
     locks::goes_on_from(&locks, locks::HELD, 0)?;
     table::check(Dialect::Postgres, &mut Client::connect(&server)?)
 }

@@ -1,11 +1,13 @@
 //! The slots in which a job has begun, as every kind of store keeps them.
 
 use std::path::Path;
+use std::time::SystemTime;
 
 use lockset::recipes::{OncePerSlot, Slot, Turn};
 use lockset::remote::{SlotNotes, SlotState};
 use lockset::{Deadline, Locks};
 
+use crate::locks::DAY;
 use crate::{Result, is_before_third_release, is_first_release};
 
 /// The slash shows how a store encodes names.
@@ -39,8 +41,11 @@ pub(crate) fn check(dir: &Path, locks: &Locks) -> Result {
             assert_eq!(locks.record_slot(JOB, slot)?, SlotState::Old, "slot {slot} runs again");
         }
     }
+    // A Redis that has loaded a snapshot refuses a slot that may have begun before that.
+    let start = Some(SystemTime::now() + DAY);
     for slot in BEGUN.map(|slot| slot + 1) {
-        assert_eq!(locks.record_slot(JOB, slot)?, SlotState::New, "slot {slot} is left out");
+        let state = locks.record_slot_since(JOB, slot, start)?;
+        assert_eq!(state, SlotState::New, "slot {slot} is left out");
         assert_eq!(locks.record_slot(JOB, slot)?, SlotState::Old, "slot {slot} runs twice");
     }
     Ok(())
