@@ -482,6 +482,41 @@ fn the_traits_behave_like_the_methods<P: Policy>() {
     assert!(Lock::lock_until(semaphore, deadline()).optional().unwrap().is_none());
 }
 
+/// Each way to release through a trait returns the permits. A permit has no fencing token.
+fn the_traits_release_permits<P: Policy>() {
+    use lockset_api::{AsyncLock, AsyncPermits, Lock, Permits};
+
+    let semaphore = &*shared::<P>(2);
+    SemaphoreWith::<P>::release_permits(semaphore.acquire(2).unwrap()).unwrap();
+    assert_eq!(semaphore.available(), 2);
+    block_on(SemaphoreWith::<P>::release_permits_async(semaphore.acquire(2).unwrap())).unwrap();
+    assert_eq!(semaphore.available(), 2);
+    let one = semaphore.acquire(1).unwrap();
+    let other = semaphore.acquire(1).unwrap();
+    assert_eq!(<SemaphoreWith<P> as Lock>::fence(&one), None);
+    assert_eq!(<SemaphoreWith<P> as AsyncLock>::fence(&other), None);
+    SemaphoreWith::<P>::release(one).unwrap();
+    assert_eq!(semaphore.available(), 1);
+    block_on(SemaphoreWith::<P>::release_async(other)).unwrap();
+    require_idle(semaphore, 2);
+}
+
+/// A request with a timeout takes free permits. If they are held, a thread gives up at its timeout.
+/// A task's timer runs on the real clock, so no task waits here.
+fn a_request_with_a_timeout_takes_free_permits<P: Policy>() {
+    let semaphore = shared::<P>(6);
+    let timeout = Duration::from_secs(1);
+    let one = semaphore.try_acquire_for(1, timeout).unwrap();
+    let two = semaphore.try_acquire_owned_for(2, timeout).unwrap();
+    let three = block_on(semaphore.try_acquire_for_async(3, timeout)).unwrap();
+    assert_eq!([one.count(), two.count(), three.count()], [1, 2, 3]);
+    expire_deadlines();
+    assert!(semaphore.try_acquire_for(1, timeout).optional().unwrap().is_none());
+    assert!(semaphore.try_acquire_owned_for(1, timeout).optional().unwrap().is_none());
+    drop((one, two, three));
+    require_idle(&semaphore, 6);
+}
+
 /// Printing shows the current values, and does not block.
 fn every_type_can_be_printed<P: Policy>() {
     let semaphore = shared::<P>(3);
@@ -561,6 +596,8 @@ model_each_policy! {
     a_waiter_may_be_the_last_owner(None),
     permits_of_two_semaphores_are_not_merged(None),
     the_traits_behave_like_the_methods(None),
+    the_traits_release_permits(None),
+    a_request_with_a_timeout_takes_free_permits(None),
     every_type_can_be_printed(None),
     // This model is also limited to two preemptions, because its task adds many interleavings.
     #[ignore = "slow: cargo xtask prove"]
