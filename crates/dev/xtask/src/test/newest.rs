@@ -85,6 +85,7 @@ const ONLY_FOR_MARIADB: &[&str] = &[
     // MySQL ends a wait only after whole seconds. The tests in `whole_seconds` cover that.
     "mysql::queue::timed_out_waits_need_no_connection",
     // These use MariaDB's own tables or settings to prepare the server, or to watch it.
+    "mysql::access::late_denial_is_not_repeated",
     "mysql::growth::names_are_forgotten",
     "mysql::list::many_locks_are_listed",
     "mysql::queue::next_waiter_does_not_block_renewals",
