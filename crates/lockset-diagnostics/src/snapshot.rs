@@ -25,12 +25,11 @@ use crate::stacks::{self, Stack};
 /// ```
 #[must_use]
 pub fn snapshot() -> Snapshot {
-    take(Scope::All)
+    take(Scope::All, entry::now())
 }
 
-pub(crate) fn take(scope: Scope) -> Snapshot {
-    // A wait that is copied later has lasted at least until now.
-    let now = entry::now();
+/// The caller reads `now` first, so each wait in the snapshot has lasted at least until then.
+pub(crate) fn take(scope: Scope, now: u64) -> Snapshot {
     let (all, left_out) = pages::copy(scope);
     let holds = |seen: &&Seen| seen.contents.has(HOLDS);
     let holders: BTreeSet<_> = all.iter().filter(holds).map(Actor::of).collect();

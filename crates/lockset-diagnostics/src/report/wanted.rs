@@ -62,14 +62,15 @@ impl History {
         let known = ended.iter().map(|it| it.wait.lock()).chain(self.locks.keys().copied());
         let locks = known.clone().map(|id| id.address).collect();
         let scope = Scope::Wanted { locks, permits: MOST_PERMITS };
-        let Snapshot { locks, deadlocks, idle, unrecorded } = snapshot::take(scope);
+        let now = now();
+        let Snapshot { locks, deadlocks, idle, unrecorded } = snapshot::take(scope, now);
         // A semaphore whose permits are forgotten has no record between two waits.
         let mut states: BTreeMap<_, _> = known.map(|id| (id, LockState::unused(id))).collect();
         states.extend(locks.into_iter().map(|lock| (lock.id, lock)));
         for ended in ended {
             states.entry(ended.wait.lock()).and_modify(|lock| add_if_given_up(lock, &ended));
         }
-        let now = Duration::from_nanos(now());
+        let now = Duration::from_nanos(now);
         let mut before = mem::take(&mut self.locks);
         let judged = states.into_values().filter_map(|state| {
             let earlier = before.remove(&state.id);

@@ -110,6 +110,25 @@ fn a_handler_that_panics_gets_reports_until_it_is_replaced() {
     });
 }
 
+/// If a check took the time twice, a pause in between could make a short wait look like a hang.
+#[test]
+fn all_times_of_a_report_end_at_one_moment() {
+    static HELD: Mutex<()> = Mutex::new(());
+    alone(|| {
+        let _held = HELD.lock();
+        thread::spawn(|| drop(HELD.lock()));
+        let held_before_the_wait = || {
+            let (send, reports) = mpsc::channel();
+            on_report(Duration::from_millis(10), move |report| drop(send.send(report.clone())));
+            let report = reports.recv_timeout(LONG).unwrap();
+            let Finding::Stuck { unchanged, .. } = report.finding else { panic!("{report}") };
+            unchanged.abs_diff(report.cause[0].waiters[0].waited)
+        };
+        let first = held_before_the_wait();
+        assert_eq!(held_before_the_wait(), first);
+    });
+}
+
 #[test]
 fn the_name_of_a_thread_stays_text() {
     let name = format!("a\n\u{1b}[2J\u{202e}\"{}", "€".repeat(100));
