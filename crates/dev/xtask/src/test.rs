@@ -18,7 +18,7 @@ pub(crate) use self::schedule::run_programs;
 use self::scratch::Scratch;
 use self::servers::Server;
 use crate::process::{cargo, count_tests, without_settings_of_clients};
-use crate::programs::{self, Selection};
+use crate::programs::{self, Program, Selection};
 use crate::report::{Report, Tally};
 use crate::{Result, models};
 
@@ -91,14 +91,18 @@ fn without_servers(report: &Report) {
         // The models are built separately. Their build uses the processors that are idle while the
         // tests are being built.
         scope.spawn(|| report.stage("loom models", || models::run_all(Selection::Quick, 0)));
-        if let Some(programs) =
-            report.prepare("build", || programs::build(libraries().arg("--tests")))
-        {
-            scope.spawn(|| report.stage("doc tests", || doc_tests(libraries().arg("--doc"))));
-            report.stage("tests", || run_programs(&programs, Selection::Quick));
-        }
+        let programs = report.prepare("build", || programs::build(libraries().arg("--tests")));
+        // The tests of leases mostly wait, so the next build runs beside them.
+        let with_diagnostics = thread::scope(|scope| {
+            if let Some(programs) = &programs {
+                scope.spawn(|| report.stage("doc tests", || doc_tests(libraries().arg("--doc"))));
+                scope.spawn(|| report.stage("tests", || run_programs(programs, Selection::Quick)));
+            }
+            report.prepare("build with diagnostics", build_with_diagnostics)
+        });
+        let Some(programs) = with_diagnostics else { return };
         report.stage("tests with diagnostics", || {
-            let mut tally = with_diagnostics(Selection::Quick)?;
+            let mut tally = run_programs(&programs, Selection::Quick)?;
             tally += doc_tests(&mut cargo_test(&["--package", "lockset-diagnostics", "--doc"]))?;
             Ok(tally)
         });
@@ -114,8 +118,8 @@ pub(crate) const WITH_DIAGNOSTICS: &[&str] = &[
     "--package=lockset-semaphore",
 ];
 
-fn with_diagnostics(selection: Selection) -> Result<Tally> {
-    run_programs(&programs::build(cargo_test(WITH_DIAGNOSTICS).arg("--tests"))?, selection)
+fn build_with_diagnostics() -> Result<Vec<Program>> {
+    programs::build(cargo_test(WITH_DIAGNOSTICS).arg("--tests"))
 }
 
 fn cargo_test(args: &[&str]) -> Command {

@@ -11,7 +11,7 @@ use std::thread;
 use clap::ValueEnum;
 
 use super::schedule::{LIMIT, is_longest, run_in_real_time, run_programs, split};
-use super::{LOCAL, cargo_test, doc_tests, with_diagnostics};
+use super::{LOCAL, build_with_diagnostics, cargo_test, doc_tests};
 use crate::Result;
 use crate::packages::{self, Requirement};
 use crate::process::cargo;
@@ -131,7 +131,7 @@ fn run_all_slow() -> Result<Tally> {
     tally += run_in_real_time(&others, Selection::Slow)?;
     tally += run_in_real_time(&faults, Selection::Slow)?;
     tally += with_all_features()?;
-    tally += with_diagnostics(Selection::Slow)?;
+    tally += run_programs(&build_with_diagnostics()?, Selection::Slow)?;
     Ok(tally)
 }
 
